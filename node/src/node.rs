@@ -208,12 +208,12 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     }
     let (stop_api, api_stops) = watch::channel(false);
     let gate = Gate::for_clients(tls.clone());
-    let keys =
-        etcd::Store::new(Arc::clone(&view), own_client(&cluster, node.id, own_api.clone(), credentials.clone())?);
+    let keys = etcd::start(Arc::clone(&view), own_client(&cluster, node.id, own_api.clone(), credentials.clone())?);
     if let Some(listener) = etcd_listener {
         tokio::spawn(etcd::serve(listener, keys.clone(), gate.clone(), api_stops.clone()));
     }
-    let mut api_service = tokio::spawn(api::serve(api_listener, view, state_db, keys, gate, api_stops));
+    let mut api_service =
+        tokio::spawn(api::serve(api_listener, view, state_db, etcd::services(&keys), gate, api_stops));
     let mut executor = tokio::spawn(executor::run(
         node.name.clone(),
         Arc::new(own_client(&cluster, node.id, own_api, credentials)?),

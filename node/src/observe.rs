@@ -19,7 +19,7 @@ use raftdeck_shared::{
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::{codec::observation::to_wire, group::Event, metrics::Counts};
+use crate::{codec::observation::to_wire, counters::Counts, group::Event};
 
 /// The number of observations kept for readers that connect later or resume.
 const RING_MAX: usize = 65_536;

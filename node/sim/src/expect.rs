@@ -1,27 +1,16 @@
 //! Checks the conditions of a scenario, from what nodes report about themselves. So they mean the same on a simulated and on
 //! a real cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use raftdeck_node::codec::observation::role_to_wire;
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{describe, wire};
 
 use crate::{
-    play::World,
     scenario::{Expect, RequestState},
+    world::{Nodes, World},
 };
-
-/// The state of each node; `None` if it is down.
-pub type Nodes = BTreeMap<NodeId, Option<wire::NodeStatus>>;
-
-/// The answer to a client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
-    pub state: RequestState,
-    /// Equal for equal answers.
-    pub reply: String,
-}
 
 /// The leader of the highest term among the nodes that are up.
 pub(crate) fn leader(nodes: &Nodes) -> Option<NodeId> {

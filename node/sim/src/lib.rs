@@ -12,10 +12,10 @@
 //! | `disk` | a node's disk, and what a crash leaves of a write that was under way |
 //! | `vfs` | the drive under SQLite: syncs, torn writes, corrupt bits |
 //! | `checks`, `violation` | the laws that must hold after every event |
-//! | `scenario`, `parse` | the scenario language, which `SCENARIOS.md` describes |
-//! | `value`, `lesson` | values in the lines of a scenario; texts and questions for its reader |
+//! | `scenario`, `parse`, `token` | the scenario language, which `SCENARIOS.md` describes |
+//! | `value`, `lesson`, `part` | values in the lines of a scenario; texts and questions for its reader |
 //! | `play`, `expect` | runs a scenario on a cluster, simulated or real, and checks its expectations |
-//! | `simulated` | a simulated cluster for scenarios |
+//! | `world`, `simulated` | what a scenario needs from a cluster, and the simulated one |
 //! | `swarm` | runs a seed: random faults, then a healed majority, then recovery |
 //! | `parallel` | runs many seeds on all cores |
 //! | `plan`, `inject`, `workload`, `operator` | the faults of a seed; what clients and an operator do meanwhile |
@@ -39,6 +39,7 @@ mod network;
 mod operator;
 mod parallel;
 mod parse;
+mod part;
 mod plan;
 mod play;
 mod scenario;
@@ -46,11 +47,13 @@ mod show;
 mod shrink;
 mod simulated;
 mod swarm;
+mod token;
 mod value;
 pub mod vfs;
 mod violation;
 mod words;
 mod workload;
+mod world;
 
 pub use action::ActionKind;
 pub use cluster::{
@@ -58,12 +61,12 @@ pub use cluster::{
     observer::{Frame, NodeView, Observer, Update},
 };
 pub use event::ClusterEvent;
-pub use expect::{Answer, Nodes};
 pub use forgery::Forgery;
-pub use lesson::{Lesson, PANES, Part, Step, VIEWS};
+pub use lesson::{Lesson, Step};
 pub use network::{Arrival, NetworkConditions, Traffic};
 pub use parallel::run_seeds;
-pub use play::{Mark, PlayError, Player, Stop, World, play, rewrite};
+pub use part::{PANES, Part, VIEWS};
+pub use play::{Mark, PlayError, Player, play, rewrite};
 pub use scenario::{
     ClockSetting, Command, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
     Scenario, View,
@@ -72,3 +75,4 @@ pub use show::{Ending, show_scenario, show_seed};
 pub use shrink::shrink;
 pub use swarm::{Counts, Outcome, SwarmOptions, run_seed};
 pub use violation::Violation;
+pub use world::{Answer, Nodes, Stop, World};

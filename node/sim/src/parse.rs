@@ -8,12 +8,13 @@ use raftdeck_raft::{NodeId, RoleKind};
 
 use crate::{
     forgery::Forgery,
-    lesson::{self, Part},
     network::{Arrival, Traffic},
+    part::{self, Part},
     scenario::{
         ClockSetting, Command, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
         Scenario, View,
     },
+    token::{node, number},
     value::{self, Samples},
 };
 
@@ -57,15 +58,30 @@ impl Scenario {
     }
 }
 
+impl Line {
+    /// Returns the line with values in place of the braces. `value` gets the words between them.
+    ///
+    /// # Errors
+    /// A value is unknown, or the command is not valid with it.
+    pub fn fill(&self, value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<Line, String> {
+        let code = code(&self.text);
+        if !code.contains('{') {
+            return Ok(self.clone());
+        }
+        let text = value::fill(code, value)?;
+        Ok(Line { number: self.number, command: line(&text)?, text: text.trim_end().to_owned() })
+    }
+}
+
 const FIRST: &str = "expected a cluster as the first command, such as: cluster 3";
 
 /// A line without its comment.
-pub(crate) fn code(text: &str) -> &str {
+fn code(text: &str) -> &str {
     text.split('#').next().unwrap_or_default()
 }
 
 /// Parses a line without its comment; `None` if it has no command.
-pub(crate) fn line(code: &str) -> Result<Option<Command>, String> {
+fn line(code: &str) -> Result<Option<Command>, String> {
     let words: Vec<&str> = code.split_whitespace().collect();
     if words.is_empty() { Ok(None) } else { command(&words).map(Some) }
 }
@@ -147,7 +163,7 @@ fn command(words: &[&str]) -> Result<Command, String> {
         ["members"] => Command::Show(View::Members),
         ["followers", name] => Command::Show(View::Followers(node(name)?)),
         ["expect", what @ ..] => Command::Expect(expect(what)?),
-        _ => match lesson::part(words) {
+        _ => match part::part(words) {
             Some(part) => Command::Lesson(part?),
             None => return Err(format!("unknown command {:?}", words.join(" "))),
         },
@@ -270,11 +286,6 @@ fn nodes(words: &[&str]) -> Result<Vec<NodeId>, String> {
     words.iter().map(|w| node(w)).collect()
 }
 
-pub(crate) fn node(word: &str) -> Result<NodeId, String> {
-    let id = word.strip_prefix('n').and_then(|digits| digits.parse().ok()).filter(|id| (1..=99).contains(id));
-    id.map(NodeId).ok_or_else(|| format!("expected a node such as n1, got {word:?}"))
-}
-
 fn node_and_colon(word: &str) -> Result<NodeId, String> {
     node(word.strip_suffix(':').ok_or_else(|| format!("expected a colon after the node: {word}:"))?)
 }
@@ -282,10 +293,6 @@ fn node_and_colon(word: &str) -> Result<NodeId, String> {
 fn client_name(word: &str) -> Result<String, String> {
     let is_name = word.len() <= 16 && word.chars().all(|c| c.is_ascii_lowercase());
     if is_name { Ok(word.into()) } else { Err(format!("expected a name of up to 16 small letters, got {word:?}")) }
-}
-
-pub(crate) fn number(word: &str) -> Result<u64, String> {
-    word.parse().map_err(|_| format!("expected a number, got {word:?}"))
 }
 
 fn percent(word: &str) -> Result<u8, String> {

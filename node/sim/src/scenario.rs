@@ -24,8 +24,8 @@ use thiserror::Error;
 
 use crate::{
     forgery::Forgery,
-    lesson::Part,
     network::{Arrival, Traffic},
+    part::Part,
 };
 
 /// One command.

@@ -11,12 +11,11 @@ use raftdeck_shared::cluster::Timing;
 use crate::{
     cluster::{Cluster, Options, Steer},
     event::ClusterEvent,
-    expect::{Answer, Nodes},
-    play::{Stop, World},
     scenario::{ClockSetting, Command, Condition, NodeAction, Request, RequestState, View},
     vfs::{Drive, Operation},
     violation::Violation,
     words,
+    world::{Answer, Nodes, Stop, World},
 };
 
 fn unexpected<T>(found: impl Into<String>) -> Result<T, Stop> {

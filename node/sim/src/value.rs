@@ -5,26 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::wire;
 
-use crate::{
-    expect::{Nodes, leader},
-    parse,
-    scenario::{Line, LogIndex},
-};
-
-impl Line {
-    /// Returns the line with values in place of the braces. `value` gets the words between them.
-    ///
-    /// # Errors
-    /// A value is unknown, or the command is not valid with it.
-    pub fn fill(&self, value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<Line, String> {
-        let code = parse::code(&self.text);
-        if !code.contains('{') {
-            return Ok(self.clone());
-        }
-        let text = fill(code, value)?;
-        Ok(Line { number: self.number, command: parse::line(&text)?, text: text.trim_end().to_owned() })
-    }
-}
+use crate::{expect::leader, scenario::LogIndex, token, world::Nodes};
 
 /// Replaces each `{words}` by its value.
 pub(crate) fn fill(text: &str, mut value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<String, String> {
@@ -60,9 +41,9 @@ impl Facts<'_> {
             ["waited"] => Ok(seconds(self.waited_us)),
             ["leader"] => self.leader().map(|node| node.to_string()),
             ["follower"] => self.follower(1),
-            ["follower", number] => self.follower(parse::number(number)?),
+            ["follower", number] => self.follower(token::number(number)?),
             [what] => self.number(what, self.leader()?),
-            [what, node] => self.number(what, parse::node(&known(node).unwrap_or_else(|| (*node).to_owned()))?),
+            [what, node] => self.number(what, token::node(&known(node).unwrap_or_else(|| (*node).to_owned()))?),
             _ => Err(unknown(words)),
         }
     }
@@ -137,14 +118,14 @@ impl Samples {
             ["leader"] => Ok(self.node("leader")),
             ["follower"] => Ok(self.node("follower 1")),
             ["follower", number] => {
-                parse::number(number)?;
+                token::number(number)?;
                 Ok(self.node(&words.join(" ")))
             }
             ["client" | "waited"] => Ok("1".into()),
             [what] if is_number(what) => Ok("1".into()),
             [what, node] if is_number(what) => match self.0.contains_key(*node) {
                 true => Ok("1".into()),
-                false => parse::node(node).map(|_| "1".into()),
+                false => token::node(node).map(|_| "1".into()),
             },
             _ => Err(unknown(words)),
         }
@@ -152,7 +133,7 @@ impl Samples {
 
     /// A line gives a name to a value.
     pub(crate) fn name(&mut self, name: &str, value: &str) {
-        if parse::node(value).is_ok() {
+        if token::node(value).is_ok() {
             self.node(name);
         } else {
             self.0.insert(name.to_owned(), value.to_owned());

@@ -55,7 +55,6 @@ use tonic::{service::Routes, transport::Server};
 use self::service::JobsService;
 use crate::{
     access::Gate,
-    etcd,
     listener::{self, Services},
     status::NodeView,
 };
@@ -69,7 +68,7 @@ pub(crate) async fn serve(
     listener: TcpListener,
     view: Arc<NodeView>,
     state_db: StateDb,
-    store: etcd::Store,
+    other_services: Routes,
     gate: Gate,
     stop: watch::Receiver<bool>,
 ) {
@@ -83,10 +82,10 @@ pub(crate) async fn serve(
     let admin = AdminServer::new(admin::AdminService::new(view, state_db))
         .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
-    let routes = Routes::new(health).add_service(reflection).add_service(jobs).add_service(admin);
+    let routes = other_services.add_service(health).add_service(reflection).add_service(jobs).add_service(admin);
     let services = Services {
         server: server(),
-        routes: etcd::add_services(routes, &store).prepare(),
+        routes: routes.prepare(),
         reserved_for: "/raftdeck.v1.Admin/",
         gate,
         takes_http1: false,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use raftdeck_keys::{Event, Events, Span};
 use tokio::sync::{Notify, watch};
 
-use super::store::Store;
+use crate::handle::Handle;
 
 /// Most changes that are kept for watches, and most that are read from the replica in one go.
 const KEPT_MAX: usize = 10_000;
@@ -65,7 +65,7 @@ pub(super) enum Taken {
 /// A watch, until it is dropped.
 #[derive(Debug)]
 pub(super) struct Watcher {
-    store: Store,
+    feed: Arc<Feed>,
     id: u64,
 }
 
@@ -80,8 +80,8 @@ impl Feed {
     }
 
     /// Adds a watch of the changes from a revision on. `None` if there are too many.
-    pub(super) fn watch(store: &Store, span: Span, next: i64, wake: &Arc<Notify>) -> Option<Watcher> {
-        let mut state = store.feed.lock();
+    pub(super) fn watch(self: &Arc<Self>, span: Span, next: i64, wake: &Arc<Notify>) -> Option<Watcher> {
+        let mut state = self.lock();
         if state.watches.len() >= WATCHES_MAX {
             return None;
         }
@@ -93,7 +93,7 @@ impl Feed {
         };
         let is_behind = next < state.next;
         state.watches.insert(id, Watch { span, next, is_behind, wake: Arc::clone(wake) });
-        Some(Watcher { store: store.clone(), id })
+        Some(Watcher { feed: Arc::clone(self), id })
     }
 }
 
@@ -136,7 +136,7 @@ impl State {
 impl Watcher {
     /// Takes the next changes, at most about `limit`.
     pub(super) fn take(&self, limit: usize) -> Taken {
-        let mut state = self.store.feed.lock();
+        let mut state = self.feed.lock();
         let State { events, start, next, watches, .. } = &mut *state;
         let watch = watches.get_mut(&self.id).expect("it is there until this is dropped");
         if !watch.is_behind {
@@ -164,7 +164,7 @@ impl Watcher {
 
     /// The client has all changes before this revision, out of the history.
     pub(super) fn continue_from(&self, revision: i64) {
-        let mut state = self.store.feed.lock();
+        let mut state = self.feed.lock();
         let next = state.next;
         let watch = state.watches.get_mut(&self.id).expect("it is there until this is dropped");
         (watch.next, watch.is_behind) = (revision, revision < next);
@@ -173,7 +173,7 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        let mut state = self.store.feed.lock();
+        let mut state = self.feed.lock();
         let Some(watch) = state.watches.remove(&self.id) else { return };
         state.of_range.remove(&self.id);
         if let Some(key) = watch.span.single()
@@ -188,27 +188,27 @@ impl Drop for Watcher {
 }
 
 /// Reads the changes out of the replica as they are applied. Ends with the node.
-pub(super) async fn run(store: Store) {
-    let mut revisions = store.handle().revision();
+pub(super) async fn run(feed: Arc<Feed>, handle: Handle) {
+    let mut revisions = handle.revision();
     let Ok(next) = revisions.wait_for(|revision| *revision > 0).await.map(|revision| *revision + 1) else { return };
     {
-        let mut state = store.feed.lock();
+        let mut state = feed.lock();
         (state.start, state.next) = (next, next);
     }
-    store.feed.next.send_replace(next);
+    feed.next.send_replace(next);
     loop {
-        let next = store.feed.lock().next;
+        let next = feed.lock().next;
         if revisions.wait_for(|revision| *revision >= next).await.is_err() {
             return;
         }
         let all = Span::prefix("");
         let read =
             move |replica: &crate::group::Replica, _| replica.machine().service().keys.events(&all, next, READ_MAX);
-        match store.handle().look(read).await {
-            Ok(Ok(events)) => store.feed.lock().add(events),
-            Ok(Err(compacted)) => store.feed.lock().skip(compacted),
+        match handle.look(read).await {
+            Ok(Ok(events)) => feed.lock().add(events),
+            Ok(Err(compacted)) => feed.lock().skip(compacted),
             Err(_) => return,
         }
-        store.feed.next.send_replace(store.feed.lock().next);
+        feed.next.send_replace(feed.lock().next);
     }
 }

@@ -25,6 +25,9 @@ mod queue;
 mod store;
 mod watch;
 
+use std::sync::Arc;
+
+use raftdeck_shared::client::Client;
 use raftdeck_shared::etcd::{
     etcdserverpb::{
         cluster_server::ClusterServer, kv_server::KvServer, lease_server::LeaseServer,
@@ -41,14 +44,23 @@ use crate::{
     access::Gate,
     api,
     listener::{self, Services},
+    status::NodeView,
 };
 
 /// The release of etcd whose behaviour this is. Kubernetes looks at it before it uses a feature.
 const VERSION: &str = "3.5.21";
 
-/// Adds the services to those of a listener.
-pub(crate) fn add_services(routes: Routes, store: &Store) -> Routes {
-    routes
+/// Creates the store and starts its background tasks, which end with the node.
+pub(crate) fn start(view: Arc<NodeView>, client: Client) -> Store {
+    let store = Store::new(view, client);
+    tokio::spawn(feed::run(Arc::clone(&store.feed), store.handle().clone()));
+    tokio::spawn(compaction::run(store.clone()));
+    store
+}
+
+/// The gRPC services.
+pub(crate) fn services(store: &Store) -> Routes {
+    Routes::default()
         .add_service(KvServer::new(store.clone()))
         .add_service(WatchServer::new(store.clone()))
         .add_service(LeaseServer::new(store.clone()))
@@ -62,7 +74,7 @@ pub(crate) fn add_services(routes: Routes, store: &Store) -> Routes {
 pub(crate) async fn serve(listener: TcpListener, store: Store, gate: Gate, stop: signal::Receiver<bool>) {
     let services = Services {
         server: api::server(),
-        routes: gateway::add_routes(add_services(Routes::default(), &store), store).prepare(),
+        routes: gateway::add_routes(services(&store), store).prepare(),
         reserved_for: "/etcdserverpb.Maintenance/",
         gate,
         takes_http1: true,

@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::{
     convert::done,
-    feed::{Feed, Taken},
+    feed::Taken,
     store::{Store, too_many},
 };
 
@@ -70,7 +70,7 @@ impl Store {
     /// Waits until one of these keys changes after a revision.
     pub(super) async fn changed(&self, span: Span, revision: i64) -> Result<(), Status> {
         let wake = Arc::new(Notify::new());
-        let watcher = Feed::watch(self, span, revision + 1, &wake).ok_or_else(too_many)?;
+        let watcher = self.feed.watch(span, revision + 1, &wake).ok_or_else(too_many)?;
         while let Taken::Nothing(_) = watcher.take(1) {
             wake.notified().await;
         }

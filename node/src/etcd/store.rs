@@ -39,7 +39,7 @@ pub(crate) struct Store(Arc<Shared>);
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(super) view: Arc<NodeView>,
-    pub(super) feed: Feed,
+    pub(super) feed: Arc<Feed>,
     /// Finds the leader.
     client: Client,
     cluster_id: u64,
@@ -54,13 +54,9 @@ impl Deref for Store {
 }
 
 impl Store {
-    pub(crate) fn new(view: Arc<NodeView>, client: Client) -> Store {
-        let feed = Feed::default();
+    pub(super) fn new(view: Arc<NodeView>, client: Client) -> Store {
         let cluster_id = digest(&view.cluster.cluster_id);
-        let store = Store(Arc::new(Shared { view, feed, client, cluster_id }));
-        tokio::spawn(super::feed::run(store.clone()));
-        tokio::spawn(super::compaction::run(store.clone()));
-        store
+        Store(Arc::new(Shared { view, feed: Arc::default(), client, cluster_id }))
     }
 
     pub(super) fn handle(&self) -> &Handle {

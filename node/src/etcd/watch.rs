@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     convert::event,
-    feed::{Feed, Taken, Watcher},
+    feed::{Taken, Watcher},
     store::{Store, needs_leader, no_leader, too_many},
 };
 use crate::group::Replica;
@@ -164,7 +164,7 @@ impl Stream {
         };
         let watcher = match refusal {
             Some(refusal) => Err(refusal),
-            None => Feed::watch(&self.store, span.clone(), next, &self.wake).ok_or_else(|| too_many().message().into()),
+            None => self.store.feed.watch(span.clone(), next, &self.wake).ok_or_else(|| too_many().message().into()),
         };
         let watcher = match watcher {
             Ok(watcher) => watcher,

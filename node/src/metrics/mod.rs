@@ -3,16 +3,14 @@
 //! | file | content |
 //! |---|---|
 //! | `scrape` | the metrics: names, values and labels |
-//! | `counts` | what is counted as it happens |
 //! | `process` | memory, CPU time and files of the process |
 //!
 //! Laws:
-//! - metrics are read from the status when somebody asks, so they cost nothing otherwise;
+//! - metrics are read from the status for each scrape, so they cost nothing otherwise;
 //! - the number of labels is bounded: no id or key of a job is one, and only the busiest queues have lines of their own;
 //! - metrics about jobs come from the leader alone, so a sum over all nodes is right;
 //! - a connection has one request. If too many wait, the oldest is closed, so that probes get through.
 
-mod counts;
 mod process;
 mod scrape;
 
@@ -28,7 +26,6 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-pub use self::counts::Counts;
 use crate::{access::Tls, health, status::NodeView};
 
 /// Most connections at a time.
@@ -73,7 +70,7 @@ async fn serve_one(stream: TcpStream, source: Source) {
         async move { Ok::<_, Infallible>(answer(&source, request.uri().path()).await) }
     });
     let serving = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
-    let _ = timeout(ANSWERED_WITHIN, serving).await; // Whoever asked will ask again.
+    let _ = timeout(ANSWERED_WITHIN, serving).await; // The client will ask again.
 }
 
 async fn answer(source: &Source, path: &str) -> Response<String> {

@@ -1,4 +1,4 @@
-//! What is counted as it happens, because no status has it.
+//! Counters for metrics that cannot be derived from the status of a node.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,7 +11,7 @@ use crate::group::{Outcome, Refused, Reply};
 
 /// How often something has happened since the start of the process.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub(crate) struct Counts {
     leader_changes: AtomicU64,
     failed_proposals: AtomicU64,
     stale_leases: AtomicU64,
@@ -46,7 +46,7 @@ impl Counts {
     }
 
     /// The name of each count, what it is, and its value.
-    pub(super) fn all(&self) -> [(&'static str, &'static str, u64); 3] {
+    pub(crate) fn all(&self) -> [(&'static str, &'static str, u64); 3] {
         [
             ("raftdeck_server_leader_changes_seen", "Changes to another leader", &self.leader_changes),
             (

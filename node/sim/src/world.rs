@@ -1,0 +1,73 @@
+//! What a scenario needs from a cluster, simulated or real.
+
+use std::collections::BTreeMap;
+
+use raftdeck_raft::NodeId;
+use raftdeck_shared::wire;
+use thiserror::Error;
+
+use crate::{
+    scenario::{Command, RequestState},
+    violation::Violation,
+};
+
+/// The state of each node; `None` if it is down.
+pub type Nodes = BTreeMap<NodeId, Option<wire::NodeStatus>>;
+
+/// The answer to a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Answer {
+    pub state: RequestState,
+    /// Equal for equal answers.
+    pub reply: String,
+}
+
+/// Why a command stops a scenario.
+#[derive(Debug, Error)]
+pub enum Stop {
+    #[error("{0}")]
+    Violation(Violation),
+    #[error("{0}")]
+    Unexpected(String),
+}
+
+impl From<Violation> for Stop {
+    fn from(violation: Violation) -> Stop {
+        Stop::Violation(violation)
+    }
+}
+
+/// A cluster on which scenarios run, simulated or real. A `Player` runs the commands that are the same on both.
+pub trait World {
+    /// Runs a command that is about the cluster. Returns what it prints, and the events that it caused.
+    ///
+    /// # Errors
+    /// It cannot be carried out.
+    fn act(&mut self, command: &Command) -> Result<Vec<String>, Stop>;
+
+    /// Lets time pass until something happens, at most until this time. Returns the events.
+    ///
+    /// # Errors
+    /// The cluster broke a law.
+    fn pass(&mut self, until_us: u64) -> Result<Vec<String>, Stop>;
+
+    /// The time since the start.
+    fn now_us(&self) -> u64;
+
+    /// The state of each node.
+    fn nodes(&mut self) -> Nodes;
+
+    /// The answer to the request with this number, if there is one yet.
+    fn answer(&mut self, client: u64) -> Option<Answer>;
+
+    /// When the answer came, if that is known better than from looking at it again and again.
+    fn answered_us(&self, _client: u64) -> Option<u64> {
+        None
+    }
+
+    /// Does what is needed to make a node the leader: its term begins soon.
+    ///
+    /// # Errors
+    /// It cannot be asked to.
+    fn lead(&mut self, node: NodeId, leader: Option<NodeId>) -> Result<(), Stop>;
+}
