@@ -27,7 +27,7 @@ use raftdeck_shared::{
 };
 use thiserror::Error;
 use tokio::{net::TcpListener, sync::watch};
-use tracing::info;
+use tracing::{debug, info};
 
 use crate::{
     access::{Gate, Tls, audit::Audit},
@@ -58,6 +58,9 @@ const LAST_ANSWERS_MAX: Duration = Duration::from_millis(50);
 
 /// Interval at which a node checks that its files still exist.
 const FILES_CHECKED_EVERY: Duration = Duration::from_secs(1);
+
+/// Shortest interval between two generations of the data directory.
+const GENERATION_EVERY: Duration = Duration::from_secs(1);
 
 /// The share of the memory that live jobs may take. The rest is for the log, messages, caches and the programs of jobs.
 const LIVE_PERCENT: u64 = 40;
@@ -152,6 +155,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let links = Arc::new(Links::new(Arc::clone(&faults), Arc::clone(&observer), Arc::clone(&free_space)));
     tokio::spawn(Arc::clone(&free_space).watch());
     let (handle, inbox) = handle::channel();
+    tokio::spawn(advance_generations(directory.clone(), storage_id.clone(), handle.pulse()));
     let me = Me {
         cluster_id: cluster.cluster_id.clone(),
         node: node.id,
@@ -328,5 +332,17 @@ async fn files_replaced(directory: Directory) -> StorageError {
         if let Err(error) = directory.check() {
             return error;
         }
+    }
+}
+
+/// Advances the generation of the data directory after its log or term has changed. Ends with the node.
+async fn advance_generations(directory: Directory, storage_id: String, mut pulse: watch::Receiver<handle::Pulse>) {
+    while pulse.changed().await.is_ok() {
+        let (directory, storage_id) = (directory.clone(), storage_id.clone());
+        let advancing = tokio::task::spawn_blocking(move || storage::advance_generation(&directory, &storage_id));
+        if let Ok(Err(error)) = advancing.await {
+            debug!("cannot advance the generation of the data directory: {error}");
+        }
+        tokio::time::sleep(GENERATION_EVERY).await;
     }
 }

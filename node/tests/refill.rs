@@ -298,10 +298,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// A cluster in which one directory was replaced by an old copy, which elected another leader together with a node that was
-/// down; and the node that missed this. The second leader may have the term of the first, because the copy has lost its vote.
-/// `None` if that is not as wanted.
-async fn two_histories(in_one_term: bool) -> Option<(Cluster, usize)> {
+/// A stopped cluster in which `restored` and `misled` acknowledged jobs while `leader` was down. Then the directory of `restored`
+/// was replaced by a copy from before. Returns `[leader, restored, misled]`, and the term of these jobs.
+async fn with_old_copy() -> (Cluster, [usize; 3], u64) {
     // No log is compacted, because a snapshot would hide the difference.
     let mut cluster = Cluster::start(1_000).await;
     let leader = cluster.leader().await.unwrap();
@@ -321,6 +320,27 @@ async fn two_histories(in_one_term: bool) -> Option<(Cluster, usize)> {
     cluster.kill(misled);
     fs::remove_dir_all(&data).unwrap();
     copy(&old, &data);
+    (cluster, [leader, restored, misled], term)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_copy_of_a_directory_does_not_vote_and_is_refilled() {
+    let (mut cluster, [leader, restored, misled], _) = with_old_copy().await;
+    let before = fs::read_to_string(cluster.data(restored).with_extension("id")).unwrap();
+    cluster.up(restored);
+    cluster.up(leader);
+    cluster.until(restored, "a new member", |s| s.storage_id != before.trim()).await;
+    cluster.up(misled);
+    cluster.until(restored, "all acknowledged jobs", |s| s.live_jobs == 3).await;
+    cluster.equal(misled, restored).await;
+}
+
+/// A cluster in which an undetected old copy elected another leader together with a node that was down; and the node that missed
+/// this. The second leader may have the term of the first, because the copy has lost its vote. `None` if that is not as wanted.
+async fn two_histories(in_one_term: bool) -> Option<(Cluster, usize)> {
+    let (mut cluster, [leader, restored, misled], term) = with_old_copy().await;
+    // As after a snapshot of the whole machine was restored.
+    fs::remove_file(cluster.data(restored).with_extension("generation")).unwrap();
     cluster.up(restored);
     cluster.up(leader);
     cluster.submit(4, 2).await;

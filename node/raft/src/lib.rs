@@ -64,8 +64,7 @@
 //! - Entries are held in memory until they are compacted.
 //! - A member is bound to its data directory when a leader first hears from it. A disk that is lost before that goes
 //!   unnoticed.
-//! - An old copy of a whole directory has lost votes and entries without a trace. The host notices it only when the
-//!   states of the nodes differ.
+//! - An old copy of a whole directory has lost votes and entries without a trace. The host must detect it.
 //! - There are no leader leases: a read costs a round of heartbeats, which all waiting reads share.
 //!
 //! `PITFALLS.md` lists the bugs of other implementations and the tests which show that this one does not have them.

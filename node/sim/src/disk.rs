@@ -10,7 +10,7 @@ use raftdeck_node::{
     codec::membership::storage_id,
     group::{Changes, Input, Machine},
     storage::{
-        self, Identity, JobFilter, LOG, LogStore, StateStore, StorageError,
+        self, Files as _, GENERATION, Identity, JobFilter, LOG, LogStore, StateStore, StorageError,
         snapshot::{self, Sealed},
     },
 };
@@ -18,7 +18,7 @@ use raftdeck_raft::{GroupId, Index, LogStart, NodeId, Restart, SnapshotTask, Sto
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
 
-use crate::vfs::{Drive, Survivors};
+use crate::vfs::{Drive, Image, Survivors};
 
 /// A write of a few entries takes at most this many operations.
 const OPERATIONS_MAX: u64 = 24;
@@ -50,6 +50,8 @@ pub(crate) struct Disk {
     held: Holds,
     /// Replaced rows of the log, as they were.
     replaced: BTreeMap<Index, Vec<Value>>,
+    /// A copy of the data directory from before the last start.
+    old_copy: Image,
 }
 
 /// The terms of the entries on a disk.
@@ -83,6 +85,7 @@ impl Disk {
             holds: Holds::default(),
             held: Holds::default(),
             replaced: BTreeMap::new(),
+            old_copy: Image::new(),
         }
     }
 
@@ -94,7 +97,13 @@ impl Disk {
     pub(crate) fn start(&mut self) -> Result<Started, StorageError> {
         self.open = None;
         self.drive.reopen();
+        let (copy, id, generation) = (self.drive.save(), self.drive.storage_id(), self.drive.last_generation());
         let opened = storage::open(&self.drive, GroupId::FIRST, &self.identity)?;
+        // A node can recognize only a copy that has its storage id and an intact generation, which it has advanced since.
+        let is_recognizable = id.ok().flatten().as_ref() == Some(&opened.found.storage_id)
+            && copy.get(GENERATION) == generation.as_ref().ok()
+            && self.drive.last_generation().ok() != generation.ok();
+        self.old_copy = if is_recognizable { copy } else { Image::new() };
         let found = opened.found;
         let start = (found.start.index, found.start.term);
         self.holds = Holds { start, terms: found.entries.iter().map(|e| e.term).collect() };
@@ -109,6 +118,11 @@ impl Disk {
         let applied = Index(opened.machine.applied());
         let restart = Restart { hard: found.hard, start: found.start, entries: found.entries, applied };
         Ok(Started { storage, restart, machine: opened.machine, joins: found.joins })
+    }
+
+    /// Replaces the data directory by a copy from before the last start, or empties it if there is none.
+    pub(crate) fn restore_old_copy(&self) {
+        self.drive.restore(&self.old_copy);
     }
 
     fn opened(&mut self) -> &mut Open {

@@ -64,6 +64,8 @@ pub(crate) fn inject(cluster: &mut Cluster, plan: &Plan, seed: u64, number: u32)
             }
             damage(cluster, kind, any, rng);
         }
+        Kind::RestoreCopy if cluster.may_damage(any) => cluster.restore_old_copy(any),
+        Kind::RestoreCopy => return Ok(Injected::Nothing),
         Kind::IsolateLeader => others().for_each(|id| cluster.cut(leader, id)),
         Kind::DeafLeader => others().for_each(|id| cluster.cut_one_way(id, leader, Traffic::All)),
         Kind::MuteLeader => others().for_each(|id| cluster.cut_one_way(leader, id, Traffic::All)),

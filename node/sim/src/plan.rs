@@ -33,6 +33,7 @@ pub(crate) enum Kind {
     CutFile,
     WipeDisk,
     LoseDisk,
+    RestoreCopy,
     ClockJump,
     ClockRate,
     Transfer,
@@ -43,7 +44,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 27] = [
+    pub(crate) const ALL: [Kind; 28] = [
         Kind::Crash,
         Kind::CrashAll,
         Kind::CrashLeader,
@@ -71,6 +72,7 @@ impl Kind {
         Kind::RemoveNode,
         Kind::ReplaceVoters,
         Kind::Compact,
+        Kind::RestoreCopy,
     ];
 
     pub(crate) fn action(self) -> ActionKind {
@@ -81,6 +83,7 @@ impl Kind {
             | Kind::CorruptDisk
             | Kind::CutFile
             | Kind::WipeDisk
+            | Kind::RestoreCopy
             | Kind::LoseDisk => ActionKind::Kill,
             Kind::Pause
             | Kind::PauseLeader
@@ -138,6 +141,7 @@ impl Kind {
             Kind::CutFile => "cut-file",
             Kind::WipeDisk => "wipe-disk",
             Kind::LoseDisk => "lose-disk",
+            Kind::RestoreCopy => "restore-copy",
             Kind::ClockJump => "clock-jump",
             Kind::ClockRate => "clock-rate",
             Kind::Transfer => "transfer",
@@ -158,6 +162,9 @@ const RESET_STREAM: u64 = 13 << 32;
 
 /// Selects the random numbers that decide on forged messages.
 const FORGERY_STREAM: u64 = 14 << 32;
+
+/// One seed in so many restores old copies. This is not drawn, so that the other seeds stay as they were.
+const RESTORE_COPY_EVERY: u64 = 11;
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]
@@ -187,7 +194,11 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) fn draw(rng: &mut StdRng, seed: u64) -> Plan {
         let share = rng.random_range(0.2..0.9);
-        let kinds = Kind::ALL.into_iter().filter(|_| rng.random_bool(share)).collect();
+        let is_drawn = |kind: &Kind| match kind {
+            Kind::RestoreCopy => seed.is_multiple_of(RESTORE_COPY_EVERY),
+            _ => rng.random_bool(share),
+        };
+        let kinds = Kind::ALL.into_iter().filter(is_drawn).collect();
         let slow = if rng.random_bool(0.1) { rng.random_range(20_000..150_000) } else { rng.random_range(300..20_000) };
         let mut sometimes = |most: f64| if rng.random_bool(0.5) { rng.random_range(0.0..most) } else { 0.0 };
         let conditions = NetworkConditions {

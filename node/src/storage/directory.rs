@@ -15,7 +15,7 @@ use std::{
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
-    INSTALLING, LOG, MARK, STATE,
+    GENERATION, INSTALLING, LOG, MARK, STATE,
     error::StorageError,
     mark::{FileMark, MarkFile},
 };
@@ -84,6 +84,18 @@ pub trait Files: Send + Sync + fmt::Debug {
     /// # Errors
     /// The id file cannot be written.
     fn set_storage_id(&self, storage_id: &str) -> io::Result<()>;
+
+    /// Reads the generation file beside the directory; empty if there is none.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    fn last_generation(&self) -> io::Result<Vec<u8>>;
+
+    /// Replaces the content of the generation file beside the directory. A crash may undo or tear the write.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    fn set_last_generation(&self, record: &[u8]) -> io::Result<()>;
 }
 
 /// Device and inode number: they identify a file, whatever its name.
@@ -122,6 +134,8 @@ impl Directory {
             }
         }
         let _ = self.remove(MARK);
+        let _ = self.remove(GENERATION);
+        let _ = fs::remove_file(self.generation_file());
         let _ = fs::remove_file(&self.id_file);
         let _ = fs::remove_dir(&self.path); // Not if it has other files.
     }
@@ -154,6 +168,10 @@ impl Directory {
     fn inodes(&self) -> io::Result<[Inode; 3]> {
         let inode = |name| fs::metadata(self.path.join(name)).map(|m| (m.dev(), m.ino()));
         Ok([inode(LOG)?, inode(MARK)?, inode(STATE)?])
+    }
+
+    fn generation_file(&self) -> PathBuf {
+        self.id_file.with_extension(GENERATION)
     }
 
     fn sync_names(&self) -> io::Result<()> {
@@ -244,6 +262,20 @@ impl Files for Directory {
         file.sync_all()?;
         fs::rename(&next, &self.id_file)?;
         fs::File::open(self.id_file.parent().unwrap_or(Path::new("/")))?.sync_all()
+    }
+
+    fn last_generation(&self) -> io::Result<Vec<u8>> {
+        match fs::read(self.generation_file()) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            read => read,
+        }
+    }
+
+    fn set_last_generation(&self, record: &[u8]) -> io::Result<()> {
+        // In place, so that a process that is killed now leaves no empty file.
+        let mut file = fs::OpenOptions::new().write(true).create(true).truncate(false).open(self.generation_file())?;
+        file.write_all(record)?;
+        file.set_len(record.len() as u64)
     }
 }
 

@@ -2,14 +2,16 @@
 //!
 //! ```text
 //! DATA/log.db        the log, term and vote      written before any vote or acknowledgement is sent
-//! DATA/mark          how far log.db must reach   written after log.db and before any acknowledgement is sent
+//! DATA/mark          how far log.db must reach   synced before any vote, and soon after each acknowledgement
 //! DATA/state.db      the state machine           follows with a delay; the log after it has the rest
 //! DATA/snapshot.db   a copy of state.db          sent to followers that lag; removed at the next start
 //! DATA/backup.db     a copy of state.db          being sent as a backup
 //! DATA/incoming.db   a snapshot being received   the file `incoming` says which one
-//! DATA/reserve      disk space for a start on a full disk: see `free_space`
+//! DATA/generation    a counter                   advances while the node runs
+//! DATA/reserve       disk space for a start on a full disk: see `free_space`
 //! DATA/*.damaged     files that were replaced    the newest of each name, for inspection
 //! DATA.id            the id of this directory    shows whether the directory was emptied or exchanged
+//! DATA.generation    the same counter            shows whether the directory is an old copy
 //! ```
 //!
 //! | file | idea |
@@ -17,6 +19,7 @@
 //! | `opening` | decides how a node starts from its files: as it stopped, damaged, or as a new member |
 //! | `log_store`, `log_read` | writes the log, and reads it at the start |
 //! | `mark` | how far the log must reach |
+//! | `generation` | detects an old copy of the directory |
 //! | `state_store`, `job_store` | the state database: small tables, and jobs |
 //! | `deletion` | how long finished jobs are kept |
 //! | `snapshot` | copies of the state database, sent and received |
@@ -36,14 +39,14 @@
 //! Each database has one connection and one thread ([`tokio_rusqlite`]), called once for each batch. The functions here
 //! take a `&mut Connection` or [`Files`] and block. The simulator calls the same functions.
 //!
-//! Caveats: a node does not notice when its whole directory is replaced by an older copy, until its state differs from
-//! that of the others. Finished jobs are checked when they are read and when a snapshot is made, not at the start.
+//! Caveat: finished jobs are checked when they are read and when a snapshot is made, not at the start.
 
 pub mod backup;
 mod checksum;
 mod deletion;
 mod directory;
 mod error;
+mod generation;
 mod job_store;
 mod log_read;
 mod log_store;
@@ -59,6 +62,7 @@ use std::fmt;
 pub use deletion::JobRetention;
 pub use directory::{Directory, Files};
 pub use error::StorageError;
+pub use generation::advance_generation;
 pub use job_store::{JobFilter, JobPart};
 pub use log_store::{Found, LogStore};
 pub use mark::{FileMark, Mark, MarkFile};
@@ -70,6 +74,8 @@ pub use state_store::StateStore;
 pub const LOG: &str = "log.db";
 /// How far the log must reach.
 pub const MARK: &str = "mark";
+/// A counter that shows whether the directory is an old copy.
+pub const GENERATION: &str = "generation";
 /// The state machine.
 pub const STATE: &str = "state.db";
 /// A snapshot that becomes the state machine.

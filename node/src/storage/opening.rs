@@ -11,7 +11,7 @@
 //! | the state database is corrupt or too old, and the log was compacted | empty, and damaged up to the last entry that it is known to have had |
 //! | the state database is missing, because an earlier run found it corrupt ([`StateStore::persist`]) | as with a corrupt one |
 //! | the last entry of the state database is not in the log | with a log that begins after the state database; damaged, unless the mark ends there too or a snapshot had just been installed |
-//! | the mark is missing or unreadable, the directory was emptied, or the state differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
+//! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
 //! | the files belong to another node or cluster, or are in use | not at all: this is an error |
 //!
 //! Term and vote are taken from the mark or the log, whichever has the higher term. The mark is on disk before any vote
@@ -32,9 +32,10 @@ use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
 use tracing::warn;
 
 use super::{
-    Identity, LOG, MARK, STATE,
+    GENERATION, Identity, LOG, MARK, STATE,
     directory::{Directory, Files, put_aside},
     error::StorageError,
+    generation::{advance_generation, is_old_copy},
     log_read::{Beginning, LogRead, Owner, read_log},
     log_store::{Found, LogStore},
     mark::{LogEnd, Mark, Reading},
@@ -92,6 +93,14 @@ pub(super) struct Plan {
 /// # Errors
 /// The files belong to another node or are in use, or the disk fails. Damage is not an error.
 pub fn open(files: &dyn Files, group: GroupId, identity: &Identity) -> Result<Opened, StorageError> {
+    let opened = open_files(files, group, identity)?;
+    if let Err(error) = advance_generation(files, &opened.found.storage_id) {
+        warn!("cannot advance the generation of the data directory: {error}");
+    }
+    Ok(opened)
+}
+
+fn open_files(files: &dyn Files, group: GroupId, identity: &Identity) -> Result<Opened, StorageError> {
     let is_new = is_new(files)?;
     let mark = files.mark()?; // Locks the directory.
     write_again(files)?;
@@ -131,6 +140,10 @@ pub fn open(files: &dyn Files, group: GroupId, identity: &Identity) -> Result<Op
         drop(log);
         return start_anew(files, group, identity, None, "no file has the storage id of this directory");
     };
+    if is_old_copy(files, &id).map_err(StorageError::io(GENERATION))? {
+        drop(log);
+        return start_anew(files, group, identity, Some(id), "the data directory is an old copy");
+    }
     let state = open_state(files, &id)?;
     let plan = plan(&read, &marked, &state);
     if let Some(why) = &plan.why {

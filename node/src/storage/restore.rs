@@ -145,6 +145,8 @@ fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
 /// # Errors
 /// The directory is in use, or the disk fails. The call can be repeated.
 pub fn recover(files: &dyn Files, survivor: &Survivor, cluster_id: &str) -> Result<(), StorageError> {
+    // The operator has accepted that data may be lost, so an old copy is good enough.
+    files.set_last_generation(&[]).map_err(StorageError::io("data directory"))?;
     let mut opened = open(files, GroupId::FIRST, &survivor.identity)?;
     // From now on, no node of the old cluster can reach this one.
     move_to_cluster(&opened.log, cluster_id)?;

@@ -88,6 +88,14 @@ impl Files for Failing {
     fn set_storage_id(&self, storage_id: &str) -> io::Result<()> {
         self.files.set_storage_id(storage_id)
     }
+
+    fn last_generation(&self) -> io::Result<Vec<u8>> {
+        self.files.last_generation()
+    }
+
+    fn set_last_generation(&self, record: &[u8]) -> io::Result<()> {
+        self.files.set_last_generation(record)
+    }
 }
 
 /// Each kind of write is interrupted before each of its writes of the mark.

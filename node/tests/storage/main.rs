@@ -5,6 +5,7 @@ mod crash;
 mod deleted;
 mod flips;
 mod home;
+mod old_copy;
 mod paused;
 mod release;
 mod sessions;

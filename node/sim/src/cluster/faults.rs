@@ -148,6 +148,13 @@ impl Cluster {
         self.drive(id)
     }
 
+    /// Ends a node's process and replaces its data directory by an old copy.
+    pub(crate) fn restore_old_copy(&mut self, id: NodeId) {
+        if self.damage(id, false).is_some() {
+            self.nodes[&id].disk.restore_old_copy();
+        }
+    }
+
     /// Records that a node's disk is damaged. It has recovered when it has everything that is committed now.
     pub(super) fn note_damage(&mut self, id: NodeId, by_corruption: bool) {
         self.damaged = Some(id);

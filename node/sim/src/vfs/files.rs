@@ -97,4 +97,16 @@ impl Files for Drive {
             Ok(())
         })
     }
+
+    fn last_generation(&self) -> io::Result<Vec<u8>> {
+        self.with(|shared, _| Ok(shared.generation_file.clone()))
+    }
+
+    fn set_last_generation(&self, record: &[u8]) -> io::Result<()> {
+        self.with(|shared, run| {
+            shared.begin(Operation::Write, "generation file", run)?;
+            shared.generation_file = record.into();
+            Ok(())
+        })
+    }
 }

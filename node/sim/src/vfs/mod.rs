@@ -86,6 +86,7 @@ impl Drive {
             bytes_max: None,
             seed,
             id_file: None,
+            generation_file: Vec::new(),
         })
     }
 
@@ -210,6 +211,7 @@ impl Drive {
     pub fn lose(&self) {
         self.wipe();
         self.shared().id_file = None;
+        self.shared().generation_file.clear();
     }
 
     /// All files as a reader sees them.

@@ -49,6 +49,8 @@ pub(super) struct Shared {
     pub(super) seed: u64,
     /// Stored beside the data directory: the storage id of the directory that was once here.
     pub(super) id_file: Option<String>,
+    /// Also beside it: the last generation of that directory.
+    pub(super) generation_file: Vec<u8>,
 }
 
 pub(super) fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
