@@ -46,7 +46,7 @@ use crate::{
     runtime::{disk::Disk, driver::Driver, handle},
     service_manager,
     status::NodeView,
-    storage::{self, Directory, Found, Identity, JobRetention, Opened, StorageError},
+    storage::{self, Directory, Found, Identity, Opened, StorageError},
     transport::{self, Links, Me, Outbox, Receiver, UnknownStreams},
 };
 
@@ -127,10 +127,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let Found { storage_id, hard, start, entries, joins } = found;
     let end = start.index.0 + entries.len() as u64;
     info!("log begins after {}, ends at {end}, {}, state as of {}", start.index, hard.term, machine.applied());
-    state_store.retention = JobRetention {
-        jobs: cluster.jobs.keep_finished,
-        age_ms: u64::from(cluster.jobs.keep_finished_days) * 24 * 60 * 60 * 1000,
-    };
+    state_store.retention = Arc::new(cluster.jobs.clone());
     let live_bytes_max = memory::limit_bytes().map_or(LIVE_BYTES_MAX, |bytes| bytes / 100 * LIVE_PERCENT);
     machine.take_settings(&State { jobs: Jobs::with_live_bytes_max(live_bytes_max), ..State::default() });
     let audit = Audit::open(&data).map_err(|source| {

@@ -26,6 +26,9 @@
 //! keep_finished = 1000000      # finished jobs are deleted when there are more,
 //! keep_finished_days = 7       # or after this time
 //!
+//! [jobs.queues.audit]          # a queue with limits of its own
+//! keep_finished_days = 365
+//!
 //! [keys]
 //! keep_changes = 100000        # older versions of keys are compacted
 //!
@@ -66,7 +69,9 @@ mod settings;
 
 pub use address::{Address, check_address};
 pub use given::{Given, SETTINGS, SWITCH};
-pub use settings::{DiskSettings, ExecutorSettings, JobSettings, KeySettings, LogSettings, Timing, TlsSettings};
+pub use settings::{
+    DiskSettings, ExecutorSettings, JobSettings, KeySettings, LogSettings, QueueSettings, Timing, TlsSettings,
+};
 
 /// The handlers that every node runs without a line in the cluster file.
 pub const BUILT_IN_HANDLERS: [&str; 3] = ["echo", "fail", "sleep"];
@@ -76,6 +81,9 @@ pub const BENCH_HANDLER: &str = "bench";
 
 /// Most members of one cluster: more would only make every write slower.
 pub const NODES_MAX: usize = 63;
+
+/// Most queues under `[jobs.queues]`. Each costs one more pass over the finished jobs.
+const QUEUE_RULES_MAX: usize = 64;
 
 /// How an address that other machines can reach becomes valid.
 pub const ALLOWS_REMOTE: &str = "that needs [tls], or both allow_remote = true and allow_plaintext = true";
@@ -422,6 +430,20 @@ impl ClusterFile {
         }
         if self.jobs.keep_finished == 0 || self.jobs.keep_finished_days == 0 {
             at("keep_finished", "keep_finished = 0: the result of a job could not be read".into());
+        }
+        if self.jobs.queues.len() > QUEUE_RULES_MAX {
+            at(
+                "jobs.queues",
+                format!("{} queues under [jobs.queues], the limit is {QUEUE_RULES_MAX}", self.jobs.queues.len()),
+            );
+        }
+        for (name, queue) in &self.jobs.queues {
+            let header = format!("queues.{name}");
+            if let Err(invalid) = raftdeck_jobs::check_queue_name(name) {
+                at(name, invalid.to_string());
+            } else if queue.keep_finished == Some(0) || queue.keep_finished_days == Some(0) {
+                at(&header, format!("queue {name}: expected keep_finished and keep_finished_days of 1 or more, got 0"));
+            }
         }
         if self.keys.keep_changes == 0 {
             at("keep_changes", "keep_changes = 0: a watch could not continue after a short interruption".into());

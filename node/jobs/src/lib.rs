@@ -104,5 +104,5 @@ pub use recent::{MissingRecent, Recent};
 pub use schedule::{CatchUp, ClockChange, Cron, Fire, Overlap, Schedule, ScheduleState, Zone};
 pub use state::{JobState, UnknownState};
 pub use unique::{IfExists, Unique, Until};
-pub use validation::Invalid;
+pub use validation::{Invalid, check_queue_name};
 pub use withdrawn::Withdrawn;

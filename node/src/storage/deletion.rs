@@ -4,20 +4,25 @@
 //! what the sums of deleted jobs need, so a step finds the next jobs without a search and without their records. A purge
 //! stays in the table `purges` until it has seen all jobs that finished before it; reads leave out its jobs until then.
 //!
-//! What is deleted follows from the log and from the settings of the cluster file. When it is deleted does not matter: no
+//! Each node deletes by itself, by the rules of `retention`. Nodes need not agree on when a job is deleted: no
 //! reply of the state machine depends on the records of finished jobs.
 
+use std::sync::Arc;
+
 use raftdeck_jobs::{FinishedJobs, Job, JobState, Meta, Withdrawn};
+use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::{
     params,
-    rusqlite::{self, Connection, OptionalExtension as _, types::Value},
+    rusqlite::{self, Connection, OptionalExtension as _},
 };
 
-/// Most jobs that one step looks at. A step takes about as long as the write that it follows.
+use super::retention;
+
+/// A step looks at so many jobs more than have just finished, so deletion keeps up with any rate.
 const STEP_JOBS: usize = 2_000;
 
-/// A step ends when the records that it deleted have this size.
-const STEP_BYTES: i64 = 16 << 20;
+/// A step deletes at most so many bytes more than the jobs have that just finished.
+const STEP_BYTES: usize = 16 << 20;
 
 /// Most free pages that one step returns to the file system.
 const STEP_PAGES: u32 = 1_000;
@@ -25,30 +30,25 @@ const STEP_PAGES: u32 = 1_000;
 /// Free pages that always stay in the file, for the next jobs.
 const SPARE_PAGES: i64 = 2_500;
 
-/// How many finished jobs are kept, and for how long. The jobs that finished first are deleted first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JobRetention {
-    pub jobs: u64,
-    /// In log time.
-    pub age_ms: u64,
-}
-
-impl Default for JobRetention {
-    fn default() -> JobRetention {
-        JobRetention { jobs: 1_000_000, age_ms: 7 * 24 * 60 * 60 * 1000 }
-    }
-}
-
-/// A part of `finish_order`, from its beginning or from where the last step ended.
-struct Sweep {
+/// One pass over a part of `finish_order`.
+struct Sweep<'a> {
+    /// The position of the last job that was looked at.
     after_seq: i64,
-    /// It ends before the first job that finished after both of these.
-    upto_seq: i64,
+    /// Selects the jobs to delete by their queue and the number of their state.
+    matches: &'a dyn Fn(&str, u8) -> bool,
+    /// The sweep deletes the jobs that finished before this time ...
     before_ms: i64,
-    /// `Null` for every queue.
-    queue: Value,
-    /// `Null` for every state.
-    state: Value,
+    /// ... and at least so many.
+    surplus: u64,
+}
+
+/// What a step may still do.
+#[derive(Clone, Copy)]
+struct Budget {
+    /// Jobs to look at.
+    jobs: usize,
+    /// Bytes of records to delete.
+    bytes: usize,
 }
 
 /// Makes the tables, and enters the jobs that an earlier release wrote.
@@ -114,67 +114,83 @@ pub(super) fn purges(conn: &Connection) -> rusqlite::Result<Vec<FinishedJobs>> {
 }
 
 /// Deletes the next jobs, and returns free pages to the file system: all of them, or those beyond what the next jobs need.
-/// Returns whether there were any.
-pub(super) fn step(tx: &Connection, keep: JobRetention, meta: &Meta, returns_all: bool) -> rusqlite::Result<bool> {
-    let mut left = STEP_JOBS;
-    let over = Sweep {
-        after_seq: 0,
-        upto_seq: meta.finish_seq.saturating_sub(keep.jobs).cast_signed(),
-        before_ms: meta.now_ms.saturating_sub(keep.age_ms).cast_signed(),
-        queue: Value::Null,
-        state: Value::Null,
-    };
-    sweep(tx, &over, &mut left)?;
-    while left > 0
-        && let Some((id, purge)) = first_purge(tx)?
-    {
-        match sweep(tx, &purge, &mut left)? {
-            Some(seq) => {
-                tx.prepare_cached("update purges set after_seq = ? where id = ?")?.execute([seq, id])?;
-                break;
-            }
-            None => tx.prepare_cached("delete from purges where id = ?")?.execute([id])?,
+/// Returns whether there were any. `written` are the jobs that the same transaction has written.
+pub(super) fn step(
+    tx: &Connection,
+    keep: &JobSettings,
+    meta: &Meta,
+    written: &[Arc<Job>],
+    returns_all: bool,
+) -> rusqlite::Result<bool> {
+    let mut budget = Budget { jobs: STEP_JOBS, bytes: STEP_BYTES };
+    for job in written.iter().filter(|job| job.state.is_final()) {
+        budget.jobs += 1;
+        budget.bytes += job.payload.len() + job.result.len();
+    }
+    continue_purges(tx, budget)?;
+    let stored = meta.finish_seq.saturating_sub(deleted(tx)?.0);
+    for rule in retention::rules(tx, keep, stored)? {
+        let mut sweep = Sweep {
+            after_seq: rule.after_seq,
+            matches: &|queue, _| rule.covers(queue),
+            before_ms: meta.now_ms.saturating_sub(rule.age_ms).cast_signed(),
+            surplus: rule.surplus,
         };
+        let mut budget = budget;
+        sweep.run(tx, &mut budget)?;
+        rule.continue_after(tx, sweep.after_seq)?;
     }
     shrink(tx, returns_all)
 }
 
-fn first_purge(tx: &Connection) -> rusqlite::Result<Option<(i64, Sweep)>> {
-    let sql = "select id, queue, state, before_ms, after_seq from purges order by id limit 1";
-    let purge = tx.prepare_cached(sql)?.query_row([], |row| {
-        let (queue, state, before_ms, after_seq) = (row.get(1)?, row.get(2)?, row.get(3)?, row.get(4)?);
-        Ok((row.get(0)?, Sweep { after_seq, upto_seq: 0, before_ms, queue, state }))
-    });
-    purge.optional()
+fn continue_purges(tx: &Connection, mut budget: Budget) -> rusqlite::Result<()> {
+    type Row = (i64, Option<String>, Option<u8>, i64, i64);
+    let mut first =
+        tx.prepare_cached("select id, queue, state, before_ms, after_seq from purges order by id limit 1")?;
+    while let Some((id, queue, state, before_ms, after_seq)) =
+        first.query_row([], |row| Row::try_from(row)).optional()?
+    {
+        let matches =
+            &|q: &str, s| queue.as_ref().is_none_or(|queue| queue == q) && state.is_none_or(|state| state == s);
+        let mut sweep = Sweep { after_seq, matches, before_ms, surplus: 0 };
+        if !sweep.run(tx, &mut budget)? {
+            tx.prepare_cached("update purges set after_seq = ? where id = ?")?.execute([sweep.after_seq, id])?;
+            break;
+        }
+        tx.prepare_cached("delete from purges where id = ?")?.execute([id])?;
+    }
+    Ok(())
 }
 
-/// Looks at up to `left` jobs and deletes those that match. Returns the last one if there are more to look at.
-fn sweep(tx: &Connection, which: &Sweep, left: &mut usize) -> rusqlite::Result<Option<i64>> {
-    // The order of a cross join is the order of the tables, so only rows that are looked at are read.
-    let mut select = tx.prepare_cached(
-        "select seq, at_ms, job, digest, queue = ifnull(?, queue) and state = ifnull(?, state), length(record)
-         from finish_order cross join finished on finished.id = finish_order.job where seq > ? order by seq",
-    )?;
-    let mut rows = select.query(params![which.queue, which.state, which.after_seq])?;
-    let (mut gone, mut bytes, mut seq, mut has_more) = (Vec::new(), 0, which.after_seq, false);
-    while let Some(row) = rows.next()? {
-        let (next, at_ms): (i64, i64) = (row.get(0)?, row.get(1)?);
-        if next > which.upto_seq && at_ms >= which.before_ms {
-            break;
+impl Sweep<'_> {
+    /// Deletes the jobs that match. Returns false if the budget ran out first.
+    fn run(&mut self, tx: &Connection, budget: &mut Budget) -> rusqlite::Result<bool> {
+        // The order of a cross join is the order of the tables, so only rows that are looked at are read.
+        let mut select = tx.prepare_cached(
+            "select seq, at_ms, job, digest, queue, state, length(record)
+             from finish_order cross join finished on finished.id = finish_order.job where seq > ? order by seq",
+        )?;
+        let mut rows = select.query([self.after_seq])?;
+        let (mut gone, mut is_complete) = (Vec::new(), true);
+        while let Some(row) = rows.next()? {
+            if gone.len() as u64 >= self.surplus && row.get::<_, i64>(1)? >= self.before_ms {
+                break;
+            }
+            if budget.jobs == 0 || budget.bytes == 0 {
+                is_complete = false;
+                break;
+            }
+            self.after_seq = row.get(0)?;
+            budget.jobs -= 1;
+            if (self.matches)(row.get_ref(4)?.as_str().unwrap_or_default(), row.get(5)?) {
+                gone.push((self.after_seq, row.get(2)?, row.get::<_, i64>(3)?.cast_unsigned()));
+                budget.bytes = budget.bytes.saturating_sub(row.get::<_, u32>(6)? as usize);
+            }
         }
-        if *left == 0 || bytes >= STEP_BYTES {
-            has_more = true;
-            break;
-        }
-        (seq, *left) = (next, *left - 1);
-        if row.get(4)? {
-            gone.push((seq, row.get(2)?, row.get::<_, i64>(3)?.cast_unsigned()));
-            bytes += row.get::<_, i64>(5)?;
-        }
+        drop(rows);
+        delete(tx, &gone)?;
+        Ok(is_complete)
     }
-    drop(rows);
-    delete(tx, &gone)?;
-    Ok(has_more.then_some(seq))
 }
 
 /// Deletes jobs, given by their place, id and digest.

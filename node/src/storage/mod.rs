@@ -21,7 +21,7 @@
 //! | `mark` | how far the log must reach |
 //! | `generation` | detects an old copy of the directory |
 //! | `state_store`, `job_store` | the state database: small tables, and jobs |
-//! | `deletion` | how long finished jobs are kept |
+//! | `retention`, `deletion` | how long finished jobs are kept, and how they are deleted |
 //! | `snapshot` | copies of the state database, sent and received |
 //! | `backup` | copies of the state database as files of an operator |
 //! | `restore` | begins a new cluster with the state of a backup, or of the last node of another cluster |
@@ -53,13 +53,13 @@ mod log_store;
 mod mark;
 mod opening;
 pub mod restore;
+mod retention;
 pub mod snapshot;
 mod sqlite;
 mod state_store;
 
 use std::fmt;
 
-pub use deletion::JobRetention;
 pub use directory::{Directory, Files};
 pub use error::StorageError;
 pub use generation::advance_generation;

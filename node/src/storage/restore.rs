@@ -7,16 +7,19 @@
 //!
 //! A crash before the end leaves a directory with which no leader can be elected.
 
-use std::{collections::BTreeSet, io::Read};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Read,
+};
 
 use raftdeck_raft::{
     Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq,
 };
+use raftdeck_shared::cluster::JobSettings;
 
 use super::{
     INSTALLING, Identity, LOG, STATE,
     backup::{self, BackupError},
-    deletion::JobRetention,
     directory::{Directory, Files},
     error::StorageError,
     log_read::move_to_cluster,
@@ -30,7 +33,8 @@ use crate::group::{Command, Machine};
 pub const SKIPPED: u64 = 1_000_000_000;
 
 /// The settings of the new cluster say which jobs are deleted, once it runs.
-const KEEP_ALL: JobRetention = JobRetention { jobs: u64::MAX, age_ms: u64::MAX };
+const KEEP_ALL: JobSettings =
+    JobSettings { keep_finished: u64::MAX, keep_finished_days: u32::MAX, queues: BTreeMap::new() };
 
 /// What the directory of a node has, if that node is the only one left.
 #[derive(Clone, Debug)]
@@ -88,7 +92,7 @@ fn begin(opened: &mut Opened, term: Term, members: Membership) -> Result<(), Sto
     machine.skip(SKIPPED);
     let changes = machine.take_changes();
     let start = LogStart { index: Index(changes.applied), term, membership: members };
-    state_store.retention = KEEP_ALL;
+    state_store.retention = KEEP_ALL.into();
     state_store.write(state, &changes, &start)?;
     let hard = HardState { term, voted_for: None, damage: None };
     let from = start.index.next();

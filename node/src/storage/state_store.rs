@@ -15,6 +15,7 @@ use std::sync::Arc;
 use raftdeck_jobs::{Job, JobId, JobRecords, Meta};
 use raftdeck_machine::{Key, KeyKind, Persisted, Schema, TableChanges};
 use raftdeck_raft::{Index, LogStart, Membership, Term};
+use raftdeck_shared::cluster::JobSettings;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio_rusqlite::{
     params,
@@ -23,8 +24,7 @@ use tokio_rusqlite::{
 use tracing::warn;
 
 use super::{
-    STATE,
-    deletion::{self, JobRetention},
+    STATE, deletion,
     directory::{Files, put_aside},
     error::StorageError,
     job_store::{self, JobFilter, JobPart},
@@ -44,7 +44,7 @@ const SCHEMA: &str = "
 pub struct StateStore {
     storage_id: Arc<str>,
     /// How many finished jobs are kept.
-    pub retention: JobRetention,
+    pub retention: Arc<JobSettings>,
     /// Return the space of deleted jobs to the file system, instead of keeping some of it for the next jobs.
     pub returns_all_pages: bool,
 }
@@ -212,7 +212,7 @@ fn fail<T>(conn: &mut Connection, files: &dyn Files, error: StorageError) -> Res
 impl StateStore {
     /// The state database of this directory.
     pub(super) fn new(storage_id: &str) -> StateStore {
-        StateStore { storage_id: storage_id.into(), retention: JobRetention::default(), returns_all_pages: false }
+        StateStore { storage_id: storage_id.into(), retention: Arc::default(), returns_all_pages: false }
     }
 
     pub(super) fn storage_id(&self) -> &str {
@@ -244,7 +244,9 @@ impl StateStore {
             let error = StorageError::sqlite(STATE);
             let tx = conn.transaction().map_err(&error)?;
             let shrinks = match read_meta(&tx)? {
-                Some(meta) => deletion::step(&tx, self.retention, &meta, self.returns_all_pages).map_err(&error)?,
+                Some(meta) => {
+                    deletion::step(&tx, &self.retention, &meta, &[], self.returns_all_pages).map_err(&error)?
+                }
                 None => false,
             };
             tx.commit().map_err(&error)?;
@@ -274,7 +276,9 @@ impl StateStore {
         job_store::write(&tx, &changes.records)?;
         changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;
         self.write_meta(&tx, changes).map_err(&error)?;
-        let shrinks = deletion::step(&tx, self.retention, &changes.meta, self.returns_all_pages).map_err(&error)?;
+        let shrinks =
+            deletion::step(&tx, &self.retention, &changes.meta, &changes.records.jobs, self.returns_all_pages)
+                .map_err(&error)?;
         write_position(&tx, start, false).map_err(&error)?;
         tx.commit().map_err(&error)?;
         self.return_space(conn, shrinks)

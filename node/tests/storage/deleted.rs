@@ -1,14 +1,15 @@
 //! Deletion of finished jobs.
 
-use std::fs;
+use std::{fs, sync::Arc};
 
 use bytes::Bytes;
 use raftdeck_jobs::{Cancel, Delete, FinishedJobs, JobId, JobState, NewJob, Op, Submit};
 use raftdeck_machine::Call;
 use raftdeck_node::{
     group::Command,
-    storage::{Directory, JobFilter, JobRetention, Opened},
+    storage::{Directory, JobFilter, Opened},
 };
+use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 
 use crate::home::{Home, append, entries, finish, finish_jobs, start, write};
 
@@ -78,16 +79,62 @@ fn stored(node: &Opened) -> u64 {
     node.state.query_row("select count(*) from finished", [], |row| row.get::<_, i64>(0)).unwrap().cast_unsigned()
 }
 
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// Keeps so many jobs for a day, and for some queues another number of jobs and days.
+fn keep(keep_finished: u64, queues: &[(&str, u64, u32)]) -> Arc<JobSettings> {
+    let own = |&(name, jobs, days): &(&str, _, _)| {
+        (name.to_owned(), QueueSettings { keep_finished: Some(jobs), keep_finished_days: Some(days) })
+    };
+    Arc::new(JobSettings { keep_finished, keep_finished_days: 1, queues: queues.iter().map(own).collect() })
+}
+
+#[test]
+fn a_queue_with_its_own_rule_is_kept_apart() {
+    let home = Home::new();
+    let mut node = home.open();
+    let mut index = 0;
+    let mut finish_at = |node: &mut Opened, stamp_ms, first: u64, queues: &[&str]| {
+        let calls = (first..).zip(queues).flat_map(|(id, queue)| {
+            let jobs = vec![NewJob { queue: (*queue).into(), ..NewJob::default() }];
+            [Op::Submit(Submit { jobs }), Op::Cancel(Cancel { job: JobId(id) })]
+        });
+        index += 1;
+        node.machine.apply(
+            index,
+            &Command { stamp_ms, calls: calls.map(|op| Call { op: op.into(), session: None }).collect() },
+        );
+        node.state_store.write(&mut node.state, &node.machine.take_changes(), &start(index, 3)).unwrap();
+        listed(node)
+    };
+    node.state_store.retention = keep(2, &[("audit", 9, 30), ("noisy", 1, 1)]);
+    assert_eq!(finish_at(&mut node, 1, 1, &["audit", "a", "noisy", "noisy", "noisy"]), [5, 2, 1]);
+    assert_eq!(finish_at(&mut node, 1, 6, &["b", "a", "noisy"]), [8, 7, 6, 1]);
+    assert_eq!(finish_at(&mut node, 2 * DAY_MS, 9, &["noisy"]), [9, 1]);
+    node.state_store.retention = keep(2, &[("noisy", 1, 1)]);
+    assert_eq!(finish_at(&mut node, 2 * DAY_MS, 10, &[]), [9], "the general rule covers the queue audit now");
+    node.state_store.scrub(&mut node.state, &Directory::open(&home.data()).unwrap()).unwrap();
+}
+
+#[test]
+fn deletion_keeps_up_with_any_rate() {
+    let home = Home::new();
+    let mut node = home.open();
+    node.state_store.retention = keep(3, &[]);
+    finish_jobs(&mut node, 5_000);
+    assert_eq!(stored(&node), 3);
+}
+
 #[test]
 fn old_finished_jobs_are_deleted_by_number_and_age() {
     let home = Home::new();
     let mut node = home.open();
     append(&mut node, &[write(3, entries(1..=4, 3), 1)]);
-    node.state_store.retention = JobRetention { jobs: 3, age_ms: 1000 };
+    node.state_store.retention = keep(3, &[]);
     finish_jobs(&mut node, 5);
     assert_eq!(listed(&node), [5, 4, 3]);
     assert!(node.state_store.job(&node.state, JobId(2)).unwrap().is_none());
-    for (index, now_ms, left) in [(2, 1001, 3), (3, 1002, 0)] {
+    for (index, now_ms, left) in [(2, DAY_MS + 1, 3), (3, DAY_MS + 2, 0)] {
         node.machine.apply(index, &Command { stamp_ms: now_ms, calls: Vec::new() });
         node.state_store.write(&mut node.state, &node.machine.take_changes(), &start(index, 3)).unwrap();
         assert_eq!(listed(&node).len(), left, "at {now_ms} ms");
@@ -135,7 +182,7 @@ fn the_file_shrinks_when_many_jobs_were_deleted() {
         fs::metadata(home.data().join("state.db")).unwrap().len() >> 20
     };
     assert!(size(&node) >= 40);
-    node.state_store.retention.jobs = 1;
+    node.state_store.retention = keep(1, &[]);
     let files = Directory::open(&home.data()).unwrap();
     for _ in 0..20 {
         node.state_store.delete_finished(&mut node.state, &files).unwrap();

@@ -1,6 +1,9 @@
 //! The settings of the cluster file that concern all nodes.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -68,18 +71,29 @@ pub struct DiskSettings {
 }
 
 /// How long finished jobs are kept. It must be the same in the file of each node, or some answer for longer than others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct JobSettings {
     /// If there are more finished jobs, those that finished first are deleted.
     pub keep_finished: u64,
     /// A finished job is deleted after this time.
     pub keep_finished_days: u32,
+    /// Queues whose finished jobs are counted and kept apart from all others.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub queues: BTreeMap<String, QueueSettings>,
+}
+
+/// How long the finished jobs of one queue are kept. A missing value is that of [`JobSettings`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct QueueSettings {
+    pub keep_finished: Option<u64>,
+    pub keep_finished_days: Option<u32>,
 }
 
 impl Default for JobSettings {
     fn default() -> Self {
-        JobSettings { keep_finished: 1_000_000, keep_finished_days: 7 }
+        JobSettings { keep_finished: 1_000_000, keep_finished_days: 7, queues: BTreeMap::new() }
     }
 }
 

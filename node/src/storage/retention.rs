@@ -1,0 +1,107 @@
+//! The rules for how long finished jobs are kept: one for each queue under `[jobs.queues]`, and one for all other queues together.
+//!
+//! A queue with a rule of its own does not count towards the general rule, so its jobs neither push out those of other queues nor
+//! are pushed out by them. While there are such queues, the table `retention` has a row for each rule: the number of its jobs,
+//! which triggers keep current, and how far its deletion has come. Without them there is no table, and writes pay nothing.
+
+use std::collections::BTreeMap;
+
+use raftdeck_shared::cluster::{JobSettings, QueueSettings};
+use tokio_rusqlite::{
+    params,
+    rusqlite::{self, Connection},
+};
+
+/// The name of the general rule. No queue has an empty name.
+const GENERAL: &str = "";
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// What a rule wants deleted now.
+pub(super) struct Rule<'a> {
+    settings: &'a JobSettings,
+    name: &'a str,
+    /// How many jobs there are beyond the limit.
+    pub(super) surplus: u64,
+    /// How long a job is kept, in log time.
+    pub(super) age_ms: u64,
+    /// No job of this rule is left up to this position in the order of finishing.
+    pub(super) after_seq: i64,
+}
+
+/// A row of the table `retention`.
+#[derive(Clone, Copy, Default)]
+struct Progress {
+    jobs: u64,
+    after_seq: i64,
+}
+
+impl Rule<'_> {
+    pub(super) fn covers(&self, queue: &str) -> bool {
+        if self.name == GENERAL { !self.settings.queues.contains_key(queue) } else { self.name == queue }
+    }
+
+    /// Records how far the deletion has come, so that the next step does not pass over the jobs of other rules again.
+    pub(super) fn continue_after(&self, tx: &Connection, seq: i64) -> rusqlite::Result<()> {
+        if seq > self.after_seq && !self.settings.queues.is_empty() {
+            tx.prepare_cached("update retention set after_seq = ? where queue = ?")?
+                .execute(params![seq, self.name])?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the rules for a database with `stored` finished jobs.
+pub(super) fn rules<'a>(tx: &Connection, settings: &'a JobSettings, stored: u64) -> rusqlite::Result<Vec<Rule<'a>>> {
+    let mut rows = read_table(tx)?;
+    if !rows.keys().filter(|name| *name != GENERAL).eq(settings.queues.keys()) {
+        rebuild_table(tx, settings)?;
+        rows = read_table(tx)?;
+    }
+    let in_own_rules: u64 = rows.values().map(|row| row.jobs).sum();
+    rows.entry(GENERAL.into()).or_default().jobs = stored.saturating_sub(in_own_rules);
+    let queues = settings.queues.iter().map(|(name, own)| (name.as_str(), *own));
+    let rule = |(name, own): (&'a str, QueueSettings)| Rule {
+        settings,
+        name,
+        surplus: rows[name].jobs.saturating_sub(own.keep_finished.unwrap_or(settings.keep_finished)),
+        age_ms: u64::from(own.keep_finished_days.unwrap_or(settings.keep_finished_days)) * DAY_MS,
+        after_seq: rows[name].after_seq,
+    };
+    Ok(queues.chain([(GENERAL, QueueSettings::default())]).map(rule).collect())
+}
+
+fn read_table(tx: &Connection) -> rusqlite::Result<BTreeMap<String, Progress>> {
+    if !tx.table_exists(None, "retention")? {
+        return Ok(BTreeMap::new());
+    }
+    let mut select = tx.prepare_cached("select queue, jobs, after_seq from retention")?;
+    let rows = select.query_map([], |row| {
+        Ok((row.get(0)?, Progress { jobs: row.get::<_, i64>(1)?.cast_unsigned(), after_seq: row.get(2)? }))
+    })?;
+    rows.collect()
+}
+
+/// Counts the jobs again, after the cluster file has named other queues.
+fn rebuild_table(tx: &Connection, settings: &JobSettings) -> rusqlite::Result<()> {
+    tx.execute_batch(
+        "drop trigger if exists retention_add; drop trigger if exists retention_remove; drop table if exists retention",
+    )?;
+    if settings.queues.is_empty() {
+        return Ok(());
+    }
+    tx.execute_batch(
+        "create table retention (queue text primary key, jobs integer not null, after_seq integer not null) strict, without rowid;
+         create trigger retention_add before insert on finished when not exists (select 1 from finished where id = new.id)
+             begin update retention set jobs = jobs + 1 where queue = new.queue; end;
+         create trigger retention_remove after delete on finished
+             begin update retention set jobs = jobs - 1 where queue = old.queue; end;",
+    )?;
+    for name in settings.queues.keys().map(String::as_str).chain([GENERAL]) {
+        tx.execute("insert into retention values (?, 0, 0)", [name])?;
+    }
+    tx.execute_batch(
+        "update retention set jobs = counted.jobs
+         from (select queue, count(*) as jobs from finished group by queue) as counted where counted.queue = retention.queue",
+    )
+}
