@@ -61,8 +61,8 @@ pub(crate) fn check(world: &mut impl World, expect: &Expect) -> Result<(), Strin
             let found = status(nodes, *node).is_ok();
             holds(found == *is_up, || if found { "it is up".into() } else { "it is down".into() })
         }
-        Expect::Equal(wanted) => equal(nodes, wanted),
         Expect::Jobs(_) | Expect::Equal(_) if up(nodes).next().is_none() => Err("no node is up".into()),
+        Expect::Equal(wanted) => equal(nodes, wanted),
         Expect::Jobs(count) => match up(nodes).find(|(_, status)| !count.admits(status.live_jobs)) {
             Some((id, status)) => Err(format!("{id} has {}", status.live_jobs)),
             None => Ok(()),
