@@ -260,7 +260,7 @@ fn a_flipped_bit_is_detected_or_harmless() {
     let closed = killed.fork();
     closed.reopen();
     Location::Drive(&closed).open().unwrap();
-    assert_eq!(closed.save().into_keys().collect::<Vec<_>>(), ["log.db", "mark", "state.db"]);
+    assert_eq!(closed.save().into_keys().collect::<Vec<_>>(), ["generation", "log.db", "mark", "state.db"]);
     let mut rng = StdRng::seed_from_u64(8);
     let mut detected = 0;
     for number in 0..1_000 {
@@ -404,7 +404,7 @@ fn a_node_starts_from_the_files_on_its_drive() {
     cluster.run_for(20_000).unwrap();
     let drive = cluster.damage(node, false).unwrap();
     let intact = drive.save();
-    assert_eq!(intact.keys().next().map(String::as_str), Some("log.db"));
+    assert!(intact.contains_key("log.db"));
     drive.shorten("log.db", 4_096);
     cluster.start(node).unwrap();
     assert!(cluster.replica(node).unwrap().raft().is_damaged());

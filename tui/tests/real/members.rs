@@ -190,7 +190,10 @@ async fn members_are_replaced_under_load_while_nodes_are_killed() {
     assert_eq!(cluster.call(&["down"]).code, 0);
     cluster.up();
     let again = cluster.wait_until_equal().await;
-    assert_eq!(again[0].queues, statuses[0].queues);
+    // Only the leader reports figures by handler, and another node may lead now.
+    let [before, after] =
+        [&statuses, &again].map(|all| Vec::from_iter(all[0].queues.iter().map(|queue| (&queue.name, &queue.counts))));
+    assert_eq!(before, after);
     check(&cluster, acknowledged, unknown).await;
 }
 
