@@ -70,7 +70,8 @@ mod settings;
 pub use address::{Address, check_address};
 pub use given::{Given, SETTINGS, SWITCH};
 pub use settings::{
-    DiskSettings, ExecutorSettings, JobSettings, KeySettings, LogSettings, QueueSettings, Timing, TlsSettings,
+    DiskSettings, ExecutorSettings, HandlerLimits, JobSettings, KeySettings, LogSettings, QueueSettings, Timing,
+    TlsSettings,
 };
 
 /// The handlers that every node runs without a line in the cluster file.
@@ -218,6 +219,11 @@ pub struct Handler {
     /// Time limit of one execution; a job may set a shorter one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// The user that runs the program: a name of `/etc/passwd`, or `UID:GID`. By default, the user of the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub limits: HandlerLimits,
 }
 
 #[derive(Deserialize)]
@@ -228,6 +234,9 @@ struct RawHandler {
     #[serde(default)]
     external: bool,
     timeout_ms: Option<u64>,
+    user: Option<String>,
+    #[serde(default)]
+    limits: HandlerLimits,
 }
 
 impl TryFrom<RawHandler> for Handler {
@@ -239,8 +248,12 @@ impl TryFrom<RawHandler> for Handler {
             (Some(_), true) => Err("a handler has either a command or external = true, not both"),
             (None, false) => Err("a handler needs command = [\"PROGRAM\", \"ARG\", ..] or external = true"),
             (Some(_), false) | (None, true) if raw.timeout_ms == Some(0) => Err("timeout_ms = 0 would kill at once"),
+            (None, true) if raw.user.is_some() || !is_default(&raw.limits) => {
+                Err("user and limits need a handler with a command")
+            }
             (Some(_), false) | (None, true) => {
-                Ok(Handler { command: raw.command, external: raw.external, timeout_ms: raw.timeout_ms })
+                let RawHandler { command, external, timeout_ms, user, limits } = raw;
+                Ok(Handler { command, external, timeout_ms, user, limits })
             }
         }
     }

@@ -39,6 +39,7 @@ mod lease;
 mod outcome;
 mod output;
 mod process;
+mod sandbox;
 mod settle;
 #[cfg(test)]
 mod tests;
@@ -201,7 +202,7 @@ impl Executor {
         match self.commands.get(&job.handler) {
             Some(handler) => {
                 let limit = shorter(handler.timeout_ms, job.timeout_ms);
-                process::run(&handler.command, &self.scratch, job, limit, output_bytes_max, lease).await
+                process::run(handler, &self.scratch, job, limit, output_bytes_max, lease).await
             }
             None => Outcome::retryable(format!("handler {:?} is not known to {}", job.handler, self.worker)),
         }

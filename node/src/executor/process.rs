@@ -25,7 +25,10 @@
 
 use std::{
     env, fs, io,
-    os::unix::{fs::DirBuilderExt as _, process::ExitStatusExt as _},
+    os::unix::{
+        fs::{DirBuilderExt as _, chown},
+        process::ExitStatusExt as _,
+    },
     path::{Path, PathBuf},
     pin::{Pin, pin},
     process::{ExitStatus, Stdio},
@@ -37,7 +40,7 @@ use futures_util::{
     FutureExt as _,
     future::{Either, FusedFuture, select},
 };
-use raftdeck_shared::wire;
+use raftdeck_shared::{cluster::Handler, wire};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::AsyncWriteExt as _,
@@ -50,6 +53,7 @@ use super::{
     lease::{Lease, Stop},
     outcome::{Outcome, expiry},
     output::Tail,
+    sandbox::{self, Account},
 };
 
 /// Bytes kept of stderr.
@@ -73,22 +77,30 @@ enum End {
 
 /// Runs a program until it exits, the time limit has passed, or the job has to stop.
 pub(super) async fn run(
-    argv: &[String],
+    handler: &Handler,
     folder: &Path,
     job: &wire::ClaimedJob,
     limit: Option<Duration>,
     output_bytes_max: usize,
     lease: &mut Lease,
 ) -> Outcome {
-    let [program, arguments @ ..] = argv else {
+    let argv = sandbox::command_line(handler);
+    let [program, arguments @ ..] = &argv[..] else {
         return Outcome::retryable(format!("handler {:?} has no program", job.handler));
     };
-    let scratch = match Scratch::create(folder, job) {
+    let account = match handler.user.as_deref().map(Account::find).transpose() {
+        Ok(account) => account,
+        Err(error) => return Outcome::retryable(error),
+    };
+    let scratch = match Scratch::create(folder, job, account) {
         Ok(scratch) => scratch,
         Err(error) => return Outcome::retryable(format!("no working directory: {error}")),
     };
     let mut command = Command::new(program);
     command.args(arguments).current_dir(&scratch.path).process_group(0);
+    if let Some(Account { uid, gid }) = account {
+        command.uid(uid).gid(gid);
+    }
     command.env_clear().envs(environment(job));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let outcome = match command.spawn() {
@@ -237,10 +249,18 @@ struct Scratch {
 }
 
 impl Scratch {
-    fn create(folder: &Path, job: &wire::ClaimedJob) -> io::Result<Scratch> {
+    fn create(folder: &Path, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<Scratch> {
+        // Another user cannot enter the data directory.
+        let folder = if owner.is_some() { &env::temp_dir() } else { folder };
         let path = folder.join(format!("job-{}-{}", job.id, uuid::Uuid::new_v4().simple()));
         fs::DirBuilder::new().mode(0o700).create(&path)?;
-        Ok(Scratch { path })
+        let scratch = Scratch { path };
+        if let Some(Account { uid, gid }) = owner {
+            let needs_root =
+                |error| io::Error::other(format!("cannot give it to user {uid}, which needs root: {error}"));
+            chown(&scratch.path, Some(uid), Some(gid)).map_err(needs_root)?;
+        }
+        Ok(scratch)
     }
 
     /// Removes the directory on a blocking thread: there may be many files in it.

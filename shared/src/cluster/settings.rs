@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    num::NonZeroU32,
     path::{Path, PathBuf},
 };
 
@@ -127,6 +128,20 @@ impl Default for ExecutorSettings {
     fn default() -> Self {
         ExecutorSettings { concurrency: 4, lease_ms: 10_000, output_bytes_max: 16 * 1024 }
     }
+}
+
+/// Resource limits of each process of a handler. A missing limit is that of the node's own process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HandlerLimits {
+    /// Address space.
+    pub memory_mb: Option<NonZeroU32>,
+    pub cpu_seconds: Option<NonZeroU32>,
+    /// Size of each file that it writes.
+    pub file_mb: Option<NonZeroU32>,
+    pub open_files: Option<NonZeroU32>,
+    /// Processes and threads of its user, together with all others of that user.
+    pub processes: Option<NonZeroU32>,
 }
 
 /// Where the certificates are. The names of the files are in [`crate::certificate`].

@@ -5,7 +5,7 @@ mod fake;
 use std::{collections::BTreeSet, time::Duration};
 
 use raftdeck_shared::{
-    cluster::{ExecutorSettings, Handler},
+    cluster::{ExecutorSettings, Handler, HandlerLimits},
     wire,
 };
 use tokio::time::Instant;
@@ -339,4 +339,24 @@ async fn a_node_stops_in_time_although_the_cluster_does_not_answer() {
     cluster.stop();
     cluster.stopped().await;
     assert!(start.elapsed() < Duration::from_millis(3_500), "{:?}", start.elapsed());
+}
+
+#[tokio::test]
+async fn a_program_cannot_exceed_or_raise_its_limits() {
+    let limits =
+        HandlerLimits { file_mb: 1.try_into().ok(), open_files: 20.try_into().ok(), ..HandlerLimits::default() };
+    let script = "ulimit -Hn; head -c 2000000 /dev/zero >big; wc -c <big";
+    assert_eq!(result(run_one(Handler { limits, ..shell(script) }, b"").await), "20\n1000000\n");
+}
+
+#[tokio::test]
+async fn a_program_runs_as_its_own_user_or_not_at_all() {
+    let run_as =
+        |user: &str| run_one(Handler { user: Some(user.into()), ..shell("touch \"$PWD/file\" && id -un") }, b"");
+    if rustix::process::getuid().is_root() {
+        assert_eq!(result(run_as("nobody").await), "nobody\n");
+    } else {
+        assert!(failure(run_as("root").await).error.contains("needs root"));
+    }
+    assert_eq!(failure(run_as("nob").await).error, "user \"nob\": expected a name of /etc/passwd, or UID:GID");
 }
