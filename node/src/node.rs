@@ -84,6 +84,8 @@ pub enum NodeError {
     /// A listener cannot be opened, most often because its address is in use.
     #[error("{what} address {address}: {source}")]
     Bind { what: &'static str, address: String, source: std::io::Error },
+    #[error("{}: entry {index} of the log was written by a newer release; run that release again", data.display())]
+    NewerEntry { data: PathBuf, index: Index },
     #[error("{0}")]
     Certificate(String),
     /// The executor's client.
@@ -125,6 +127,9 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let (directory, Opened { log, log_store, state, mut state_store, found, mut machine }) =
         opened.map_err(|source| NodeError::Storage { data: data.clone(), source })?;
     let Found { storage_id, hard, start, entries, joins } = found;
+    if let Some(entry) = entries.iter().find(|entry| !Replica::can_read(entry)) {
+        return Err(NodeError::NewerEntry { data, index: entry.index });
+    }
     let end = start.index.0 + entries.len() as u64;
     info!("log begins after {}, ends at {end}, {}, state as of {}", start.index, hard.term, machine.applied());
     state_store.retention = Arc::new(cluster.jobs.clone());
@@ -208,7 +213,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         tokio::spawn(metrics::serve(listener, Source { view: Arc::clone(&view), tls: tls.clone() }));
     }
     let (stop_api, api_stops) = watch::channel(false);
-    let gate = Gate::for_clients(tls.clone());
+    let gate = Gate::for_clients(tls.clone(), handle.clone());
     let keys = etcd::start(Arc::clone(&view), own_client(&cluster, node.id, own_api.clone(), credentials.clone())?);
     if let Some(listener) = etcd_listener {
         tokio::spawn(etcd::serve(listener, keys.clone(), gate.clone(), api_stops.clone()));

@@ -247,6 +247,10 @@ pub fn page_of_queues(jobs: &Jobs, after: &str) -> Vec<wire::QueueStatus> {
     jobs.queues_after(after).take(QUEUES_MAX).map(|(name, counts)| queue(jobs, name, counts)).collect()
 }
 
+pub(crate) fn named_queues<'a>(jobs: &Jobs, names: impl Iterator<Item = &'a Name>) -> Vec<wire::QueueStatus> {
+    names.map(|name| queue(jobs, name, &jobs.queue_counts(name))).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use raftdeck_jobs::{Command, Machine, NewJob, Op, Submit};

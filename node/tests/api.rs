@@ -9,7 +9,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use raftdeck_node::node::{self, NodeError, Options};
 use raftdeck_shared::{
-    client::{API_MESSAGE_BYTES_MAX, Client, ClientError, channel},
+    client::{API_MESSAGE_BYTES_MAX, Channel, Client, ClientError, channel},
     cluster::{ClusterFile, ExecutorSettings, NodeEntry, Timing},
     ids::{JobId, LeaseToken},
     wire::{self, JobState, ObserveEvent, admin_client::AdminClient, fault_spec, observe_event::Event},
@@ -21,7 +21,7 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, timeout},
 };
-use tonic::{Code, Streaming, transport::Channel};
+use tonic::{Code, Streaming};
 
 const WITHIN: Duration = Duration::from_secs(10);
 

@@ -8,7 +8,7 @@ use std::{
 
 use raftdeck_node::node::{self, NodeError, Options};
 use raftdeck_shared::{
-    client::{Client, LEADER_HEADER, MEMBERS_HEADER, channel},
+    client::{Channel, Client, LEADER_HEADER, MEMBERS_HEADER, channel},
     cluster::{ClusterFile, ExecutorSettings, NodeEntry, Timing},
     ids::JobId,
     wire::{self, MemberRole, admin_client::AdminClient, fault_spec, jobs_client::JobsClient},
@@ -16,7 +16,7 @@ use raftdeck_shared::{
 use raftdeck_test_support::process::wait_for;
 use tempfile::TempDir;
 use tokio::{sync::watch, task::JoinHandle};
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
 const WITHIN: Duration = Duration::from_secs(10);
 

@@ -8,13 +8,12 @@ use std::{
 };
 
 use raftdeck_shared::{
-    client::{Client, channel},
+    client::{Channel, Client, channel},
     cluster::{ClusterFile, ExecutorSettings, LogSettings, NodeEntry, Timing},
     wire::{self, NodeStatus, admin_client::AdminClient, fault_spec::Fault},
 };
 use raftdeck_test_support::process::{Process, WITHIN, free_addresses, node};
 use tempfile::TempDir;
-use tonic::transport::Channel;
 
 /// Size of a payload; a node keeps only few such entries in its log.
 const LARGE: usize = 400 << 10;

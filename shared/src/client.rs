@@ -26,7 +26,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tonic::{Request, Response, Status, transport::Channel};
+use tonic::{Request, Response, Status};
 
 mod attempts;
 mod call_stream;
@@ -36,6 +36,7 @@ pub(crate) mod error;
 mod operator;
 mod routes;
 mod sessions;
+mod token;
 mod worker;
 
 use self::{
@@ -49,6 +50,7 @@ pub use self::{
     error::{
         ClientError, LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent, refusal,
     },
+    token::Channel,
     worker::{Jobs, Taken},
 };
 use crate::{

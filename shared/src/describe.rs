@@ -10,8 +10,8 @@ use crate::{
     job_events,
     states::from_number,
     wire::{
-        Cause, ChangeScheduleRequest, Fault, FaultEnd, Membership, MessageError, MessageRefused, Observation, Reason,
-        Replication, Role, Topic, VoteRefusal, change_schedule_request::Change, observation::What,
+        Cause, ChangeScheduleRequest, ChangeUserRequest, Fault, FaultEnd, Membership, MessageError, MessageRefused,
+        Observation, Reason, Replication, Role, Topic, VoteRefusal, change_schedule_request::Change, observation::What,
         operator_request::Request,
     },
 };
@@ -231,6 +231,8 @@ fn request(request: &Request, names: Names<'_>) -> String {
         }
         Request::Event(name) => format!("let event {name} happen"),
         Request::SetLimits(queue) => format!("set the limits of queue {queue}"),
+        Request::Backup(_) => "make a backup".into(),
+        Request::ChangeUser(request) => user_change(request),
         Request::SetSchedule(name) => format!("set schedule {name}"),
         Request::ChangeSchedule(ChangeScheduleRequest { name, change, .. }) => {
             let what = match change {
@@ -346,4 +348,17 @@ pub fn membership(membership: &Membership, names: Names<'_>) -> String {
         text += &format!(" (joint: also needs a majority of {})", list(&membership.outgoing));
     }
     text
+}
+
+fn user_change(ChangeUserRequest { name, change }: &ChangeUserRequest) -> String {
+    use crate::wire::change_user_request::Change;
+    match change {
+        Some(Change::Set(grant)) if grant.queues.is_empty() => format!("give user {name} the role {}", grant.role),
+        Some(Change::Set(grant)) => format!("give user {name} the role {} for {}", grant.role, grant.queues.join(", ")),
+        Some(Change::Disable(_)) => format!("disable user {name}"),
+        Some(Change::Remove(_)) => format!("remove user {name}"),
+        Some(Change::CreateTokenMs(_)) => format!("create a token for user {name}"),
+        Some(Change::RevokeToken(id)) => format!("revoke token {id} of user {name}"),
+        None => format!("change user {name}"),
+    }
 }

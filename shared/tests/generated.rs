@@ -68,7 +68,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     let statuses =
         ["NodeStatus", "PeerStatus", "SnapshotProgress", "LogCell", "QueueStatus", "HandlerFigures", "Latency"];
     let jobs = ["ListReply", "Job", "JobEvent", "JobSummary", "JobGroup"];
-    let requests = ["PurgeRequest", "ChangeScheduleRequest", "TimeRange", "SessionCall"];
+    let requests = ["PurgeRequest", "ChangeScheduleRequest", "TimeRange", "SessionCall", "ChangeUserRequest", "Grant"];
     for name in messages.chain(members).chain(job_events).chain(statuses).chain(jobs).chain(requests) {
         let path = format!(".raftdeck.v1.{name}");
         builder = builder

@@ -61,6 +61,7 @@ pub mod limits;
 mod lines;
 mod ops;
 mod options;
+mod owner;
 mod paused;
 mod persist;
 mod queue_limits;

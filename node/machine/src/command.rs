@@ -16,7 +16,7 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{DecodeError, SessionCall, codec};
+use crate::{DecodeError, SessionCall, SessionOwner, codec};
 
 const ALONE: u8 = 1;
 const IN_SESSION: u8 = 2;
@@ -28,8 +28,9 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwn
     /// come.
     const TICK: Self;
 
-    /// Whether this opens a client session. The machine carries that out, and the service never sees it.
-    fn opens_session(&self) -> bool;
+    /// The owner of the client session that this opens, if it opens one. The machine carries that out, and the service never
+    /// sees it.
+    fn opens_session(&self) -> Option<SessionOwner>;
 
     /// The digest of what the client asked for. A call that is sent again must have the same.
     fn request_digest(&self) -> u64 {
@@ -48,7 +49,7 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwn
 
     /// Whether this needs an entry of its own.
     fn stands_alone(&self) -> bool {
-        self.opens_session() || *self == Self::TICK
+        self.opens_session().is_some() || *self == Self::TICK
     }
 }
 

@@ -32,6 +32,6 @@ pub use machine::{Answer, Applied, Changes, Machine, RestoreError};
 pub use service::{Admission, At, Meta, Service, SessionReply};
 pub use sessions::{
     LastCall, SESSION_BYTES_MAX, SESSION_TTL_MS, SESSIONS_MAX, SessionCall, SessionEntry, SessionId, SessionLimits,
-    SessionRefusal,
+    SessionOwner, SessionRefusal,
 };
 pub use table::{Key, KeyKind, Persisted, Schema, Table, TableChanges, TableKey, Tracked};

@@ -99,8 +99,8 @@ impl<S: Service> Machine<S> {
     }
 
     fn run(&mut self, op: &S::Op, at: At, events: &mut Vec<S::Event>) -> S::Reply {
-        if op.opens_session() {
-            let session = SessionId(at.index);
+        if let Some(owner) = op.opens_session() {
+            let session = SessionId::new(owner, at.index);
             self.sessions.open(session, at.now_ms);
             return SessionReply::Opened(session).into();
         }

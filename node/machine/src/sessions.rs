@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Key, KeyKind, Table, TableKey, Tracked};
+use crate::{Key, KeyKind, Table, TableKey, Tracked, digest};
 
 /// Most sessions; beyond them the one that was idle the longest expires.
 pub const SESSIONS_MAX: usize = 100_000;
@@ -35,9 +35,39 @@ pub const SESSION_TTL_MS: u64 = 60 * 60 * 1000;
 /// Most bytes of answers that sessions keep; beyond them the session that was idle the longest expires.
 pub const SESSION_BYTES_MAX: usize = 64 << 20;
 
-/// A client session: the log index of the entry that opened it, so no two sessions ever have the same name.
+/// One owner has at most one in so many of all sessions; beyond that, its own sessions expire.
+const OWNER_SHARE: usize = 10;
+
+/// The bits of a session id that hold the log index.
+const INDEX_BITS: u32 = 40;
+
+/// The user that a session belongs to, as a short hash of its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionOwner(u64);
+
+impl SessionOwner {
+    /// For nodes, and for clients of a cluster without TLS.
+    pub const NONE: Self = Self(0);
+
+    /// Two names have the same hash with a probability of one in eight million. Only administrators choose names.
+    pub fn named(name: &str) -> Self {
+        Self((digest(&name) >> (INDEX_BITS + 1)).max(1))
+    }
+}
+
+/// A client session: its owner in the upper bits, and the log index of the entry that opened it in the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub u64);
+
+impl SessionId {
+    pub(crate) fn new(owner: SessionOwner, index: u64) -> Self {
+        Self((owner.0 << INDEX_BITS) | (index % (1 << INDEX_BITS)))
+    }
+
+    pub fn owner(self) -> SessionOwner {
+        SessionOwner(self.0 >> INDEX_BITS)
+    }
+}
 
 /// A session, and the number of a call in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,6 +163,9 @@ impl Sessions {
 
     pub(crate) fn open(&mut self, session: SessionId, now_ms: u64) {
         self.expire_idle(now_ms);
+        if session.owner() != SessionOwner::NONE {
+            self.make_room_for(session.owner());
+        }
         self.by_age.insert((now_ms, session));
         self.table.insert(session, SessionEntry { active_ms: now_ms, last: None });
         self.expire_surplus();
@@ -190,6 +223,16 @@ impl Sessions {
         }
     }
 
+    /// Expires the longest idle session of an owner that has its full share, so that it cannot push out those of others.
+    fn make_room_for(&mut self, owner: SessionOwner) {
+        let own = || self.table.after(&SessionId::new(owner, 0)).take_while(|(id, _)| id.owner() == owner);
+        if own().count() >= self.limits.sessions_max.div_ceil(OWNER_SHARE)
+            && let Some((active_ms, session)) = own().map(|(id, entry)| (entry.active_ms, *id)).min()
+        {
+            self.remove(active_ms, session);
+        }
+    }
+
     fn expire_surplus(&mut self) {
         while (self.table.len() > self.limits.sessions_max || self.reply_bytes > self.limits.bytes_max)
             && let Some(&(active_ms, session)) = self.by_age.first()
@@ -225,5 +268,20 @@ impl TableKey for SessionId {
 impl std::fmt::Display for SessionId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.0.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_owner_pushes_out_only_its_own_sessions() {
+        let mut sessions = Sessions::new(SessionLimits { sessions_max: 20, ..SessionLimits::default() });
+        let id = |name, index| SessionId::new(SessionOwner::named(name), index);
+        sessions.open(id("alice", 1), 1);
+        (2..=100).for_each(|index| sessions.open(id("eve", index), index));
+        let left: BTreeSet<_> = sessions.table.iter().map(|(id, _)| *id).collect();
+        assert_eq!(left, [id("alice", 1), id("eve", 99), id("eve", 100)].into());
     }
 }

@@ -52,6 +52,8 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Admin/HealFaults" => OPERATORS,
         "/raftdeck.v1.Admin/AddMember" | "/raftdeck.v1.Admin/RemoveMember" | "/raftdeck.v1.Admin/InjectFault" => ADMINS,
 
+        "/raftdeck.v1.Access/Users" | "/raftdeck.v1.Access/ChangeUser" => ADMINS,
+
         "/raftdeck.v1.Peer/Exchange" | "/raftdeck.v1.Jobs/Keys" => Callers::Nodes,
 
         "/etcdserverpb.KV/Range"
@@ -88,6 +90,19 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => Callers::All,
         _ => return None,
     })
+}
+
+/// Returns whether a call can be confined to some queues (`api::scope`). A user with limited queues may make no others.
+pub(super) fn respects_queues(path: &str) -> bool {
+    match path.rsplit_once('/') {
+        Some(("/raftdeck.v1.Jobs", call)) => {
+            matches!(call, "Calls" | "OpenSession" | "Submit" | "SubmitBulk" | "Get" | "List")
+                || matches!(call, "Claim" | "Heartbeat" | "Ack" | "Fail" | "Release")
+                || matches!(call, "Cancel" | "Retry" | "PauseQueue" | "Purge" | "SetLimits")
+        }
+        Some(("/raftdeck.v1.Admin", "Status" | "Members") | ("/grpc.reflection.v1.ServerReflection", _)) => true,
+        _ => false,
+    }
 }
 
 impl fmt::Display for Callers {

@@ -1,4 +1,4 @@
-//! Tells the log who was refused.
+//! Logs refused callers.
 
 use std::{
     net::SocketAddr,
@@ -8,7 +8,7 @@ use std::{
 
 use tracing::warn;
 
-/// At most [`LINES_MAX`] lines in this time: the log must not fill the disk, however often somebody tries.
+/// At most [`LINES_MAX`] lines in this time: the log must not fill the disk, however often a caller tries.
 const EVERY: Duration = Duration::from_secs(10);
 const LINES_MAX: u32 = 20;
 

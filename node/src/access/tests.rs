@@ -4,14 +4,16 @@ use std::fmt::Write as _;
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-use raftdeck_shared::wire::DESCRIPTORS;
+use raftdeck_raft::NodeId;
+use raftdeck_shared::{identity::Role, wire::DESCRIPTORS};
 
 use super::*;
 
 /// Every call of the descriptors, with a column for each role.
 fn table() -> String {
-    let mut table =
-        String::from("| call | viewer | submitter | worker | operator | admin |\n|---|---|---|---|---|---|\n");
+    let mut table = String::from(
+        "| call | viewer | submitter | worker | operator | admin | by queue |\n|---|---|---|---|---|---|---|\n",
+    );
     for file in FileDescriptorSet::decode(&**DESCRIPTORS).unwrap().file {
         for service in &file.service {
             for method in &service.method {
@@ -23,10 +25,10 @@ fn table() -> String {
                 }
                 write!(table, "| {service}.{method} |").unwrap();
                 for role in Role::ALL {
-                    let client = Principal::Client { name: "a".into(), role };
+                    let client = Principal::Client { name: "a".into(), role, queues: Default::default() };
                     table += if client.check(&path).is_ok() { " ✓ |" } else { " |" };
                 }
-                table.push('\n');
+                table += if calls::respects_queues(&path) { " ✓ |\n" } else { " |\n" };
             }
         }
     }
@@ -54,7 +56,11 @@ fn nodes_work_and_do_not_administer() {
         (&node, "/raftdeck.v1.Peer/Exchange", true),
         (&node, "/raftdeck.v1.Jobs/Claim", true),
         (&node, "/raftdeck.v1.Admin/AddMember", false),
-        (&Principal::Client { name: "a".into(), role: Role::Admin }, "/raftdeck.v1.Peer/Exchange", false),
+        (
+            &Principal::Client { name: "a".into(), role: Role::Admin, queues: Default::default() },
+            "/raftdeck.v1.Peer/Exchange",
+            false,
+        ),
         (&Principal::Unknown, "/grpc.health.v1.Health/Check", true),
         (&Principal::Unknown, "/raftdeck.v1.Admin/Status", false),
         (&Principal::Anybody, "/raftdeck.v1.Jobs/Unheard", false),

@@ -27,7 +27,7 @@ use tokio::{net::TcpStream, task::spawn_blocking, time::interval};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tracing::{error, info, warn};
 
-use super::Principal;
+use super::principal::Principal;
 
 /// Interval at which the files are looked at.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
@@ -93,7 +93,7 @@ impl Tls {
         }
         Ok(match identity.owner {
             Owner::Node(node) => Principal::Node(node),
-            Owner::Client { name, role } => Principal::Client { name: name.into(), role },
+            Owner::Client { name, role } => Principal::Client { name: name.into(), role, queues: Arc::default() },
         })
     }
 
@@ -156,7 +156,7 @@ fn load(files: &Files, cluster: &str, node: NodeId) -> Result<Certificate, Strin
 }
 
 fn server_config(certificate: &Certificate) -> Result<Arc<ServerConfig>, String> {
-    // A caller without a certificate may ask for the health of the node; the gate refuses its other calls.
+    // A caller without a certificate may have a token, or ask for the health of the node.
     let clients = WebPkiClientVerifier::builder_with_provider(certificate.authorities(), provider());
     let clients = clients.allow_unauthenticated().build().map_err(|error| error.to_string())?;
     let config = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]);

@@ -10,16 +10,16 @@ use super::{
     backup::{Backups, Parts},
     membership,
     observe::{Events, Readers},
-    operator,
+    operator, scope,
     service::StateDb,
 };
 use crate::{
-    access::Caller,
+    access::{Caller, Resource},
     codec::message::entry_to_wire,
     faults::FaultError,
     group::Command,
     handle::RequestError,
-    status::{NodeView, add_figures, page_of_queues},
+    status::{NodeView, add_figures, named_queues, page_of_queues},
 };
 
 const LOG_ROWS_MAX: u32 = 1000;
@@ -50,21 +50,29 @@ impl AdminService {
 impl Admin for AdminService {
     async fn status(&self, request: Request<wire::StatusRequest>) -> Result<Response<wire::NodeStatus>, Status> {
         let mut status = self.view.status().await.map_err(|e| stopping(&e))?;
+        let principal = Caller::of(&request).principal;
         if let Some(after) = request.into_inner().queues_after {
+            let only = principal.queues().cloned();
             let look = self.view.handle.look(move |replica, _| {
-                let mut queues = page_of_queues(&replica.machine().service().jobs, &after);
+                let jobs = &replica.machine().service().jobs;
+                let mut queues = match only {
+                    Some(only) => named_queues(jobs, only.iter().filter(|name| name.as_str() > after.as_str())),
+                    None => page_of_queues(jobs, &after),
+                };
                 add_figures(&mut queues, replica);
                 queues
             });
             status.queues = look.await.map_err(|e| stopping(&e))?;
         }
+        scope::confine_status(&mut status, &principal);
         Ok(Response::new(status))
     }
 
     type ObserveStream = Events;
 
     async fn observe(&self, request: Request<wire::ObserveRequest>) -> Result<Response<Self::ObserveStream>, Status> {
-        self.readers.begin(request.into_inner()).map(Response::new)
+        let permit = Caller::of(&request).take(Resource::Observers, 1)?;
+        self.readers.begin(request.into_inner(), permit).map(Response::new)
     }
 
     async fn log_range(
@@ -139,7 +147,9 @@ impl Admin for AdminService {
     type BackupStream = Parts;
 
     async fn backup(&self, request: Request<wire::BackupRequest>) -> Result<Response<Parts>, Status> {
-        self.backups.begin(request.into_inner().min_index).map(Response::new)
+        let begun = self.backups.begin(request.get_ref().min_index);
+        operator::record(&self.view, &Caller::of(&request), Asked::Backup(true), &begun);
+        begun.map(Response::new)
     }
 
     async fn members(&self, _: Request<wire::MembersRequest>) -> Result<Response<wire::MembersReply>, Status> {

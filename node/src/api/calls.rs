@@ -14,6 +14,7 @@ use std::{
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use raftdeck_jobs::Op;
+use raftdeck_machine::Operation as _;
 use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
     wire::{self, answer::Outcome, call, operator_request::Request},
@@ -32,7 +33,7 @@ use super::{
     service::{JobsService, OPERATION_MAX},
 };
 use crate::{
-    access::Caller,
+    access::{Caller, Permit, Resource},
     group::Applied,
     handle::{self, Ask},
 };
@@ -57,6 +58,7 @@ struct Pending {
     within: Duration,
     /// If it is a request of an operator.
     asked: Option<Request>,
+    _bytes: Option<Permit>,
 }
 
 /// Serves a stream until its end.
@@ -139,6 +141,8 @@ impl CallStream {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
             return Err(Status::invalid_argument(message));
         }
+        self.caller.check_unchanged()?;
+        let is_limited = self.caller.principal.queues().is_some();
         let now = Instant::now();
         let mut asks = Vec::with_capacity(calls.len());
         for wire::Call { number, request } in calls {
@@ -152,19 +156,22 @@ impl CallStream {
             match self.prepare(number, request) {
                 Err(status) => self.answer(number, Err(status)),
                 // It may have to read the job first.
-                Ok((terms, ask, convert)) if matches!(ask.op, Op::Retry(_)) => {
+                Ok((terms, ask, convert)) if matches!(ask.op, Op::Retry(_)) || (is_limited && terms.job.is_some()) => {
                     let (service, caller) = (self.service.clone(), self.caller.clone());
                     self.lookups.push(Box::pin(async move {
                         let applied = service.carry_out(terms, ask, &caller).await;
                         (number, applied.and_then(|applied| convert(terms, applied)))
                     }));
                 }
-                Ok((terms, ask, convert)) => {
-                    let within = OPERATION_MAX + terms.wait.unwrap_or_default();
-                    let asked = request_of(&ask.op);
-                    self.pending.insert(number, Pending { terms, convert, deadline: now + within, within, asked });
-                    asks.push((number, ask));
-                }
+                Ok((terms, ask, convert)) => match self.caller.take(Resource::RequestBytes, ask.op.weight_bytes()) {
+                    Err(status) => self.answer(number, Err(status)),
+                    Ok(bytes) => {
+                        let within = OPERATION_MAX + terms.wait.unwrap_or_default();
+                        let (asked, deadline) = (request_of(&ask.op), now + within);
+                        self.pending.insert(number, Pending { terms, convert, deadline, within, asked, _bytes: bytes });
+                        asks.push((number, ask));
+                    }
+                },
             }
         }
         let numbers: Vec<u64> = asks.iter().map(|(number, _)| *number).collect();
@@ -240,7 +247,7 @@ macro_rules! prepare {
             match request {
                 $(call::Request::$variant(request) => {
                     caller.check(concat!("/raftdeck.v1.Jobs/", stringify!($variant)))?;
-                    prepare_as(request, service)
+                    prepare_as(request, caller, service)
                 })*
                 call::Request::Keys(_) => Err(Status::internal("an operation on keys is no operation on jobs")),
             }
@@ -250,7 +257,7 @@ macro_rules! prepare {
 
 raftdeck_shared::operations!(prepare);
 
-fn prepare_as<O: Serve>(request: O, service: &JobsService) -> Result<(Terms, Ask, Convert), Status> {
-    let (terms, ask) = operations::prepare(request, service.cluster())?;
+fn prepare_as<O: Serve>(request: O, caller: &Caller, service: &JobsService) -> Result<(Terms, Ask, Convert), Status> {
+    let (terms, ask) = operations::prepare(request, service.cluster(), caller)?;
     Ok((terms, ask, |terms, applied| operations::answer::<O>(terms, applied).map(O::into_outcome)))
 }

@@ -2,6 +2,7 @@
 //! `calls`, reads in `reads`.
 
 use raftdeck_jobs::{Op, Reply, limits::SESSION_TTL_MS};
+use raftdeck_machine::Operation as _;
 use raftdeck_shared::wire::{self, jobs_server::Jobs};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
@@ -11,21 +12,31 @@ use super::{
     operations::{self, Serve, Terms},
     operator::{self, request_of},
     refusal::unconfirmed,
+    scope,
     service::{JobsService, OPERATION_MAX},
 };
-use crate::{access::Caller, group::Applied, handle::Ask};
+use crate::{
+    access::{Caller, Resource},
+    group::Applied,
+    handle::Ask,
+};
 
 impl JobsService {
     /// Carries out an operation that came as a request of its own.
     async fn perform<O: Serve>(&self, request: Request<O>) -> Result<Response<O::Reply>, Status> {
         let caller = Caller::of(&request);
-        let (terms, ask) = operations::prepare(request.into_inner(), self.cluster())?;
+        let (terms, ask) = operations::prepare(request.into_inner(), self.cluster(), &caller)?;
         let applied = self.carry_out(terms, ask, &caller).await?;
         operations::answer::<O>(terms, applied).map(Response::new)
     }
 
     /// Carries out an operation, and records it if an operator asked for it.
     pub(super) async fn carry_out(&self, terms: Terms, ask: Ask, caller: &Caller) -> Result<Applied, Status> {
+        let _bytes = caller.take(Resource::RequestBytes, ask.op.weight_bytes())?;
+        if let Some(job) = terms.job.filter(|_| caller.principal.queues().is_some()) {
+            // To this caller, the jobs of other queues do not exist.
+            self.read_job(wire::GetRequest { id: job.0, min_index: 0 }, caller).await?;
+        }
         let asked = request_of(&ask.op);
         let applied = self.decide(ask).await;
         operator::record(&self.view, caller, asked, &applied);
@@ -61,9 +72,11 @@ macro_rules! serve {
 
             async fn open_session(
                 &self,
-                _: Request<wire::OpenSessionRequest>,
+                request: Request<wire::OpenSessionRequest>,
             ) -> Result<Response<wire::OpenSessionReply>, Status> {
-                match self.decide(Ask { op: Op::OpenSession, session: None, wait: None }).await?.reply {
+                let mut ask = Ask { op: Op::OpenSession, session: None, wait: None, user: None };
+                scope::confine(&mut ask, &Caller::of(&request).principal)?;
+                match self.decide(ask).await?.reply {
                     Reply::SessionOpened { session } => {
                         Ok(Response::new(wire::OpenSessionReply { session: session.0, idle_ms_max: SESSION_TTL_MS }))
                     }
@@ -72,10 +85,11 @@ macro_rules! serve {
             }
 
             async fn get(&self, request: Request<wire::GetRequest>) -> Result<Response<wire::GetReply>, Status> {
-                self.read_job(request.into_inner()).await.map(Response::new)
+                self.read_job(*request.get_ref(), &Caller::of(&request)).await.map(Response::new)
             }
 
             async fn list(&self, request: Request<wire::ListRequest>) -> Result<Response<wire::ListReply>, Status> {
+                scope::check_queue(&request.get_ref().queue, &Caller::of(&request).principal)?;
                 self.list_jobs(request.into_inner()).await.map(Response::new)
             }
 

@@ -39,10 +39,10 @@ pub(crate) async fn carry_out(
         let reply = handle.look(move |replica, _| replica.machine().service().keys.read(&op)).await?;
         return Ok(Ok(reply.expect("it only reads")));
     }
-    match handle.request_keys(op, session).await.map(|applied| applied.reply) {
+    match handle.request_other(op.into(), session).await.map(|applied| applied.reply) {
         Ok(group::Reply::Keys(reply)) => Ok(Ok(*reply)),
         Ok(group::Reply::Jobs(raftdeck_jobs::Reply::SessionRefused(refusal))) => Ok(Err(refusal)),
-        Ok(group::Reply::Jobs(reply)) => panic!("not the reply to an operation on keys: {reply:?}"),
+        Ok(reply) => panic!("not the reply to an operation on keys: {reply:?}"),
         // The limit is in the log of this node, see `etcd::compaction`. Clients know the error by its text.
         Err(RequestError::Refused(Refused::Full(_) | Refused::LowDisks(_))) => {
             Ok(Ok(Reply { revision: 0, outcome: Err(Refusal::NoSpace) }))

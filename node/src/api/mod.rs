@@ -12,6 +12,8 @@
 //! | `retry` | retries, which may need the record of a finished job |
 //! | `options` | submits with options: unique jobs, jobs that wait |
 //! | `limits` | limits of queues, and events |
+//! | `users` | users and their tokens |
+//! | `scope` | confines a user to its sessions and queues |
 //! | `admin` | status, log ranges, faults |
 //! | `observe` | streams of statuses and observations |
 //! | `operator` | records the requests of operators |
@@ -39,14 +41,16 @@ mod reads;
 mod refusal;
 mod retry;
 mod schedules;
+mod scope;
 mod service;
+mod users;
 
 use std::{sync::Arc, time::Duration};
 
 pub(crate) use keys::carry_out;
 use raftdeck_shared::{
     client::API_MESSAGE_BYTES_MAX,
-    wire::{DESCRIPTORS, admin_server::AdminServer, jobs_server::JobsServer},
+    wire::{DESCRIPTORS, access_server::AccessServer, admin_server::AdminServer, jobs_server::JobsServer},
 };
 pub use service::StateDb;
 use tokio::{net::TcpListener, sync::watch};
@@ -76,13 +80,20 @@ pub(crate) async fn serve(
     let reflection = reflection.build_v1().expect("the descriptors of proto/ are valid");
     let (health_reporter, health) = tonic_health::server::health_reporter();
     tokio::spawn(report_health(health_reporter, Arc::clone(&view)));
-    let jobs = JobsServer::new(JobsService { view: Arc::clone(&view), state_db: state_db.clone() })
+    let service = JobsService { view: Arc::clone(&view), state_db: state_db.clone() };
+    let access = AccessServer::new(service.clone());
+    let jobs = JobsServer::new(service)
         .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
     let admin = AdminServer::new(admin::AdminService::new(view, state_db))
         .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
-    let routes = other_services.add_service(health).add_service(reflection).add_service(jobs).add_service(admin);
+    let routes = other_services
+        .add_service(health)
+        .add_service(reflection)
+        .add_service(jobs)
+        .add_service(admin)
+        .add_service(access);
     let services = Services {
         server: server(),
         routes: routes.prepare(),

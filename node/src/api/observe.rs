@@ -17,6 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use crate::{
+    access::Permit,
     handle::{Pulse, RequestError},
     observe::{Page, wall_ms},
     status::NodeView,
@@ -77,13 +78,13 @@ impl Readers {
     }
 
     /// Begins a stream, which ends when its reader disconnects.
-    pub(super) fn begin(&self, request: wire::ObserveRequest) -> Result<Events, Status> {
+    pub(super) fn begin(&self, request: wire::ObserveRequest, permit: Option<Permit>) -> Result<Events, Status> {
         let Ok(place) = Arc::clone(&self.0.places).try_acquire_owned() else {
             return Err(Status::resource_exhausted(format!("this node has {READERS_MAX} observers, the limit")));
         };
         let (events, outgoing) = mpsc::channel(WAITING_MAX);
         let (view, readers) = (Arc::clone(&self.0.view), Arc::clone(&self.0));
-        tokio::spawn(Reader { view, readers, _place: place, request, events }.run());
+        tokio::spawn(Reader { view, readers, _place: place, _permit: permit, request, events }.run());
         Ok(ReceiverStream::new(outgoing))
     }
 }
@@ -114,6 +115,7 @@ struct Reader {
     view: Arc<NodeView>,
     readers: Arc<Shared>,
     _place: OwnedSemaphorePermit,
+    _permit: Option<Permit>,
     request: wire::ObserveRequest,
     events: mpsc::Sender<Result<wire::ObserveEvent, Status>>,
 }

@@ -20,8 +20,9 @@ use super::{
     },
     options,
     refusal::session_refused,
+    scope,
 };
-use crate::{group::Applied, handle::Ask};
+use crate::{access::Caller, group::Applied, handle::Ask};
 
 /// An operation that this node carries out.
 pub(super) trait Serve: OperationRequest {
@@ -51,13 +52,19 @@ pub(super) struct Terms {
 /// Checks a request and converts it.
 ///
 /// # Errors
-/// A limit is exceeded, or the cluster file has no such handler.
-pub(super) fn prepare<O: Serve>(mut request: O, cluster: &ClusterFile) -> Result<(Terms, Ask), Status> {
+/// A limit is exceeded, the cluster file has no such handler, or the request is beyond what the caller may use.
+pub(super) fn prepare<O: Serve>(
+    mut request: O,
+    cluster: &ClusterFile,
+    caller: &Caller,
+) -> Result<(Terms, Ask), Status> {
     let terms = request.terms();
     let session = session(request.session().take());
     let op = request.into_op(cluster)?;
     op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
-    Ok((terms, Ask { op, session, wait: terms.wait }))
+    let mut ask = Ask { op, session, wait: terms.wait, user: None };
+    caller.logged(scope::confine(&mut ask, &caller.principal))?;
+    Ok((terms, ask))
 }
 
 /// Converts the outcome of a request.

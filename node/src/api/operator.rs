@@ -69,6 +69,7 @@ pub(super) fn request_of(op: &Op) -> Option<Request> {
         | Op::Fail(_)
         | Op::Release(_)
         | Op::Tick
-        | Op::OpenSession => None,
+        | Op::OpenSession
+        | Op::OpenSessionFor(_) => None,
     }
 }

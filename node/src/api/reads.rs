@@ -17,6 +17,7 @@ use super::{
     service::JobsService,
 };
 use crate::{
+    access::Caller,
     group::Applied,
     handle::{Control, RequestError},
     observe::wall_ms,
@@ -43,9 +44,12 @@ const DISCARDED_MAX: u32 = 100_000;
 const ERROR_CHARS: usize = 200;
 
 impl JobsService {
-    pub(super) async fn read_job(&self, request: wire::GetRequest) -> Result<wire::GetReply, Status> {
+    pub(super) async fn read_job(&self, request: wire::GetRequest, caller: &Caller) -> Result<wire::GetReply, Status> {
         self.until_readable(request.min_index).await?;
         let (job, applied) = self.find_existing(JobId(request.id)).await?;
+        if !caller.principal.may_use(&job.queue) {
+            return Err(no_job(job.id));
+        }
         Ok(wire::GetReply { job: Some(job_to_wire(&job, true)), applied })
     }
 
@@ -136,7 +140,7 @@ impl JobsService {
             None => self.read_state_db(move |conn, store| store.job(conn, id)).await?,
         };
         let job = job.filter(|job| !deleted.iter().any(|deleted| deleted.contains(job)));
-        Ok((job.ok_or_else(|| Status::not_found(format!("there is no job {id}")))?, applied))
+        Ok((job.ok_or_else(|| no_job(id))?, applied))
     }
 
     /// Looks up how a job ended if the machine no longer knows it.
@@ -157,6 +161,10 @@ impl JobsService {
         let read = self.state_db.thread.call(move |conn| read(conn, &store)).await;
         read.map_err(|e| Status::data_loss(flatten(e).to_string()))
     }
+}
+
+fn no_job(id: JobId) -> Status {
+    Status::not_found(format!("there is no job {id}"))
 }
 
 /// The next jobs in memory that match, the newest first.

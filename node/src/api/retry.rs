@@ -17,7 +17,7 @@ impl JobsService {
         loop {
             let requeue = self.read_failed(retry.job).await?;
             let op = requeue.map_or_else(|| Op::Retry(retry.clone()), Op::Requeue);
-            let applied = self.handle().request(Ask { op, session, wait: None }).await;
+            let applied = self.handle().request(Ask { op, session, wait: None, user: None }).await;
             let applied = applied.map_err(|error: RequestError| self.status(&error))?;
             if !matches!(applied.reply, Reply::Retried(Err(RetryRefusal::Outdated { .. }))) {
                 return Ok(applied);

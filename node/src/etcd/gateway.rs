@@ -129,11 +129,13 @@ impl Gateway {
         let method = method.ok_or_else(|| Status::unimplemented(format!("there is no call /v3/{path}")))?;
         let rpc = format!("/{}/{}", method.parent_service().full_name(), method.name());
         let caller = request.extensions().get::<Caller>().cloned();
-        caller.as_ref().ok_or_else(|| Status::unauthenticated("who calls is unknown"))?.check(&rpc)?;
+        let caller = caller.ok_or_else(|| Status::unauthenticated("the caller is unknown"))?;
+        caller.check(&rpc)?;
         let headers = request.headers().clone();
         let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
         let body = body.map_err(|_| Status::invalid_argument("etcdserver: request is too large"))?;
         let mut call = Request::new(stream::iter(read(&method, &body)?));
+        call.extensions_mut().insert(caller);
         add_headers(&mut call, &headers);
         let mut grpc = Grpc::new(self.grpc.clone()).max_decoding_message_size(usize::MAX);
         let Ok(()) = grpc.ready().await;

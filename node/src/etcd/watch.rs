@@ -20,7 +20,10 @@ use super::{
     feed::{Taken, Watcher},
     store::{Store, needs_leader, no_leader, too_many},
 };
-use crate::group::Replica;
+use crate::{
+    access::{Caller, Permit, Resource},
+    group::Replica,
+};
 
 /// Most changes in a response, unless one revision has more, and most that are looked at in the history in one go.
 const EVENTS_MAX: usize = 1_000;
@@ -40,6 +43,7 @@ struct Gone;
 
 struct Watch {
     watcher: Watcher,
+    _permit: Option<Permit>,
     span: Span,
     filters: Vec<FilterType>,
     with_previous: bool,
@@ -53,6 +57,7 @@ struct Watch {
 /// The watches of one client.
 struct Stream {
     store: Store,
+    caller: Caller,
     watches: BTreeMap<i64, Watch>,
     next_id: i64,
     wake: Arc<Notify>,
@@ -74,6 +79,7 @@ impl watch_server::Watch for Store {
         let (responses, outgoing) = mpsc::channel(RESPONSES_MAX);
         let stream = Stream {
             store: self.clone(),
+            caller: Caller::of(&request),
             watches: BTreeMap::new(),
             next_id: 0,
             wake: Arc::new(Notify::new()),
@@ -154,13 +160,14 @@ impl Stream {
         let header = self.store.header(now);
         let next = if request.start_revision == 0 { now + 1 } else { request.start_revision };
         let is_empty = span.single().is_none() && span.end != b"\0".as_slice() && span.key >= span.end;
+        let permit = self.caller.take(Resource::Watches, 1);
         let refusal = match () {
             () if request.start_revision < 0 => Some(Refusal::Compacted.to_string()),
             () if is_empty => Some("mvcc: watcher range is empty".into()),
             () if request.watch_id != 0 && self.watches.contains_key(&request.watch_id) => {
                 Some("mvcc: duplicate watch ID provided on the WatchStream".into())
             }
-            () => None,
+            () => permit.as_ref().err().map(|status| status.message().into()),
         };
         let watcher = match refusal {
             Some(refusal) => Err(refusal),
@@ -184,6 +191,7 @@ impl Stream {
         let filters = request.filters.iter().filter_map(|filter| FilterType::try_from(*filter).ok()).collect();
         let watch = Watch {
             watcher,
+            _permit: permit.ok().flatten(),
             span,
             filters,
             with_previous: request.prev_kv,

@@ -47,4 +47,4 @@ pub type Event = effects::Event<raftdeck_jobs::JobEvent>;
 pub use compaction::Retention;
 pub use effects::{Details, Refused, low_disks};
 pub use input::{Change, Ticket};
-pub use state::{Op, Reply, State};
+pub use state::{LOG_FORMAT, Op, Reply, State};

@@ -231,15 +231,20 @@ impl<S: Service> Replica<S> {
         effects
     }
 
+    /// Whether this release can apply an entry.
+    #[must_use]
+    pub fn can_read(entry: &Entry) -> bool {
+        match &entry.kind {
+            EntryKind::Command(bytes) => Command::<S::Op>::decode(bytes).is_ok(),
+            EntryKind::Noop | EntryKind::Membership(_) => true,
+        }
+    }
+
     /// Passes a message to the core, unless it brings an entry that this program cannot read: once it is committed, the
     /// node could not go on.
     fn receive(&mut self, envelope: Envelope, effects: &mut Effects<S>) {
-        let is_unreadable = |entry: &&Entry| match &entry.kind {
-            EntryKind::Command(bytes) => Command::<S::Op>::decode(bytes).is_err(),
-            EntryKind::Noop | EntryKind::Membership(_) => false,
-        };
         let unreadable = match &envelope.body {
-            Body::Append(append) => append.entries.iter().find(is_unreadable),
+            Body::Append(append) => append.entries.iter().find(|entry| !Self::can_read(entry)),
             _ => None,
         };
         if let Some(entry) = unreadable {
@@ -460,9 +465,7 @@ impl<S: Service> Replica<S> {
 
     /// The answer to each call of a command.
     fn apply_command(&mut self, index: Index, bytes: &Bytes, effects: &mut Effects<S>) -> Vec<Answer<S::Reply>> {
-        // A program that cannot read the log must not guess: all nodes would have to guess alike.
-        let command = Command::decode(bytes)
-            .unwrap_or_else(|e| panic!("entry {index} cannot be read ({e}): a newer version wrote it"));
+        let command = Command::decode(bytes).expect("entries are checked when they arrive, and at the start");
         let applied = self.machine.apply(index.0, &command);
         let term = self.raft.term();
         effects.events.extend(applied.events.into_iter().map(|what| Event::Applied { term, index, what }));

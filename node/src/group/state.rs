@@ -1,13 +1,16 @@
-//! The service behind the log: jobs, and keys for coordination. Both share the log, its time, its sessions and a snapshot.
+//! The service behind the log: jobs, keys for coordination, and users. All share the log, its time, its sessions and a snapshot.
 //!
 //! An operation on jobs has the bytes in the log that it had before there were keys, and a cluster that uses no keys has the same
 //! state hash. So older data can be read, and an older release can read what a cluster without keys writes.
 
 use std::fmt;
 
+use raftdeck_access::Users;
 use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError};
 use raftdeck_keys::Keys;
-use raftdeck_machine::{Admission, At, DecodeError, Operation, Persisted, Service, SessionReply, decode, encode};
+use raftdeck_machine::{
+    Admission, At, DecodeError, Operation, Persisted, Service, SessionOwner, SessionReply, decode, encode,
+};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{
@@ -21,11 +24,18 @@ use super::Applied;
 /// one in a session, where those to job operations begin with their format version.
 const KEYS: u8 = 127;
 
+/// The number of operations on users in the log.
+const USERS: u8 = 126;
+
+/// The newest format of log entries that this release reads. A release that adds operations raises it, see [`Op::format`].
+pub const LOG_FORMAT: u32 = 1;
+
 /// What the replicas of a group agree on.
 #[derive(Clone, Debug, Default)]
 pub struct State {
     pub jobs: Jobs,
     pub keys: Keys,
+    pub users: Users,
 }
 
 /// An operation. Boxed, so that operations on jobs do not become larger.
@@ -33,6 +43,7 @@ pub struct State {
 pub enum Op {
     Jobs(raftdeck_jobs::Op),
     Keys(Box<raftdeck_keys::Op>),
+    Users(Box<raftdeck_access::Op>),
 }
 
 /// The reply to an operation. What the machine itself replies is in `Jobs`.
@@ -40,10 +51,22 @@ pub enum Op {
 pub enum Reply {
     Jobs(raftdeck_jobs::Reply),
     Keys(Box<raftdeck_keys::Reply>),
+    Users(Box<raftdeck_access::Reply>),
 }
 
 impl Op {
-    fn as_jobs(&self) -> Option<&raftdeck_jobs::Op> {
+    /// The format that a node must read to apply this operation. The leader refuses it while a member reads only older ones.
+    #[must_use]
+    pub fn format(&self) -> u32 {
+        use raftdeck_jobs::Op::{Ack, Cancel, Claim, Fail, Heartbeat, OpenSession, PauseQueue, Retry, Submit, Tick};
+        match self {
+            Self::Jobs(Submit(_) | Claim(_) | Heartbeat(_) | Ack(_) | Fail(_) | Cancel(_))
+            | Self::Jobs(Tick | OpenSession | Retry(_) | PauseQueue(_)) => 0,
+            _ => LOG_FORMAT,
+        }
+    }
+
+    pub(crate) fn as_jobs(&self) -> Option<&raftdeck_jobs::Op> {
         if let Self::Jobs(op) = self { Some(op) } else { None }
     }
 }
@@ -65,6 +88,7 @@ impl fmt::Display for Op {
         match self {
             Self::Jobs(op) => op.fmt(f),
             Self::Keys(op) => op.fmt(f),
+            Self::Users(op) => op.fmt(f),
         }
     }
 }
@@ -72,14 +96,15 @@ impl fmt::Display for Op {
 impl Operation for Op {
     const TICK: Self = Self::Jobs(raftdeck_jobs::Op::TICK);
 
-    fn opens_session(&self) -> bool {
-        self.as_jobs().is_some_and(Operation::opens_session)
+    fn opens_session(&self) -> Option<SessionOwner> {
+        self.as_jobs().and_then(Operation::opens_session)
     }
 
     fn request_digest(&self) -> u64 {
         match self {
             Self::Jobs(op) => op.request_digest(),
             Self::Keys(op) => raftdeck_machine::digest(op),
+            Self::Users(op) => raftdeck_machine::digest(op),
         }
     }
 
@@ -87,6 +112,7 @@ impl Operation for Op {
         match self {
             Self::Jobs(op) => op.weight_bytes(),
             Self::Keys(op) => op.weight_bytes(),
+            Self::Users(op) => encode(op, 64).len(),
         }
     }
 
@@ -94,7 +120,7 @@ impl Operation for Op {
         match self {
             Self::Jobs(op) => op.free_space_percent(),
             Self::Keys(op) if op.adds() => 100,
-            Self::Keys(_) => 0,
+            Self::Keys(_) | Self::Users(_) => 0,
         }
     }
 
@@ -111,6 +137,7 @@ impl Serialize for Op {
         match self {
             Self::Jobs(op) => op.serialize(serializer),
             Self::Keys(op) => serializer.serialize_newtype_variant("Op", KEYS.into(), "Keys", op),
+            Self::Users(op) => serializer.serialize_newtype_variant("Op", USERS.into(), "Users", op),
         }
     }
 }
@@ -134,6 +161,9 @@ impl<'de> Visitor<'de> for AnyOp {
         let (number, content): (u32, _) = data.variant()?;
         if number == u32::from(KEYS) {
             return Ok(Op::Keys(content.newtype_variant()?));
+        }
+        if number == u32::from(USERS) {
+            return Ok(Op::Users(content.newtype_variant()?));
         }
         raftdeck_jobs::Op::deserialize(EnumAccessDeserializer::new(Numbered { number, content })).map(Op::Jobs)
     }
@@ -164,12 +194,12 @@ impl Applied<Reply> {
     /// The reply to an operation on jobs.
     ///
     /// # Panics
-    /// It was one on keys.
+    /// It is the reply of another service.
     #[must_use]
     pub fn of_jobs(self) -> Applied {
         match self.reply {
             Reply::Jobs(reply) => Applied { index: self.index, reply },
-            Reply::Keys(reply) => panic!("not the reply to an operation on jobs: {reply:?}"),
+            reply => panic!("not the reply to an operation on jobs: {reply:?}"),
         }
     }
 }
@@ -191,6 +221,7 @@ impl Service for State {
                 Reply::Jobs(self.jobs.apply(op, at, events))
             }
             Op::Keys(op) => Reply::Keys(Box::new(self.keys.apply(op, at))),
+            Op::Users(op) => Reply::Users(Box::new(self.users.apply(op, at))),
         }
     }
 
@@ -202,6 +233,7 @@ impl Service for State {
         match reply {
             Reply::Jobs(reply) => Jobs::keep_reply(reply),
             Reply::Keys(reply) => Some([&[KEYS], &encode(reply, 64)[..]].concat()),
+            Reply::Users(_) => None, // These calls have no session.
         }
     }
 
@@ -216,6 +248,7 @@ impl Service for State {
         match op {
             Op::Jobs(op) => self.jobs.admit(op, under_way.filter_map(Op::as_jobs)),
             Op::Keys(op) => self.keys.admit(op),
+            Op::Users(_) => Admission::Propose,
         }
     }
 
@@ -243,6 +276,7 @@ impl Service for State {
     fn tables(&mut self) -> Vec<&mut dyn Persisted> {
         let mut tables = Service::tables(&mut self.jobs);
         tables.extend(self.keys.tables());
+        tables.push(self.users.table());
         tables
     }
 
@@ -277,7 +311,7 @@ impl Service for State {
     }
 
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {
-        self.jobs.state_hash(now_ms, sessions_digest.wrapping_add(self.keys.digest()))
+        self.jobs.state_hash(now_ms, sessions_digest.wrapping_add(self.keys.digest()).wrapping_add(self.users.digest()))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Another service with the same replica: a number that clients add to and wait for.
 
 use raftdeck_machine::{
-    Admission, At, DecodeError, Machine, Operation, Persisted, Service, SessionCall, SessionLimits, SessionRefusal,
-    SessionReply, decode, encode,
+    Admission, At, DecodeError, Machine, Operation, Persisted, Service, SessionCall, SessionLimits, SessionOwner,
+    SessionRefusal, SessionReply, decode, encode,
 };
 use raftdeck_raft::{
     Config, Entry, EntryKind, Envelope, GroupId, HardState, Index, Membership, NodeId, Restart, RoleKind, StorageId,
@@ -48,8 +48,8 @@ struct Never;
 impl Operation for Op {
     const TICK: Self = Op::Tick;
 
-    fn opens_session(&self) -> bool {
-        *self == Op::Open
+    fn opens_session(&self) -> Option<SessionOwner> {
+        (*self == Op::Open).then_some(SessionOwner::NONE)
     }
 
     fn weight_bytes(&self) -> usize {

@@ -4,7 +4,7 @@ use std::{
     convert::Infallible,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use futures_util::future::BoxFuture;
@@ -14,13 +14,13 @@ use tonic::{
     body::Body,
     codegen::{
         Bytes, Service,
-        http::{Request, Response},
+        http::{HeaderMap, Request, Response},
     },
     service::Routes,
 };
 
 use super::places::{Call, Place};
-use crate::access::Caller;
+use crate::access::{Caller, Entered};
 
 /// The services, as one connection calls them.
 #[derive(Clone, Debug)]
@@ -42,13 +42,16 @@ impl Service<Request<Body>> for Counted {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Err(status) = self.caller.enter(&mut request) {
-            return refuse(status);
-        }
+        let entered = match self.caller.enter(&mut request) {
+            Ok(entered) => entered,
+            Err(status) => return refuse(status),
+        };
         match self.place.begin_call(request.uri().path().starts_with(self.reserved_for)) {
             Ok(call) => {
                 let reply = self.routes.call(request);
-                Box::pin(async { Ok(reply.await?.map(|body| CountedBody { body, _call: Some(call) })) })
+                Box::pin(async {
+                    Ok(reply.await?.map(|body| CountedBody { body, call: Some((call, entered)), frames: 0 }))
+                })
             }
             Err(busy) => refuse(Status::resource_exhausted(format!("{busy} connections have calls, the limit"))),
         }
@@ -56,15 +59,17 @@ impl Service<Request<Body>> for Counted {
 }
 
 fn refuse(status: Status) -> <Counted as Service<Request<Body>>>::Future {
-    let response = status.into_http::<Body>().map(|body| CountedBody { body, _call: None });
+    let response = status.into_http::<Body>().map(|body| CountedBody { body, call: None, frames: 0 });
     Box::pin(async { Ok(response) })
 }
 
-/// The body of a reply. Its call ends with it.
+/// The body of a reply. Its call ends with it. A stream is cut when the permissions of its user change.
 #[derive(Debug)]
 pub(super) struct CountedBody {
     body: Body,
-    _call: Option<Call>,
+    call: Option<(Call, Entered)>,
+    /// The data frames that were sent.
+    frames: u64,
 }
 
 impl HttpBody for CountedBody {
@@ -72,7 +77,19 @@ impl HttpBody for CountedBody {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let is_data = matches!(&frame, Some(Ok(frame)) if frame.is_data());
+        self.frames += u64::from(is_data);
+        // The first frame always leaves: it may confirm the very change of the user.
+        if let Some((_, entered)) = self.call.as_ref().filter(|_| is_data && self.frames > 1)
+            && let Err(status) = entered.caller.check_unchanged()
+        {
+            let mut trailers = HeaderMap::new();
+            status.add_header(&mut trailers)?;
+            self.body = Body::empty();
+            return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
+        }
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {

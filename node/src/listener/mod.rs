@@ -135,13 +135,13 @@ async fn serve_one(
 
 #[cfg(test)]
 mod tests {
-    use raftdeck_shared::client::channel;
+    use raftdeck_shared::client::{Channel, channel};
     use tokio::{
         io::{AsyncReadExt as _, AsyncWriteExt as _},
         net::TcpStream,
         time::timeout,
     };
-    use tonic::{Code, transport::Channel};
+    use tonic::Code;
     use tonic_health::{
         pb::{HealthCheckRequest, health_client::HealthClient},
         server::HealthReporter,

@@ -20,12 +20,13 @@ use tracing::{info, warn};
 
 use super::{
     disk::{Disk, Persisting, Syncing, Writing},
+    guard::Guard,
     handle::{Ask, Caller, Control, FromPeer, Inbox, Pulse, Request},
     snapshots::Snapshots,
 };
 use crate::{
     faults::Faults,
-    group::{Effects, Input, Refused, Replica, Ticket},
+    group::{Effects, Input, Op, Refused, Replica, Ticket},
     latency::Commits,
     observe::{Observer, wall_ms},
     storage::{self, StorageError},
@@ -63,6 +64,7 @@ pub struct Driver {
     /// The callers that wait for a read, a transfer, a membership change or a compaction.
     control_callers: HashMap<Ticket, oneshot::Sender<Result<Index, Refused>>>,
     last_ticket: u64,
+    guard: Guard,
     /// Requests that wait until a fault no longer pauses the replica, or until a new leader is known.
     deferred: Vec<Request>,
     /// Since when this node knows no leader, or hands leadership over.
@@ -76,6 +78,8 @@ pub struct Driver {
     persisted_at: Instant,
     known_role: RoleKind,
     known_off_by_ms: i64,
+    /// The digest of the users that other tasks see.
+    known_users: u64,
     /// Index and term of the membership that the outbox has; `None` at first.
     known_membership: Option<(Index, Option<Term>)>,
     /// If more time passes between two ticks, the process was stopped or had no CPU time.
@@ -100,7 +104,9 @@ impl Driver {
         persisted: Index,
     ) -> Driver {
         let snapshots = Snapshots::new(&disk);
+        inbox.users.send_replace(replica.machine().service().users.clone());
         Driver {
+            known_users: replica.machine().service().users.digest(),
             replica,
             inbox,
             snapshots,
@@ -112,6 +118,7 @@ impl Driver {
             callers: HashMap::new(),
             control_callers: HashMap::new(),
             last_ticket: 0,
+            guard: Guard::default(),
             deferred: Vec::new(),
             leaderless_since: None,
             collected: Vec::new(),
@@ -170,7 +177,7 @@ impl Driver {
                     self.tick(&mut inputs);
                     syncing = syncing.or_else(|| self.disk.sync_mark());
                 }
-                Some(message) = self.inbox.peers.recv() => inputs.push(from_peer(message)),
+                Some(message) = self.inbox.peers.recv() => self.hear(message, &mut inputs),
                 Some(request) = self.inbox.requests.recv() => self.take(request, &mut inputs),
                 // The requests that waited for a leader can be answered now.
                 () = std::future::ready(()), if !self.deferred.is_empty() && !self.awaits_leader() => {}
@@ -263,7 +270,7 @@ impl Driver {
             ))
         };
         match request {
-            Request::Do(_, caller) | Request::Keys(_, _, caller) => caller.answer(Err(refused())),
+            Request::Do(_, caller) | Request::Other(_, _, caller) => caller.answer(Err(refused())),
             Request::Control(_, answer) => drop(answer.send(Err(refused()))), // The caller may have given up.
             Request::Look(look) => look(&self.replica, self.persisted),
         }
@@ -305,7 +312,7 @@ impl Driver {
         }
         while inputs.len() < ROUND_MAX {
             let Ok(message) = self.inbox.peers.try_recv() else { break };
-            inputs.push(from_peer(message));
+            self.hear(message, inputs);
         }
         while inputs.len() < ROUND_MAX {
             let Ok(request) = self.inbox.requests.try_recv() else { break };
@@ -323,21 +330,19 @@ impl Driver {
             return self.defer(request);
         }
         match request {
-            Request::Do(Ask { op, session, wait }, caller) => {
-                let ticket = self.next_ticket();
-                self.callers.insert(ticket, caller);
+            Request::Do(Ask { op, session, wait, user }, caller) => {
+                let op = op.into();
+                let Some(ticket) = self.admit(&op, user.as_deref(), caller) else { return };
                 inputs.push(match wait {
-                    None => Input::Request(ticket, op.into(), session),
+                    None => Input::Request(ticket, op, session),
                     Some(wait) => {
                         let ticks = wait.as_millis().div_ceil(self.tick.as_millis());
-                        Input::Wait(ticket, op.into(), session, u64::try_from(ticks).unwrap_or(u64::MAX))
+                        Input::Wait(ticket, op, session, u64::try_from(ticks).unwrap_or(u64::MAX))
                     }
                 });
             }
-            Request::Keys(op, session, caller) => {
-                let ticket = self.next_ticket();
-                self.callers.insert(ticket, caller);
-                inputs.push(Input::Request(ticket, op.into(), session));
+            Request::Other(op, session, caller) => {
+                inputs.extend(self.admit(&op, None, caller).map(|ticket| Input::Request(ticket, op, session)));
             }
             Request::Control(control, answer) => {
                 let ticket = self.next_ticket();
@@ -350,6 +355,28 @@ impl Driver {
                 });
             }
             Request::Look(look) => look(&self.replica, self.persisted),
+        }
+    }
+
+    /// Returns a ticket for an operation, or answers its caller if the guard refuses it.
+    fn admit(&mut self, op: &Op, user: Option<&str>, caller: Caller) -> Option<Ticket> {
+        if let Err(refused) = self.guard.check(&self.replica, op, user) {
+            caller.answer(Err(refused));
+            return None;
+        }
+        let ticket = self.next_ticket();
+        self.callers.insert(ticket, caller);
+        Some(ticket)
+    }
+
+    fn hear(&mut self, message: FromPeer, inputs: &mut Vec<Input>) {
+        match message {
+            FromPeer::Format(peer, format) => _ = self.guard.formats.insert(peer, format),
+            FromPeer::Clock(peer, unix_ms) => inputs.push(Input::Clock(peer, unix_ms)),
+            FromPeer::DiskSpace(peer, low) => inputs.push(Input::DiskSpace(peer, low)),
+            FromPeer::Message(envelope) => inputs.push(Input::Message(envelope)),
+            FromPeer::LinkLost(peer) => inputs.push(Input::LinkLost(peer)),
+            FromPeer::Gone(peer) => inputs.push(Input::PeerGone(peer)),
         }
     }
 
@@ -373,6 +400,11 @@ impl Driver {
         self.diverged = self.diverged.or(diverged);
         self.collected.extend(write);
         self.follow_membership();
+        let users = &self.replica.machine().service().users;
+        if users.digest() != self.known_users {
+            self.known_users = users.digest();
+            self.inbox.users.send_replace(users.clone());
+        }
         self.snapshots.extend(snapshots);
         self.outbox.send(send);
         for (ticket, reply) in replies {
@@ -420,16 +452,6 @@ impl Driver {
         });
         let revision = self.replica.machine().service().keys.revision();
         self.inbox.revision.send_if_modified(|known| std::mem::replace(known, revision) != revision);
-    }
-}
-
-fn from_peer(message: FromPeer) -> Input {
-    match message {
-        FromPeer::Clock(peer, unix_ms) => Input::Clock(peer, unix_ms),
-        FromPeer::DiskSpace(peer, low) => Input::DiskSpace(peer, low),
-        FromPeer::Message(envelope) => Input::Message(envelope),
-        FromPeer::LinkLost(peer) => Input::LinkLost(peer),
-        FromPeer::Gone(peer) => Input::PeerGone(peer),
     }
 }
 

@@ -4,8 +4,9 @@
 //! queue is full and they are refused, but heartbeats are not delayed. The state that other tasks wait for, such as the
 //! applied index, is published as a [`Pulse`], so that they need not poll.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use raftdeck_access::Users;
 use raftdeck_jobs::{Op, SessionCall};
 use raftdeck_raft::{Envelope, Index, NodeId};
 use raftdeck_shared::wire::DiskSpace;
@@ -13,7 +14,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 
 pub use crate::group::Outcome;
-use crate::group::{Applied, Change, Refused, Replica, Reply};
+use crate::group::{self, Applied, Change, Refused, Replica, Reply};
 
 /// Most requests that wait for the replica; more are refused.
 const REQUESTS_MAX: usize = 4096;
@@ -27,7 +28,8 @@ pub(crate) type Look = Box<dyn FnOnce(&Replica, Index) + Send>;
 /// A request to the task that owns the replica.
 pub(crate) enum Request {
     Do(Ask, Caller),
-    Keys(raftdeck_keys::Op, Option<SessionCall>, Caller),
+    /// An operation on keys or users.
+    Other(group::Op, Option<SessionCall>, Caller),
     Control(Control, oneshot::Sender<Result<Index, Refused>>),
     Look(Look),
 }
@@ -40,6 +42,8 @@ pub struct Ask {
     pub session: Option<SessionCall>,
     /// How long a claim may wait for a job.
     pub wait: Option<Duration>,
+    /// The user that asks: it may use only its own leases.
+    pub user: Option<Arc<str>>,
 }
 
 /// The receiver of an outcome.
@@ -48,8 +52,8 @@ pub(crate) enum Caller {
     One(oneshot::Sender<Outcome>),
     /// A stream of many calls, and the number of this one.
     Stream(u64, mpsc::Sender<(u64, Outcome)>),
-    /// Of an operation on keys.
-    Keys(oneshot::Sender<Outcome<Reply>>),
+    /// Of an operation on keys or users.
+    Other(oneshot::Sender<Outcome<Reply>>),
 }
 
 impl Caller {
@@ -58,7 +62,7 @@ impl Caller {
         match self {
             Caller::One(caller) => drop(caller.send(outcome.map(Applied::of_jobs))),
             Caller::Stream(number, callers) => drop(callers.try_send((number, outcome.map(Applied::of_jobs)))),
-            Caller::Keys(caller) => drop(caller.send(outcome)),
+            Caller::Other(caller) => drop(caller.send(outcome)),
         }
     }
 
@@ -66,7 +70,7 @@ impl Caller {
         match self {
             Caller::One(caller) => caller.is_closed(),
             Caller::Stream(_, callers) => callers.is_closed(),
-            Caller::Keys(caller) => caller.is_closed(),
+            Caller::Other(caller) => caller.is_closed(),
         }
     }
 }
@@ -92,6 +96,8 @@ pub(crate) enum FromPeer {
     Clock(NodeId, u64),
     /// Whether the peer is low on disk space.
     DiskSpace(NodeId, Option<DiskSpace>),
+    /// The newest format of log entries that the peer reads.
+    Format(NodeId, u32),
     LinkLost(NodeId),
     Gone(NodeId),
 }
@@ -133,13 +139,14 @@ pub struct Handle {
     peers: mpsc::Sender<FromPeer>,
     pulse: watch::Receiver<Pulse>,
     revision: watch::Receiver<i64>,
+    users: watch::Receiver<Users>,
 }
 
 impl std::fmt::Debug for Request {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Request::Do(ask, _) => f.debug_tuple("Do").field(ask).finish(),
-            Request::Keys(op, session, _) => f.debug_tuple("Keys").field(op).field(session).finish(),
+            Request::Other(op, session, _) => f.debug_tuple("Other").field(op).field(session).finish(),
             Request::Control(control, _) => f.debug_tuple("Control").field(control).finish(),
             Request::Look(_) => f.write_str("Look"),
         }
@@ -158,17 +165,17 @@ impl Handle {
         answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
     }
 
-    /// As [`Handle::request`], an operation on keys. The machine itself replies if the session does not allow the call.
+    /// As [`Handle::request`], an operation on keys or users. The machine itself replies if the session does not allow the call.
     ///
     /// # Errors
     /// See [`RequestError`].
-    pub async fn request_keys(
+    pub async fn request_other(
         &self,
-        op: raftdeck_keys::Op,
+        op: group::Op,
         session: Option<SessionCall>,
     ) -> Result<Applied<Reply>, RequestError> {
         let (answer, answered) = oneshot::channel();
-        self.ask(Request::Keys(op, session, Caller::Keys(answer)))?;
+        self.ask(Request::Other(op, session, Caller::Other(answer)))?;
         answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
     }
 
@@ -237,6 +244,11 @@ impl Handle {
         let _ = self.peers.send(FromPeer::DiskSpace(peer, low)).await; // As above.
     }
 
+    /// Reports the newest format of log entries that a peer reads.
+    pub async fn format_read(&self, peer: NodeId, format: u32) {
+        let _ = self.peers.send(FromPeer::Format(peer, format)).await; // As above.
+    }
+
     /// Reports that the messages on their way to a peer are lost.
     pub async fn link_lost(&self, peer: NodeId) {
         let _ = self.peers.send(FromPeer::LinkLost(peer)).await; // As above.
@@ -253,6 +265,12 @@ impl Handle {
         self.pulse.clone()
     }
 
+    /// The users as this node knows them now. Do not hold them across an await.
+    #[must_use]
+    pub fn users(&self) -> watch::Ref<'_, Users> {
+        self.users.borrow()
+    }
+
     /// Watches the revision of the keys that this node has.
     #[must_use]
     pub fn revision(&self) -> watch::Receiver<i64> {
@@ -267,6 +285,7 @@ pub struct Inbox {
     pub(crate) peers: mpsc::Receiver<FromPeer>,
     pub(crate) pulse: watch::Sender<Pulse>,
     pub(crate) revision: watch::Sender<i64>,
+    pub(crate) users: watch::Sender<Users>,
 }
 
 /// A handle, and what the driver needs to serve it.
@@ -276,6 +295,7 @@ pub fn channel() -> (Handle, Inbox) {
     let (peers, peers_inbox) = mpsc::channel(MESSAGES_MAX);
     let (pulse, pulse_outbox) = watch::channel(Pulse::default());
     let (revision, revision_outbox) = watch::channel(0);
-    let handle = Handle { requests, peers, pulse: pulse_outbox, revision: revision_outbox };
-    (handle, Inbox { requests: requests_inbox, peers: peers_inbox, pulse, revision })
+    let (users, users_outbox) = watch::channel(Users::default());
+    let handle = Handle { requests, peers, pulse: pulse_outbox, revision: revision_outbox, users: users_outbox };
+    (handle, Inbox { requests: requests_inbox, peers: peers_inbox, pulse, revision, users })
 }

@@ -80,6 +80,7 @@ impl UnknownStreams {
 
 /// Serves the peer listener until the process ends.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Receiver) {
+    let gate = Gate::for_nodes(tls, receiver.handle.clone());
     let service =
         PeerServer::new(receiver).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
     let server = Server::builder()
@@ -89,7 +90,7 @@ pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Recei
         .initial_connection_window_size(8 << 20)
         .max_concurrent_streams(16);
     let (_never, stop) = watch::channel(false);
-    let (routes, gate) = (Routes::new(service).prepare(), Gate::for_nodes(tls));
+    let routes = Routes::new(service).prepare();
     let services = Services { server, routes, reserved_for: "/raftdeck.v1.Peer/", gate, takes_http1: false };
     listener::serve(listener, services, stop).await;
 }
@@ -114,6 +115,7 @@ impl Peer for Receiver {
             return Err(Status::invalid_argument("expected a hello in the first frame"));
         };
         let from = self.check(&hello, &caller)?;
+        self.handle.format_read(from, hello.log_format).await;
         let storage = membership::storage_id(&hello.storage_id).map_err(Status::invalid_argument)?;
         let reply = wire::HelloReply {
             node: self.me.node.0,

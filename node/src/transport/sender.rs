@@ -23,6 +23,7 @@ use super::{FRAME_BYTES_MAX, Me, PROTOCOL, delay_line::DelayLine, links::Links};
 use crate::{
     address_book::AddressBook,
     faults::{Fate, Way},
+    group::LOG_FORMAT,
     handle::Handle,
     observe::wall_ms,
 };
@@ -113,6 +114,7 @@ async fn connect(me: &Me, peer: &MemberAddress) -> Result<Open, String> {
         PeerClient::new(channel).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
     let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
     let hello = wire::Hello {
+        log_format: LOG_FORMAT,
         cluster_id: me.cluster_id.clone(),
         from: me.node.0,
         to: peer.node,

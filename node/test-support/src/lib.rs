@@ -10,7 +10,7 @@ use std::{net::SocketAddr, sync::Arc};
 use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
-    client::API_MESSAGE_BYTES_MAX,
+    client::{API_MESSAGE_BYTES_MAX, Channel},
     operations::OperationRequest,
     wire::{
         self,
@@ -22,10 +22,7 @@ use raftdeck_shared::{
 };
 use tokio::{net::TcpListener, sync::mpsc};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
-use tonic::{
-    Request, Response, Status, Streaming,
-    transport::{Channel, Server},
-};
+use tonic::{Request, Response, Status, Streaming, transport::Server};
 
 /// Answers the requests of clients and workers.
 pub trait FakeJobs: Send + Sync + 'static {

@@ -5,9 +5,10 @@ use std::{fs, path::Path};
 
 use raftdeck_jobs::{JobId, JobState, Op, PauseQueue};
 use raftdeck_node::group::Command;
-use raftdeck_raft::EntryKind;
+use raftdeck_raft::{Entry, EntryKind, Index, Term};
+use raftdeck_test_support::process::{free_addresses, node};
 
-use crate::home::{Home, start};
+use crate::home::{Home, append, start, write};
 
 /// The state hash that `raftdeck status` of that release printed before the kill.
 const STATE_HASH: u64 = 0x0eae_82a9_2d6a_d4fa;
@@ -60,4 +61,18 @@ fn a_directory_of_release_0_1_can_be_opened_and_written() {
     let node = home.open();
     assert_eq!((node.machine.applied(), node.machine.state_hash()), (40, hash));
     assert!(node.machine.service().jobs.paused_queues().eq(["reports"]));
+}
+
+#[test]
+fn an_entry_of_a_newer_release_stops_the_start_with_an_error() {
+    let home = Home::new();
+    let newer = Entry { index: Index(1), term: Term(1), kind: EntryKind::Command(vec![99].into()) };
+    append(&mut home.open(), &[write(1, vec![newer], 1)]);
+    let [api, peer] = free_addresses();
+    let file = format!("cluster_id = 'test'\n[[nodes]]\nid = 1\napi = '{api}'\npeer = '{peer}'\n");
+    fs::write(home.0.path().join("cluster.toml"), file).unwrap();
+    let output = node(env!("CARGO_BIN_EXE_raftdeck-node"), home.0.path(), "n1").output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{error}");
+    assert!(error.contains("entry 1 of the log was written by a newer release"), "{error}");
 }

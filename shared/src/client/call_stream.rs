@@ -8,9 +8,10 @@ use std::collections::HashMap;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming, transport::Channel};
+use tonic::{Status, Streaming};
 
 use super::jobs;
+use super::token::Channel;
 use crate::{
     calls::{self, CALLS_MAX},
     wire::{self, answer::Outcome, call},

@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use tonic::{
-    Code,
-    transport::{Channel, Endpoint},
-};
+use tonic::{Code, transport::Endpoint};
 
-use super::{ClientError, Credentials};
+use super::{ClientError, Credentials, token::Channel};
 use crate::{
     ids::NodeId,
     wire::{admin_client::AdminClient, jobs_client::JobsClient},

@@ -35,9 +35,10 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{
     codegen::{Service, http::Uri},
-    transport::{Channel, Endpoint},
+    transport::Endpoint,
 };
 
+use super::token::{Bearer, Channel};
 use crate::{
     certificate::{Certificate, Files, provider, read_authorities},
     identity::{Identity, Owner},
@@ -53,10 +54,11 @@ pub enum Credentials {
     /// Without TLS.
     #[default]
     None,
-    Certificate {
+    Tls {
         current: Arc<RwLock<Arc<ClientConfig>>>,
         /// See [`Credentials::forwarded_by`].
         forwarded_by: Option<Arc<str>>,
+        token: Bearer,
     },
     /// There should be a certificate, but it cannot be used, for this reason.
     Unusable(String),
@@ -72,11 +74,11 @@ impl Credentials {
     /// Shows a certificate, and accepts nodes of its cluster only.
     #[must_use]
     pub fn new(certificate: &Certificate) -> Credentials {
-        Credentials::of(config_for(certificate))
+        Credentials::of(config_for(certificate), Bearer::default())
     }
 
-    fn of(config: Arc<ClientConfig>) -> Credentials {
-        Credentials::Certificate { current: Arc::new(RwLock::new(config)), forwarded_by: None }
+    fn of(config: Arc<ClientConfig>, token: Bearer) -> Credentials {
+        Credentials::Tls { current: Arc::new(RwLock::new(config)), forwarded_by: None, token }
     }
 
     /// Shows no certificate, and accepts the nodes of any cluster whose certificates these authorities have signed.
@@ -85,7 +87,15 @@ impl Credentials {
     /// Names the file, and what is wrong with it.
     pub fn anonymous(authorities: &Path) -> Result<Credentials, String> {
         let authorities = read_authorities(authorities)?;
-        Ok(Credentials::of(config(None, authorities, None)))
+        Ok(Credentials::of(config(None, authorities, None), Bearer::default()))
+    }
+
+    /// Sends a token instead of a certificate, to the nodes whose certificates these authorities have signed.
+    ///
+    /// # Errors
+    /// The file cannot be used, or the token is malformed.
+    pub fn with_token(authorities: &Path, token: &str) -> Result<Credentials, String> {
+        Ok(Credentials::of(config(None, read_authorities(authorities)?, None), Bearer::new(token)?))
     }
 
     /// Looks for a node whose name is not known on this machine at this host, behind the same port. Only the node with that name in its
@@ -93,8 +103,8 @@ impl Credentials {
     #[must_use]
     pub fn forwarded_by(self, host: &str) -> Credentials {
         match self {
-            Credentials::Certificate { current, .. } => {
-                Credentials::Certificate { current, forwarded_by: Some(host.into()) }
+            Credentials::Tls { current, token, .. } => {
+                Credentials::Tls { current, forwarded_by: Some(host.into()), token }
             }
             other => other,
         }
@@ -102,7 +112,7 @@ impl Credentials {
 
     /// Uses another certificate from the next connection on.
     pub fn replace(&self, certificate: &Certificate) {
-        if let Credentials::Certificate { current, .. } = self {
+        if let Credentials::Tls { current, .. } = self {
             *current.write().expect("no holder panics") = config_for(certificate);
         }
     }
@@ -110,10 +120,11 @@ impl Credentials {
     /// Connects an endpoint when it is first used. If `node` is given, only that node is accepted.
     pub(super) fn connect(&self, endpoint: &Endpoint, node: Option<NodeId>) -> Result<Channel, String> {
         match self {
-            Credentials::None => Ok(endpoint.connect_lazy()),
-            Credentials::Certificate { current, forwarded_by } => {
+            Credentials::None => Ok(Channel::new(endpoint.connect_lazy(), Bearer::default())),
+            Credentials::Tls { current, forwarded_by, token } => {
                 let (current, forwarded_by) = (Arc::clone(current), forwarded_by.clone());
-                Ok(endpoint.connect_with_connector_lazy(Connector { current, forwarded_by, node }))
+                let connector = Connector { current, forwarded_by, node };
+                Ok(Channel::new(endpoint.connect_with_connector_lazy(connector), token.clone()))
             }
             Credentials::Unusable(why) => Err(why.clone()),
         }

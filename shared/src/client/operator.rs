@@ -1,17 +1,18 @@
-//! Requests of an operator to the leader: to list, add and remove members, and to transfer leadership.
+//! Requests of an operator to the leader: to list, add and remove members, to transfer leadership, and to manage users.
 //!
 //! Law: a change that may have been made is never sent again. Its outcome is then unknown until the members are listed.
 
 use std::time::Duration;
 
-use tonic::{Request, Response, Status, transport::Channel};
+use tonic::{Request, Response, Status};
 
 use super::{
     Client, ClientError, admin,
     attempts::{Deadline, Repeat},
     routes::Route,
+    token::Channel,
 };
-use crate::wire::{self, admin_client::AdminClient};
+use crate::wire::{self, access_client::AccessClient};
 
 /// Longest attempt at one node: a little more than a node itself takes before it gives up.
 const ATTEMPT_MAX: Duration = Duration::from_secs(6);
@@ -23,7 +24,7 @@ impl Client {
     /// See [`ClientError`].
     pub async fn members(&self, within: Duration) -> Result<wire::MembersReply, ClientError> {
         let request = wire::MembersRequest {};
-        let reply = self.ask(within, Repeat::Allowed, request, |mut c, r| async move { c.members(r).await }).await?;
+        let reply = self.ask(within, Repeat::Allowed, request, |c, r| async move { admin(c).members(r).await }).await?;
         self.requester.routes.learn(reply.members.iter().map(|member| member.api.as_str()));
         Ok(reply)
     }
@@ -37,7 +38,7 @@ impl Client {
         request: wire::AddMemberRequest,
         within: Duration,
     ) -> Result<wire::ChangeReply, ClientError> {
-        self.ask(within, Repeat::Forbidden, request, |mut c, r| async move { c.add_member(r).await }).await
+        self.ask(within, Repeat::Forbidden, request, |c, r| async move { admin(c).add_member(r).await }).await
     }
 
     /// Begins to remove a member.
@@ -46,7 +47,7 @@ impl Client {
     /// See [`ClientError`].
     pub async fn remove_member(&self, node: u64, within: Duration) -> Result<wire::ChangeReply, ClientError> {
         let request = wire::RemoveMemberRequest { node };
-        self.ask(within, Repeat::Forbidden, request, |mut c, r| async move { c.remove_member(r).await }).await
+        self.ask(within, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await }).await
     }
 
     /// Transfers leadership to another node.
@@ -59,7 +60,29 @@ impl Client {
         within: Duration,
     ) -> Result<wire::TransferLeadershipReply, ClientError> {
         let request = wire::TransferLeadershipRequest { node };
-        self.ask(within, Repeat::Forbidden, request, |mut c, r| async move { c.transfer_leadership(r).await }).await
+        self.ask(within, Repeat::Forbidden, request, |c, r| async move { admin(c).transfer_leadership(r).await }).await
+    }
+
+    /// Lists the users.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn users(&self, within: Duration) -> Result<wire::UsersReply, ClientError> {
+        let users = |c, r| async move { AccessClient::new(c).max_decoding_message_size(usize::MAX).users(r).await };
+        self.ask(within, Repeat::Allowed, wire::UsersRequest {}, users).await
+    }
+
+    /// Changes a user or its tokens.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn change_user(
+        &self,
+        request: wire::ChangeUserRequest,
+        within: Duration,
+    ) -> Result<wire::ChangeUserReply, ClientError> {
+        self.ask(within, Repeat::Forbidden, request, |c, r| async move { AccessClient::new(c).change_user(r).await })
+            .await
     }
 
     /// Asks the leader. Each attempt has a connection of its own: on one that has just broken, a change could get lost
@@ -73,13 +96,13 @@ impl Client {
     ) -> Result<Rep, ClientError>
     where
         Req: Clone,
-        Rpc: Fn(AdminClient<Channel>, Request<Req>) -> Fut,
+        Rpc: Fn(Channel, Request<Req>) -> Fut,
         Fut: Future<Output = Result<Response<Rep>, Status>>,
     {
         let attempt = |route: Route, limit| {
             let mut request = Request::new(request.clone());
             request.set_timeout(limit);
-            let reply = self.requester.routes.connect(&route.address).map(|channel| rpc(admin(channel), request));
+            let reply = self.requester.routes.connect(&route.address).map(|channel| rpc(channel, request));
             async move {
                 let reply = reply.map_err(|error| Status::invalid_argument(error.to_string()))?;
                 reply.await.map(Response::into_inner)

@@ -5,12 +5,13 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 
 use super::{
     call_stream::CallStream,
     credentials::Credentials,
     error::{ClientError, LEADER_HEADER, MEMBERS_HEADER},
+    token::Channel,
 };
 
 /// Most addresses that a client keeps.

@@ -71,7 +71,7 @@ impl fmt::Display for Memory {
 }
 
 /// Opens connections, uses each once, and keeps them.
-async fn connections(cluster: &dyn Cluster) -> Result<Vec<HealthClient<tonic::transport::Channel>>, Error> {
+async fn connections(cluster: &dyn Cluster) -> Result<Vec<HealthClient<raftdeck_shared::client::Channel>>, Error> {
     let addresses = cluster.addresses();
     let mut open = Vec::with_capacity(CONNECTIONS);
     for address in addresses.iter().cycle().take(CONNECTIONS) {

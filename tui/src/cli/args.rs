@@ -23,6 +23,7 @@ use super::{
     sim::Sim,
     submit::Submit,
     up::Up,
+    user::{Token, User},
 };
 use crate::{cluster::target::ClusterArgs, commands, console::ConsoleArgs};
 
@@ -88,6 +89,12 @@ pub enum Verb {
     Audit(Audit),
     /// Make and list the certificates of a cluster with TLS
     Cert(Cert),
+    /// Manage the users of a cluster with TLS: roles, queues, lockouts
+    #[command(subcommand)]
+    User(User),
+    /// Create and revoke tokens, with which users call without a certificate
+    #[command(subcommand)]
+    Token(Token),
     /// After most nodes are lost for good: turn one that is left into a new cluster
     Recover(Recover),
     /// List active and past faults, with their effect

@@ -16,7 +16,7 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
     ),
     ("Coordination", &["lock", "elect", "keys", "services"]),
     ("Members", &["members", "add", "remove", "transfer"]),
-    ("Security", &["cert", "audit"]),
+    ("Security", &["cert", "user", "token", "audit"]),
     ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "heal", "chaos"]),
     ("Data", &["backup", "restore", "recover", "snapshot"]),
     ("Learning, load and simulation", &["learn", "scenario", "sim", "record", "replay", "load", "bench"]),

@@ -36,6 +36,7 @@ pub mod sim;
 pub mod status;
 pub mod submit;
 pub mod up;
+pub mod user;
 pub mod watch;
 
 use std::process::ExitCode;
@@ -89,7 +90,9 @@ fn changes_cluster(verb: &Verb, cluster_args: &ClusterArgs) -> bool {
         Verb::Schedule(schedule) => schedule.changes_cluster(),
         Verb::Keys(keys) => keys.changes_cluster(),
         Verb::Bench(_) => cluster_args.name_running(),
+        Verb::User(command) => !matches!(command, user::User::List),
         Verb::Up(_)
+        | Verb::Token(_)
         | Verb::Down
         | Verb::Submit(_)
         | Verb::Scenario(_)
@@ -145,6 +148,8 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         Verb::Restore(args) => restore::run(cluster_args, args, out).await,
         Verb::Audit(args) => audit::run(&target()?, args, out).await,
         Verb::Cert(args) => cert::run(cluster_args, args, out),
+        Verb::User(command) => user::user(&target()?, command, out).await,
+        Verb::Token(command) => user::token(&target()?, command, out).await,
         Verb::Doctor(args) => doctor::run(&target()?, args, out).await,
         Verb::Recover(args) => recover::run(cluster_args, args, out).await,
         Verb::Faults => faults::list(&target()?, out).await,

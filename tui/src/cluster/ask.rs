@@ -7,10 +7,10 @@ use std::time::Duration;
 
 pub use raftdeck_shared::client::describe as why;
 use raftdeck_shared::{
-    client::{self, Credentials},
+    client::{self, Channel, Credentials},
     wire::{self, admin_client::AdminClient},
 };
-use tonic::{Code, Request, Response, Status, transport::Channel};
+use tonic::{Code, Request, Response, Status};
 
 use crate::text::ms;
 

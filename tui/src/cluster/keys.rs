@@ -6,7 +6,7 @@ use std::{
 };
 
 use raftdeck_shared::{
-    client::{describe, never_sent},
+    client::{Channel, describe, never_sent},
     etcd::etcdserverpb::{
         LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest, RangeResponse, WatchCreateRequest,
         WatchRequest, WatchResponse, kv_client::KvClient, lease_client::LeaseClient, watch_client::WatchClient,
@@ -14,7 +14,7 @@ use raftdeck_shared::{
     },
 };
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Response, Status, Streaming, transport::Channel};
+use tonic::{Code, Response, Status, Streaming};
 
 use super::{CALL_WITHIN, Target};
 use crate::failure::Failure;

@@ -10,7 +10,7 @@ use std::{
 
 use clap::Args;
 use raftdeck_shared::{
-    certificate::Files,
+    certificate::{AUTHORITIES, Files},
     client::{Client, Credentials},
     cluster::{ClusterFile, NodeEntry, check_address},
     wire::MemberAddress,
@@ -96,6 +96,9 @@ pub struct ClusterArgs {
     /// Client certificate, with its key and ca.crt beside it [env: RAFTDECK_CERT] [default: that of --dir or --cluster]
     #[arg(long, global = true, value_name = "FILE")]
     pub cert: Option<PathBuf>,
+    /// Authority to trust when calling with the token in RAFTDECK_TOKEN [env: RAFTDECK_CA] [default: that of --dir or --cluster]
+    #[arg(long, global = true, value_name = "FILE", conflicts_with = "cert")]
+    pub ca: Option<PathBuf>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -150,7 +153,14 @@ impl Target {
     /// The cluster that the command line or the environment names.
     pub fn find(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         let mut target = Target::without_certificate(cluster_args)?;
-        if let Some(path) = cluster_args.cert.clone().or_else(|| variable("RAFTDECK_CERT").map(PathBuf::from)) {
+        // A token is never an argument, because other users of the machine can read those.
+        if let Some(token) = variable("RAFTDECK_TOKEN").filter(|_| cluster_args.cert.is_none()) {
+            let authorities = target.authorities(cluster_args)?;
+            target.credentials = Credentials::with_token(&authorities, &token)?;
+            target.flags.extend(["--ca".to_owned(), whole(&authorities)]);
+        } else if cluster_args.ca.is_some() {
+            return Err(Failure::Usage("--ca needs a token in RAFTDECK_TOKEN".into()));
+        } else if let Some(path) = cluster_args.cert.clone().or_else(|| variable("RAFTDECK_CERT").map(PathBuf::from)) {
             target.credentials = Credentials::load(&Files::beside(&path));
             target.flags.extend(["--cert".to_owned(), whole(&path)]);
         }
@@ -162,6 +172,17 @@ impl Target {
             return Err(why.into());
         }
         Ok(target)
+    }
+
+    /// The file with the authorities that a caller with a token trusts.
+    fn authorities(&self, cluster_args: &ClusterArgs) -> Result<PathBuf, Failure> {
+        if let Some(path) = cluster_args.ca.clone().or_else(|| variable("RAFTDECK_CA").map(PathBuf::from)) {
+            return Ok(path);
+        }
+        let Some(tls) = self.file.as_ref().and_then(|file| file.tls.as_ref()) else {
+            return Err(Failure::Usage("RAFTDECK_TOKEN needs a cluster with TLS: name its ca.crt with --ca".into()));
+        };
+        Ok(tls.folder(&cluster_args.cluster_file("a token")?).join(AUTHORITIES))
     }
 
     fn without_certificate(cluster_args: &ClusterArgs) -> Result<Target, Failure> {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use raftdeck_shared::{
-    client::{Credentials, admin, jobs},
+    client::{Channel, Credentials, admin, jobs},
     wire::{
         Ack, AckRequest, ClaimRequest, LeaseRef, MembersRequest, NewJob, OpenSessionRequest, SessionCall,
         SubmitRequest, TransferLeadershipRequest,
@@ -17,7 +17,7 @@ use raftdeck_shared::{
 };
 use raftdeck_sim::{Answer, RequestState};
 use tokio::runtime::Handle;
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
 use crate::{
     cluster::{Target, ask},

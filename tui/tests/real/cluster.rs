@@ -8,13 +8,12 @@ use std::{
 };
 
 use raftdeck_shared::{
-    client::{Client, Credentials, channel},
+    client::{Channel, Client, Credentials, channel},
     cluster::ClusterFile,
     wire::{self, jobs_client::JobsClient},
 };
 use serde_json::Value;
 use tempfile::TempDir;
-use tonic::transport::Channel;
 
 /// A cluster whose nodes are stopped when it is dropped.
 pub(crate) struct Cluster {

@@ -2,10 +2,9 @@
 
 use futures_util::{StreamExt as _, stream};
 use raftdeck_shared::{
-    client::channel,
+    client::{Channel, channel},
     wire::{GetRequest, NewJob, ObserveRequest, admin_client::AdminClient, jobs_client::JobsClient},
 };
-use tonic::transport::Channel;
 
 use crate::{
     WITHIN,

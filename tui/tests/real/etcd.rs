@@ -6,7 +6,7 @@ use std::{
 };
 
 use raftdeck_shared::{
-    client::channel,
+    client::{Channel, channel},
     etcd::{
         etcdserverpb::{
             Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest,
@@ -23,7 +23,7 @@ use tokio::{
     net::TcpStream,
     time::timeout,
 };
-use tonic::{Code, Streaming, transport::Channel};
+use tonic::{Code, Streaming};
 
 use crate::cluster::{CallOutput, Cluster, kill_9, wait_for};
 

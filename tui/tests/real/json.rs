@@ -140,6 +140,11 @@ async fn the_documented_fields_are_those_that_are_printed() {
     run("scenario");
     add("watch", &seen.join("\n"));
     add("schedule", &schedules);
+    let secure = Cluster::with_tls(1);
+    for line in ["user set a --role worker --queue q --json", "token create a --json", "user list --json"] {
+        let words: Vec<&str> = line.split(' ').collect();
+        add(words[0], &secure.call(&words).out);
+    }
     let (backup, new) = (path("backup"), path("new"));
     let restore =
         Command::new(env!("CARGO_BIN_EXE_raftdeck")).args(["restore", &backup, "--dir", &new, "--json"]).output();

@@ -17,6 +17,7 @@ mod metrics;
 mod names;
 mod operator;
 mod security;
+mod users;
 
 use std::{
     collections::BTreeMap,

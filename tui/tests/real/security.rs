@@ -30,7 +30,10 @@ use tokio::{
 use tonic::{Code, Request, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-use crate::cluster::{Cluster, wait_for};
+use crate::{
+    cluster::{Cluster, wait_for},
+    users::add_user,
+};
 
 const WITHIN: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -87,6 +90,9 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
     let table = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../SECURITY.md")).unwrap();
     let api = cluster.file.nodes[0].api.to_string();
     let clients = Role::ALL.map(|role| (role, client(&cluster, role)));
+    let authorities = cluster.path("certs").join(AUTHORITIES);
+    let anonymous = Credentials::anonymous(&authorities).unwrap();
+    let limited = Credentials::with_token(&authorities, &add_user(&cluster, "limited", "admin", &["mail"])).unwrap();
     let mut calls = 0;
     for file in FileDescriptorSet::decode(&**wire::DESCRIPTORS).unwrap().file {
         for service in &file.service {
@@ -98,8 +104,12 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
                 let row =
                     table.lines().find(|line| line.starts_with(&format!("| {service}.{method} |"))).expect(method);
                 let cells: Vec<&str> = row.split('|').skip(2).map(str::trim).collect();
+                let path = format!("/{}.{service}/{method}", file.package());
+                assert_eq!(call(&anonymous, &api, &path).await, Code::Unauthenticated, "{path}");
+                if cells[Role::ALL.len()].is_empty() {
+                    assert_eq!(call(&limited, &api, &path).await, Code::PermissionDenied, "{path}");
+                }
                 for (column, (role, credentials)) in clients.iter().enumerate() {
-                    let path = format!("/{}.{service}/{method}", file.package());
                     let code = call(credentials, &api, &path).await;
                     assert_eq!(code == Code::PermissionDenied, cells[column].is_empty(), "{role}: {path}: {code}");
                     calls += 1;
@@ -108,9 +118,7 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
         }
     }
     assert!(calls >= 5 * 25, "{calls}");
-    let nobody = Credentials::anonymous(&cluster.path("certs").join(AUTHORITIES)).unwrap();
-    assert_eq!(call(&nobody, &api, "/raftdeck.v1.Jobs/Submit").await, Code::Unauthenticated);
-    assert_eq!(call(&nobody, &api, "/grpc.health.v1.Health/Check").await, Code::Ok);
+    assert_eq!(call(&anonymous, &api, "/grpc.health.v1.Health/Check").await, Code::Ok);
 }
 
 /// Makes a call with an empty request, which no node carries out. Returns how it begins.
@@ -208,7 +216,7 @@ fn hello_of_tls_1_2() -> Vec<u8> {
     [&[0x16, 3, 1][..], &with_length(&message)].concat()
 }
 
-/// A node is trusted, but nobody can end the cluster with the key of one.
+/// A node is trusted, but its key is not enough to stop the cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forged_messages_in_the_name_of_a_node_change_nothing() {
     let cluster = Cluster::with_tls(3);
@@ -240,7 +248,7 @@ async fn forged_messages_in_the_name_of_a_node_change_nothing() {
             to: to.node,
             storage_id: from.storage_id.clone(),
             protocol: 1,
-            sender: None,
+            ..Default::default()
         };
         let batch = wire::MessageBatch { messages, clock_ms: to.at_ms, ..Default::default() };
         let frames = [Frame::Hello(hello), Frame::Batch(batch)].map(|frame| wire::PeerFrame { frame: Some(frame) });

@@ -29,7 +29,7 @@ pub use self::{
 
 use std::fmt;
 
-use raftdeck_machine::{Admission, At, Operation, SessionId, SessionRefusal, digest};
+use raftdeck_machine::{Admission, At, Operation, SessionId, SessionOwner, SessionRefusal, digest};
 use serde::{Deserialize, Serialize};
 
 use self::{job_op::JobOp as _, tick::Tick};
@@ -60,6 +60,8 @@ pub enum Op {
     SubmitWith(SubmitWith),
     Happen(Happen),
     SetLimits(SetLimits),
+    /// Opens a session that only one user may use.
+    OpenSessionFor(SessionOwner),
 }
 
 /// The reply to an operation. New replies are added at the end: the place of a reply is its number in the sessions.
@@ -146,7 +148,7 @@ macro_rules! for_request {
             Op::Ack($request) => $do,
             Op::Fail($request) => $do,
             Op::Cancel($request) => $do,
-            Op::Tick | Op::OpenSession => {
+            Op::Tick | Op::OpenSession | Op::OpenSessionFor(_) => {
                 let $request = &Tick;
                 $do
             }
@@ -194,7 +196,7 @@ impl Op {
             Op::Ack(request) => Reply::Acked(request.apply(jobs, at, events)),
             Op::Fail(request) => Reply::Failed(request.apply(jobs, at, events)),
             Op::Cancel(request) => Reply::Cancelled(request.apply(jobs, at, events)),
-            Op::Tick | Op::OpenSession => Reply::Ticked { moved: Tick.apply(jobs, at, events) },
+            Op::Tick | Op::OpenSession | Op::OpenSessionFor(_) => Reply::Ticked { moved: Tick.apply(jobs, at, events) },
             Op::Retry(request) => Reply::Retried(request.apply(jobs, at, events)),
             Op::PauseQueue(request) => Reply::QueuePaused(request.apply(jobs, at, events)),
             Op::Purge(request) => Reply::Purged { before_ms: request.apply(jobs, at, events) },
@@ -213,7 +215,7 @@ impl Op {
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OpenSession => f.write_str("open a session"),
+            Self::OpenSession | Self::OpenSessionFor(_) => f.write_str("open a session"),
             op => f.write_str(&for_request!(op, request => request.describe())),
         }
     }
@@ -222,8 +224,12 @@ impl fmt::Display for Op {
 impl Operation for Op {
     const TICK: Self = Self::Tick;
 
-    fn opens_session(&self) -> bool {
-        matches!(self, Self::OpenSession)
+    fn opens_session(&self) -> Option<SessionOwner> {
+        match self {
+            Self::OpenSession => Some(SessionOwner::NONE),
+            Self::OpenSessionFor(owner) => Some(*owner),
+            _ => None,
+        }
     }
 
     /// A retry is the same request whether the leader found the job live or finished.

@@ -117,11 +117,7 @@ impl Jobs {
             }
         }
         let mut keys = new.filter_map(|job| job.idempotency_key.as_deref());
-        if keys.any(|key| self.keys.refuses(key, &self.bounds)) {
-            let (kept, limit) = (self.keys.table.len(), self.bounds.keys_max);
-            return Admission::Full(format!("{kept} idempotency keys are kept for 24 h each, the limit is {limit}"));
-        }
-        Admission::Propose
+        keys.find_map(|key| self.keys.refusal(key, &self.bounds)).map_or(Admission::Propose, Admission::Full)
     }
 
     /// Submits jobs with their options: all of them or none.

@@ -234,6 +234,7 @@ impl Model {
             ),
             Op::Cancel(Cancel { job }) => Reply::Cancelled(self.cancel(*job)),
             Op::Tick => Reply::Ticked { moved: self.tick() },
+            Op::OpenSessionFor(_) => unreachable!("the random logs have no users"),
             Op::OpenSession => {
                 let session = SessionId(index);
                 let opened = Session { id: session, active_ms: self.now_ms, forgotten: false, calls: Vec::new() };

@@ -21,7 +21,7 @@ use std::{
 };
 
 use raftdeck_shared::{
-    client::describe,
+    client::{Channel, describe},
     wire::{self, ObserveEvent, admin_client::AdminClient, observe_event::Event},
 };
 use tokio::{
@@ -31,7 +31,7 @@ use tokio::{
     },
     time::{Instant, sleep, timeout, timeout_at},
 };
-use tonic::{Code, Streaming, transport::Channel};
+use tonic::{Code, Streaming};
 
 use crate::{
     console::{Body, Msg, NodeMsg, Slot, Status, Time, clean},

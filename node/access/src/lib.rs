@@ -1,0 +1,11 @@
+//! The users of a cluster: their roles, the queues that they may use, and their tokens.
+//!
+//! This is the replicated state alone. `node/src/access` checks each call against it.
+//!
+//! Law: neither the log nor the state contains a token, only its hash. So a backup lets no reader call the cluster.
+
+mod role;
+mod users;
+
+pub use role::Role;
+pub use users::{Change, Op, Refusal, Reply, Token, User, Users};

@@ -1,0 +1,200 @@
+//! The table of users, and the operations that change it.
+
+use std::{collections::BTreeSet, fmt};
+
+use compact_str::CompactString;
+use raftdeck_machine::{At, Persisted, Table, Tracked};
+use serde::{Deserialize, Serialize};
+
+use crate::role::Role;
+
+const USERS_MAX: usize = 1_000;
+
+/// Most tokens of one user that have not expired.
+const TOKENS_MAX: usize = 16;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct User {
+    pub role: Role,
+    /// The queues that the user may use; empty for all.
+    pub queues: BTreeSet<CompactString>,
+    /// Neither the tokens nor the certificates of a disabled user are accepted.
+    pub is_disabled: bool,
+    pub tokens: Vec<Token>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    pub hash: [u8; 32],
+    /// Unix time in milliseconds.
+    pub expires_ms: u64,
+}
+
+impl Token {
+    /// The name by which the token is listed and revoked. It is not a secret.
+    pub fn id(&self) -> String {
+        self.hash[..6].iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+/// A change of one user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Op {
+    pub user: CompactString,
+    pub change: Change,
+}
+
+/// New changes are added at the end: the position of a change is its number in the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    /// Adds the user, or replaces its role and queues and enables it. Its tokens stay valid.
+    Set {
+        role: Role,
+        queues: BTreeSet<CompactString>,
+    },
+    /// Locks the user out and revokes its tokens. Also works for a name that only a certificate has.
+    Disable,
+    Remove,
+    AddToken(Token),
+    RevokeToken {
+        id: String,
+    },
+}
+
+pub type Reply = Result<(), Refusal>;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("there is no user {0}")]
+    NoUser(CompactString),
+    #[error("user {0} has no token {1}")]
+    NoToken(CompactString, String),
+    #[error("user {0} is disabled")]
+    Disabled(CompactString),
+    #[error("the cluster has {USERS_MAX} users, the limit")]
+    TooManyUsers,
+    #[error("user {0} has {TOKENS_MAX} tokens, the limit")]
+    TooManyTokens(CompactString),
+}
+
+impl fmt::Display for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "change user {}", self.user)
+    }
+}
+
+#[derive(Clone, Debug)]
+struct UserTable;
+
+impl Table for UserTable {
+    const NAME: &'static str = "users";
+    type Key = CompactString;
+    type Value = User;
+}
+
+/// All users, by name.
+#[derive(Clone, Debug, Default)]
+pub struct Users(Tracked<UserTable>);
+
+impl Users {
+    pub fn apply(&mut self, Op { user: name, change }: &Op, at: At) -> Reply {
+        let no_user = || Refusal::NoUser(name.clone());
+        match change {
+            Change::Set { role, queues } => {
+                let user = self.get_or_add(name)?;
+                (user.role, user.queues, user.is_disabled) = (*role, queues.clone(), false);
+            }
+            Change::Disable => {
+                let user = self.get_or_add(name)?;
+                user.is_disabled = true;
+                user.tokens.clear();
+            }
+            Change::Remove => drop(self.0.remove(name).ok_or_else(no_user)?),
+            Change::AddToken(token) => {
+                let user = self.0.get_mut(name).ok_or_else(no_user)?;
+                if user.is_disabled {
+                    return Err(Refusal::Disabled(name.clone()));
+                }
+                user.tokens.retain(|token| token.expires_ms > at.now_ms);
+                if user.tokens.len() >= TOKENS_MAX {
+                    return Err(Refusal::TooManyTokens(name.clone()));
+                }
+                user.tokens.push(*token);
+            }
+            Change::RevokeToken { id } => {
+                let tokens = &mut self.0.get_mut(name).ok_or_else(no_user)?.tokens;
+                let position = tokens.iter().position(|token| token.id() == *id);
+                tokens.remove(position.ok_or_else(|| Refusal::NoToken(name.clone(), id.clone()))?);
+            }
+        }
+        Ok(())
+    }
+
+    fn get_or_add(&mut self, name: &CompactString) -> Result<&mut User, Refusal> {
+        if self.0.get(name).is_none() && self.0.len() < USERS_MAX {
+            let user = User { role: Role::Viewer, queues: BTreeSet::new(), is_disabled: true, tokens: Vec::new() };
+            self.0.insert(name.clone(), user);
+        }
+        self.0.get_mut(name).ok_or(Refusal::TooManyUsers)
+    }
+
+    pub fn get(&self, name: &str) -> Option<&User> {
+        self.0.get(name)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&CompactString, &User)> {
+        self.0.iter()
+    }
+
+    /// The share of the users in the state hash; 0 if there are none.
+    pub fn digest(&self) -> u64 {
+        self.0.digest()
+    }
+
+    pub fn table(&mut self) -> &mut dyn Persisted {
+        &mut self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn apply(users: &mut Users, user: &str, change: Change, now_ms: u64) -> Reply {
+        users.apply(&Op { user: user.into(), change }, At { index: 1, now_ms })
+    }
+
+    fn set() -> Change {
+        Change::Set { role: Role::Worker, queues: BTreeSet::new() }
+    }
+
+    fn token(number: u8) -> Change {
+        Change::AddToken(Token { hash: [number; 32], expires_ms: 100 })
+    }
+
+    #[test]
+    fn tokens_survive_a_new_role_and_not_a_lockout() {
+        let users = &mut Users::default();
+        assert_eq!(apply(users, "a", token(1), 0), Err(Refusal::NoUser("a".into())));
+        let revoke = Change::RevokeToken { id: "010101010101".into() };
+        for (change, tokens) in
+            [(set(), 0), (token(1), 1), (token(2), 2), (set(), 2), (revoke, 1), (Change::Disable, 0)]
+        {
+            apply(users, "a", change, 0).unwrap();
+            assert_eq!(users.get("a").unwrap().tokens.len(), tokens);
+        }
+        assert_eq!(apply(users, "a", token(1), 0), Err(Refusal::Disabled("a".into())));
+        apply(users, "a", Change::Remove, 0).unwrap();
+        assert_eq!(users.digest(), 0);
+    }
+
+    #[test]
+    fn users_and_tokens_are_limited_and_expired_tokens_make_room() {
+        let users = &mut Users::default();
+        (0..USERS_MAX).for_each(|number| apply(users, &number.to_string(), set(), 0).unwrap());
+        assert_eq!(apply(users, "more", set(), 0), Err(Refusal::TooManyUsers));
+        (0..16).for_each(|number| apply(users, "0", token(number), 0).unwrap());
+        assert_eq!(apply(users, "0", token(16), 99), Err(Refusal::TooManyTokens("0".into())));
+        assert_eq!(apply(users, "0", token(16), 100), Ok(()));
+    }
+}

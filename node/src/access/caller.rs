@@ -1,0 +1,169 @@
+//! Authenticates each call, by the certificate of its connection or by its token.
+//!
+//! The replicated users have the last word: they override the role in a certificate, and can disable it. A stream is
+//! checked again with each message, and ends when its user has changed or its token is no longer valid.
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Mutex, Weak},
+};
+
+use raftdeck_access::User;
+use tonic::{Request, Status, codegen::http};
+
+use super::{
+    principal::Principal,
+    quota::{Permit, Quota, Quotas, Resource},
+    refusals::Refusals,
+    token,
+};
+use crate::{handle::Handle, observe::wall_ms};
+
+/// What the callers of a listener with TLS are checked against.
+#[derive(Debug)]
+pub(super) struct Checks {
+    handle: Handle,
+    quotas: Quotas,
+    pub(super) refusals: Refusals,
+}
+
+impl Checks {
+    pub(super) fn new(handle: Handle) -> Checks {
+        Checks { handle, quotas: Quotas::default(), refusals: Refusals::default() }
+    }
+}
+
+/// The other end of a connection, or of one call on it.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    pub(crate) principal: Principal,
+    pub(crate) address: Option<SocketAddr>,
+    /// `None` without TLS.
+    checks: Option<Arc<Checks>>,
+    proof: Proof,
+    quota: Option<Arc<Quota>>,
+    /// The open calls of a connection share one permit for it.
+    connection: Arc<Mutex<Weak<Permit>>>,
+}
+
+/// Where the role of a caller comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Proof {
+    /// From its connection alone: there is no user with its name.
+    Connection,
+    /// From the user that its certificate names.
+    Certificate,
+    /// From the user that has a token with this hash.
+    Token([u8; 32]),
+}
+
+impl Proof {
+    fn is_valid_for(self, user: &User) -> bool {
+        match self {
+            Proof::Connection => false,
+            Proof::Certificate => !user.is_disabled,
+            Proof::Token(hash) => user.tokens.iter().any(|token| token.hash == hash && token.expires_ms > wall_ms()),
+        }
+    }
+}
+
+/// A call that was let in. It counts towards the quota of its user until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Entered {
+    pub(crate) caller: Caller,
+    _call: Option<Permit>,
+    _connection: Option<Arc<Permit>>,
+}
+
+impl Caller {
+    pub(super) fn new(principal: Principal, address: Option<SocketAddr>, checks: Option<Arc<Checks>>) -> Caller {
+        Caller { principal, address, checks, proof: Proof::Connection, quota: None, connection: Arc::default() }
+    }
+
+    /// The caller of a request that has passed [`Caller::enter`]. Any other request may do nothing.
+    pub(crate) fn of<T>(request: &Request<T>) -> Caller {
+        request.extensions().get::<Caller>().cloned().unwrap_or_else(|| Caller::new(Principal::Unknown, None, None))
+    }
+
+    /// Checks a request on this connection, and adds its caller to it.
+    pub(crate) fn enter<T>(&self, request: &mut http::Request<T>) -> Result<Entered, Status> {
+        let caller = self.logged(self.authenticate(request.headers()))?;
+        caller.check(request.uri().path())?;
+        request.extensions_mut().insert(caller.clone());
+        Ok(Entered { _call: caller.take(Resource::Calls, 1)?, _connection: caller.take_connection()?, caller })
+    }
+
+    /// Checks that the caller may make a call.
+    pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
+        self.logged(self.principal.check(path))
+    }
+
+    /// Checks that the role and the queues with which a stream began still apply. If not, the client must call again.
+    pub(crate) fn check_unchanged(&self) -> Result<(), Status> {
+        let (Some(checks), Principal::Client { name, role, queues }) = (&self.checks, &self.principal) else {
+            return Ok(());
+        };
+        let is_unchanged = match checks.handle.users().get(name) {
+            Some(user) => self.proof.is_valid_for(user) && user.role == *role && user.queues == **queues,
+            None => self.proof == Proof::Connection,
+        };
+        if is_unchanged {
+            Ok(())
+        } else {
+            Err(Status::unavailable(format!("the permissions of user {name} have changed")))
+        }
+    }
+
+    /// Takes from the quota of the user; `None` for a caller without one.
+    pub(crate) fn take(&self, resource: Resource, amount: usize) -> Result<Option<Permit>, Status> {
+        self.logged(self.quota.as_ref().map(|quota| quota.take(resource, amount)).transpose())
+    }
+
+    /// Writes a refusal to the log of the node.
+    pub(crate) fn logged<T>(&self, outcome: Result<T, Status>) -> Result<T, Status> {
+        if let (Some(checks), Err(status)) = (&self.checks, &outcome) {
+            checks.refusals.log(self.address, status.message());
+        }
+        outcome
+    }
+
+    fn take_connection(&self) -> Result<Option<Arc<Permit>>, Status> {
+        let mut shared = self.connection.lock().expect("no holder panics");
+        if let Some(permit) = shared.upgrade() {
+            return Ok(Some(permit));
+        }
+        Ok(self.take(Resource::Connections, 1)?.map(Arc::new).inspect(|permit| *shared = Arc::downgrade(permit)))
+    }
+
+    /// Returns the caller of one call on this connection.
+    fn authenticate(&self, headers: &http::HeaderMap) -> Result<Caller, Status> {
+        let mut caller = self.clone();
+        let Some(checks) = &self.checks else { return Ok(caller) };
+        let (name, proof) = match (&self.principal, headers.get(http::header::AUTHORIZATION)) {
+            (Principal::Client { name, .. }, _) => (&**name, Proof::Certificate),
+            (Principal::Unknown, Some(header)) => {
+                let token = header.to_str().ok().and_then(token::parse);
+                let (name, hash) =
+                    token.ok_or_else(|| Status::unauthenticated("expected a token of the form USER.SECRET"))?;
+                (name, Proof::Token(hash))
+            }
+            _ => return Ok(caller),
+        };
+        match (checks.handle.users().get(name), proof) {
+            (Some(user), _) if proof.is_valid_for(user) => {
+                caller.principal =
+                    Principal::Client { name: name.into(), role: user.role, queues: user.queues.clone().into() };
+                caller.proof = proof;
+            }
+            (None, Proof::Certificate) => {}
+            (Some(_), Proof::Certificate) => return Err(Status::unauthenticated(format!("user {name} is disabled"))),
+            // The token may be newer than the state of this node. The code makes the client ask another one.
+            _ if !checks.handle.pulse().borrow().in_touch => {
+                return Err(Status::failed_precondition("this node does not know the token, and has no leader"));
+            }
+            _ => return Err(Status::unauthenticated("the token is unknown, revoked or expired")),
+        }
+        caller.quota = caller.principal.user().map(|user| checks.quotas.of(user));
+        Ok(caller)
+    }
+}

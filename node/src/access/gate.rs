@@ -1,0 +1,73 @@
+//! Accepts a connection, and reads the certificate of its other end.
+
+use std::sync::Arc;
+
+use tokio::{io, net::TcpStream};
+
+use super::{
+    caller::{Caller, Checks},
+    principal::Principal,
+    stream::Stream,
+    tls::Tls,
+};
+use crate::handle::Handle;
+
+/// Establishes the principal of each connection to a listener.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Gate {
+    tls: Option<(Arc<Tls>, Arc<Checks>)>,
+    /// Only nodes may connect.
+    is_for_nodes: bool,
+}
+
+impl Gate {
+    /// The gate of the api listener.
+    pub(crate) fn for_clients(tls: Option<Arc<Tls>>, handle: Handle) -> Gate {
+        Gate { tls: tls.map(|tls| (tls, Arc::new(Checks::new(handle)))), is_for_nodes: false }
+    }
+
+    /// The gate of the peer listener.
+    pub(crate) fn for_nodes(tls: Option<Arc<Tls>>, handle: Handle) -> Gate {
+        Gate { is_for_nodes: true, ..Gate::for_clients(tls, handle) }
+    }
+
+    pub(crate) fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Finds out who has connected. `None` if that caller is refused.
+    pub(crate) async fn admit(&self, stream: TcpStream) -> Option<(Stream, Caller)> {
+        let address = stream.peer_addr().ok();
+        let Some((tls, checks)) = &self.tls else {
+            return Some((Stream::Plain(stream), Caller::new(Principal::Anybody, address, None)));
+        };
+        let admitted = async {
+            let stream = tls.accept(stream).await.map_err(|error| reason(&error))?;
+            let principal = tls.principal(&stream)?;
+            match principal {
+                Principal::Node(_) => {}
+                _ if self.is_for_nodes => return Err(format!("{principal} is not a node")),
+                _ => {}
+            }
+            Ok((stream, principal))
+        };
+        match admitted.await {
+            Ok((stream, principal)) => {
+                Some((Stream::Tls(Box::new(stream)), Caller::new(principal, address, Some(Arc::clone(checks)))))
+            }
+            Err(why) => {
+                checks.refusals.log(address, &why);
+                None
+            }
+        }
+    }
+}
+
+/// Why a handshake failed.
+fn reason(error: &io::Error) -> String {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidMessage(_)) => "it does not speak TLS".into(),
+        Some(other) => other.to_string(),
+        None => format!("the handshake failed: {error}"),
+    }
+}

@@ -1,0 +1,65 @@
+//! Limits how much of a node one user occupies at a time, so that the others still get through.
+//!
+//! Sessions and idempotency keys are replicated state; their limits are in `machine::sessions` and `jobs::keys`.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::Status;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Resource {
+    Connections,
+    Calls,
+    Observers,
+    Watches,
+    RequestBytes,
+}
+
+/// The limit and the name of each [`Resource`], in their order.
+const LIMITS: [(usize, &str); 5] = [
+    (512, "connections with calls"),
+    (8_192, "open calls and streams"),
+    (64, "streams of observations"),
+    (50_000, "watches of keys"),
+    (128 << 20, "bytes of unanswered requests"),
+];
+
+/// Returns its share of a resource when it is dropped.
+pub(crate) type Permit = OwnedSemaphorePermit;
+
+/// What one user may still take.
+#[derive(Debug)]
+pub(super) struct Quota {
+    user: Arc<str>,
+    left: [Arc<Semaphore>; LIMITS.len()],
+}
+
+/// The quotas of the users that have called this node.
+#[derive(Debug, Default)]
+pub(super) struct Quotas(Mutex<HashMap<Arc<str>, Arc<Quota>>>);
+
+impl Quotas {
+    pub(super) fn of(&self, user: &Arc<str>) -> Arc<Quota> {
+        let new = || {
+            Arc::new(Quota { user: Arc::clone(user), left: LIMITS.map(|(limit, _)| Arc::new(Semaphore::new(limit))) })
+        };
+        Arc::clone(self.0.lock().expect("no holder panics").entry(Arc::clone(user)).or_insert_with(new))
+    }
+}
+
+impl Quota {
+    pub(super) fn take(&self, resource: Resource, amount: usize) -> Result<Permit, Status> {
+        let (left, (limit, what)) = (&self.left[resource as usize], LIMITS[resource as usize]);
+        Arc::clone(left).try_acquire_many_owned(u32::try_from(amount).unwrap_or(u32::MAX)).map_err(|_| {
+            let used = limit - left.available_permits();
+            Status::resource_exhausted(format!(
+                "user {} has {used} {what} on this node, the limit is {limit}",
+                self.user
+            ))
+        })
+    }
+}

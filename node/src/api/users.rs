@@ -1,0 +1,117 @@
+//! The access service: lists and changes users and their tokens.
+
+use raftdeck_access::{Change, Op, Refusal, Role, Token, User};
+use raftdeck_jobs::{check_queue_name, limits::NAMES_MAX};
+use raftdeck_shared::{
+    cluster::check_name,
+    wire::{self, access_server::Access, change_user_request::Change as Asked, operator_request},
+};
+use tokio::time::timeout;
+use tonic::{Request, Response, Status};
+
+use super::{
+    operator,
+    refusal::unconfirmed,
+    service::{JobsService, OPERATION_MAX},
+};
+use crate::{
+    access::{Caller, token},
+    group,
+    observe::wall_ms,
+};
+
+/// Longest life of a token: ten years.
+const TOKEN_MS_MAX: u64 = 3650 * 24 * 60 * 60 * 1000;
+
+#[tonic::async_trait]
+impl Access for JobsService {
+    async fn users(&self, _: Request<wire::UsersRequest>) -> Result<Response<wire::UsersReply>, Status> {
+        self.until_readable(0).await?;
+        let users = self.handle().users().iter().map(|(name, user)| user_to_wire(name, user)).collect();
+        Ok(Response::new(wire::UsersReply { users }))
+    }
+
+    async fn change_user(
+        &self,
+        request: Request<wire::ChangeUserRequest>,
+    ) -> Result<Response<wire::ChangeUserReply>, Status> {
+        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let Some(own_name) = caller.principal.user() else {
+            return Err(Status::aborted("users need a cluster with TLS; without it, every caller may do everything"));
+        };
+        let mut reply = wire::ChangeUserReply::default();
+        let change = change(&request, &mut reply).map_err(Status::invalid_argument)?;
+        if **own_name == request.name && removes_admin(&change) {
+            return Err(Status::aborted(format!(
+                "{own_name} would lock itself out; another admin must make this change"
+            )));
+        }
+        let done = self.apply_to_users(Op { user: request.name.as_str().into(), change }).await;
+        operator::record(&self.view, &caller, operator_request::Request::ChangeUser(request), &done);
+        Ok(Response::new(wire::ChangeUserReply { index: done?, ..reply }))
+    }
+}
+
+impl JobsService {
+    /// Returns the log index of the change.
+    async fn apply_to_users(&self, op: Op) -> Result<u64, Status> {
+        let applied = timeout(OPERATION_MAX, self.handle().request_other(group::Op::Users(Box::new(op)), None)).await;
+        let applied = applied.map_err(|_| unconfirmed(OPERATION_MAX))?.map_err(|error| self.status(&error))?;
+        let group::Reply::Users(reply) = applied.reply else { return Err(Status::internal("another service replied")) };
+        reply.map(|()| applied.index.0).map_err(|refusal| match refusal {
+            Refusal::NoUser(_) | Refusal::NoToken(..) => Status::not_found(refusal.to_string()),
+            _ => Status::aborted(refusal.to_string()),
+        })
+    }
+}
+
+/// Checks and converts a request. A new token is put into `reply`.
+fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) -> Result<Change, String> {
+    check_name("user", &request.name)?;
+    Ok(match request.change.as_ref().ok_or("the request has no change")? {
+        Asked::Set(wire::Grant { role, queues }) => {
+            if queues.len() > NAMES_MAX {
+                return Err(format!("the user has {} queues, the limit is {NAMES_MAX}", queues.len()));
+            }
+            queues.iter().try_for_each(|queue| check_queue_name(queue)).map_err(|invalid| invalid.to_string())?;
+            let role = role.parse().map_err(|expected| format!("role is {role:?}, {expected}"))?;
+            Change::Set { role, queues: queues.iter().map(Into::into).collect() }
+        }
+        Asked::Disable(_) => Change::Disable,
+        Asked::Remove(_) => Change::Remove,
+        Asked::CreateTokenMs(ms @ 1..=TOKEN_MS_MAX) => {
+            reply.token = token::generate(&request.name);
+            let token = Token { hash: token::hash(&reply.token), expires_ms: wall_ms() + ms };
+            reply.created = Some(token_to_wire(&token));
+            Change::AddToken(token)
+        }
+        Asked::CreateTokenMs(ms) => {
+            return Err(format!("the life of the token is {ms} ms, the limits are 1 ms to 3650 days"));
+        }
+        // The error does not repeat the value: it may be a token that was given instead of its id.
+        Asked::RevokeToken(id) if check_name("", id).is_err() => {
+            return Err("expected the id of a token, as `user list` shows it".into());
+        }
+        Asked::RevokeToken(id) => Change::RevokeToken { id: id.clone() },
+    })
+}
+
+/// Returns whether the user may be unable to manage users after this change.
+fn removes_admin(change: &Change) -> bool {
+    match change {
+        Change::Set { role, queues } => *role != Role::Admin || !queues.is_empty(),
+        Change::Disable | Change::Remove => true,
+        Change::AddToken(_) | Change::RevokeToken { .. } => false,
+    }
+}
+
+fn user_to_wire(name: &str, user: &User) -> wire::User {
+    let grant =
+        wire::Grant { role: user.role.to_string(), queues: user.queues.iter().map(ToString::to_string).collect() };
+    let tokens = user.tokens.iter().map(token_to_wire).collect();
+    wire::User { name: name.to_owned(), grant: Some(grant), disabled: user.is_disabled, tokens }
+}
+
+fn token_to_wire(token: &Token) -> wire::TokenInfo {
+    wire::TokenInfo { id: token.id(), expires_ms: token.expires_ms }
+}
