@@ -31,7 +31,7 @@ pub(crate) fn apply(machine: &mut Machine, op: Op) -> Reply {
     let applied = machine.apply(machine.applied() + 1, &Command::of(STAMP_MS, op, None));
     match applied.answers.into_iter().next().expect("an answer for each call").reply {
         group::Reply::Jobs(reply) => reply,
-        reply @ _ => panic!("{reply:?}"),
+        reply => panic!("{reply:?}"),
     }
 }
 

@@ -25,14 +25,18 @@ pub struct Process {
 }
 
 impl Process {
-    /// Returns the process with this pid, unless it has ended or is a zombie.
+    /// Returns the process with this pid, unless it has ended.
     pub fn of(pid: u32) -> Option<Process> {
+        Process::parse_stat(pid, &fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+    }
+
+    fn parse_stat(pid: u32, stat: &str) -> Option<Process> {
         // The second field is the program's name in parentheses and may contain anything, so fields are counted from its end.
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-        let is_zombie = matches!(fields.next()?, "Z" | "X");
-        // Field 22 is the start time, in ticks since boot.
-        fields.nth(18).filter(|_| !is_zombie).map(|started| Process { pid, started: started.to_owned() })
+        let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+        let [state, threads, started] = [3, 20, 22].map(|number| fields.get(number - 3).copied());
+        // The state is that of the main thread. Another one may still be in an fsync, and keeps all ports and locks until then.
+        let has_ended = matches!(state?, "Z" | "X") && matches!(threads?, "0" | "1");
+        started.filter(|_| !has_ended).map(|started| Process { pid, started: started.to_owned() })
     }
 
     pub fn is_alive(&self) -> bool {
@@ -114,6 +118,13 @@ pub fn start_detached(command: &[String], dir: &Path, log: &Path) -> io::Result<
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_zombie_has_not_ended_while_one_of_its_threads_runs() {
+        let stat = |threads| format!("7 (a) b) Z 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 4711 0");
+        assert_eq!(Process::parse_stat(7, &stat(2)), "7 4711".parse().ok());
+        assert_eq!(Process::parse_stat(7, &stat(1)), None);
+    }
 
     #[test]
     fn a_process_is_identified_by_pid_and_start() {
