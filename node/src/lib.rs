@@ -11,7 +11,7 @@
 //! - [`address_book`]: the names and addresses of nodes;
 //! - `listener`: serves the connections of both listeners;
 //! - [`memory`], [`free_space`]: how much memory the process may use, and how much disk space is free;
-//! - [`observe`], [`status`], [`latency`], [`metrics`], `counters`, [`health`]: what a node reports about itself; `service_manager` tells systemd;
+//! - [`observe`], [`status`], [`latency`], [`metrics`], `counters`, `traces`, [`health`]: what a node reports about itself; `service_manager` tells systemd;
 //! - [`faults`]: faults that are injected on purpose;
 //! - [`api`]: the services for clients, workers and the console;
 //! - `etcd`: the services for clients of etcd;
@@ -40,6 +40,8 @@ pub mod runtime;
 pub(crate) mod service_manager;
 pub mod status;
 pub mod storage;
+#[cfg(feature = "otel")]
+pub mod traces;
 pub mod transport;
 
 pub use runtime::handle;

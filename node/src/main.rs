@@ -196,6 +196,8 @@ async fn start(run: Run, given: &[Given]) -> anyhow::Result<()> {
     start_log(run.log_file, run.log_format)?;
     raise_descriptor_limit();
     let (cluster, node) = run.which.load(given)?;
+    #[cfg(feature = "otel")]
+    raftdeck_node::traces::start(&node.name)?;
     let (stop, stops) = watch::channel(false);
     tokio::spawn(wait_for_signal(stop)?);
     Ok(node::run(Options { cluster, node, data: run.data }, stops).await?)

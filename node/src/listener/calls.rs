@@ -48,9 +48,14 @@ impl Service<Request<Body>> for Counted {
         };
         match self.place.begin_call(request.uri().path().starts_with(self.reserved_for)) {
             Ok(call) => {
+                #[cfg(feature = "otel")]
+                let span = crate::traces::begin(&request);
                 let reply = self.routes.call(request);
                 Box::pin(async {
-                    Ok(reply.await?.map(|body| CountedBody { body, call: Some((call, entered)), frames: 0 }))
+                    let reply = reply.await?;
+                    #[cfg(feature = "otel")]
+                    crate::traces::end(span, &reply);
+                    Ok(reply.map(|body| CountedBody { body, call: Some((call, entered)), frames: 0 }))
                 })
             }
             Err(busy) => refuse(Status::resource_exhausted(format!("{busy} connections have calls, the limit"))),

@@ -1,0 +1,43 @@
+#!/usr/bin/env python3
+"""Checks that a node with the feature `otel` continues the trace of its caller. Usage: traces.py RAFTDECK_NODE"""
+
+import queue
+import socket
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import grpc
+
+TRACE, PARENT, CALL = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331", "raftdeck.v1.Admin/Status"
+
+exports: queue.Queue[bytes] = queue.Queue()
+export = grpc.unary_unary_rpc_method_handler(lambda request, _: exports.put(request) or b"")
+service = grpc.method_handlers_generic_handler("opentelemetry.proto.collector.trace.v1.TraceService", {"Export": export})
+collector = grpc.server(ThreadPoolExecutor(1), [service])
+endpoint = f"http://127.0.0.1:{collector.add_insecure_port('127.0.0.1:0')}"
+collector.start()
+
+with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as other:
+    api, peer = (f"127.0.0.1:{free.getsockname()[1]}" for free in (one, other))
+with tempfile.TemporaryDirectory() as folder:
+    file = Path(folder, "cluster.toml")
+    file.write_text(f"cluster_id = 'traces'\n[[nodes]]\nid = 1\napi = '{api}'\npeer = '{peer}'\n")
+    command = [sys.argv[1], "--cluster", file, "--node", "n1", "--data", Path(folder, "n1")]
+    environment = {
+        "OTEL_EXPORTER_OTLP_ENDPOINT": endpoint,
+        "OTEL_BSP_SCHEDULE_DELAY": "50",
+        "OTEL_TRACES_SAMPLER": "parentbased_always_off",
+    }
+    with subprocess.Popen(command, env=environment) as node:
+        try:
+            status = grpc.insecure_channel(api).unary_unary(f"/{CALL}")
+            status(b"", metadata=[("traceparent", f"00-{TRACE}-{PARENT}-01")], wait_for_ready=True, timeout=30)
+            spans = exports.get(timeout=30)
+        finally:
+            node.kill()
+for part in (bytes.fromhex(TRACE), bytes.fromhex(PARENT), CALL.encode()):
+    assert part in spans, f"{part!r} is not in {spans!r}"
+print("the collector got the span")
