@@ -19,7 +19,16 @@ expect() {
 }
 
 cp "$old" "$RAFTDECK_NODE_PROGRAM"
-raftdeck up --nodes 3 --bg --tls
+# The cluster file has only what both releases know.
+mkdir "$work/cluster"
+port=$((17000 + RANDOM % 14000))
+{
+    echo "cluster_id = 'upgrade'"
+    for id in 1 2 3; do
+        printf "[[nodes]]\nid = $id\napi = '127.0.0.1:%d'\npeer = '127.0.0.1:%d'\n" $((port + id)) $((port + 10 + id))
+    done
+} >"$work/cluster/cluster.toml"
+raftdeck up --bg
 expect "$old"
 raftdeck load --rate 50 --for "${SECONDS_OF_LOAD:-30}s" --json >"$work/load" &
 load=$!
@@ -28,8 +37,18 @@ until [ -s "$work/load" ]; do kill -0 $load; done
 # A running program cannot be overwritten, but replaced.
 cp "$new" "$work/new"
 mv "$work/new" "$RAFTDECK_NODE_PROGRAM"
+# A new leader of two old followers must keep new operations out of the log.
+raftdeck restart n1
+until raftdeck status --json | grep '"leader":"n1"' >/dev/null; do
+    kill -0 $load
+    raftdeck transfer n1 || true # It may still catch up.
+done
+refusal=$(raftdeck --connect 127.0.0.1:$((port + 1)) limit mail --running 1 2>&1) || true
+[[ $refusal == *"runs an older release"* ]] || { echo "expected a refusal, got: $refusal"; exit 1; }
+
 raftdeck restart --rolling
 expect "$new"
+raftdeck limit mail --running 1
 kill -0 $load || { echo "the load ended before the upgrade"; exit 1; }
 wait $load || { tail -3 "$work/load"; exit 1; }
 tail -1 "$work/load"

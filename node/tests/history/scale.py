@@ -1,0 +1,207 @@
+#!/usr/bin/env python3
+"""Measures everyday operations on real clusters at a size that is too large for the test suite. See README.md."""
+
+import argparse
+import asyncio
+import contextlib
+import json
+import os
+import resource
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from api import Api, Failed, admin, jobs
+
+BULK = 1000
+PAYLOAD = bytes(200)
+HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"
+
+
+class Cluster:
+    """A local cluster, managed with the command line."""
+
+    def __init__(self, program: Path, folder: Path) -> None:
+        self.program, self.folder = program, folder
+        self.apis: dict[str, Api] = {}
+        self.failures: Counter[str] = Counter()
+
+    async def run(self, *words: object) -> Any:
+        command = [self.program, "--dir", self.folder, "--json", *map(str, words)]
+        return json.loads(await asyncio.to_thread(subprocess.check_output, command))
+
+    async def up(self, *options: object) -> None:
+        await self.run("up", "--bg", *options)
+        self.addresses = [node["api"] for node in (await self.run("status"))["nodes"]]
+        self.address = (await self.leader())["api"]
+
+    async def leader(self) -> Any:
+        return next(node for node in (await self.run("status"))["nodes"] if node.get("role") == "leader")
+
+    async def call(self, request: Any) -> Any:
+        """Sends a request, without a session, until a leader answers it. Counts the failures by their code."""
+        deadline = time.monotonic() + 30
+        while True:
+            address = self.address
+            if address not in self.apis:
+                self.apis[address] = Api(address)
+            try:
+                return await self.apis[address].call(request, 10)
+            except Failed as failed:
+                if time.monotonic() > deadline:
+                    raise
+                self.failures[failed.code] += 1
+                following = self.addresses[(self.addresses.index(address) + 1) % len(self.addresses)]
+                self.address = failed.leader or following
+
+    async def fill(self, count: int, queues: int = 1) -> None:
+        for first in range(0, count, BULK):
+            numbers = range(first, first + BULK)
+            new = [jobs.NewJob(handler="bench", queue=f"q{n % queues}", payload=b"%200d" % n) for n in numbers]
+            await self.call(jobs.SubmitBulkRequest(jobs=new))
+
+    async def complete(self) -> int:
+        """Claims and completes one bulk of jobs. Returns how many there were."""
+        claim = jobs.ClaimRequest(worker="scale", handlers=["bench"], max_jobs=BULK, lease_ms=60_000)
+        acks = [{"lease": {"job": job.id, "token": job.token}} for job in (await self.call(claim)).jobs]
+        if acks:
+            await self.call(jobs.AckRequest(acks=acks))
+        return len(acks)
+
+    @contextlib.contextmanager
+    def load(self, clients: int, pause: float = 0.002) -> Iterator[list[float]]:
+        """Submits single jobs meanwhile. Yields the list of their latencies in milliseconds."""
+        latencies: list[float] = []
+
+        async def submit() -> None:
+            while True:
+                begun = time.monotonic()
+                await self.call(jobs.SubmitRequest(job=jobs.NewJob(handler="bench", queue="load", payload=PAYLOAD)))
+                latencies.append(1000 * (time.monotonic() - begun))
+                await asyncio.sleep(pause)
+
+        self.failures.clear()
+        tasks = [asyncio.create_task(submit()) for _ in range(clients)]
+        yield latencies
+        for task in tasks:
+            if not task.cancel():
+                task.result()  # Raises the error that ended it.
+
+    def summary(self, latencies: list[float]) -> str:
+        p99 = sorted(latencies)[len(latencies) * 99 // 100]
+        return f"{len(latencies)} submits, p99 {p99:.1f} ms, longest {max(latencies):.0f} ms, {dict(self.failures)}"
+
+
+async def retention(cluster: Cluster) -> None:
+    """Finishes ten million jobs, and prints the disk and memory use of one node as CSV."""
+    await cluster.up("--nodes", 3)
+    node, begun = await cluster.leader(), time.monotonic()
+    bulk = jobs.SubmitBulkRequest(jobs=[jobs.NewJob(handler="bench", payload=PAYLOAD)] * BULK)
+    print("jobs,seconds,disk_mb,memory_mb")
+    finished = 0
+    while finished < 10_000_000:
+        for _ in range(100):
+            await cluster.call(bulk)
+            finished += await cluster.complete()
+        disk = sum(file.stat().st_size for file in (cluster.folder / node["name"]).rglob("*"))
+        memory = int(Path(f"/proc/{node['pid']}/statm").read_text().split()[1]) * resource.getpagesize()
+        print(f"{finished},{time.monotonic() - begun:.0f},{disk // 10**6},{memory // 10**6}", flush=True)
+    print(f"failures: {dict(cluster.failures)}")
+
+
+async def stops(cluster: Cluster) -> None:
+    """Stops the leader with SIGTERM, and restarts five nodes in turn, under load."""
+    await cluster.up("--nodes", 5)
+    for _ in range(10):
+        leader = await cluster.leader()
+        with cluster.load(8) as latencies:
+            await asyncio.sleep(0.5)
+            os.kill(leader["pid"], signal.SIGTERM)
+            await asyncio.sleep(1)
+        print(f"SIGTERM: {cluster.summary(latencies)}")
+        await cluster.up()
+    for _ in range(5):
+        with cluster.load(8) as latencies:
+            await cluster.run("restart", "--rolling")
+            await asyncio.sleep(0.5)
+        print(f"rolling restart: {cluster.summary(latencies)}")
+
+
+async def crowd(cluster: Cluster) -> None:
+    """Compares the latency of submits before and with many queues, jobs, watchers and idle connections."""
+
+    async def measure(what: str) -> None:
+        report = await cluster.run("bench", "--cluster", cluster.folder / "cluster.toml", "--rate", 500, "--seconds", 10)
+        figures = {name: report[name] for name in ("p50_us", "p99_us", "max_us", "errors")}
+        print(f"{what}: term {(await cluster.leader())['term']}, {figures}", flush=True)
+
+    async def watch(api: Api) -> None:
+        async for _ in api.admin.Observe(admin.ObserveRequest()):
+            pass
+
+    await cluster.up("--nodes", 3)
+    await measure("empty")
+    await cluster.fill(1_990_000, queues=200_000)  # A cluster takes 2,000,000, and the measurement needs some.
+    await measure("200,000 queues and 1,990,000 jobs")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    host, port = cluster.address.split(":")
+    idle = [socket.create_connection((host, int(port))) for _ in range(2500)]
+    for _ in range(2500):
+        idle.append(socket.create_connection((host, int(port))))
+        idle[-1].sendall(HTTP2_PREFACE)
+    await measure("and 5,000 idle connections")
+    watchers = [asyncio.create_task(watch(cluster.apis[cluster.address])) for _ in range(3000)]
+    await measure("and 3,000 watchers")
+    print(f"{sum(task.done() and task.exception() is not None for task in watchers)} watchers were refused")
+
+
+async def backup(cluster: Cluster) -> None:
+    """Backs up a million jobs under load, restores them into another cluster, and compares them one by one."""
+    count, file = 1_000_000, cluster.folder.with_name("jobs.backup")
+    restored = Cluster(cluster.program, cluster.folder.with_name("restored"))
+    await cluster.up("--nodes", 3)
+    await cluster.fill(count)
+    finished = sum([await cluster.complete() for _ in range(count // BULK // 2)])
+    with cluster.load(4) as latencies:
+        begun = time.monotonic()
+        await cluster.run("backup", file)
+    print(f"backup: {time.monotonic() - begun:.1f} s, {file.stat().st_size // 10**6} MB; {cluster.summary(latencies)}")
+    begun = time.monotonic()
+    await restored.run("restore", file)
+    await restored.up()
+    print(f"restore and start of three nodes: {time.monotonic() - begun:.1f} s")
+    page, equal = jobs.ListRequest(queue="q0", limit=BULK, before_id=count + 1), 0
+    while page.before_id > 1:
+        one, other = [(await each.call(page)).jobs for each in (cluster, restored)]
+        assert one == other, f"the jobs before {page.before_id} differ"
+        page.before_id, equal = one[-1].id, equal + len(one)
+    # A list has no payloads, results and histories.
+    for request in (jobs.GetRequest(id=number) for number in range(1, count, 100)):
+        assert (await cluster.call(request)).job == (await restored.call(request)).job, f"job {request.id} differs"
+    print(f"{equal} jobs are equal, {finished} of them finished; every hundredth was compared with its payload and history")
+
+
+def main() -> None:
+    runs = {run.__name__: run for run in (retention, stops, crowd, backup)}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("run", choices=runs)
+    parser.add_argument("--bin", type=Path, default=Path("target/release"), help="the folder with raftdeck")
+    arguments = parser.parse_args()
+    program, folder = arguments.bin / "raftdeck", Path(tempfile.mkdtemp(prefix="raftdeck-scale-"))
+    try:
+        asyncio.run(runs[arguments.run](Cluster(program, folder / "cluster")))
+    finally:
+        for file in folder.glob("*/cluster.toml"):
+            subprocess.run([program, "--dir", file.parent, "down"], capture_output=True, check=False)
+        shutil.rmtree(folder)
+
+
+if __name__ == "__main__":
+    main()
