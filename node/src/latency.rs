@@ -24,7 +24,7 @@ const LIMITS: std::ops::Range<u32> = 7..24;
 /// Most commits that are waited for. Later ones are not measured.
 const WAITING_MAX: usize = 1024;
 
-/// What this node measures.
+/// The latencies that this node measures.
 #[derive(Debug, Default)]
 pub struct Latencies {
     /// From the proposal of an entry to its commit, on the leader.

@@ -7,7 +7,7 @@
 //! - [`runtime`]: the task that owns the replica, and the [`handle`] by which the rest of the process reaches it;
 //! - [`storage`]: log, mark and state database on disk;
 //! - [`transport`]: messages between nodes; [`codec`]: their conversion to the wire;
-//! - [`access`]: who calls, and what that caller may do;
+//! - [`access`]: authentication and authorization;
 //! - [`address_book`]: the names and addresses of nodes;
 //! - `listener`: serves the connections of both listeners;
 //! - [`memory`], [`free_space`]: how much memory the process may use, and how much disk space is free;

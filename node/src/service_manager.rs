@@ -17,7 +17,7 @@ use tracing::warn;
 
 use crate::{address_book::AddressBook, handle::Pulse};
 
-/// Reports that the node is ready, and from then on who leads.
+/// Reports that the node is ready, and from then on which node leads.
 pub(crate) async fn report(mut pulse: watch::Receiver<Pulse>, book: Arc<AddressBook>) {
     notify("READY=1");
     loop {

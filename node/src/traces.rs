@@ -1,4 +1,4 @@
-//! Sends a span for each call to a collector of OpenTelemetry. Compiled only with the feature `otel`.
+//! Sends a span for each call to an OpenTelemetry collector. Compiled only with the feature `otel`.
 //!
 //! A span continues the trace in the header `traceparent`, and ends when the reply begins. So a stream is one short span.
 //! Spans are sent in batches from a bounded queue: a slow collector loses spans and never slows the node.
@@ -23,7 +23,7 @@ static TRACER: OnceLock<SdkTracer> = OnceLock::new();
 /// Starts to send spans, if `OTEL_EXPORTER_OTLP_ENDPOINT` names a collector.
 ///
 /// # Errors
-/// A variable of OpenTelemetry has a value that cannot be used.
+/// An `OTEL_*` environment variable has an invalid value.
 pub fn start(node: &str) -> Result<(), ExporterBuildError> {
     if env::var_os("OTEL_EXPORTER_OTLP_ENDPOINT").is_some() {
         let exporter = SpanExporter::builder().with_tonic().build()?;

@@ -304,7 +304,7 @@ async fn past_observations_are_sent_at_once_on_an_idle_node() {
     let mut events = observe(u64::MAX).await;
     node.client().submit(job("echo", "y"), WITHIN).await.unwrap();
     assert!(next_observations(&mut events).await[0].seq > newest.observation_seq);
-    // A status covers all observations before it. On an idle node a sign of life follows.
+    // A status covers all observations before it. On an idle node a keepalive follows.
     let (mut seen, mut is_alive) = (0, false);
     while !is_alive {
         match next(&mut events).await {

@@ -157,7 +157,7 @@ pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
 /// It cannot be read.
 pub fn expires(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
     let certificate = EndEntityCert::try_from(certificate).map_err(|why| why.to_string())?;
-    // The library tells the end of a certificate only to those who come too late.
+    // webpki reveals the expiry time only in the error `CertExpired`, so verify at a time far in the future.
     let never = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
     let late = certificate.verify_for_usage(&[], &[], &[], never, KeyUsage::client_auth(), None, None);
     match late.map(drop) {

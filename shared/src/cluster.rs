@@ -101,7 +101,7 @@ pub struct ClusterFile {
     /// Without TLS, allows addresses that other machines can reach, together with `allow_plaintext`.
     #[serde(default)]
     pub allow_remote: bool,
-    /// Confirms that the network of these addresses is trusted: whoever reaches a port can do everything.
+    /// Confirms that the network of these addresses is trusted: any process that reaches a port can do everything.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allow_plaintext: bool,
     /// Encrypts all connections, and accepts only callers with a certificate.

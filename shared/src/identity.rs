@@ -1,4 +1,4 @@
-//! Who a certificate speaks for.
+//! The identity in a certificate: a node or a client.
 //!
 //! A certificate names its owner in a URI, as SPIFFE has it: `spiffe://CLUSTER/node/1` for a node, and
 //! `spiffe://CLUSTER/client/alice/role/operator` for a client. So it is of no use in another cluster or in another name.

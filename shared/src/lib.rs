@@ -3,7 +3,7 @@
 //! - [`ids`]: typed ids and the conversions from bare numbers of the wire;
 //! - [`wire`]: the generated messages of `proto/`, the only contract between processes;
 //! - [`cluster`]: the cluster file that every binary reads;
-//! - [`identity`], [`certificate`]: who a caller is, and the files that prove it;
+//! - [`identity`], [`certificate`]: the identity of a caller, and the files that prove it;
 //! - [`describe`]: the text of an observation;
 //! - [`job_events`]: what log entries did to jobs, as messages and as text;
 //! - [`etcd`]: the messages and services of etcd's protocol;

@@ -200,7 +200,7 @@ fn job(number: u64) -> (NewJob, JobState) {
     (job, meant)
 }
 
-/// Looks at a job until it has ended, or until nobody is interested.
+/// Polls a job until it has finished, or until `news` is closed.
 async fn follow(client: &Client, submitted: &Submitted, meant: JobState, news: &mpsc::UnboundedSender<News>) {
     let Submitted { id, index, .. } = *submitted;
     let mut pause = LOOK_MIN;

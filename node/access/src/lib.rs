@@ -2,7 +2,7 @@
 //!
 //! This is the replicated state alone. `node/src/access` checks each call against it.
 //!
-//! Law: neither the log nor the state contains a token, only its hash. So a backup lets no reader call the cluster.
+//! Law: neither the log nor the state contains a token, only its hash. So a backup reveals no tokens.
 
 mod role;
 mod users;

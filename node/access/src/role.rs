@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// What a caller may do. `SECURITY.md` has the table. The position of a role is its number in the log.
+/// A set of permitted calls; see `SECURITY.md`. Add new roles at the end: the log stores a role by its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
     /// Sees everything, and changes nothing.
@@ -13,9 +13,9 @@ pub enum Role {
     Submitter,
     /// Runs jobs.
     Worker,
-    /// Also manages jobs and queues, moves leadership and makes backups.
+    /// Has all of the roles above; also manages jobs and queues, moves leadership and makes backups.
     Operator,
-    /// Also changes the members, and injects faults.
+    /// An operator that also changes members and users, and injects faults.
     Admin,
 }
 

@@ -52,7 +52,7 @@ pub enum Change {
         role: Role,
         queues: BTreeSet<CompactString>,
     },
-    /// Locks the user out and revokes its tokens. Also works for a name that only a certificate has.
+    /// Locks the user out and revokes its tokens. Also works for a certificate name that is not yet a user.
     Disable,
     Remove,
     AddToken(Token),

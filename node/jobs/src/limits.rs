@@ -63,9 +63,9 @@ pub const ZONE_BYTES_MAX: usize = 16 << 10;
 pub const LIVE_JOBS_MAX: usize = 2_000_000;
 /// Most memory that live jobs and idempotency keys may take, in bytes, if the node sets no other limit.
 pub const LIVE_BYTES_MAX: u64 = 4 << 30;
-/// What a live job takes beside its payload, roughly.
+/// Approximate memory of a live job, without its payload.
 pub const JOB_BYTES: u64 = 1000;
-/// What an idempotency key takes, roughly.
+/// Approximate memory of an idempotency key.
 pub const KEY_BYTES: u64 = 250;
 /// Most idempotency keys, all of which are in memory; beyond them, submits with new keys are refused.
 pub const KEYS_MAX: usize = 2_000_000;

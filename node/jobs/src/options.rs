@@ -1,4 +1,4 @@
-//! What few jobs ask for beside their work: to be the only one of its kind, or to wait for other jobs and for events.
+//! Optional properties of a job, such as being unique, or waiting for other jobs and for events.
 //!
 //! A job keeps its options in its record, and a job without any pays nothing for them.
 

@@ -9,7 +9,8 @@ use raftdeck_machine::SessionOwner;
 use crate::{Jobs, Lease, NewJob, Op, keys};
 
 impl Op {
-    /// Makes what this operation creates the property of a user. Call it after [`Op::validate`].
+    /// Makes `user` the owner of the leases, session or idempotency keys that this operation creates. Call it after
+    /// [`Op::validate`].
     pub fn assign_to(&mut self, user: &str) {
         let assign_key =
             |job: &mut NewJob| job.idempotency_key = job.idempotency_key.take().map(|key| keys::of_user(user, &key));

@@ -1,8 +1,8 @@
 //! Limits of queues: how many jobs run at a time, how many start in a period, and how many may wait.
 //!
-//! All of them are exact, however many workers there are: one log decides who gets a job. What runs follows from the jobs
-//! themselves, so no slot can leak. Only the starts of the last period need a table, from which ticks remove those that no
-//! longer count.
+//! All of them are exact, however many workers there are: one log decides which worker gets a job. The running count
+//! follows from the jobs themselves, so no slot can leak. Only the starts of the last period need a table, from which
+//! ticks remove those that no longer count.
 //!
 //! Law: how many jobs a queue or a key may start follows from what is persisted, not from the moment at which it was last
 //! calculated. Otherwise, a node that restarted would give out other jobs than the others.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{JobId, Jobs};
 
-/// What storage does about these records.
+/// The changes that storage must make for withdrawn records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Withdrawn {
     /// Their records are deleted before others are written, because the same job may have finished again. The record of a job
@@ -52,7 +52,7 @@ const ROW: u64 = 1;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Withdrawals {
     pub(crate) numbers: Tracked<FinishedNumbersTable>,
-    /// What storage does not know yet.
+    /// Changes that have not been passed to storage yet.
     new: Withdrawn,
     /// Jobs whose old record the state database may still have.
     hidden: BTreeSet<JobId>,

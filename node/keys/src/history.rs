@@ -20,7 +20,7 @@ impl Table for ChangeTable {
     type Value = KeyValue;
 }
 
-/// A change, for those who watch the key.
+/// A change of a key, as watchers receive it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     pub change: KeyValue,

@@ -22,7 +22,7 @@ pub struct Keys {
 struct Numbers {
     /// The revision of the last change. The empty store has 1, as in etcd.
     revision: i64,
-    /// What the keys were before this revision is forgotten; -1 before the first compaction.
+    /// The history before this revision is compacted; -1 before the first compaction.
     compacted: i64,
     /// The place of the last change.
     places: u64,

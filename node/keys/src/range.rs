@@ -45,7 +45,7 @@ impl Bounds {
     }
 }
 
-/// What a range has.
+/// The result of a range read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Found {
     pub keys: Vec<KeyValue>,

@@ -132,7 +132,9 @@ struct Up {
     stuck: bool,
     persisted: Index,
     persisted_at: u64,
+    /// Unanswered operations of the state machine.
     tickets: BTreeSet<Ticket>,
+    /// Unanswered `Steer` requests.
     steering: BTreeSet<Ticket>,
     /// Requests that wait for the next round.
     asked: Vec<Input>,
@@ -153,6 +155,7 @@ struct Clock {
 #[derive(Debug)]
 struct Node {
     disk: Disk,
+    /// The disk is stalled: no write completes.
     disk_held: bool,
     /// The duration of its writes, if it is not the usual one.
     disk_us: Option<u64>,
@@ -181,6 +184,7 @@ pub struct Cluster {
     network: Network,
     checks: Checks,
     last_ticket: u64,
+    /// The last ticket of a request that does not come from a scenario's numbered clients.
     last_unnumbered: u64,
     acknowledged: BTreeSet<JobId>,
     events: Vec<(u64, ClusterEvent)>,
@@ -314,8 +318,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lets time pass until there is an event for [`Cluster::take_events`], at most until this time. Returns whether it is
-    /// that late, and nothing is left to happen.
+    /// Lets time pass until there is an event for [`Cluster::take_events`], at most until this time. Returns whether
+    /// `until` was reached.
     ///
     /// # Errors
     /// If a law is broken.
@@ -375,7 +379,7 @@ impl Cluster {
         self.nodes.get(&id).and_then(|n| n.up.as_ref()).is_some_and(|up| up.paused.is_some())
     }
 
-    /// What a node's wall clock shows, and whether it is low on disk space.
+    /// The inputs that accompany each message of a node: its wall clock, and whether it is low on disk space.
     fn said_by(&self, id: NodeId) -> [Input; 2] {
         let (ahead_ms, low) = self.nodes.get(&id).map_or((0, None), |node| (node.clock.ahead_ms, node.low_disk));
         let unix_ms = (EPOCH_MS + self.now_us / 1000).saturating_add_signed(ahead_ms);

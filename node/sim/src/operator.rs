@@ -6,7 +6,8 @@
 //!
 //! # The laws
 //!
-//! A schedule submits one job for each of its times, whoever leads at that moment. Times that were missed are in its history.
+//! A schedule submits one job for each of its times, whichever node leads at that moment. Times that were missed are in
+//! its history.
 //!
 //! After a pause was acknowledged and before a resume began, no worker gets a job of the queue. The order of events
 //! follows from the log, because each answer carries its index. For a claim, the last pause before its index counts,

@@ -24,7 +24,7 @@ pub enum Part {
     Choice(char, String),
     /// The right answer to the question, and why.
     Answer(char, String),
-    /// Where to look.
+    /// The view, pane and nodes that the console points at.
     Look {
         view: String,
         pane: Option<String>,
@@ -37,14 +37,14 @@ pub enum Part {
 }
 
 impl Part {
-    /// Parses a line of a scenario; `None` if it is for the cluster.
+    /// Parses a line of a scenario; `None` if it is not a valid part of a lesson.
     #[must_use]
     pub fn parse(line: &str) -> Option<Part> {
         part(&line.split_whitespace().collect::<Vec<_>>())?.ok()
     }
 }
 
-/// The greatest number of characters: each text has to fit into a few lines of the console.
+/// Length limits in characters: each text has to fit into a few lines of the console.
 const TITLE_MAX: usize = 40;
 const TEXT_MAX: usize = 300;
 const CHOICE_MAX: usize = 70;

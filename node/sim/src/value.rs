@@ -22,7 +22,7 @@ pub(crate) fn fill(text: &str, mut value: impl FnMut(&[&str]) -> Result<String, 
 /// Names that a scenario has given to values.
 pub(crate) type Names = BTreeMap<String, String>;
 
-/// What the values are about.
+/// The state from which values are computed.
 pub(crate) struct Facts<'a> {
     pub(crate) nodes: &'a Nodes,
     pub(crate) names: &'a Names,

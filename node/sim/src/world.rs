@@ -1,4 +1,4 @@
-//! What a scenario needs from a cluster, simulated or real.
+//! The interface between a scenario and its cluster, simulated or real.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub type Nodes = BTreeMap<NodeId, Option<wire::NodeStatus>>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     pub state: RequestState,
-    /// Equal for equal answers.
+    /// The reply as text, for comparison with other replies.
     pub reply: String,
 }
 
@@ -60,14 +60,14 @@ pub trait World {
     /// The answer to the request with this number, if there is one yet.
     fn answer(&mut self, client: u64) -> Option<Answer>;
 
-    /// When the answer came, if that is known better than from looking at it again and again.
+    /// The time at which the answer arrived; `None` if this cluster does not record it.
     fn answered_us(&self, _client: u64) -> Option<u64> {
         None
     }
 
-    /// Does what is needed to make a node the leader: its term begins soon.
+    /// Tries to make `node` the leader: by a transfer from `leader`, or by an election timeout if there is no leader.
     ///
     /// # Errors
-    /// It cannot be asked to.
+    /// The transfer or the timeout cannot be requested.
     fn lead(&mut self, node: NodeId, leader: Option<NodeId>) -> Result<(), Stop>;
 }

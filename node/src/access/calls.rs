@@ -1,4 +1,4 @@
-//! Who may make which call.
+//! The callers that are permitted for each call.
 
 use std::fmt;
 
@@ -21,7 +21,7 @@ const USERS_OF_JOBS: Callers = Callers::Roles(&[Submitter, Worker, Operator, Adm
 const OPERATORS: Callers = Callers::Roles(&[Operator, Admin]);
 const ADMINS: Callers = Callers::Roles(&[Admin]);
 
-/// Who may make a call; `None` if it is not known. `SECURITY.md` has this table for people.
+/// Returns the permitted callers; `None` for an unknown call. `SECURITY.md` has the same table.
 pub(super) fn callers(path: &str) -> Option<Callers> {
     Some(match path {
         "/raftdeck.v1.Jobs/Calls" | "/raftdeck.v1.Jobs/OpenSession" => USERS_OF_JOBS, // Each call on the stream is checked, too.

@@ -35,7 +35,7 @@ impl Gate {
         self.tls.is_some()
     }
 
-    /// Finds out who has connected. `None` if that caller is refused.
+    /// Authenticates the caller of a connection. `None` if that caller is refused.
     pub(crate) async fn admit(&self, stream: TcpStream) -> Option<(Stream, Caller)> {
         let address = stream.peer_addr().ok();
         let Some((tls, checks)) = &self.tls else {

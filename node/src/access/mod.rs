@@ -1,4 +1,4 @@
-//! Authentication and authorization: who calls, and whether that caller may make the call.
+//! Authentication and authorization: identifies the caller, and checks that it may make the call.
 //!
 //! | file | content |
 //! |---|---|
@@ -15,7 +15,7 @@
 //!
 //! Laws:
 //! - each call passes `Caller::enter`;
-//! - a call that is not in the table is refused, so a new one is closed until its row says who may make it;
+//! - a call that is not in the table is refused, so a new one is closed until its row names its callers;
 //! - without TLS, every caller may do everything. So a node without TLS listens on loopback addresses, unless its cluster file
 //!   sets both `allow_remote` and `allow_plaintext`.
 

@@ -38,7 +38,7 @@ impl Principal {
     /// Checks that the principal may make a call.
     ///
     /// # Errors
-    /// Names the roles that may.
+    /// The call is unknown, the caller is not authenticated, or its role or queues do not permit the call.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
         let Some(callers) = calls::callers(path) else {
             return Err(Status::unimplemented("this node does not know the call"));
@@ -58,7 +58,7 @@ impl Principal {
         }
     }
 
-    /// The name of a client. Its leases, sessions and idempotency keys are its own.
+    /// The user name of a client, which owns the client's leases, sessions and idempotency keys.
     pub(crate) fn user(&self) -> Option<&Arc<str>> {
         if let Principal::Client { name, .. } = self { Some(name) } else { None }
     }
@@ -75,7 +75,7 @@ impl Principal {
         self.queues().is_none_or(|queues| queues.contains(queue))
     }
 
-    /// The error for something that needs more than the queues of this principal.
+    /// The error for a request that reaches beyond the queues of this principal.
     pub(crate) fn beyond_queues(&self, what: &str) -> Status {
         let queues: Vec<&str> = self.queues().into_iter().flatten().map(Name::as_str).collect();
         Status::permission_denied(format!("{self} may not {what}: the user is limited to {}", queues.join(", ")))

@@ -31,7 +31,7 @@ const LIMITS: [(usize, &str); 5] = [
 /// Returns its share of a resource when it is dropped.
 pub(crate) type Permit = OwnedSemaphorePermit;
 
-/// What one user may still take.
+/// The remaining quota of one user.
 #[derive(Debug)]
 pub(super) struct Quota {
     user: Arc<str>,

@@ -1,7 +1,7 @@
 //! The certificates of this node.
 //!
-//! The files are read again when they have changed. What cannot be used is reported, and the certificates in use stay. Open
-//! connections go on; each new one uses what was read last.
+//! The files are read again when they have changed. An unusable file is reported, and the certificates in use stay.
+//! Open connections go on; each new one uses what was read last.
 
 use std::{
     fs, io,
@@ -36,7 +36,7 @@ const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 const EXPIRES_SOON: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 const WARNED_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// What a node shows to its callers and to other nodes, and whom it accepts.
+/// The TLS configuration of a node: its certificate, and the authorities that it trusts.
 #[derive(Debug)]
 pub struct Tls {
     cluster: String,

@@ -7,12 +7,12 @@ pub(crate) fn generate(user: &str) -> String {
     format!("{user}.{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
 }
 
-/// A fast hash is enough, because the secret is random and not a password.
+/// Hashes a token. A fast hash is enough, because the secret is random and not a password.
 pub(crate) fn hash(token: &str) -> [u8; 32] {
     blake3::hash(token.as_bytes()).into()
 }
 
-/// Returns the user and the hash of the token in a header `authorization`.
+/// Returns the user and the hash of the token in an `authorization` header.
 pub(super) fn parse(header: &str) -> Option<(&str, [u8; 32])> {
     let (_, token) = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))?;
     Some((token.rsplit_once('.')?.0, hash(token)))

@@ -28,7 +28,7 @@ impl JobsService {
     }
 }
 
-/// Carries out an operation if this node leads. What only reads needs no place in the log.
+/// Carries out an operation if this node leads. A read-only operation needs no log entry.
 pub(crate) async fn carry_out(
     handle: &Handle,
     op: Op,

@@ -20,7 +20,7 @@ use crate::{
     observe::wall_ms,
 };
 
-/// Longest life of a token: ten years.
+/// Longest lifetime of a token: ten years.
 const TOKEN_MS_MAX: u64 = 3650 * 24 * 60 * 60 * 1000;
 
 #[tonic::async_trait]

@@ -25,7 +25,7 @@ const WATCHES_MAX: usize = 100_000;
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
     state: Mutex<State>,
-    /// [`State::next`], for those who wait for it.
+    /// [`State::next`], for tasks that wait for it.
     next: watch::Sender<i64>,
 }
 
@@ -52,7 +52,7 @@ struct Watch {
     wake: Arc<Notify>,
 }
 
-/// What there is for a watch.
+/// The result of polling the feed for a watch.
 #[derive(Debug)]
 pub(super) enum Taken {
     /// Nothing up to a revision, which is not included. `None` if the watch begins later.

@@ -57,7 +57,7 @@ pub(crate) struct Services {
     pub(crate) routes: Routes,
     /// The paths of the calls that may use the reserved places begin with this.
     pub(crate) reserved_for: &'static str,
-    /// Finds out who has connected.
+    /// Authenticates the callers of connections.
     pub(crate) gate: Gate,
     /// Also serves HTTP/1.1.
     pub(crate) takes_http1: bool,

@@ -1,4 +1,5 @@
-//! Accepts connections, and passes each on when its client has sent the first bytes of HTTP, or has shown who it is by TLS.
+//! Accepts connections, and passes each on when its client has sent the first bytes of HTTP, or has completed the TLS
+//! handshake.
 //!
 //! A connection that stays silent is closed after [`SILENT_MAX`], or earlier if others come. After an accept has failed, most
 //! often because no file descriptor is left, there is a pause before the next. Without it, the accepts would keep failing at

@@ -39,7 +39,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The format of Prometheus.
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What the answers are made of.
+/// The node state from which responses are built.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
     pub(crate) view: Arc<NodeView>,

@@ -1,4 +1,4 @@
-//! Backups: copies of the state database as files of an operator.
+//! Backup files: a header and a copy of the state database.
 //!
 //! ```text
 //! "raftdeck backup" | format | length and CRC-32 of the header | header | database
@@ -85,7 +85,7 @@ pub fn seal(files: &dyn Files) -> Result<(Sealed, BackupHeader), StorageError> {
     Ok((sealed, header))
 }
 
-/// What a backup file has before the database.
+/// Encodes the part of a backup file that precedes the database.
 #[must_use]
 pub fn preface(header: &BackupHeader) -> Vec<u8> {
     let header = header.encode_to_vec();
@@ -94,8 +94,8 @@ pub fn preface(header: &BackupHeader) -> Vec<u8> {
     [&MAGIC[..], &[FORMAT], &length.to_le_bytes(), &sum.to_le_bytes(), &header].concat()
 }
 
-/// Reads a backup and passes the database to `take`, with the offset of each part. Only when all of it was read is it
-/// known to be right.
+/// Reads a backup and passes the database to `take`, with the offset of each part. The checksum is verified at the
+/// end, so the caller must discard the parts after an error.
 ///
 /// # Errors
 /// See [`BackupError`].

@@ -42,7 +42,7 @@ struct Sweep<'a> {
     surplus: u64,
 }
 
-/// What a step may still do.
+/// The remaining budget of a deletion step.
 #[derive(Clone, Copy)]
 struct Budget {
     /// Jobs to look at.

@@ -22,7 +22,7 @@ const COMPLETED: u8 = JobState::Completed.number();
 /// Most finished jobs that are looked at in one go, because a write may wait meanwhile.
 const LOOKED_AT_MAX: usize = 2_000;
 
-/// Which jobs a list contains. What is empty matches every job.
+/// Which jobs a list contains. An empty field matches every job.
 #[derive(Clone, Debug, Default)]
 pub struct JobFilter {
     pub states: Vec<JobState>,

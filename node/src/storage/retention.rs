@@ -17,7 +17,7 @@ const GENERAL: &str = "";
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// What a rule wants deleted now.
+/// A retention rule, with the progress of its deletion.
 pub(super) struct Rule<'a> {
     settings: &'a JobSettings,
     name: &'a str,
@@ -41,7 +41,7 @@ impl Rule<'_> {
         if self.name == GENERAL { !self.settings.queues.contains_key(queue) } else { self.name == queue }
     }
 
-    /// Records how far the deletion has come, so that the next step does not pass over the jobs of other rules again.
+    /// Records the progress of the deletion, so that the next step does not scan the jobs of other rules again.
     pub(super) fn continue_after(&self, tx: &Connection, seq: i64) -> rusqlite::Result<()> {
         if seq > self.after_seq && !self.settings.queues.is_empty() {
             tx.prepare_cached("update retention set after_seq = ? where queue = ?")?
@@ -82,7 +82,7 @@ fn read_table(tx: &Connection) -> rusqlite::Result<BTreeMap<String, Progress>> {
     rows.collect()
 }
 
-/// Counts the jobs again, after the cluster file has named other queues.
+/// Recreates the table and counts the jobs again, after the set of queues with their own rule has changed.
 fn rebuild_table(tx: &Connection, settings: &JobSettings) -> rusqlite::Result<()> {
     tx.execute_batch(
         "drop trigger if exists retention_add; drop trigger if exists retention_remove; drop table if exists retention",

@@ -39,11 +39,11 @@ use crate::{
     observe::Moment,
 };
 
-/// Time for a peer to say who it is.
+/// Time for a peer to send its hello.
 const HELLO_MAX: Duration = Duration::from_secs(2);
 
-/// Most streams whose peer has not said who it is. The oldest makes room for a new one, so that such streams never take the
-/// places of the members, who say it at once.
+/// Most streams whose peer has not sent its hello. The oldest makes room for a new one, so that such streams never take
+/// the places of the members, which send it at once.
 const UNKNOWN_STREAMS_MAX: usize = 64;
 
 /// Accepts the streams of other nodes.
@@ -60,7 +60,7 @@ pub struct Receiver {
     pub unknown: UnknownStreams,
 }
 
-/// The streams whose peer has not said who it is, the oldest first.
+/// The streams whose peer has not sent its hello, the oldest first.
 #[derive(Debug, Default)]
 pub struct UnknownStreams(Mutex<VecDeque<oneshot::Sender<Infallible>>>);
 

@@ -1,4 +1,4 @@
-//! What a client shows to nodes, and how it knows them.
+//! The credentials of a client, and the authorities by which it verifies nodes.
 //!
 //! A node is known by the identity in its certificate, not by the name or address at which it answers: these may change, or be
 //! those of a tunnel. If a name cannot be looked up, the ports of the nodes may be forwarded by another host, such as one that runs them in containers

@@ -39,7 +39,7 @@ pub const SETTINGS: [(&str, &str, &str); 22] = [
     ("timing-always-wait", SWITCH, "Wait as long even if the process of the leader has ended"),
 ];
 
-/// What the value of a switch is called.
+/// The placeholder for the value of a boolean setting.
 pub const SWITCH: &str = "true|false";
 
 /// The tables of the cluster file with settings.

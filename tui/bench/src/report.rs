@@ -17,7 +17,7 @@ use crate::{
     window::Outcome,
 };
 
-/// What every answer waits for.
+/// The fsync policy, as the report states it.
 const FSYNC: &str = "majority before every answer";
 
 /// Width of the longest bar.

@@ -48,7 +48,7 @@ pub async fn run(target: &Target, args: &Doctor, out: Out) -> Result<(), Failure
         files.push(("cluster.toml", without_secrets(file.clone()).to_toml()));
     }
     for (name, words) in COMMANDS {
-        // What a command cannot say is worth knowing, too.
+        // The error of a failed command belongs in the report, too.
         let output = Command::new(&program).args(words).args(&target.flags).stdin(Stdio::null()).output().await;
         let text = output.map_or_else(
             |error| error.to_string(),

@@ -41,7 +41,7 @@ pub struct Hold<'a> {
     pub limit: Option<u32>,
     pub value: String,
     pub ttl: Duration,
-    /// What the messages call it.
+    /// Its name in messages to the user.
     pub what: String,
 }
 

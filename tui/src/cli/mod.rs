@@ -72,7 +72,7 @@ pub fn main() -> ExitCode {
 
 fn run(call: &Cli) -> Result<(), Failure> {
     let runtime = match call.verb {
-        // What measures shares the machine with what is measured: one thread, and no hand-over between threads.
+        // The benchmark shares the machine with the nodes: one thread, and no hand-over between threads.
         Some(Verb::Bench(_)) => tokio::runtime::Builder::new_current_thread().enable_all().build(),
         // The event loop of the console has the calling thread, and its connections have the other one.
         _ => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build(),

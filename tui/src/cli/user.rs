@@ -1,4 +1,4 @@
-//! `user` and `token`: manage who may call a cluster with TLS.
+//! `user` and `token`: manage the users of a cluster with TLS.
 
 use std::time::Duration;
 

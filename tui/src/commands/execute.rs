@@ -1,4 +1,4 @@
-//! What every command of the operator can do.
+//! The trait that every command of the operator implements.
 
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ pub struct Preview {
     pub now: String,
     /// The same after the command.
     pub after: String,
-    /// What that means for jobs.
+    /// The effect on jobs.
     pub note: String,
     pub undo: String,
     /// The cluster would have no quorum.

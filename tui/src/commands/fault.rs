@@ -159,7 +159,7 @@ pub(super) fn preview(
     })
 }
 
-/// What gives the cluster its quorum back.
+/// Describes how the cluster regains its quorum.
 fn remedy(cluster: &Cluster, after: &Network, is_process: bool) -> String {
     let down = after.down();
     match (is_process || !cluster.network.has_quorum(), down.len()) {
@@ -186,7 +186,8 @@ fn ends_process(fault: &Fault) -> bool {
     matches!(fault, Fault::Kill(_) | Fault::DiskFull(_) | Fault::FailedFsync(_))
 }
 
-/// What faults cost that leave the leader its quorum: a slow link or disk delays commits only if no majority does without it.
+/// Describes the cost of faults that leave the quorum intact. A slow link or disk delays commits only if every majority
+/// depends on it.
 fn cost(cluster: &Cluster, faults: &Faults) -> String {
     let mut spared = cluster.network.clone();
     for (node, fault) in faults {

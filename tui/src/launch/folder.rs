@@ -346,7 +346,7 @@ fn cannot_write(dir: &Path, error: &io::Error) -> String {
     format!("cannot write {}: {error}", dir.join(CLUSTER_FILE).display())
 }
 
-/// What the commands for a cluster show to its nodes.
+/// Loads the credentials with which commands call the nodes of a cluster.
 pub fn credentials(file: &ClusterFile, path: &Path) -> Credentials {
     let client = file.tls.as_ref().map(|tls| Files::of_client(&tls.folder(path), OWN_CLIENT));
     client.map_or(Credentials::None, |files| Credentials::load(&files))

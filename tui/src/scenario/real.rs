@@ -49,7 +49,7 @@ pub struct Real {
     target: Target,
     pub(super) clients: Clients,
     started: Instant,
-    /// What is wrong with every link.
+    /// The fault that applies to all links.
     conditions: LinkFault,
     /// The jobs a second that a client submits, and its task.
     load: Option<(u64, AbortHandle)>,

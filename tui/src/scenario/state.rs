@@ -1,5 +1,5 @@
-//! What a step of a lesson needs of a cluster: who leads, which nodes run, which faults are active, and which jobs there are. The
-//! reader may have changed all of it meanwhile.
+//! The cluster state that a step of a lesson needs: which node leads, which nodes run, which faults are active, and
+//! which jobs there are. The reader may have changed all of it meanwhile.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,4 +1,4 @@
-//! A cluster that is started for one scenario, as its `cluster` line wants it, and removed afterwards.
+//! A cluster that is started for one scenario, as its `cluster` line describes it, and removed afterwards.
 
 use raftdeck_shared::cluster::Timing;
 use raftdeck_sim::{Command, Scenario};
@@ -10,7 +10,7 @@ use crate::{
     launch::{Temporary, new_file, ports, ready},
 };
 
-/// One cluster starts at a time: its ports are free only until another one looks for some.
+/// Only one cluster starts at a time, so that two clusters do not pick the same free ports.
 static STARTING: Mutex<()> = Mutex::const_new(());
 
 /// Starts the nodes. They have no leader yet: a scenario may want to see the first election.

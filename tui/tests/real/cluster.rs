@@ -93,7 +93,7 @@ impl Cluster {
         }
     }
 
-    /// What the commands for this cluster show to its nodes.
+    /// The credentials with which commands call the nodes of this cluster.
     pub(crate) fn credentials(&self) -> Credentials {
         raftdeck::launch::folder::credentials(&self.file, &self.path("cluster.toml"))
     }

@@ -66,7 +66,7 @@ async fn every_node_serves_the_same_keys() {
         }
     }
     assert_eq!(revisions, [2, 3, 4]);
-    // The recipe of a lock: whoever creates the key has it.
+    // The recipe of a lock: the client that creates the key holds it.
     let create = |value: &str| TxnRequest {
         compare: vec![Compare {
             key: "lock".into(),

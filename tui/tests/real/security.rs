@@ -1,4 +1,4 @@
-//! Clusters with TLS: who gets in, who does not, and certificates that change while the nodes run.
+//! Clusters with TLS: accepted and refused callers, and certificates that change while the nodes run.
 
 use std::{
     fs,

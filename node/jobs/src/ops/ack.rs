@@ -53,7 +53,7 @@ impl JobOp for AckBatch {
     }
 }
 
-/// What makes two acks of one lease the same.
+/// Hashes the result, to recognize a repeated ack of a lease.
 pub(crate) fn ack_digest(result: &Bytes) -> u64 {
     digest(result)
 }

@@ -30,7 +30,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// What makes two failures of one lease the same.
+    /// Hashes the failure, to recognize a repeated report for a lease.
     pub(crate) fn digest(&self) -> u64 {
         digest(&(&self.error, self.retry_after_ms, self.non_retryable))
     }

@@ -1,4 +1,4 @@
-//! What every operation on jobs defines.
+//! The trait that every operation on jobs implements.
 
 use raftdeck_machine::At;
 

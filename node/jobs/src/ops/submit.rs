@@ -26,7 +26,7 @@ pub struct Submit {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewJob {
     pub queue: Name,
-    /// What a worker runs.
+    /// The handler that runs the job.
     pub handler: Name,
     /// 0 runs first, 9 last.
     pub priority: u8,

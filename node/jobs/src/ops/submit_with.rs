@@ -43,8 +43,8 @@ impl SubmitWith {
 }
 
 impl Jobs {
-    /// Refuses an option that cannot be met. Returns whether another job has the key, so that no new one is made. `next_id` is
-    /// the id that it would get.
+    /// Checks an option of a new job. Returns `true` if another job has its unique key, so that no job is created.
+    /// `next_id` is the id that the job would get; `in_bulk` has the unique keys of earlier jobs in this request.
     pub(super) fn refuse_option<'a>(
         &self,
         new: &'a NewJob,

@@ -31,7 +31,7 @@ impl JobOp for Tick {
 }
 
 impl Jobs {
-    /// Moves what is due, what has been due for longest first. What is left over is still due, and the next tick moves it.
+    /// Moves the jobs that are due, the longest overdue first. The next tick moves any that are left.
     fn tick(&mut self, at: At) -> u32 {
         let mut moved = 0;
         while moved < self.bounds.tick_moves_max

@@ -31,7 +31,7 @@ use crate::{
     text::{count, format_duration, ms, now_ms},
 };
 
-/// How often the nodes are asked who leads.
+/// How often the nodes are asked for their leader.
 const LOOK_EACH: Duration = Duration::from_millis(250);
 
 /// The same while a leader is awaited.
@@ -157,7 +157,7 @@ pub(super) async fn run(
     Ok(record)
 }
 
-/// Notes who leads, whenever that changes.
+/// Records each change of leader.
 async fn watch_leader(target: &Target, start: Instant, leaders: &mut Vec<(Duration, Option<(String, u64)>)>) {
     let mut looks = interval(LOOK_EACH);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -375,7 +375,7 @@ impl fmt::Display for Verdict {
 }
 
 impl Record {
-    /// Who led, from when to when; none: there was no leader.
+    /// Each leader and its period; none: there was no leader.
     pub(super) fn leaderships(&self) -> impl Iterator<Item = (Duration, Duration, Option<&(String, u64)>)> {
         let ends = self.leaders.iter().skip(1).map(|(from, _)| *from).chain([self.length]);
         self.leaders.iter().zip(ends).map(|((from, leader), to)| (*from, to, leader.as_ref()))

@@ -14,7 +14,8 @@ use crate::console::{Tone, clean};
 /// Tones of the console's own events, by their number.
 const TONES: [Tone; 4] = [Tone::Plain, Tone::Good, Tone::Warn, Tone::Bad];
 
-/// Makes a line of version 1 a line of version 2. It has the times, the slot of a node, and a field that is named after its fact.
+/// Converts a line from version 1 to version 2. An old line has two times, the slot of a node, and one more field whose
+/// name is the kind of fact.
 pub(super) fn upgrade(line: Value) -> serde_json::Result<Value> {
     let mut line: Map<String, Value> = serde_json::from_value(line)?;
     let mut take = |name: &str| line.remove(name).unwrap_or_default();
@@ -36,7 +37,7 @@ pub(super) fn upgrade(line: Value) -> serde_json::Result<Value> {
     Ok(json!({"at": at, "fact": if slot.is_null() { fact } else { json!({"node": [slot, fact]}) }}))
 }
 
-/// A status had its log tail as ranges, and other names for some fields.
+/// Converts an old status, which had its log tail as ranges and other names for some fields.
 fn status(mut old: Value) -> Value {
     let mut take = |name: &str| match old.get_mut(name).map(Value::take) {
         Some(Value::Array(items)) => items,
@@ -55,7 +56,7 @@ fn status(mut old: Value) -> Value {
     json!({"message": message, "tail": tail})
 }
 
-/// Gives fields and the values of enumerations the names that they have in the messages.
+/// Renames fields and enum values to their names in the protobuf messages.
 fn renamed(value: Value, names: &[(&str, &str)]) -> Value {
     match value {
         Value::Array(items) => items.into_iter().map(|item| renamed(item, names)).collect(),
@@ -261,7 +262,7 @@ fn number_after(text: &str, letter: char) -> u64 {
     words.filter_map(|word| word.strip_prefix(letter)).find_map(|number| number.parse().ok()).unwrap_or_default()
 }
 
-/// What an act of the operator did, by its sentence.
+/// Classifies a command of the operator by its recorded text, such as `YOU kill n1`.
 pub(super) fn action(act: &str) -> ActionKind {
     match act.strip_prefix("YOU ").and_then(|act| act.split(' ').next()) {
         Some("kill") => ActionKind::Kill,

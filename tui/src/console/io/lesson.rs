@@ -26,7 +26,7 @@ use crate::{
     scenario::{Interrupt, real::Real, state::State},
 };
 
-/// What nodes report reaches the console within this time. A text that comes later is about what can be seen.
+/// Time for the reports of nodes to reach the console, so that a text appears after the events that it describes.
 const SEEN_AFTER: Duration = Duration::from_millis(200);
 
 /// Starts to run a lesson. It ends when the first value is dropped.

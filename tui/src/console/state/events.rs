@@ -4,8 +4,8 @@
 //! sorts before its cause, whichever stream brings it first. Events of the console itself are stamped after all that it has
 //! received.
 //!
-//! In the short form, the leader's commits and job changes between two headlines make one line that grows, so that an election
-//! is still on the screen after a thousand jobs.
+//! In the short form, the leader's commits and job changes between two headlines (events with a line of their own) make
+//! one line that grows, so that an election is still on the screen after a thousand jobs.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -45,10 +45,11 @@ pub(crate) struct Events {
     rare: VecDeque<(Stamp, Event)>,
     /// Entries and jobs. Kept apart, because hundreds come in a second.
     frequent: VecDeque<(Stamp, Event)>,
-    /// The events that were dropped from the oldest line, so that it stays as it was read.
+    /// A summary of the events dropped from the oldest line, so that its text does not change.
     dropped: Option<Work>,
     /// The newest stamp of any event: this console's side of the hybrid clock.
     clock: Stamp,
+    /// The number of events that the console itself has added.
     own: u64,
 }
 
@@ -120,7 +121,7 @@ impl Events {
         self.all().filter_map(|(_, event)| event.observation())
     }
 
-    /// All lines, oldest first.
+    /// All lines, oldest first: one for each event if `every` is set, otherwise the short form.
     fn lines(&self, every: bool, names: Names<'_>) -> Vec<Line> {
         let mut lines = Vec::new();
         let mut run = Run::default();
@@ -182,7 +183,7 @@ fn merged<'a>(
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Line {
-    /// Of its first event: a line that grows stays where it is.
+    /// The stamp of its first event, so that a line that grows stays in place.
     pub(crate) stamp: Stamp,
     pub(crate) tone: Tone,
     pub(crate) text: String,
@@ -213,7 +214,7 @@ fn join_repeated(lines: &mut Vec<Line>) {
 /// The fields of a line that a filter can name.
 pub(crate) const FIELDS: Fields = &[("node", Takes::Text), ("term", Takes::Number)];
 
-/// The number of rows up to the one that is held at the bottom of a list. Without one, the newest row is at the bottom.
+/// Counts the rows up to `held`, the row pinned to the bottom of a scrolled list; all rows if there is none.
 pub(crate) fn shown<T>(rows: &[T], held: Option<Stamp>, stamp: fn(&T) -> Stamp) -> usize {
     held.map_or(rows.len(), |held| rows.partition_point(|row| stamp(row) <= held))
 }

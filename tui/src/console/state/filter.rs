@@ -6,7 +6,7 @@
 use raftdeck_jobs::JobState;
 use raftdeck_shared::describe::KINDS;
 
-/// What a field of a list takes.
+/// The kind of value that a filter field accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Takes {
     /// A part of the text.

@@ -97,7 +97,7 @@ pub(crate) const FIELDS: Fields = &[
     ("error", Takes::Text),
 ];
 
-/// What the leader is asked for, because it has all jobs.
+/// The query for the list of jobs. It goes to the leader, which has all jobs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Wanted {
     pub(crate) request: ListRequest,

@@ -98,7 +98,7 @@ pub(crate) struct Progress {
     turns: bool,
     /// Events are gone through until this time.
     replays_to: Option<u64>,
-    /// The present, with all keys of the console.
+    /// The reader explores freely: the console shows the present, and all its keys work.
     pub(crate) is_free: bool,
     /// Esc was pressed once.
     leaves: bool,

@@ -18,17 +18,17 @@ pub(crate) struct Election {
     pub(crate) pre: bool,
     /// The time of the newest request.
     pub(crate) at_ms: u64,
-    /// Each with its newest request, or with that for pre-votes which led to it.
+    /// The start of each candidate's newest campaign, including the pre-vote that led to it.
     pub(crate) candidates: BTreeMap<NodeId, Stamp>,
     /// The winner, and when it became the leader.
     pub(crate) won: Option<(NodeId, u64)>,
-    /// The votes that each candidate received before the election was won, as it observed them.
+    /// Pairs of candidate and voter, for the answers that arrived before the election was won.
     received: BTreeSet<(NodeId, NodeId)>,
     /// The answers in order. A candidate's own vote is not among them.
     pub(crate) cast: Vec<(Stamp, VoteCast)>,
 }
 
-/// The elections in what nodes observed, the highest term first. The pre-votes for a term come after its votes.
+/// Groups observations into elections, the highest term first. A term's pre-vote is listed after its election.
 pub(crate) fn elections<'a>(observations: impl Iterator<Item = &'a Observation>) -> Vec<Election> {
     let mut elections: BTreeMap<(Reverse<Term>, bool), Election> = BTreeMap::new();
     // The election of each candidate's newest request, and when it began.

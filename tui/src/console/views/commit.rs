@@ -1,4 +1,4 @@
-//! Why an entry is committed: who appended it, and the acknowledgements of a majority.
+//! Why an entry is committed: the leader that appended it, and the acknowledgements of a majority.
 
 use super::{Canvas, Model, Overview, Tone, chart::Chart};
 

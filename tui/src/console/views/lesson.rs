@@ -79,7 +79,7 @@ fn labelled_first(
     span: impl Fn(String) -> Span<'static>,
 ) -> Vec<Line<'static>> {
     let wide = label.width();
-    // The label is part of the text while that is broken into lines.
+    // Non-breaking spaces reserve the width of the label while the text is wrapped.
     let parts = super::text::wrap(&format!("{}{text}", "\u{a0}".repeat(wide)), room);
     let mut label = Some(label);
     let line = |part: String| match label.take() {

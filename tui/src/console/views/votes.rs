@@ -8,6 +8,7 @@ use super::{Line, Model, Node, NodeId, Span, Tone, fit, labelled, natural};
 use crate::console::Election;
 
 /// Returns the row of a candidate: its name, and its mark if it won; then the answer of each voter.
+/// `label` is the width of the name, and `column` the width of each answer.
 pub(super) fn row(
     model: &Model,
     (election, candidate): (&Election, NodeId),
@@ -33,6 +34,7 @@ pub(super) fn row(
     std::iter::once(skin.span(Tone::Title, fit(&name, label, false))).chain(voters.iter().map(answer)).collect()
 }
 
+/// Returns the header: the name of each voter.
 pub(super) fn head(voters: &[&Node], column: usize) -> String {
     voters.iter().map(|voter| fit(&voter.name, column - 1, true) + " ").collect()
 }
