@@ -48,7 +48,7 @@ pub fn describe(event: &JobsChanged) -> Option<String> {
         Event::Failed(ids) => format!("{} failed", jobs(ids)),
         Event::Released(ids) => format!("{} released by their worker", jobs(ids)),
         Event::Unblocked(ids) => format!("{} unblocked", jobs(ids)),
-        Event::ParentFailed(ids) => format!("{} cancelled: a job before did not complete", jobs(ids)),
+        Event::ParentFailed(ids) => format!("{} cancelled: a dependency did not complete", jobs(ids)),
         Event::Cancelled(ids) => format!("{} cancelled", jobs(ids)),
         Event::CancelRequested(ids) => format!("cancellation of {} requested", jobs(ids)),
         Event::Retried(ids) => format!("{} retried", jobs(ids)),

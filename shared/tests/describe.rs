@@ -269,7 +269,7 @@ fn examples() -> Vec<(What, &'static str)> {
         (job(Event::Failed(ONE)), "n1: job 12 failed"),
         (job(Event::Released(MANY)), "n1: 4 jobs (12..15) released by their worker"),
         (job(Event::Unblocked(ONE)), "n1: job 12 unblocked"),
-        (job(Event::ParentFailed(ONE)), "n1: job 12 cancelled: a job before did not complete"),
+        (job(Event::ParentFailed(ONE)), "n1: job 12 cancelled: a dependency did not complete"),
         (job(Event::Cancelled(ONE)), "n1: job 12 cancelled"),
         (job(Event::CancelRequested(ONE)), "n1: cancellation of job 12 requested"),
         (job(Event::Retried(ONE)), "n1: job 12 retried"),

@@ -226,7 +226,7 @@ fn role(word: &str) -> Result<RoleKind, String> {
 
 fn value_name(word: &str) -> Result<String, String> {
     match value::is_reserved(word) {
-        true => Err(format!("{{{word}}} has a meaning already")),
+        true => Err(format!("{{{word}}} is a reserved name")),
         false => client_name(word),
     }
 }
@@ -292,7 +292,7 @@ fn node_and_colon(word: &str) -> Result<NodeId, String> {
 
 fn client_name(word: &str) -> Result<String, String> {
     let is_name = word.len() <= 16 && word.chars().all(|c| c.is_ascii_lowercase());
-    if is_name { Ok(word.into()) } else { Err(format!("expected a name of up to 16 small letters, got {word:?}")) }
+    if is_name { Ok(word.into()) } else { Err(format!("expected a name of up to 16 lowercase letters, got {word:?}")) }
 }
 
 fn percent(word: &str) -> Result<u8, String> {

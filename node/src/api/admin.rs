@@ -133,7 +133,7 @@ impl Admin for AdminService {
             limit @ 1..=AUDIT_ROWS_MAX => limit as usize,
             limit => {
                 return Err(Status::invalid_argument(format!(
-                    "{limit} requests were asked for: 1 to {AUDIT_ROWS_MAX}"
+                    "{limit} requests were asked for, expected 1 to {AUDIT_ROWS_MAX}"
                 )));
             }
         };

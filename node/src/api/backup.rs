@@ -81,7 +81,7 @@ impl Backup {
         let mut pulse = self.view.handle.pulse();
         let caught_up = async { pulse.wait_for(|pulse| pulse.persisted >= min_index).await.is_ok() };
         if !timeout(CAUGHT_UP_WITHIN, caught_up).await.is_ok_and(|is| is) {
-            return Err(Status::unavailable(format!("its state is not as new as entry {min_index}")));
+            return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
         }
         let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
         let bytes = self.on_disk(size).await?.unwrap_or_default();

@@ -249,7 +249,7 @@ macro_rules! prepare {
                     caller.check(concat!("/raftdeck.v1.Jobs/", stringify!($variant)))?;
                     prepare_as(request, caller, service)
                 })*
-                call::Request::Keys(_) => Err(Status::internal("an operation on keys is no operation on jobs")),
+                call::Request::Keys(_) => Err(Status::internal("expected an operation on jobs, got one on keys")),
             }
         }
     };

@@ -86,7 +86,7 @@ fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) 
             Change::AddToken(token)
         }
         Asked::CreateTokenMs(ms) => {
-            return Err(format!("the life of the token is {ms} ms, the limits are 1 ms to 3650 days"));
+            return Err(format!("token lifetime is {ms} ms, the limits are 1 ms to 3650 days"));
         }
         // The error does not repeat the value: it may be a token that was given instead of its id.
         Asked::RevokeToken(id) if check_name("", id).is_err() => {

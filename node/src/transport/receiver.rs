@@ -109,7 +109,7 @@ impl Peer for Receiver {
             biased;
             first = frames.message() => first?,
             _ = self.unknown.add() => return Err(Status::resource_exhausted("too many streams without a hello")),
-            () = sleep(HELLO_MAX) => return Err(Status::deadline_exceeded("no hello came")),
+            () = sleep(HELLO_MAX) => return Err(Status::deadline_exceeded("timed out waiting for a hello")),
         };
         let Some(wire::PeerFrame { frame: Some(Frame::Hello(hello)) }) = first else {
             return Err(Status::invalid_argument("expected a hello in the first frame"));

@@ -46,7 +46,7 @@ pub struct Cli {
 pub enum Verb {
     /// Try it: start a throwaway cluster with sample jobs and open the console
     Demo(Demo),
-    /// Lessons about Raft: list them, or take one
+    /// List the lessons about Raft, or take one
     Learn(Learn),
     /// Start a local cluster, or any of its nodes that are down
     Up(Up),
@@ -85,7 +85,7 @@ pub enum Verb {
     Backup(Backup),
     /// Prepare a new cluster with the jobs of a backup; `up` then starts it
     Restore(Restore),
-    /// Show the requests of operators to the nodes: when, by whom, from where
+    /// Show the audit log: operator requests with their time, user and address
     Audit(Audit),
     /// Make and list the certificates of a cluster with TLS
     Cert(Cert),
@@ -95,7 +95,7 @@ pub enum Verb {
     /// Create and revoke tokens, with which users call without a certificate
     #[command(subcommand)]
     Token(Token),
-    /// After most nodes are lost for good: turn one that is left into a new cluster
+    /// Turn a surviving node into a new cluster, after most nodes are lost for good
     Recover(Recover),
     /// List active and past faults, with their effect
     Faults,
@@ -113,9 +113,9 @@ pub enum Verb {
     Load(LoadArgs),
     /// Inject random faults while jobs run, judge the result, and write a report
     Chaos(Chaos),
-    /// Run a command while it holds a lock
+    /// Run a command while holding a lock
     Lock(Lock),
-    /// Run a command while it is elected; the others wait
+    /// Wait to be elected, then run a command as the leader
     Elect(Elect),
     /// Read, write and watch coordination keys
     #[command(subcommand)]

@@ -49,6 +49,6 @@ pub async fn run(target: &Target, args: &Audit, out: Out) -> Result<(), Failure>
     }
     match missing.is_empty() {
         true => Ok(()),
-        false => Err(format!("without the requests to {}: not reachable", missing.join(", ")).into()),
+        false => Err(format!("the list is incomplete: cannot reach {}", missing.join(", ")).into()),
     }
 }

@@ -60,7 +60,7 @@ enum What {
     Client {
         /// Name of the person or the program
         name: String,
-        /// What it may do: viewer, submitter, worker, operator or admin
+        /// Role of the client: viewer, submitter, worker, operator or admin
         #[arg(long)]
         role: Role,
         /// Days until it expires

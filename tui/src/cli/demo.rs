@@ -54,7 +54,7 @@ pub struct Demo {
     /// Number of nodes
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     nodes: u8,
-    /// Classroom speed: an election takes seconds, so that one can watch it
+    /// Run at classroom speed: an election takes seconds, slow enough to watch
     #[arg(long)]
     slow: bool,
     /// Stop after this many seconds [default: 20 without a terminal]

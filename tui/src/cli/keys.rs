@@ -58,7 +58,7 @@ pub struct Put {
     key: String,
     /// Its new value
     value: String,
-    /// If this machine fails while the command runs, the key ends after this time
+    /// If this machine fails while the command runs, the key expires after this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration, requires = "command")]
     ttl: Duration,
     /// Command that runs while the key exists, such as a service whose address it is

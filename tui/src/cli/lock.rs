@@ -26,7 +26,7 @@ pub struct Lock {
 pub struct Elect {
     /// Name of the election
     name: String,
-    /// What others see of the leader [default: host name and process]
+    /// Value to publish while elected [default: host name and process]
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
     /// If this machine fails, another command is elected after this time

@@ -30,7 +30,7 @@ pub enum Schedule {
     Add(Box<Add>),
     /// List schedules and their next times
     List,
-    /// List the last 1000 times of a schedule, and the job of each
+    /// List the last 1000 scheduled times, and the job of each
     History {
         /// Name of the schedule
         name: String,
@@ -39,7 +39,7 @@ pub enum Schedule {
     Pause {
         /// Name of the schedule
         name: String,
-        /// Why, for others to read
+        /// Reason for the pause
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         note: String,
     },
@@ -53,7 +53,7 @@ pub enum Schedule {
         /// Name of the schedule
         name: String,
     },
-    /// Submit the jobs of past times that have none, at most 1000
+    /// Submit a job for each past scheduled time that has none, at most 1000
     Backfill {
         /// Name of the schedule
         name: String,
@@ -93,7 +93,7 @@ pub struct Add {
     /// Times of day that a clock change leaves out or repeats: run once, skip, or twice
     #[arg(long, value_name = "POLICY", default_value = "once")]
     clock_change: ClockChange,
-    /// Delay each job by a random part of this
+    /// Delay each job by a random time up to this long
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     jitter: Option<Duration>,
     /// Begin at this time: RFC 3339 or unix milliseconds

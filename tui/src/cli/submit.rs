@@ -61,16 +61,16 @@ pub struct Submit {
     /// Submit at most once per key (remembered for 24h)
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     idempotency_key: Option<String>,
-    /// Make no second job while a job of the queue has this key
+    /// Unique key: create no new job while another job of the queue holds it
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     unique: Option<String>,
-    /// How long the job has that key: until it has finished, or started
+    /// Hold the unique key until the job has finished, or started
     #[arg(long, value_name = "STATE", default_value = "finished", value_parser = ["finished", "started"], requires = "unique")]
     unique_until: String,
-    /// The job has that key for this long instead, at most 1d
+    /// Hold the unique key for this long instead, at most 1d
     #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "unique", conflicts_with = "unique_until")]
     unique_for: Option<Duration>,
-    /// If a job has that key: return it, reject this one, replace its work, or debounce (replace its time, too)
+    /// If a job holds the unique key: return it, reject this one, replace its work, or debounce (replace its time, too)
     #[arg(long, value_name = "POLICY", default_value = "return", requires = "unique")]
     if_exists: IfExists,
     /// Start after these jobs have finished

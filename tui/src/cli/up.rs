@@ -48,7 +48,7 @@ pub struct Up {
 /// The options of a new cluster. Those that an existing one contradicts are refused.
 #[derive(Debug, Args)]
 pub struct NewCluster {
-    /// Number of nodes of a new cluster [default: 5, or as many as a backup is from]
+    /// Number of nodes of a new cluster [default: 5, or as many as the backed-up cluster had]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     pub nodes: Option<u8>,
     /// TOML file with a `[handlers.NAME]` table for each handler
@@ -57,7 +57,7 @@ pub struct NewCluster {
     /// Allow fault injection: kill, cut, link, disk, freeze, clock
     #[arg(long)]
     enable_faults: bool,
-    /// Classroom speed: an election takes seconds, so that one can watch it
+    /// Run at classroom speed: an election takes seconds, slow enough to watch
     #[arg(long)]
     slow: bool,
     /// Encrypt all connections, and accept only callers with a certificate
@@ -66,7 +66,7 @@ pub struct NewCluster {
     /// First API port; peer ports are 100 higher [default: free ports]
     #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..=65_300))]
     base_port: Option<u16>,
-    /// Port for clients of etcd: the first node gets it, the others those 10, 20, .. above
+    /// Port for etcd clients on the first node; each further node adds 10
     #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..))]
     etcd_port: Option<u16>,
 }

@@ -24,7 +24,7 @@ pub enum User {
     Set {
         /// Name of the user
         name: String,
-        /// viewer, submitter, worker, operator or admin
+        /// Role of the user: viewer, submitter, worker, operator or admin
         #[arg(long)]
         role: Role,
         /// Limit the user to these queues [default: all]

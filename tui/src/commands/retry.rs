@@ -22,7 +22,7 @@ use crate::{
 pub struct Retry {
     #[command(flatten)]
     jobs: Selection,
-    /// Retry at most so many jobs a second
+    /// Retry at most this many jobs per second
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: u32,
 }

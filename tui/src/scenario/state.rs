@@ -75,13 +75,13 @@ impl State {
             return Err(format!("{node} has no fault any more: {}", faults::words(fault)));
         }
         match (self.leader, now.leader) {
-            (Some(before), Some(now)) if before != now => return Err(format!("{now} leads, and not {before}")),
+            (Some(before), Some(now)) if before != now => return Err(format!("{now} leads, expected {before}")),
             (Some(_), None) => return Err("there is no leader".into()),
             _ => {}
         }
         match (self.jobs, now.jobs) {
             (Some(before), Some(now)) if before != now => {
-                Err(format!("{now} jobs have not finished, and not {before}"))
+                Err(format!("{now} jobs have not finished, expected {before}"))
             }
             _ => Ok(()),
         }

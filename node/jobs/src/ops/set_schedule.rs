@@ -30,7 +30,7 @@ pub struct ScheduleOutcome {
 pub enum ScheduleRefusal {
     #[error("there is no schedule {name}")]
     Unknown { name: Name },
-    #[error("schedule {name} exists and is another one: to change it, ask to replace it")]
+    #[error("schedule {name} exists with different settings: replace it to change them")]
     Exists { name: Name },
     #[error("number of schedules would be {}, the limit is {limit}", limit + 1)]
     TooMany { limit: u64 },
@@ -128,7 +128,7 @@ mod tests {
         assert!(!log.schedule(every_5s(Overlap::Allow)).unwrap().changed);
         let other = || Box::new(every_5s(Overlap::Cancel));
         let refusal = log.schedule(*other()).unwrap_err();
-        assert_eq!(refusal.to_string(), "schedule s exists and is another one: to change it, ask to replace it");
+        assert_eq!(refusal.to_string(), "schedule s exists with different settings: replace it to change them");
         log.wait(4000).tick();
         let replace = SetSchedule { name: "s".into(), schedule: other(), replace: true };
         assert!(matches!(log.apply(Op::SetSchedule(replace.clone())), Reply::Scheduled(Ok(_))));
