@@ -12,7 +12,7 @@
 //! | the state database is missing, because an earlier run found it corrupt ([`StateStore::persist`]) | as with a corrupt one |
 //! | the last entry of the state database is not in the log | with a log that begins after the state database; damaged, unless the mark ends there too or a snapshot had just been installed |
 //! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
-//! | the files belong to another node or cluster, or are in use | not at all: this is an error |
+//! | the files belong to another node or cluster, are in use, or are an old copy of the only voter | not at all: this is an error |
 //!
 //! Term and vote are taken from the mark or the log, whichever has the higher term. The mark is on disk before any vote
 //! is sent, and soon after each acknowledgement. So without a readable mark, the node cannot know what it has sent.
@@ -27,7 +27,7 @@
 
 use std::io;
 
-use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, LogStart, Term, Write, WriteSeq};
+use raftdeck_raft::{Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, Term, Write, WriteSeq};
 use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
 use tracing::warn;
 
@@ -53,6 +53,9 @@ const REWRITE_BYTES: usize = 1 << 20;
 
 /// The id file as errors name it, see [`Files::storage_id`].
 const ID_FILE: &str = "the id file beside the data directory";
+
+/// How an operator makes a node accept an old copy.
+const KEEP_OLD_COPY: &str = "delete the files *.id and *.generation beside it";
 
 /// The open files of a node.
 #[derive(Debug)]
@@ -140,12 +143,20 @@ fn open_files(files: &dyn Files, group: GroupId, identity: &Identity) -> Result<
         drop(log);
         return start_anew(files, group, identity, None, "no file has the storage id of this directory");
     };
-    if is_old_copy(files, &id).map_err(StorageError::io(GENERATION))? {
-        drop(log);
-        return start_anew(files, group, identity, Some(id), "the data directory is an old copy");
-    }
     let state = open_state(files, &id)?;
     let plan = plan(&read, &marked, &state);
+    if is_old_copy(files, &id).map_err(StorageError::io(GENERATION))? {
+        if plan.membership().voters.iter().eq([&identity.node]) {
+            return Err(StorageError::Replaced(format!(
+                "it is an old copy, and no other node can refill it; to use it, {KEEP_OLD_COPY}"
+            )));
+        }
+        warn!(
+            "the data directory is an old copy; if all nodes are to go back in time, restore it again and {KEEP_OLD_COPY}"
+        );
+        drop((log, state));
+        return start_anew(files, group, identity, Some(id), "the data directory is an old copy");
+    }
     if let Some(why) = &plan.why {
         warn!("{why}");
     }
@@ -308,6 +319,15 @@ pub(super) fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
 }
 
 impl Plan {
+    /// The newest membership in the log.
+    pub(super) fn membership(&self) -> &Membership {
+        let newest = self.entries.iter().rev().find_map(|entry| match &entry.kind {
+            EntryKind::Membership(membership) => Some(&**membership),
+            EntryKind::Noop | EntryKind::Command(_) => None,
+        });
+        newest.unwrap_or(&self.beginning.start.membership)
+    }
+
     /// Begins with an empty log and a new state database.
     fn begin_empty(&mut self, why: &str) {
         self.beginning = Beginning::default();

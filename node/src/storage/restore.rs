@@ -124,11 +124,7 @@ pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
         State::Sound(_, state) if plan.keeps_state => Index(state.machine.applied()),
         State::Sound(..) | State::Corrupt(_) => Index(0),
     };
-    let membership = plan.entries.iter().rev().find_map(|entry| match &entry.kind {
-        EntryKind::Membership(membership) => Some(&**membership),
-        EntryKind::Noop | EntryKind::Command(_) => None,
-    });
-    let members = membership.unwrap_or(&plan.beginning.start.membership).members();
+    let members = plan.membership().members();
     Ok(Survivor { identity, last, last_term, committed, members, damage: plan.hard.damage })
 }
 

@@ -48,3 +48,18 @@ fn a_corrupt_or_missing_generation_does_not_make_a_directory_look_old() {
         }
     }
 }
+
+#[test]
+fn an_old_copy_of_the_only_voter_is_kept_until_the_operator_accepts_it() {
+    let (home, _) = restored();
+    let files = Directory::open(&home.data()).unwrap();
+    restore::recover(&files, &restore::survey(&files).unwrap(), "test").unwrap();
+    let copy = home.copy();
+    let hash = home.open().machine.state_hash();
+    fs::remove_dir_all(home.data()).unwrap();
+    fs::rename(copy.data(), home.data()).unwrap();
+    assert!(home.open_as(1).unwrap_err().to_string().contains("no other node can refill it"));
+    home.remove("../n1.id");
+    home.remove("../n1.generation");
+    assert_eq!(home.open().machine.state_hash(), hash);
+}
