@@ -236,11 +236,20 @@ impl Drop for Group {
 
 /// Empties the folder for working directories. A node that was killed did not remove them.
 pub(super) fn sweep(folder: &Path) -> io::Result<()> {
+    let temporary = fs::read_dir(env::temp_dir()).into_iter().flatten().flatten();
+    for left in temporary.filter(|entry| entry.file_name().to_string_lossy().starts_with(&temporary_prefix(folder))) {
+        let _ = fs::remove_dir_all(left.path()); // The node works without.
+    }
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+/// Marks the working directories of this node among the temporary files of the machine.
+fn temporary_prefix(folder: &Path) -> String {
+    format!("raftdeck-{:x}-", raftdeck_machine::digest(&folder.as_os_str().as_encoded_bytes()))
 }
 
 /// The working directory of one attempt, removed afterwards.
@@ -250,9 +259,10 @@ struct Scratch {
 
 impl Scratch {
     fn create(folder: &Path, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<Scratch> {
+        let name = format!("job-{}-{}", job.id, uuid::Uuid::new_v4().simple());
         // Another user cannot enter the data directory.
-        let folder = if owner.is_some() { &env::temp_dir() } else { folder };
-        let path = folder.join(format!("job-{}-{}", job.id, uuid::Uuid::new_v4().simple()));
+        let path =
+            if owner.is_some() { env::temp_dir().join(temporary_prefix(folder) + &name) } else { folder.join(name) };
         fs::DirBuilder::new().mode(0o700).create(&path)?;
         let scratch = Scratch { path };
         if let Some(Account { uid, gid }) = owner {
