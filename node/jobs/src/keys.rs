@@ -50,6 +50,11 @@ pub(crate) fn of_user(user: &str, key: &str) -> String {
     format!("{user}{SEPARATOR}{key}")
 }
 
+/// The key as its client sent it.
+pub(crate) fn without_user(key: &str) -> &str {
+    key.split_once(SEPARATOR).map_or(key, |(_, key)| key)
+}
+
 fn user_of(key: &str) -> Option<&str> {
     key.split_once(SEPARATOR).map(|(user, _)| user)
 }

@@ -21,7 +21,7 @@
 //!   error of the client, and refused.
 //! - A long poll that got nothing changed nothing, and is not kept: sent again, it may get something.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ const OWNER_SHARE: usize = 10;
 const INDEX_BITS: u32 = 40;
 
 /// The user that a session belongs to, as a short hash of its name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SessionOwner(u64);
 
 impl SessionOwner {
@@ -142,6 +142,7 @@ pub(crate) struct Sessions {
     by_age: BTreeSet<(u64, SessionId)>,
     /// Sum of the sizes of all kept answers.
     reply_bytes: usize,
+    reply_bytes_of: BTreeMap<SessionOwner, usize>,
 }
 
 /// Whether a call is to run.
@@ -158,7 +159,10 @@ impl Sessions {
     /// Completes a table that has been loaded.
     pub(crate) fn restore(&mut self) {
         self.by_age = self.table.iter().map(|(id, entry)| (entry.active_ms, *id)).collect();
-        self.reply_bytes = self.table.iter().map(|(_, entry)| entry.reply_bytes()).sum();
+        for (session, entry) in self.table.iter() {
+            *self.reply_bytes_of.entry(session.owner()).or_default() += entry.reply_bytes();
+        }
+        self.reply_bytes = self.reply_bytes_of.values().sum();
     }
 
     pub(crate) fn open(&mut self, session: SessionId, now_ms: u64) {
@@ -207,10 +211,10 @@ impl Sessions {
             self.by_age.insert((now_ms, session));
             entry.active_ms = now_ms;
         }
-        if ran.is_some() {
-            self.reply_bytes -= entry.reply_bytes();
-            entry.last = ran;
-            self.reply_bytes += entry.reply_bytes();
+        if let Some(ran) = ran {
+            let (before, now) = (entry.reply_bytes(), ran.reply.len());
+            entry.last = Some(ran);
+            self.count_reply(session, before, now);
         }
         self.expire_surplus();
     }
@@ -234,8 +238,15 @@ impl Sessions {
     }
 
     fn expire_surplus(&mut self) {
-        while (self.table.len() > self.limits.sessions_max || self.reply_bytes > self.limits.bytes_max)
+        while self.table.len() > self.limits.sessions_max
             && let Some(&(active_ms, session)) = self.by_age.first()
+        {
+            self.remove(active_ms, session);
+        }
+        // The owner with the largest answers pays for them.
+        while self.reply_bytes > self.limits.bytes_max
+            && let Some((&owner, _)) = self.reply_bytes_of.iter().max_by_key(|(_, bytes)| **bytes)
+            && let Some(&(active_ms, session)) = self.by_age.iter().find(|(_, id)| id.owner() == owner)
         {
             self.remove(active_ms, session);
         }
@@ -243,7 +254,15 @@ impl Sessions {
 
     fn remove(&mut self, active_ms: u64, session: SessionId) {
         self.by_age.remove(&(active_ms, session));
-        self.reply_bytes -= self.table.remove(&session).map_or(0, |entry| entry.reply_bytes());
+        let bytes = self.table.remove(&session).map_or(0, |entry| entry.reply_bytes());
+        self.count_reply(session, bytes, 0);
+    }
+
+    /// Records that the kept answer of a session has changed its size.
+    fn count_reply(&mut self, session: SessionId, before: usize, now: usize) {
+        for sum in [&mut self.reply_bytes, self.reply_bytes_of.entry(session.owner()).or_default()] {
+            *sum = *sum - before + now;
+        }
     }
 }
 
@@ -277,11 +296,14 @@ mod tests {
 
     #[test]
     fn an_owner_pushes_out_only_its_own_sessions() {
-        let mut sessions = Sessions::new(SessionLimits { sessions_max: 20, ..SessionLimits::default() });
+        let mut sessions = Sessions::new(SessionLimits { sessions_max: 20, bytes_max: 10, ..SessionLimits::default() });
         let id = |name, index| SessionId::new(SessionOwner::named(name), index);
         sessions.open(id("alice", 1), 1);
         (2..=100).for_each(|index| sessions.open(id("eve", index), index));
         let left: BTreeSet<_> = sessions.table.iter().map(|(id, _)| *id).collect();
         assert_eq!(left, [id("alice", 1), id("eve", 99), id("eve", 100)].into());
+        let large = LastCall { seq: 1, request_digest: 0, index: 101, reply: vec![0; 11].into() };
+        sessions.touch(id("eve", 100), 101, Some(large));
+        assert!(sessions.table.iter().map(|(id, _)| *id).eq([id("alice", 1)]));
     }
 }

@@ -12,6 +12,7 @@ use raftdeck_access::User;
 use tonic::{Request, Status, codegen::http};
 
 use super::{
+    calls,
     principal::Principal,
     quota::{Permit, Quota, Quotas, Resource},
     refusals::Refusals,
@@ -95,7 +96,14 @@ impl Caller {
 
     /// Checks that the caller may make a call.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
-        self.logged(self.principal.check(path))
+        self.logged(self.principal.check(path))?;
+        let is_empty = |checks: &Arc<Checks>| checks.handle.pulse().borrow().applied == 0;
+        if self.principal.user().is_some() && calls::needs_users(path) && self.checks.as_ref().is_some_and(is_empty) {
+            return Err(Status::failed_precondition(
+                "this node is empty, and cannot check users until it has caught up",
+            ));
+        }
+        Ok(())
     }
 
     /// Checks that the role and the queues with which a stream began still apply. If not, the client must call again.
@@ -112,6 +120,19 @@ impl Caller {
         } else {
             Err(Status::unavailable(format!("the permissions of user {name} have changed")))
         }
+    }
+
+    /// Waits until a change of the users makes [`Caller::check_unchanged`] fail.
+    pub(crate) async fn changed(&self) -> Status {
+        if let Some(checks) = &self.checks {
+            let mut users = checks.handle.watch_users();
+            while users.changed().await.is_ok() {
+                if let Err(status) = self.check_unchanged() {
+                    return status;
+                }
+            }
+        }
+        std::future::pending().await
     }
 
     /// Takes from the quota of the user; `None` for a caller without one.

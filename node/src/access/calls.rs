@@ -105,6 +105,16 @@ pub(super) fn respects_queues(path: &str) -> bool {
     }
 }
 
+/// Returns whether a node without any state must refuse a call, because the certificate may have been disabled. Operators need
+/// to see such a node, and it redirects all calls about jobs.
+pub(super) fn needs_users(path: &str) -> bool {
+    let is_harmless = matches!(
+        path.rsplit_once('/'),
+        Some(("/raftdeck.v1.Jobs", _) | ("/raftdeck.v1.Admin", "Status" | "Members" | "Observe"))
+    );
+    !is_harmless && callers(path) != Some(Callers::All)
+}
+
 impl fmt::Display for Callers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

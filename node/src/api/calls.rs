@@ -65,7 +65,12 @@ struct Pending {
 pub(super) fn serve(service: JobsService, caller: Caller, calls: Streaming<wire::CallFrame>) -> Answers {
     let (frames, answers) = mpsc::channel(FRAMES_WAITING_MAX);
     tokio::spawn(async move {
-        if let Err(status) = CallStream::new(service, caller).run(calls, &frames).await {
+        let ended = tokio::select! {
+            biased;
+            status = caller.changed() => Err(status),
+            ended = CallStream::new(service, caller.clone()).run(calls, &frames) => ended,
+        };
+        if let Err(status) = ended {
             let _ = frames.send(Err(status)).await; // Fails if the client has gone.
         }
     });
@@ -141,7 +146,6 @@ impl CallStream {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
             return Err(Status::invalid_argument(message));
         }
-        self.caller.check_unchanged()?;
         let is_limited = self.caller.principal.queues().is_some();
         let now = Instant::now();
         let mut asks = Vec::with_capacity(calls.len());

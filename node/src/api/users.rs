@@ -67,7 +67,8 @@ impl JobsService {
 
 /// Checks and converts a request. A new token is put into `reply`.
 fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) -> Result<Change, String> {
-    check_name("user", &request.name)?;
+    // Errors repeat neither a wrong name nor a wrong id: either may be a token in the wrong place.
+    check_name("user", &request.name).map_err(|_| "expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -")?;
     Ok(match request.change.as_ref().ok_or("the request has no change")? {
         Asked::Set(wire::Grant { role, queues }) => {
             if queues.len() > NAMES_MAX {
@@ -88,7 +89,6 @@ fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) 
         Asked::CreateTokenMs(ms) => {
             return Err(format!("token lifetime is {ms} ms, the limits are 1 ms to 3650 days"));
         }
-        // The error does not repeat the value: it may be a token that was given instead of its id.
         Asked::RevokeToken(id) if check_name("", id).is_err() => {
             return Err("expected the id of a token, as `user list` shows it".into());
         }

@@ -58,11 +58,9 @@ impl Op {
     /// The format that a node must read to apply this operation. The leader refuses it while a member reads only older ones.
     #[must_use]
     pub fn format(&self) -> u32 {
-        use raftdeck_jobs::Op::{Ack, Cancel, Claim, Fail, Heartbeat, OpenSession, PauseQueue, Retry, Submit, Tick};
         match self {
-            Self::Jobs(Submit(_) | Claim(_) | Heartbeat(_) | Ack(_) | Fail(_) | Cancel(_))
-            | Self::Jobs(Tick | OpenSession | Retry(_) | PauseQueue(_)) => 0,
-            _ => LOG_FORMAT,
+            Self::Jobs(op) => op.format(),
+            Self::Keys(_) | Self::Users(_) => 1,
         }
     }
 

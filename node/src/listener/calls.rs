@@ -2,25 +2,29 @@
 
 use std::{
     convert::Infallible,
-    pin::Pin,
     sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
 };
 
 use futures_util::future::BoxFuture;
-use http_body::{Body as HttpBody, Frame, SizeHint};
 use tonic::{
     Status,
     body::Body,
     codegen::{
-        Bytes, Service,
-        http::{HeaderMap, Request, Response},
+        Service,
+        http::{Request, Response},
     },
     service::Routes,
 };
 
-use super::places::{Call, Place};
-use crate::access::{Caller, Entered};
+use super::{
+    body::{ReplyBody, RequestBody},
+    places::Place,
+};
+use crate::access::Caller;
+
+/// The one call whose reply is sent although its user has changed: it may have made that change.
+const CHANGE_USER: &str = "/raftdeck.v1.Access/ChangeUser";
 
 /// The services, as one connection calls them.
 #[derive(Clone, Debug)]
@@ -33,7 +37,7 @@ pub(super) struct Counted {
 }
 
 impl Service<Request<Body>> for Counted {
-    type Response = Response<CountedBody>;
+    type Response = Response<ReplyBody>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
@@ -46,62 +50,35 @@ impl Service<Request<Body>> for Counted {
             Ok(entered) => entered,
             Err(status) => return refuse(status),
         };
-        match self.place.begin_call(request.uri().path().starts_with(self.reserved_for)) {
-            Ok(call) => {
-                #[cfg(feature = "otel")]
-                let span = crate::traces::begin(&request);
-                let reply = self.routes.call(request);
-                Box::pin(async {
-                    let reply = reply.await?;
-                    #[cfg(feature = "otel")]
-                    crate::traces::end(span, &reply);
-                    Ok(reply.map(|body| CountedBody { body, call: Some((call, entered)), frames: 0 }))
-                })
+        let path = request.uri().path();
+        let call = match self.place.begin_call(path.starts_with(self.reserved_for)) {
+            Ok(call) => call,
+            Err(busy) => {
+                return refuse(Status::resource_exhausted(format!("{busy} connections have calls, the limit")));
             }
-            Err(busy) => refuse(Status::resource_exhausted(format!("{busy} connections have calls, the limit"))),
+        };
+        let checks_reply = path != CHANGE_USER;
+        if entered.caller.principal.user().is_some() {
+            request = request.map(|body| Body::new(RequestBody { body, caller: entered.caller.clone() }));
         }
+        #[cfg(feature = "otel")]
+        let span = crate::traces::begin(&request);
+        let reply = self.routes.call(request);
+        Box::pin(async move {
+            let reply = tokio::select! {
+                biased;
+                reply = reply => reply?,
+                // A claim that waits must not get a job any more.
+                status = entered.caller.changed(), if checks_reply => status.into_http(),
+            };
+            #[cfg(feature = "otel")]
+            crate::traces::end(span, &reply);
+            Ok(reply.map(|body| ReplyBody { body, call: checks_reply.then_some((call, entered)) }))
+        })
     }
 }
 
 fn refuse(status: Status) -> <Counted as Service<Request<Body>>>::Future {
-    let response = status.into_http::<Body>().map(|body| CountedBody { body, call: None, frames: 0 });
+    let response = status.into_http::<Body>().map(|body| ReplyBody { body, call: None });
     Box::pin(async { Ok(response) })
-}
-
-/// The body of a reply. Its call ends with it. A stream is cut when the permissions of its user change.
-#[derive(Debug)]
-pub(super) struct CountedBody {
-    body: Body,
-    call: Option<(Call, Entered)>,
-    /// The data frames that were sent.
-    frames: u64,
-}
-
-impl HttpBody for CountedBody {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        let is_data = matches!(&frame, Some(Ok(frame)) if frame.is_data());
-        self.frames += u64::from(is_data);
-        // The first frame always leaves: it may confirm the very change of the user.
-        if let Some((_, entered)) = self.call.as_ref().filter(|_| is_data && self.frames > 1)
-            && let Err(status) = entered.caller.check_unchanged()
-        {
-            let mut trailers = HeaderMap::new();
-            status.add_header(&mut trailers)?;
-            self.body = Body::empty();
-            return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
-        }
-        Poll::Ready(frame)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
 }

@@ -5,6 +5,7 @@
 //! | `silent` | accepts connections, and waits for the first bytes of HTTP/2 |
 //! | `places` | decides which connections are served |
 //! | `calls` | counts the calls of each connection |
+//! | `body` | ends a call when the permissions of its user change |
 //! | `connection` | the bytes of a connection |
 //!
 //! Laws:
@@ -16,6 +17,7 @@
 //!   a fraction of a millisecond of the thread that also sends heartbeats;
 //! - an address other than this machine has at most a quarter of the places.
 
+mod body;
 mod calls;
 mod connection;
 mod places;

@@ -271,6 +271,12 @@ impl Handle {
         self.users.borrow()
     }
 
+    /// Watches the users.
+    #[must_use]
+    pub fn watch_users(&self) -> watch::Receiver<Users> {
+        self.users.clone()
+    }
+
     /// Watches the revision of the keys that this node has.
     #[must_use]
     pub fn revision(&self) -> watch::Receiver<i64> {

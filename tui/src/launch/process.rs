@@ -103,6 +103,7 @@ pub fn start_detached(command: &[String], dir: &Path, log: &Path) -> io::Result<
     let mut child = Command::new(program)
         .args(arguments)
         .current_dir(dir)
+        .env_remove("RAFTDECK_TOKEN") // The handlers of a node could read it.
         .stdin(Stdio::null())
         .stdout(out)
         .stderr(err)

@@ -5,9 +5,11 @@ use std::time::Duration;
 use raftdeck_shared::{
     certificate::AUTHORITIES,
     client::{Channel, Credentials, admin, jobs},
-    wire::{self, NewJob},
+    wire::{self, NewJob, change_user_request::Change},
 };
-use tonic::Code;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request, client::Grpc};
+use tonic_prost::ProstCodec;
 
 use crate::cluster::{CallOutput, Cluster, wait_for};
 
@@ -158,4 +160,39 @@ async fn the_streams_of_a_user_are_limited_and_end_when_it_is_disabled() {
     let ended = tokio::time::timeout(within, async { while let Ok(Some(_)) = stream.message().await {} });
     ended.await.expect("the end of the stream");
     assert_eq!(observe(&eve).await.unwrap_err().code(), Code::Unauthenticated);
+}
+
+#[tokio::test]
+async fn calls_that_began_before_a_lockout_do_nothing_after_it() {
+    let cluster = Cluster::with_tls(1);
+    let eve = connect(&cluster, &add_user(&cluster, "eve", "admin", &[]));
+    let (request, held_back) = tokio::sync::mpsc::channel(1);
+    let (mut grpc, mut worker) = (Grpc::new(eve.clone()), jobs(eve.clone()));
+    grpc.ready().await.unwrap();
+    let (path, codec) = ("/raftdeck.v1.Access/ChangeUser".parse().unwrap(), ProstCodec::<_, ()>::default());
+    let change = grpc.client_streaming(Request::new(ReceiverStream::new(held_back)), path, codec);
+    let claim = worker.claim(wire::ClaimRequest { wait_ms: 30_000, ..claim() });
+    let lockout = async {
+        // On the same connection, so the node has the headers of both calls when it answers this one.
+        admin(eve).status(wire::StatusRequest::default()).await.unwrap();
+        cluster.call(&["user", "disable", "eve", "--json"]).json();
+        cluster.call(&["submit", "bench", "secret", "--json"]).json();
+        let change = Some(Change::Set(wire::Grant { role: "admin".into(), queues: Vec::new() }));
+        request.send(wire::ChangeUserRequest { name: "eve".into(), change }).await.unwrap();
+        drop(request);
+    };
+    let (change, claim, ()) = tokio::join!(biased; change, claim, lockout);
+    for error in [change.unwrap_err(), claim.unwrap_err()] {
+        assert_eq!(error.message(), "the permissions of user eve have changed");
+    }
+    assert_eq!(cluster.call(&["job", "1", "--json"]).json()["state"], "available");
+}
+
+#[test]
+fn an_empty_node_does_not_trust_a_certificate_that_may_be_disabled() {
+    let cluster = Cluster::with_tls(2);
+    cluster.call(&["down", "--json"]).json();
+    std::fs::remove_file(cluster.path("n2/mark")).unwrap();
+    cluster.call(&["restart", "n2", "--json"]).json();
+    assert_refused(&cluster.call(&["snapshot", "n2"]), "cannot check users");
 }

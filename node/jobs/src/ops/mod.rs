@@ -184,6 +184,17 @@ impl Op {
         }
     }
 
+    /// The first format of the log that has this operation. Each release that adds operations has the next number.
+    pub fn format(&self) -> u32 {
+        use Op::*;
+        match self {
+            Submit(_) | Claim(_) | Heartbeat(_) | Ack(_) | Fail(_) | Cancel(_) | Tick | OpenSession | Retry(_)
+            | PauseQueue(_) => 0,
+            Purge(_) | Release(_) | SetSchedule(_) | ChangeSchedule(_) | Requeue(_) | Delete(_) | SubmitWith(_)
+            | Happen(_) | SetLimits(_) | OpenSessionFor(_) => 1,
+        }
+    }
+
     pub(crate) fn as_claim(&self) -> Option<&Claim> {
         if let Op::Claim(claim) = self { Some(claim) } else { None }
     }

@@ -140,7 +140,7 @@ mod tests {
         limit(&mut log, QueueLimits { waiting: Some(2), ..QueueLimits::default() });
         assert_eq!(
             log.try_submit(vec![job(), job(), job()]).unwrap_err().to_string(),
-            "2 jobs wait in queue default, the limit is 2"
+            "3 jobs would wait in queue default, the limit is 2"
         );
         log.try_submit(vec![job(), job()]).unwrap();
         let session = log.open_session();

@@ -73,7 +73,7 @@ pub enum SubmitRefusal {
     ParentFailed { job: JobId, state: JobState },
     #[error("job {job} finished long ago: whether it completed is not known any more")]
     ParentForgotten { job: JobId },
-    #[error("{waiting} jobs wait in queue {queue}, the limit is {limit}")]
+    #[error("{} jobs would wait in queue {queue}, the limit is {limit}", .waiting + 1)]
     QueueFull { queue: Name, waiting: u64, limit: u64 },
 }
 
@@ -155,7 +155,7 @@ impl Jobs {
                 let known = self.keys.get(key, at.now_ms, &self.bounds).map(|entry| (entry.request_digest, entry.job));
                 match known.or_else(|| in_bulk.get(key).copied()) {
                     Some((other, job)) if other != digest => {
-                        return Err(SubmitRefusal::KeyConflict { key: key.into(), job });
+                        return Err(SubmitRefusal::KeyConflict { key: crate::keys::without_user(key).into(), job });
                     }
                     Some(_) => continue,
                     None => drop(in_bulk.insert(key, (digest, next_id))),
