@@ -119,7 +119,7 @@ def submits(run: Run) -> Iterator[str]:
             yield f"{call} made {there} of its {len(wanted)} jobs"
     for call in run.done("submit"):
         for new, reply in zip(jobs_of(call), submitted(call), strict=True):
-            if reply["id"] in run.jobs and (wrong := unlike(new, reply, run.jobs[reply["id"]].record)):
+            if reply["id"] in run.jobs and (wrong := unlike(new, reply, run.jobs[reply["id"]])):
                 yield f"{call} made job {reply['id']} with {wrong}"
 
 
@@ -128,7 +128,8 @@ def key(payload: str) -> str:
     return payload.split("!")[0]
 
 
-def unlike(new: Message, reply: Message, job: Message) -> str:
+def unlike(new: Message, reply: Message, made: Job) -> str:
+    job, new = made.record, new | {"max_attempts": max(new["max_attempts"], made.attempts_granted())}
     fields = ("payload", "queue", "handler", "priority", "max_attempts", "timeout_ms", "retry_delay_ms")
     wrong = [f"{field} {job.get(field)!r}" for field in fields if new.get(field) != job.get(field)]
     wrong += [f"entry {job['submit_index']}"] if reply["index"] != job["submit_index"] else []

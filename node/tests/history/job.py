@@ -2,13 +2,14 @@
 
 from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
+from itertools import pairwise
 
 from history import Message
 
 # For each event of a job: the states in which it may happen, and the state that follows.
 LIFECYCLE = {
     "available": ({"scheduled", "retryable"}, "available"),
-    "retried": ({"scheduled", "retryable"}, "available"),
+    "retried": ({"scheduled", "retryable", "cancelled", "discarded"}, "available"),
     "claimed": ({"available"}, "running"),
     "cancel_requested": ({"running"}, "running"),
     "failed": ({"running"}, "retryable"),
@@ -54,9 +55,18 @@ class Job:
         if last.state not in before or index < last.index or (is_part and index != last.index):
             self.wrong = self.wrong or f"was {last.state or 'not there'} at entry {last.index}, then {what} at {index}"
         token = index if what == "claimed" else last.token if after == "running" else 0
-        cancel = last.cancel or what == "cancel_requested"
+        cancel = (last.cancel and what != "retried") or what == "cancel_requested"
         ended = last.token if last.token != token else 0
         self.moments.append(Moment(index, what, after, token, ended, cancel, event.get("note", "")))
+
+    def attempts_granted(self) -> int:
+        """The attempts that retries have allowed: a finished job that is retried gets one more than it has used."""
+        used = granted = 0
+        for before, moment in pairwise(self.moments):
+            used += (moment.event == "claimed") - (moment.event == "released")
+            if moment.event == "retried" and before.state in ("cancelled", "discarded"):
+                granted = max(granted, used + 1)
+        return granted
 
     def during(self, index: int) -> list[Moment]:
         """The job before, within and after a log entry. Several calls share an entry, so each of these may be meant."""
