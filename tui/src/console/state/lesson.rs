@@ -207,16 +207,16 @@ impl Progress {
             (None, true) => "skip",
             (None, false) => "next",
         };
-        let mut keys = vec![key("space", next)];
+        let has_ended = self.is_over() && self.step() >= self.steps.len();
+        let mut keys = if has_ended { Vec::new() } else { vec![key("space", next)] };
         if let Some(Page { text: Text::Ask(_, choices), .. }) = self.page() {
             let letters: Vec<String> = choices.iter().map(|(letter, _)| letter.to_string()).collect();
             keys.push((letters.join(" "), "guess"));
-            keys.push(key("backspace", "back"));
-        } else {
-            keys.push(key("b", "back"));
         }
+        // `b` goes back, too, but on a question it is a guess.
+        keys.push(key("backspace", "back"));
         let free = if self.is_simulated { "look around" } else { "try it yourself" };
-        keys.extend([key("s", "slow motion"), key("x", free), key("esc", "leave"), key("?", "all keys")]);
+        keys.extend([key("s", "replay"), key("x", free), key("esc", "leave"), key("?", "all keys")]);
         keys
     }
 }

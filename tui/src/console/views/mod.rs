@@ -156,6 +156,11 @@ fn cluster(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let height = area.height - timeline;
     let count = u16::try_from(model.shown().nodes.len()).unwrap_or(u16::MAX / 2);
     let nodes = (count + 3).min(area.height * if is_low(model, area.height) { 3 } else { 2 } / 5).max(5).min(height);
+    // The links that a lesson points at need a row for each node.
+    let hides_links = is_low(model, area.height) && model.focus == Pane::Links && height - nodes < count + 3;
+    if hides_links {
+        return pane(Pane::Links, model, overview, canvas);
+    }
     let rest = height - nodes;
     let ruler = u16::from(height >= 26);
     let logs = (count + 2 + ruler).min(rest / 2 + 1);
