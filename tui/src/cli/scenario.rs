@@ -11,7 +11,10 @@ use super::Out;
 use crate::{
     cluster::{ClusterArgs, Target, View},
     failure::Failure,
-    scenario::{library, play, support::check},
+    scenario::{
+        library, play,
+        support::{check, waits_for_leader},
+    },
     signals::Signals,
     text::{Table, count, ms},
 };
@@ -31,7 +34,11 @@ fn list(out: Out) -> Result<(), Failure> {
         .map(|(name, text)| {
             let scenario = Scenario::parse(text).map_err(|error| format!("{name}: {error}"))?;
             let rule: Vec<&str> = text.lines().map_while(|line| line.strip_prefix('#')).map(str::trim).collect();
-            let runs_on = if check(&scenario).is_ok() { "real nodes, simulator" } else { "simulator" };
+            let runs_on = if check(&scenario).is_ok() && waits_for_leader(&scenario) {
+                "real nodes, simulator"
+            } else {
+                "simulator"
+            };
             Ok(json!({ "name": name, "rule": rule.join(" "), "runs_on": runs_on }))
         })
         .collect();
@@ -49,6 +56,9 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Run, out: Out) -> Result<(),
     check(&scenario).map_err(|error| format!("{name}: {error}"))?;
     let target = &Target::find(cluster_args)?;
     fits(&scenario, &View::gather(target).await.reached()?).map_err(|why| format!("{name}: {why}"))?;
+    if !waits_for_leader(&scenario) {
+        out.note("this scenario does not begin with `lead` or `until`: it may rely on a new, simulated cluster")?;
+    }
     let start = Instant::now();
     let mut signals = Signals::listen().map_err(|error| format!("scenario: {error}"))?;
     let print = move |line: &Line| {
@@ -56,7 +66,9 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Run, out: Out) -> Result<(),
     };
     let played =
         async { play(target, scenario.lines.clone(), print).await.map_err(|error| format!("{name}: {error}")) };
-    signals.or("scenario", played).await?;
+    let played = signals.or("scenario", played).await;
+    out.note("the cluster stays as the scenario left it; `raftdeck up` and `raftdeck heal` repair it")?;
+    played?;
     let is_expectation = |line: &&Line| matches!(line.command, Some(Command::Expect(_) | Command::Until(..)));
     let held = scenario.lines.iter().filter(is_expectation).count();
     let took_ms = ms(start.elapsed());

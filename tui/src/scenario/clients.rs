@@ -227,11 +227,14 @@ impl Clients {
 
     /// Runs a command of the operator as a request. It finds the leader by itself.
     pub(super) fn operate(&mut self, command: Command, target: Target) {
-        let (runtime, running) = (self.runtime.clone(), self.running.clone());
+        let running = self.running.clone();
         self.send(async move {
             let _running = running;
-            // It may start a process, which blocks.
-            let run = tokio::task::spawn_blocking(move || runtime.block_on(command.run(&target)));
+            // It may start a process, which blocks. It has a runtime of its own, because it may outlive that of the scenario.
+            let run = tokio::task::spawn_blocking(move || {
+                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+                runtime.map_err(|error| error.to_string())?.block_on(command.run(&target))
+            });
             let done = run.await.map_err(|error| Status::unknown(error.to_string()))?;
             done.map(|outcome| outcome.text).map_err(|failure| Status::aborted(failure.message()))
         });

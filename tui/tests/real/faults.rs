@@ -234,3 +234,15 @@ async fn no_job_goes_to_the_worker_of_a_dead_node() {
         assert_eq!(job["state"], "completed");
     }
 }
+
+#[test]
+fn the_scenarios_that_are_listed_for_real_nodes_hold_on_them() {
+    let cluster = Cluster::start(5, "");
+    let listed = cluster.call(&["scenario", "--json"]).json();
+    let real: Vec<_> =
+        listed.as_array().unwrap().iter().filter(|scenario| scenario["runs_on"] != "simulator").collect();
+    assert!(!real.is_empty());
+    for scenario in real {
+        assert_eq!(cluster.call(&["scenario", scenario["name"].as_str().unwrap(), "--json"]).json()["ok"], true);
+    }
+}
