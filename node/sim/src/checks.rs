@@ -46,6 +46,8 @@ struct Seen {
     term: Term,
     commit: Index,
     now_ms: u64,
+    /// The last entry after which its state was compared.
+    compared: Option<u64>,
     /// The end of its log, while it leads.
     led: Option<(Term, Index, Term)>,
     /// The data directory, and the highest term that it has shown to a peer, in any run.
@@ -59,7 +61,7 @@ impl Checks {
         let seen = self.seen.entry(node).or_default();
         let (storage, term) = (replica.raft().storage(), replica.raft().term());
         let shown = if seen.shown.0 == storage { seen.shown.1 } else { Term(0) };
-        *seen = Seen { term, commit: Index(0), now_ms: 0, led: None, shown: (storage, shown) };
+        *seen = Seen { term, commit: Index(0), now_ms: 0, compared: None, led: None, shown: (storage, shown) };
         if replica.raft().is_damaged() && !self.damaged.contains(&node) {
             return Err(Violation::DamagedWithoutCause { node });
         }
@@ -129,6 +131,8 @@ impl Checks {
         if let Some((_, view)) = raft.followers().find(|(_, view)| view.in_flight > limit) {
             return Err(Violation::Unbounded { node, what: "unanswered appends", found: view.in_flight, limit });
         }
+        let applied = replica.machine().applied();
+        let has_new_state = seen.compared.replace(applied) != Some(applied);
         let news = seen.commit.next();
         let led = leads.then_some((raft.term(), last, last_term));
         *seen = Seen { term: raft.term(), commit: raft.commit(), now_ms, led, ..*seen };
@@ -141,7 +145,10 @@ impl Checks {
                 None => return Err(Violation::CommittedChanged { node, index: entry.index }),
             }
         }
-        let (applied, hash) = (replica.machine().applied(), replica.machine().state_hash());
+        if !has_new_state {
+            return Ok(());
+        }
+        let hash = replica.machine().state_hash();
         let (first, known) = *self.states.entry(applied).or_insert((node, hash));
         if known == hash { Ok(()) } else { Err(Violation::StatesDiffer { node, first, applied }) }
     }
