@@ -11,7 +11,7 @@ use raftdeck_shared::{
 };
 use tokio::{
     sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, watch},
-    time::{Instant, MissedTickBehavior, interval, sleep_until},
+    time::{Instant, MissedTickBehavior, interval_at, sleep_until},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -27,9 +27,13 @@ use crate::{
 const READERS_MAX: usize = 256;
 
 /// The readers together get at most one status, and one message with observations, in this time.
-const MESSAGE_EVERY: Duration = Duration::from_millis(1);
+const MESSAGE_EVERY: Duration = Duration::from_millis(10);
 
-/// Shortest interval between two statuses. A status is sent when something changed, and at least every second.
+/// With more readers than this, each gets only the newest [`CROWDED_PAGE_MAX`] observations at a time, and loses the others.
+const CROWDED_FROM: u32 = 16;
+const CROWDED_PAGE_MAX: u64 = 128;
+
+/// Shortest interval between two statuses. A status is sent when something changed, and at least every second unless there are very many readers.
 const STATUS_EVERY: Duration = Duration::from_millis(100);
 const STATUS_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
 
@@ -84,7 +88,7 @@ impl Readers {
         };
         let (events, outgoing) = mpsc::channel(WAITING_MAX);
         let (view, readers) = (Arc::clone(&self.0.view), Arc::clone(&self.0));
-        tokio::spawn(Reader { view, readers, _place: place, _permit: permit, request, events }.run());
+        tokio::spawn(Reader { view, readers, _place: place, _permit: permit, request, events }.run(self.0.count() - 1));
         Ok(ReceiverStream::new(outgoing))
     }
 }
@@ -92,8 +96,11 @@ impl Readers {
 impl Shared {
     /// Shortest interval between two messages of a kind to one reader.
     fn pause(&self) -> Duration {
-        let readers = READERS_MAX - self.places.available_permits();
-        MESSAGE_EVERY * u32::try_from(readers).unwrap_or(u32::MAX)
+        MESSAGE_EVERY * self.count()
+    }
+
+    fn count(&self) -> u32 {
+        (READERS_MAX - self.places.available_permits()) as u32
     }
 
     /// A recent status with everything up to observation `seen`.
@@ -122,7 +129,8 @@ struct Reader {
 
 impl Reader {
     /// Sends events until the reader disconnects. A slow reader never delays the node: it loses observations.
-    async fn run(self) {
+    /// `position` counts the readers before this one: it staggers the messages of readers that connect at the same time.
+    async fn run(self, position: u32) {
         let mut newest = self.view.observer.newest();
         let same_boot = self.request.boot_id == self.view.observer.boot_id();
         let mut next = match self.request.from_seq {
@@ -136,23 +144,24 @@ impl Reader {
         if !self.send_status(Event::Snapshot, next, &mut pulse).await || !self.send_observations(&mut next).await {
             return;
         }
-        let mut clock = interval(STATUS_EVERY);
+        let mut sent_at = Instant::now();
+        let mut clock = interval_at(sent_at + STATUS_EVERY * position / READERS_MAX as u32, STATUS_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut status_at = Instant::now();
-        let mut sent_at = status_at;
+        let mut status_at = sent_at + MESSAGE_EVERY * position;
         let mut next_at = status_at;
         loop {
             tokio::select! {
                 changed = async { sleep_until(next_at).await; newest.changed().await } => {
-                    if changed.is_err() || !self.send_observations(&mut next).await {
+                    let last = *newest.borrow();
+                    if changed.is_err() || !self.skip_if_crowded(&mut next, last).await || !self.send_observations(&mut next).await {
                         return;
                     }
                     sent_at = Instant::now();
                     next_at = sent_at + OBSERVATIONS_EVERY.max(self.readers.pause());
                 }
                 _ = clock.tick() => {
-                    let has_changed = pulse.has_changed().unwrap_or(true) && status_at.elapsed() >= self.readers.pause();
-                    if has_changed || status_at.elapsed() >= STATUS_AT_LEAST_EVERY {
+                    let is_due = pulse.has_changed().unwrap_or(true) || status_at.elapsed() >= STATUS_AT_LEAST_EVERY;
+                    if is_due && status_at.elapsed() >= self.readers.pause() {
                         status_at = Instant::now();
                         sent_at = status_at;
                         if !self.send_status(Event::Status, next, &mut pulse).await {
@@ -183,6 +192,16 @@ impl Reader {
         }
         pulse.mark_changed(); // The next status will have that change.
         self.send(wrap(status)).await
+    }
+
+    /// Skips all but the newest observations up to `last` if there are many readers, and tells the reader how many it lost.
+    async fn skip_if_crowded(&self, next: &mut u64, last: u64) -> bool {
+        let surplus = (last + 1).saturating_sub(*next + CROWDED_PAGE_MAX);
+        if surplus == 0 || self.readers.count() <= CROWDED_FROM {
+            return true;
+        }
+        *next += surplus;
+        self.send(Event::Dropped(surplus)).await
     }
 
     async fn send_observations(&self, next: &mut u64) -> bool {

@@ -57,7 +57,7 @@ class Cluster:
             except Failed as failed:
                 if time.monotonic() > deadline:
                     raise
-                self.failures[failed.code] += 1
+                self.failures[failed.text[:40] if failed.code == "UNAVAILABLE" else failed.code] += 1
                 following = self.addresses[(self.addresses.index(address) + 1) % len(self.addresses)]
                 self.address = failed.leader or following
 
