@@ -31,6 +31,9 @@ const WARM_UP: Duration = Duration::from_secs(4);
 /// Length of a measurement.
 const WINDOW: Duration = Duration::from_secs(10);
 
+/// A new cluster is idle after this time: until then, each node shows the latency of its first writes.
+const LATENCIES_EXPIRED: Duration = Duration::from_secs(13);
+
 /// Repetitions.
 const STARTS: usize = 9;
 const PRESSES: usize = 50;
@@ -205,7 +208,7 @@ pub(crate) fn idle() -> Vec<Figure> {
     call(&["up", "--nodes", "5", "--bg"]);
     let mut console = Program::open(&["--dir".into(), dir.clone()]);
     console.until("LIVE");
-    console.watch(WARM_UP);
+    console.watch(LATENCIES_EXPIRED);
     let (percent, frames) = console.load();
     drop(console);
     call(&["down"]);

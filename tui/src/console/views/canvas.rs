@@ -16,6 +16,11 @@ use super::{
 };
 use crate::console::Field;
 
+/// Whether a character is a grapheme of width one: printable ASCII, a dot, an arrow, or a box, block or shape.
+fn fills_one_cell(character: char) -> bool {
+    matches!(character, ' '..='~' | '·' | '←'..='↓' | '\u{2500}'..='\u{25fc}')
+}
+
 /// A part of the screen.
 pub(super) struct Canvas<'a> {
     pub(super) area: Rect,
@@ -63,8 +68,18 @@ impl<'a> Canvas<'a> {
     }
 
     pub(super) fn line<'l>(&mut self, row: usize, line: impl Into<Line<'l>>) {
-        if let Some(area) = self.area.rows().nth(row) {
-            line.into().render(area, self.buf);
+        let Some(area) = self.area.rows().nth(row) else { return };
+        let line = line.into();
+        let is_simple = line.alignment.is_none()
+            && line.style == Style::new()
+            && line.iter().all(|span| span.content.chars().all(fills_one_cell));
+        if !is_simple {
+            return line.render(area, self.buf);
+        }
+        // Most lines need no segmentation into graphemes, which takes a quarter of a frame.
+        let characters = line.iter().flat_map(|span| span.content.chars().map(|character| (character, span.style)));
+        for (position, (character, style)) in area.positions().zip(characters) {
+            self.buf[position].set_char(character).set_style(style);
         }
     }
 
