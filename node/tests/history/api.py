@@ -130,8 +130,8 @@ class Stream:
                     waiting = self.pending.get(answer.number)
                     if waiting and not waiting.done():
                         waiting.set_result(answer)
-        except grpc.aio.AioRpcError:
-            pass
+        except (grpc.aio.AioRpcError, asyncio.CancelledError):
+            pass  # A call that is given up in the middle of its write cancels the whole stream.
         for waiting in self.pending.values():
             if not waiting.done():
                 waiting.set_result(None)
