@@ -981,7 +981,7 @@ pub mod kv_client {
             req.extensions_mut().insert(GrpcMethod::new("etcdserverpb.KV", "Txn"));
             self.inner.unary(req, path, codec).await
         }
-        /// Forgets what the keys were before a revision. Nodes do this by themselves, too: see [keys] in the cluster file.
+        /// Forgets what the keys were before a revision. Nodes do this by themselves, too: see `[keys]` in the cluster file.
         pub async fn compact(
             &mut self,
             request: impl tonic::IntoRequest<super::CompactionRequest>,
@@ -1037,7 +1037,7 @@ pub mod kv_server {
             &self,
             request: tonic::Request<super::TxnRequest>,
         ) -> std::result::Result<tonic::Response<super::TxnResponse>, tonic::Status>;
-        /// Forgets what the keys were before a revision. Nodes do this by themselves, too: see [keys] in the cluster file.
+        /// Forgets what the keys were before a revision. Nodes do this by themselves, too: see `[keys]` in the cluster file.
         async fn compact(
             &self,
             request: tonic::Request<super::CompactionRequest>,
