@@ -55,7 +55,7 @@ class Cluster:
             try:
                 return await self.apis[address].call(request, 10)
             except Failed as failed:
-                if time.monotonic() > deadline:
+                if time.monotonic() > deadline or failed.code == "RESOURCE_EXHAUSTED":
                     raise
                 self.failures[failed.text[:40] if failed.code == "UNAVAILABLE" else failed.code] += 1
                 following = self.addresses[(self.addresses.index(address) + 1) % len(self.addresses)]
@@ -188,8 +188,21 @@ async def backup(cluster: Cluster) -> None:
     print(f"{equal} jobs are equal, {finished} of them finished; every hundredth was compared with its payload and history")
 
 
+async def memory(cluster: Cluster) -> None:
+    """Fills nodes that have 1 GB of address space. They must refuse jobs before they run out of it."""
+    up = [cluster.program, "--dir", cluster.folder, "up", "--bg", "--nodes", "3"]
+    subprocess.run(["prlimit", "--as=1000000000", *up], capture_output=True, check=True)
+    await cluster.up()
+    try:
+        for _ in range(1000):
+            await cluster.call(jobs.SubmitRequest(job=jobs.NewJob(handler="bench", payload=bytes(10**6))))
+    except Failed as failed:
+        print(failed.text)
+    assert all(node["up"] for node in (await cluster.run("status"))["nodes"]), "a node has ended"
+
+
 def main() -> None:
-    runs = {run.__name__: run for run in (retention, stops, crowd, backup)}
+    runs = {run.__name__: run for run in (retention, stops, crowd, backup, memory)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("run", choices=runs)
     parser.add_argument("--bin", type=Path, default=Path("target/release"), help="the folder with raftdeck")
