@@ -150,10 +150,10 @@ mod tests {
         let compared = |now: State| state.compare(&now).map_err(|why| why.to_string());
         assert_eq!(compared(state.clone()), Ok(()));
         assert_eq!(compared(State { up: nodes(&[1, 3]), ..state.clone() }), Err("n2 is down".into()));
-        assert_eq!(compared(State { leader: Some(NodeId(2)), ..state.clone() }), Err("n2 leads, and not n1".into()));
+        assert_eq!(compared(State { leader: Some(NodeId(2)), ..state.clone() }), Err("n2 leads, expected n1".into()));
         let faults = vec![(NodeId(3), Fault::Pause(PauseFault {}))];
         assert_eq!(compared(State { faults, ..state.clone() }), Err("n3 has a fault: frozen".into()));
         let more = State { jobs: Some(3), ..state.clone() };
-        assert_eq!(compared(more), Err("3 jobs have not finished, and not 2".into()));
+        assert_eq!(compared(more), Err("3 jobs have not finished, expected 2".into()));
     }
 }
