@@ -420,6 +420,11 @@ impl Run<'_> {
             repair_node(&mut self.cluster, id)?;
         }
         let healed_at = self.cluster.now_us();
+        if content.is_none() && self.plan.kinds.contains(&Kind::ClockJump) {
+            // The clocks may have been set right just now. Nodes go by the old readings for two more seconds, so a leader may
+            // still hand over because of its clock.
+            self.run_calmly()?;
+        }
         loop {
             self.cluster.run_for(200_000)?;
             self.take_answers()?;
