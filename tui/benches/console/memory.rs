@@ -19,6 +19,9 @@ use crate::{
 /// The argument that starts this program as the measured process.
 pub(crate) const CHILD: &str = "--measured";
 
+/// The time at which a headless console starts. The clocks of the nodes agree with it.
+const START_MS: u64 = 20_000 * 86_400_000 + 43_200_000;
+
 const HOUR_MS: u64 = 3_600_000;
 
 /// Time between two frames. One a second is enough, because a frame keeps no memory.
@@ -57,7 +60,7 @@ pub(crate) fn send_events(headless: &mut Headless, nodes: &mut [FakeNode], from_
         let due = |per_s: u64| (ms + 1) * per_s / 1_000 - ms * per_s / 1_000;
         for (at, node) in nodes.iter_mut().enumerate() {
             for _ in 0..due(per_node_s) {
-                let list = vec![node.next_observation(ms)];
+                let list = vec![node.next_observation(START_MS + ms)];
                 headless.receive(ms, at, Event::Observations(wire::Observations { list }));
             }
             if due(STATUSES_PER_S) > 0 {

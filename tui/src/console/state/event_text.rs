@@ -38,6 +38,8 @@ const PEER: char = '\u{e001}';
 pub(crate) struct Event {
     pub(crate) tone: Tone,
     pub(crate) weight: Weight,
+    /// Each frame counts thousands of these, which must not cost a look at their observations.
+    pub(crate) is_about_jobs: bool,
     source: Arc<Source>,
 }
 
@@ -49,13 +51,18 @@ enum Source {
 
 impl Event {
     pub(crate) fn own(tone: Tone, text: String) -> Event {
-        Event { tone, weight: Weight::Headline, source: Arc::new(Source::Console(text)) }
+        Event { tone, weight: Weight::Headline, is_about_jobs: false, source: Arc::new(Source::Console(text)) }
     }
 
     /// An observation, and whether the leader of its term made it.
     pub(crate) fn of(o: &Arc<Observation>, by_leader: bool) -> Event {
         let (tone, weight) = weigh(o, by_leader);
-        Event { tone, weight, source: Arc::new(Source::Node(Arc::clone(o), OnceLock::new())) }
+        Event {
+            tone,
+            weight,
+            is_about_jobs: matches!(o.what, Some(What::Job(_))),
+            source: Arc::new(Source::Node(Arc::clone(o), OnceLock::new())),
+        }
     }
 
     pub(crate) fn observation(&self) -> Option<&Arc<Observation>> {

@@ -67,11 +67,10 @@ impl Events {
             self.rare.pop_front();
         }
         if self.frequent.len() > KEPT_MAX
-            && let Some((stamp, event)) = self.frequent.pop_front()
-            && event.weight == Weight::Work
+            && let Some(oldest) = self.frequent.pop_front().filter(|(_, event)| event.weight == Weight::Work)
         {
-            let begun = self.dropped.take().filter(|work| !self.ends(work, stamp));
-            self.dropped.insert(begun.unwrap_or_else(|| Work::new(stamp, &event))).add(stamp, &event);
+            let begun = self.dropped.take().filter(|work| !self.ends(work, oldest.0));
+            self.dropped.insert(begun.unwrap_or_else(|| Work::new(oldest.0, &oldest.1))).add(&[&oldest]);
         }
     }
 
@@ -126,17 +125,18 @@ impl Events {
         let mut lines = Vec::new();
         let mut run = Run::default();
         let mut dropped = self.dropped.as_ref().filter(|_| !every);
-        for (stamp, event) in self.all() {
+        let is_shown = |(_, event): &&(Stamp, Event)| every || event.weight != Weight::Detail;
+        for kept @ (stamp, event) in merged(self.rare.iter().filter(is_shown), self.frequent.iter().filter(is_shown)) {
             if let Some(work) = dropped.take_if(|work| work.last < *stamp) {
                 run.work = Some(work.clone());
             }
             match event.weight {
-                Weight::Detail if !every => {}
                 Weight::Work if !every => {
                     if run.work.as_ref().is_some_and(|work| work.first.0.node != stamp.node) {
                         lines.extend(std::mem::take(&mut run).lines(names));
                     }
-                    run.work.get_or_insert_with(|| Work::new(*stamp, event)).add(*stamp, event);
+                    run.work.get_or_insert_with(|| Work::new(*stamp, event));
+                    run.later_work.push(kept);
                 }
                 Weight::Echo if !every => run.echo(*stamp, event, names),
                 _ => {
@@ -145,6 +145,7 @@ impl Events {
                 }
             }
         }
+        run.work = run.work.or(dropped.cloned());
         lines.extend(run.lines(names));
         if !every {
             join_repeated(&mut lines);
@@ -230,6 +231,8 @@ pub(crate) fn scrolled<T>(rows: &[T], held: Option<Stamp>, by: isize, stamp: fn(
 #[derive(Default)]
 struct Run<'a> {
     work: Option<Work>,
+    /// Not added to `work` yet.
+    later_work: Vec<&'a (Stamp, Event)>,
     echoes: Vec<Echo<'a>>,
 }
 
@@ -256,7 +259,10 @@ impl<'a> Run<'a> {
                 None => echoes.push(echo),
             }
         }
-        let work = self.work.map(|work| work.line(names));
+        let work = self.work.map(|mut work| {
+            work.add(&self.later_work);
+            work.line(names)
+        });
         let mut lines: Vec<Line> = echoes.into_iter().map(|echo| echo.line(names)).chain(work).collect();
         lines.sort_by_key(|line| line.stamp);
         lines
@@ -307,19 +313,19 @@ impl Work {
         Work { first: (stamp, first.clone()), last: stamp, events: 0, commits: None, jobs: 0, last_job: None }
     }
 
-    fn add(&mut self, stamp: Stamp, event: &Event) {
-        self.last = stamp;
-        self.events += 1;
-        match event.observation().and_then(|o| o.what.as_ref()) {
-            Some(What::Committed(EntriesCommitted { index, .. })) => {
-                self.commits = Some((self.commits.map_or(*index, |(first, _)| first), *index));
-            }
-            Some(What::Job(_)) => {
-                self.jobs += 1;
-                self.last_job = Some(event.clone());
-            }
-            _ => {}
+    fn add(&mut self, later: &[&(Stamp, Event)]) {
+        let events = || later.iter().map(|(_, event)| event);
+        let commit = |event: &Event| match event.observation()?.what {
+            Some(What::Committed(EntriesCommitted { index, .. })) => Some(index),
+            _ => None,
+        };
+        self.last = later.last().map_or(self.last, |(stamp, _)| *stamp);
+        self.events += later.len() as u64;
+        if let Some((first, last)) = events().find_map(commit).zip(events().rev().find_map(commit)) {
+            self.commits = Some((self.commits.map_or(first, |(first, _)| first), last));
         }
+        self.jobs += events().filter(|event| event.is_about_jobs).count() as u64;
+        self.last_job = events().rfind(|event| event.is_about_jobs).cloned().or(self.last_job.take());
     }
 
     fn line(self, names: Names<'_>) -> Line {
