@@ -28,7 +28,7 @@ const NODES_DEFAULT: u8 = 5;
 pub struct Up {
     #[command(flatten)]
     new: NewCluster,
-    /// Run each node in a terminal tab: tmux (the default inside tmux) or kitty
+    /// Run each node in a terminal tab: tmux (the default inside tmux), zellij or kitty
     #[arg(long, group = "place")]
     tabs: bool,
     /// Run each node in a terminal pane
@@ -37,7 +37,7 @@ pub struct Up {
     /// Run in the background (the default outside tmux)
     #[arg(long, group = "place")]
     bg: bool,
-    /// Terminal to use: tmux, kitty, own-tmux or background
+    /// Terminal to use: tmux, zellij, kitty, own-tmux or background
     #[arg(long, value_name = "NAME", conflicts_with = "bg")]
     terminal: Option<String>,
     /// Print the commands without running them

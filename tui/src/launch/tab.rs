@@ -305,7 +305,7 @@ mod tests {
         assert_eq!(Terminal::find(None, None, "x", &|_| None, &mut notes), Ok(None));
         assert_eq!(notes.len(), 1, "{notes:?}");
         let error = Terminal::find(Some("screen"), None, "x", &env, &mut notes).unwrap_err();
-        let kinds = "tmux, kitty, own-tmux, background";
+        let kinds = "tmux, zellij, kitty, own-tmux, background";
         assert_eq!(error, format!("unknown terminal \"screen\": expected one of {kinds}"));
     }
 

@@ -62,6 +62,15 @@ const OWN_TMUX: Commands = Commands {
     ..TMUX
 };
 
+/// Needs zellij 0.44 or newer: older ones have no ids for tabs, and fail the probe.
+const ZELLIJ: Commands = Commands {
+    open: &["new-tab --name {name} --cwd {dir} --no-focus -- {command}"],
+    open_first: None,
+    restart: None,
+    focus: &["go-to-tab-by-id {id}"],
+    close: "close-tab-by-id {id}",
+};
+
 const KITTY: Commands = Commands {
     open: &["launch --type=tab --tab-title {name} --cwd {dir} --keep-focus --hold {command}"],
     open_first: None,
@@ -71,7 +80,7 @@ const KITTY: Commands = Commands {
 };
 
 /// All kinds, in the order of the search.
-pub const KINDS: [Kind; 3] = [
+pub const KINDS: [Kind; 4] = [
     Kind {
         name: "tmux",
         variable: Some("TMUX"),
@@ -87,6 +96,21 @@ pub const KINDS: [Kind; 3] = [
                 "select-layout -t {id} tiled",
             ],
             ..TMUX
+        },
+    },
+    Kind {
+        name: "zellij",
+        variable: Some("ZELLIJ"),
+        address: Address::Variable("ZELLIJ_SESSION_NAME"),
+        program: "zellij action",
+        probe: "list-tabs",
+        keeps_ended: true,
+        tab: ZELLIJ,
+        pane: Commands {
+            open: &["new-pane --name {name} --cwd {dir} -- {command}"],
+            focus: &["focus-pane-id {id}"],
+            close: "close-pane --pane-id {id}",
+            ..ZELLIJ
         },
     },
     Kind {

@@ -305,7 +305,7 @@ fn a_dry_run_prints_the_commands_without_running_them() {
     let opens = lines.filter(|line| line.starts_with("kitty @ launch --type=tab --tab-title n")).count();
     assert_eq!(opens, 2, "{stdout}");
     let (code, _, stderr) = call(&["--terminal", "screen"], &[]);
-    let known = "error: unknown terminal \"screen\": expected one of tmux, kitty, own-tmux, background\n";
+    let known = "error: unknown terminal \"screen\": expected one of tmux, zellij, kitty, own-tmux, background\n";
     assert_eq!((code, stderr.as_str()), (1, known));
     let (code, stdout, _) = call(&["--terminal", "kitty", "--json"], &[]);
     assert!(code == 0 && stdout.contains("[\"kitty\",\"@\",\"launch\",\"--type=tab\","), "{stdout}");
