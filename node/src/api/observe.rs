@@ -32,6 +32,7 @@ const MESSAGE_EVERY: Duration = Duration::from_millis(10);
 /// With more readers than this, each gets only the newest [`CROWDED_PAGE_MAX`] observations at a time, and loses the others.
 const CROWDED_FROM: u32 = 16;
 const CROWDED_PAGE_MAX: u64 = 128;
+const CROWDED_MESSAGE_EVERY: Duration = Duration::from_millis(40);
 
 /// Shortest interval between two statuses. A status is sent when something changed, and at least every second unless there are very many readers.
 const STATUS_EVERY: Duration = Duration::from_millis(100);
@@ -96,7 +97,7 @@ impl Readers {
 impl Shared {
     /// Shortest interval between two messages of a kind to one reader.
     fn pause(&self) -> Duration {
-        MESSAGE_EVERY * self.count()
+        self.count() * if self.count() > CROWDED_FROM { CROWDED_MESSAGE_EVERY } else { MESSAGE_EVERY }
     }
 
     fn count(&self) -> u32 {
@@ -147,7 +148,7 @@ impl Reader {
         let mut sent_at = Instant::now();
         let mut clock = interval_at(sent_at + STATUS_EVERY * position / READERS_MAX as u32, STATUS_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut status_at = sent_at + MESSAGE_EVERY * position;
+        let mut status_at = sent_at + self.readers.pause() * position / self.readers.count();
         let mut next_at = status_at;
         loop {
             tokio::select! {
