@@ -53,8 +53,9 @@ use crate::{
 /// Time for a stopping node to return its jobs. The others return when their leases end.
 const GIVE_BACK_MAX: Duration = Duration::from_secs(5);
 
-/// Time for the last answers to leave. Streams of observers never end by themselves.
-const LAST_ANSWERS_MAX: Duration = Duration::from_millis(50);
+/// Time for the last answers to leave, and for a busy client to learn that it must send no more. Streams of observers never
+/// end by themselves.
+const LAST_ANSWERS_MAX: Duration = Duration::from_millis(250);
 
 /// Interval at which a node checks that its files still exist.
 const FILES_CHECKED_EVERY: Duration = Duration::from_secs(1);
@@ -177,11 +178,9 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let replica = Replica::new(group, config, found, machine, retention);
     let state_db =
         StateDb { thread: disk.state.clone(), store: disk.state_store.clone(), files: Arc::clone(&disk.files) };
-    let tick = Duration::from_millis(cluster.timing.tick_ms);
-    let sleep = Duration::from_millis(cluster.timing.election_min_ms);
     let (stop_driver, driver_stops) = watch::channel(false);
     let watched = (Arc::clone(&observer), Arc::clone(&faults));
-    let driver = Driver::new(replica, inbox, disk, outbox, watched, (tick, sleep), persisted);
+    let driver = Driver::new(replica, inbox, disk, outbox, watched, Arc::clone(&cluster), persisted);
     let mut driver = tokio::spawn(driver.run(driver_stops));
 
     let executing = Arc::new(AtomicU64::new(0));
@@ -221,7 +220,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let mut api_service =
         tokio::spawn(api::serve(api_listener, view, state_db, etcd::services(&keys), gate, api_stops));
     let mut executor = tokio::spawn(executor::run(
-        node.name.clone(),
+        node.clone(),
         Arc::new(own_client(&cluster, node.id, own_api, credentials)?),
         cluster.handlers.clone(),
         cluster.executor,

@@ -187,7 +187,7 @@ async fn errors_name_the_limit_and_the_value() {
     let message = refused(client.submit(large, WITHIN).await.unwrap_err());
     assert_eq!(message, "payload is 1048577 bytes, the limit is 1048576");
     let message = refused(client.submit(job("nope", ""), WITHIN).await.unwrap_err());
-    assert_eq!(message, "there is no handler \"nope\" in the cluster file; it has echo, fail, sleep");
+    assert_eq!(message, "there is no handler \"nope\"; the cluster file and the workers have echo, fail, sleep");
     let message = refused(client.submit_bulk(vec![job("echo", ""); 1001], WITHIN).await.unwrap_err());
     assert_eq!(message, "bulk is 1001 jobs, the limit is 1000");
     let message =
@@ -196,7 +196,7 @@ async fn errors_name_the_limit_and_the_value() {
     for number in [99, 0, -1] {
         let unknown = wire::ListRequest { states: vec![JobState::Completed.into(), number], ..Default::default() };
         let message = refused(client.list(unknown, WITHIN).await.unwrap_err());
-        assert_eq!(message, format!("job state is {number}, the limits are 1 to 8"));
+        assert_eq!(message, format!("job state is {number}, the limits are 1 to 9"));
     }
     let spec = Some(wire::FaultSpec { fault: Some(fault_spec::Fault::Kill(wire::KillFault {})) });
     let kill = wire::InjectFaultRequest { spec, ttl_ms: 0, label: String::new() };

@@ -14,7 +14,6 @@
 //! | `sessions` | which session a call belongs to |
 //! | `call_stream` | the stream that carries all calls to one node |
 //! | `operator` | members and leadership |
-//! | `worker` | jobs for a worker, as they become available |
 //!
 //! Laws:
 //! - each call ends by its deadline, plus the time of one wake-up;
@@ -37,7 +36,6 @@ mod operator;
 mod routes;
 mod sessions;
 mod token;
-mod worker;
 
 use self::{
     attempts::{ATTEMPT_MAX, Deadline, Failed, PAUSE, Repeat, Requester},
@@ -51,7 +49,6 @@ pub use self::{
         ClientError, LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent, refusal,
     },
     token::Channel,
-    worker::{Jobs, Taken},
 };
 use crate::{
     ids::{JobId, LeaseToken},
@@ -182,12 +179,17 @@ impl Client {
         first(self.call(wire::FailRequest { failures: vec![failure], session: None }, within).await?.settled)
     }
 
-    /// Gives a job back that the worker does not finish. The attempt does not count.
+    /// Gives a job back that the worker does not finish now, to run again after `delay_ms`. The attempt does not count.
     ///
     /// # Errors
     /// See [`ClientError`]; a stale lease is part of the reply.
-    pub async fn release(&self, lease: wire::LeaseRef, within: Duration) -> Result<wire::Settled, ClientError> {
-        first(self.call(wire::ReleaseRequest { leases: vec![lease], session: None }, within).await?.settled)
+    pub async fn release(
+        &self,
+        lease: wire::LeaseRef,
+        delay_ms: u64,
+        within: Duration,
+    ) -> Result<wire::Settled, ClientError> {
+        first(self.call(wire::ReleaseRequest { leases: vec![lease], delay_ms, session: None }, within).await?.settled)
     }
 
     /// Cancels a job.
@@ -279,6 +281,15 @@ impl Client {
     pub async fn limits(&self, within: Duration) -> Result<wire::LimitsReply, ClientError> {
         let request = wire::LimitsRequest { min_index: 0 };
         Ok(self.read(request, Deadline::after(within), |mut c, r| async move { c.limits(r).await }).await?)
+    }
+
+    /// Lists the registered workers.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn workers(&self, within: Duration) -> Result<wire::WorkersReply, ClientError> {
+        let request = wire::WorkersRequest { min_index: 0 };
+        Ok(self.read(request, Deadline::after(within), |mut c, r| async move { c.workers(r).await }).await?)
     }
 
     /// Makes all attempts at an operation as the same call of one session. If the session has expired, another one is

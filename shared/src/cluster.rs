@@ -48,7 +48,7 @@
 //! the others have lost. If one of them cannot start, give it `joins = true` in the file of every node, and add it later.
 //!
 //! Laws: node ids and names are unique, no address is used twice, addresses are loopback unless there is TLS or two lines allow others (a name
-//! is checked when it is looked up), a handler has either a command or `external`, and an unknown key is an error (a misspelt limit that is silently ignored is
+//! is checked when it is looked up), a handler has one of `command`, `url` and `external`, and an unknown key is an error (a misspelt limit that is silently ignored is
 //! worse than a refusal). Each error names the file and the line.
 
 use std::{
@@ -154,6 +154,9 @@ pub struct NodeEntry {
     /// Where it serves metrics and health over HTTP, without TLS; nowhere by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
+    /// Labels that jobs may need, each with the number of such jobs that the node runs at a time; 0 is no limit.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, u32>,
     /// It is not one of the first members: it waits until the log makes it a member.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub joins: bool,
@@ -172,6 +175,8 @@ struct RawNode {
     listen_etcd: Option<SocketAddr>,
     metrics: Option<SocketAddr>,
     #[serde(default)]
+    labels: BTreeMap<String, u32>,
+    #[serde(default)]
     joins: bool,
 }
 
@@ -180,9 +185,9 @@ impl NodeEntry {
     #[must_use]
     pub fn new(id: u64, api: impl Into<Address>, peer: impl Into<Address>) -> NodeEntry {
         let (name, api, peer) = (format!("n{id}"), api.into(), peer.into());
-        let (etcd, listen_api, listen_peer, listen_etcd, metrics) = Default::default();
+        let (etcd, listen_api, listen_peer, listen_etcd, metrics, labels) = Default::default();
         let id = NodeId(id);
-        NodeEntry { id, name, api, peer, etcd, listen_api, listen_peer, listen_etcd, metrics, joins: false }
+        NodeEntry { id, name, api, peer, etcd, listen_api, listen_peer, listen_etcd, metrics, labels, joins: false }
     }
 
     /// Where it is reached.
@@ -198,11 +203,12 @@ impl TryFrom<RawNode> for NodeEntry {
         if raw.id == 0 {
             return Err("node id 0: ids start at 1".into());
         }
-        let RawNode { id, name, api, peer, etcd, listen_api, listen_peer, listen_etcd, metrics, joins } = raw;
+        let RawNode { id, name, api, peer, etcd, listen_api, listen_peer, listen_etcd, metrics, labels, joins } = raw;
         let node = NodeEntry::new(id, api, peer);
         let name = name.unwrap_or_else(|| node.name.clone());
         check_name("node name", &name)?;
-        Ok(NodeEntry { name, etcd, listen_api, listen_peer, listen_etcd, metrics, joins, ..node })
+        labels.keys().try_for_each(|label| check_name("label", label))?;
+        Ok(NodeEntry { name, etcd, listen_api, listen_peer, listen_etcd, metrics, labels, joins, ..node })
     }
 }
 
@@ -210,9 +216,15 @@ impl TryFrom<RawNode> for NodeEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "RawHandler")]
 pub struct Handler {
-    /// Program and arguments. Empty for an external handler.
+    /// Program and arguments. Empty for the other kinds of handler.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
+    /// The payload is posted to this URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// The file with the secret that signs these requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_file: Option<std::path::PathBuf>,
     /// Run by workers outside the nodes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub external: bool,
@@ -231,6 +243,8 @@ pub struct Handler {
 struct RawHandler {
     #[serde(default)]
     command: Vec<String>,
+    url: Option<String>,
+    secret_file: Option<std::path::PathBuf>,
     #[serde(default)]
     external: bool,
     timeout_ms: Option<u64>,
@@ -243,18 +257,25 @@ impl TryFrom<RawHandler> for Handler {
     type Error = &'static str;
 
     fn try_from(raw: RawHandler) -> Result<Self, Self::Error> {
-        match (raw.command.first().map(String::as_str), raw.external) {
-            (Some(""), _) => Err("the command's program is empty"),
-            (Some(_), true) => Err("a handler has either a command or external = true, not both"),
-            (None, false) => Err("a handler needs command = [\"PROGRAM\", \"ARG\", ..] or external = true"),
-            (Some(_), false) | (None, true) if raw.timeout_ms == Some(0) => Err("timeout_ms = 0 would kill at once"),
-            (None, true) if raw.user.is_some() || !is_default(&raw.limits) => {
+        let RawHandler { command, url, secret_file, external, timeout_ms, user, limits } = raw;
+        let is_http = |url: &String| {
+            let url: tonic::transport::Uri = url.parse().unwrap_or_default();
+            matches!(url.scheme_str(), Some("http" | "https"))
+                && url.authority().is_some_and(|host| !host.as_str().contains('@'))
+        };
+        match [!command.is_empty(), url.is_some(), external].into_iter().filter(|is| *is).count() {
+            0 => Err("a handler needs command = [\"PROGRAM\", \"ARG\", ..], a url or external = true"),
+            2.. => Err("a handler has only one of command, url and external = true"),
+            _ if command.first().is_some_and(String::is_empty) => Err("the command's program is empty"),
+            _ if !url.iter().all(is_http) => Err("expected a url such as https://example.com/jobs, without a user"),
+            _ if timeout_ms == Some(0) => Err("timeout_ms = 0 would kill at once"),
+            _ if command.is_empty() && (user.is_some() || !is_default(&limits)) => {
                 Err("user and limits need a handler with a command")
             }
-            (Some(_), false) | (None, true) => {
-                let RawHandler { command, external, timeout_ms, user, limits } = raw;
-                Ok(Handler { command, external, timeout_ms, user, limits })
+            _ if secret_file.as_ref().is_some_and(|file| url.is_none() || file.is_relative()) => {
+                Err("secret_file needs a handler with a url, and an absolute path")
             }
+            _ => Ok(Handler { command, url, secret_file, external, timeout_ms, user, limits }),
         }
     }
 }

@@ -230,6 +230,9 @@ fn request(request: &Request, names: Names<'_>) -> String {
             format!("purge {state} jobs{queue}{age}")
         }
         Request::Event(name) => format!("let event {name} happen"),
+        Request::ChangeJob(request) => format!("{} job {}", request.change, request.id),
+        Request::Quiet(request) if request.quiet => format!("give worker {} no new jobs", request.worker),
+        Request::Quiet(request) => format!("give worker {} jobs again", request.worker),
         Request::SetLimits(queue) => format!("set the limits of queue {queue}"),
         Request::Backup(_) => "make a backup".into(),
         Request::ChangeUser(request) => user_change(request),

@@ -24,6 +24,8 @@ impl From<JobEvent> for Event {
             JobEvent::Cancelled { job } => Event::Cancelled(one(job)),
             JobEvent::CancelRequested { job } => Event::CancelRequested(one(job)),
             JobEvent::Retried { job } => Event::Retried(one(job)),
+            JobEvent::Suspended { job } => Event::Suspended(one(job)),
+            JobEvent::Unsuspended { job } => Event::Unsuspended(one(job)),
             JobEvent::QueuePaused { queue } => Event::QueuePaused(queue.to_string()),
             JobEvent::QueueResumed { queue } => Event::QueueResumed(queue.to_string()),
             JobEvent::Purged { jobs: FinishedJobs { queue, state, before_ms } } => Event::Purged(JobsPurged {
@@ -52,6 +54,8 @@ pub fn describe(event: &JobsChanged) -> Option<String> {
         Event::Cancelled(ids) => format!("{} cancelled", jobs(ids)),
         Event::CancelRequested(ids) => format!("cancellation of {} requested", jobs(ids)),
         Event::Retried(ids) => format!("{} retried", jobs(ids)),
+        Event::Suspended(ids) => format!("{} suspended", jobs(ids)),
+        Event::Unsuspended(ids) => format!("{} unsuspended", jobs(ids)),
         Event::QueuePaused(queue) => format!("queue {queue} paused"),
         Event::QueueResumed(queue) => format!("queue {queue} resumed"),
         Event::Due(1) => "1 job is now due".into(),

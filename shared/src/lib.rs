@@ -13,6 +13,7 @@
 //! - [`summary`]: jobs counted by state, handler and error;
 //! - [`calls`]: the limits of a stream of calls;
 //! - [`client`]: connections to nodes, and the client that follows the leader;
+//! - [`worker`]: claims jobs and runs them, in a node or in a program of your own;
 //! - [`plain`]: makes text from jobs and other nodes safe to print.
 
 pub mod calls;
@@ -30,3 +31,4 @@ pub mod plain;
 pub mod states;
 pub mod summary;
 pub mod wire;
+pub mod worker;

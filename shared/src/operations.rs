@@ -27,6 +27,10 @@ macro_rules! operations {
             delete: Delete(DeleteRequest) -> DeleteReply;
             event: Event(EventRequest) -> EventReply;
             set_limits: SetLimits(SetLimitsRequest) -> SetLimitsReply;
+            report: Report(ReportRequest) -> ReportReply;
+            register: Register(RegisterRequest) -> WorkerReply;
+            quiet: Quiet(QuietRequest) -> WorkerReply;
+            change_job: ChangeJob(ChangeJobRequest) -> ChangeJobReply;
         }
     };
 }

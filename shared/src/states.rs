@@ -93,7 +93,7 @@ mod tests {
     fn counts_of_older_nodes_are_read() {
         let queue = QueueStatus::new("mail".into(), false, |state| 10 + state as u64);
         let older = QueueStatus { counts: Vec::new(), ..queue.clone() };
-        for state in JobState::ALL.into_iter().filter(|state| *state != JobState::Blocked) {
+        for state in JobState::ALL.into_iter().filter(|state| *state < JobState::Blocked) {
             assert_eq!((queue.count(state), older.count(state)), (10 + state as u64, 10 + state as u64));
         }
     }

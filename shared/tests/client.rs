@@ -157,6 +157,12 @@ async fn the_outcome_is_unknown_if_an_earlier_attempt_may_have_succeeded() {
     }
 }
 
+#[tokio::test]
+async fn the_outcome_is_unknown_if_the_user_is_locked_out_after_an_attempt() {
+    let (_node, client) = Node::client([Answer::Error(Code::Unknown), Answer::Error(Code::Unauthenticated)]).await;
+    assert!(matches!(outcome(&client, LONG).await, Err(ClientError::Unknown(_))));
+}
+
 /// Two addresses without a listener.
 fn closed_ports() -> [String; 2] {
     ["127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned()]

@@ -7,13 +7,13 @@ use prost_types::FileDescriptorSet;
 use raftdeck_shared::{
     describe::{KINDS, describe, kind},
     wire::{
-        Cause, ChangeScheduleRequest, ClockCompared, ClockFault, CutFault, DESCRIPTORS, DiskDamaged, DiskRepaired,
-        DiskSpace, DiskStallFault, EntriesAppended, EntriesCommitted, EntriesDiscarded, Fault, FaultEnd, FaultSpec,
-        FounderMissing, JobIds, JobsChanged, JobsClaimed, JobsPurged, LeaderFound, Learner, LinkFault, LogCompacted,
-        MemberAddress, Membership, MembershipChanged, MessageError, MessageRefused, NodeStarted, NodeStopping,
-        Observation, OneWayCutFault, OperatorRequest, PauseFault, PeerConnected, PeerDisconnected, PurgeRequest,
-        Reason, Replication, ReplicationChanged, Role, RoleChanged, SnapshotInstalled, StateDiffers, TermChanged,
-        TimeRange, TransferEnded, TransferStarted, VoteCast, VoteReceived, VoteRefusal,
+        Cause, ChangeJobRequest, ChangeScheduleRequest, ClockCompared, ClockFault, CutFault, DESCRIPTORS, DiskDamaged,
+        DiskRepaired, DiskSpace, DiskStallFault, EntriesAppended, EntriesCommitted, EntriesDiscarded, Fault, FaultEnd,
+        FaultSpec, FounderMissing, JobIds, JobsChanged, JobsClaimed, JobsPurged, LeaderFound, Learner, LinkFault,
+        LogCompacted, MemberAddress, Membership, MembershipChanged, MessageError, MessageRefused, NodeStarted,
+        NodeStopping, Observation, OneWayCutFault, OperatorRequest, PauseFault, PeerConnected, PeerDisconnected,
+        PurgeRequest, QuietRequest, Reason, Replication, ReplicationChanged, Role, RoleChanged, SnapshotInstalled,
+        StateDiffers, TermChanged, TimeRange, TransferEnded, TransferStarted, VoteCast, VoteReceived, VoteRefusal,
         change_schedule_request::Change, fault_spec, jobs_changed::Event, observation::What, operator_request::Request,
     },
 };
@@ -200,6 +200,14 @@ fn examples() -> Vec<(What, &'static str)> {
         (operator(Request::CancelJob(7)), "10.0.0.9:5000 asked n1 to cancel job 7"),
         (operator(Request::RetryJob(7)), "10.0.0.9:5000 asked n1 to retry job 7"),
         (operator(Request::Event("ready".into())), "10.0.0.9:5000 asked n1 to let event ready happen"),
+        (
+            operator(Request::ChangeJob(ChangeJobRequest { id: 7, change: "suspend".into(), session: None })),
+            "10.0.0.9:5000 asked n1 to suspend job 7",
+        ),
+        (
+            operator(Request::Quiet(QuietRequest { worker: "w".into(), quiet: true, session: None })),
+            "10.0.0.9:5000 asked n1 to give worker w no new jobs",
+        ),
         (operator(Request::SetLimits("mail".into())), "10.0.0.9:5000 asked n1 to set the limits of queue mail"),
         (operator(Request::SetSchedule("daily".into())), "10.0.0.9:5000 asked n1 to set schedule daily"),
         (change_schedule(Change::Pause("why".into())), "10.0.0.9:5000 asked n1 to pause schedule daily"),
@@ -273,6 +281,8 @@ fn examples() -> Vec<(What, &'static str)> {
         (job(Event::Cancelled(ONE)), "n1: job 12 cancelled"),
         (job(Event::CancelRequested(ONE)), "n1: cancellation of job 12 requested"),
         (job(Event::Retried(ONE)), "n1: job 12 retried"),
+        (job(Event::Suspended(ONE)), "n1: job 12 suspended"),
+        (job(Event::Unsuspended(ONE)), "n1: job 12 unsuspended"),
         (job(Event::QueuePaused("mail".into())), "n1: queue mail paused"),
         (job(Event::QueueResumed("mail".into())), "n1: queue mail resumed"),
         (

@@ -47,6 +47,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     for large in ["fault_started", "fault_ended", "membership_changed", "operator"] {
         builder = builder.boxed(format!(".raftdeck.v1.Observation.what.{large}"));
     }
+    builder = builder.boxed(".raftdeck.v1.NewJob.fence").boxed(".raftdeck.v1.Job.progress");
     for (field, names) in [
         ("RoleChanged.role", "role"),
         ("Cause.reason", "reason"),
@@ -58,6 +59,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         ("PeerStatus.link", "link"),
         ("Job.state", "job_state"),
         ("JobGroup.state", "job_state"),
+        ("Dependency.state", "job_state"),
     ] {
         builder = builder.field_attribute(format!(".raftdeck.v1.{field}"), format!("#[serde(with = \"{names}\")]"));
     }
@@ -67,8 +69,17 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     let job_events = ["JobsChanged", "JobIds", "JobsClaimed", "JobsPurged"];
     let statuses =
         ["NodeStatus", "PeerStatus", "SnapshotProgress", "LogCell", "QueueStatus", "HandlerFigures", "Latency"];
-    let jobs = ["ListReply", "Job", "JobEvent", "JobSummary", "JobGroup"];
-    let requests = ["PurgeRequest", "ChangeScheduleRequest", "TimeRange", "SessionCall", "ChangeUserRequest", "Grant"];
+    let jobs = ["ListReply", "Job", "JobEvent", "JobSummary", "JobGroup", "Progress", "Step", "Dependency"];
+    let requests = [
+        "PurgeRequest",
+        "ChangeScheduleRequest",
+        "TimeRange",
+        "SessionCall",
+        "ChangeUserRequest",
+        "Grant",
+        "ChangeJobRequest",
+        "QuietRequest",
+    ];
     for name in messages.chain(members).chain(job_events).chain(statuses).chain(jobs).chain(requests) {
         let path = format!(".raftdeck.v1.{name}");
         builder = builder

@@ -48,12 +48,12 @@ impl Blocked {
         if job.state != JobState::Blocked {
             return;
         }
-        self.waiting.extend(job.options.conditions().map(|condition| (condition, job.id)));
+        self.waiting.extend(job.conditions().map(|condition| (condition, job.id)));
     }
 
     pub(crate) fn remove(&mut self, job: &Job) {
         if job.state == JobState::Blocked {
-            for condition in job.options.conditions() {
+            for condition in job.conditions() {
                 self.waiting.remove(&(condition, job.id));
             }
         }
@@ -66,7 +66,7 @@ impl Blocked {
         }
     }
 
-    fn signal(&mut self, condition: &Condition, state: Option<JobState>, before: JobId) {
+    pub(crate) fn signal(&mut self, condition: &Condition, state: Option<JobState>, before: JobId) {
         if self.waiting_for(condition, before).next().is_some() {
             self.signals.insert(condition.to_string().into(), Signal { state, before });
         }
@@ -76,13 +76,21 @@ impl Blocked {
         self.signals.iter().next().map(|(key, signal)| (key.clone(), *signal))
     }
 
-    fn waiting_for(&self, condition: &Condition, before: JobId) -> impl Iterator<Item = JobId> {
+    fn waiting_for<'a>(&'a self, condition: &Condition, before: JobId) -> impl Iterator<Item = JobId> + use<'a> {
         let jobs = self.waiting.range((condition.clone(), JobId(0))..(condition.clone(), before));
         jobs.map(|(_, job)| *job)
     }
 }
 
 impl Jobs {
+    /// The blocked jobs that wait for a job, or for its batch.
+    pub fn dependents(&self, job: &Job) -> impl Iterator<Item = &Job> {
+        let conditions = [Some(Condition::Finished(job.id)), job.scoped_batch().map(Condition::Batch)];
+        let waiting =
+            conditions.into_iter().flatten().flat_map(|condition| self.blocked.waiting_for(&condition, self.next_id));
+        waiting.filter_map(|id| self.job(id))
+    }
+
     /// An event happens. Returns how many jobs waited for it.
     pub(crate) fn happen(&mut self, event: &Name) -> usize {
         let event = Condition::Event(event.clone());

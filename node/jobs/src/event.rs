@@ -37,6 +37,12 @@ pub enum JobEvent {
     Retried {
         job: JobId,
     },
+    Suspended {
+        job: JobId,
+    },
+    Unsuspended {
+        job: JobId,
+    },
     /// What these jobs waited for has happened.
     Unblocked {
         jobs: JobSpan,

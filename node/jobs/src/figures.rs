@@ -150,7 +150,7 @@ impl Figures {
                 let wait_ms = at.now_ms.saturating_sub(job.run_at_ms);
                 self.flow(job, at).into_iter().for_each(|minute| minute.wait.add(wait_ms));
             }
-            (None, _) | (Some(_), JobState::Running | JobState::Available) => {}
+            (None, _) | (Some(_), JobState::Running | JobState::Available | JobState::Scheduled) => {}
             (Some(claimed_at_ms), state) => {
                 let Some(minute) = self.flow(job, at) else { return };
                 minute.run.add(at.now_ms.saturating_sub(claimed_at_ms));
@@ -191,7 +191,7 @@ impl Figures {
 impl Jobs {
     /// What happened to the jobs of a queue in this minute and the one before, by handler. At most `limit` handlers.
     pub fn figures(&self, queue: &str, now_ms: u64, limit: usize) -> Vec<HandlerFigures> {
-        let mut found: BTreeMap<&Name, HandlerFigures> = BTreeMap::new();
+        let mut found: BTreeMap<&str, HandlerFigures> = BTreeMap::new();
         let now_minute = now_ms / MINUTE_MS;
         let flows = self.figures.flows.get(queue).into_iter().flatten();
         for (handler, flow) in flows.filter(|(_, flow)| !flow.has_ended(now_ms)).take(limit) {
@@ -213,8 +213,8 @@ impl Jobs {
         for (handler, since_ms) in self.ready.oldest(queue).take(limit) {
             let figures = found
                 .entry(handler)
-                .or_insert_with(|| HandlerFigures { handler: handler.clone(), ..Default::default() });
-            figures.waiting_since_ms = Some(since_ms);
+                .or_insert_with(|| HandlerFigures { handler: handler.into(), ..Default::default() });
+            figures.waiting_since_ms = Some(since_ms.min(figures.waiting_since_ms.unwrap_or(u64::MAX)));
         }
         found.into_values().take(limit).collect()
     }

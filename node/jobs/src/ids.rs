@@ -7,6 +7,11 @@ use serde::{Deserialize, Serialize};
 /// The name of a queue, a handler or a worker, or another short word. Up to 24 bytes need no allocation.
 pub type Name = compact_str::CompactString;
 
+/// Joins a name and one within it, such as a queue and a key, with a space. The first has no space.
+pub(crate) fn scoped(outer: &str, inner: &str) -> Name {
+    Name::from(outer) + " " + inner
+}
+
 /// The id of a job: sequential from 1, in the order in which jobs entered the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct JobId(pub u64);

@@ -14,7 +14,7 @@ use raftdeck_machine::{DecodeError, decode, digest, encode};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{Backoff, JobId, JobOptions, JobState, LeaseToken, Name};
+use crate::{Backoff, Condition, JobId, JobOption, JobOptions, JobState, LeaseToken, Name};
 
 /// The record of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,8 +40,8 @@ pub struct Job {
     /// How long an attempt may take.
     pub timeout_ms: Option<u64>,
     pub backoff: Backoff,
-    /// Present while the job is running.
-    pub lease: Option<ActiveLease>,
+    /// Present while the job is running. Boxed, because most jobs in memory wait.
+    pub lease: Option<Box<ActiveLease>>,
     /// The worker is asked to stop.
     pub cancel_requested: bool,
     pub result: Bytes,
@@ -152,6 +152,10 @@ pub enum HistoryKind {
     Unblocked,
     /// Another submit under its unique key gave it new work.
     Replaced,
+    /// The worker gave it back for some time.
+    Snoozed,
+    Suspended,
+    Unsuspended,
 }
 
 impl HistoryKind {
@@ -171,6 +175,9 @@ impl HistoryKind {
             Self::Released => "released",
             Self::Unblocked => "unblocked",
             Self::Replaced => "replaced",
+            Self::Snoozed => "snoozed",
+            Self::Suspended => "suspended",
+            Self::Unsuspended => "unsuspended",
         }
     }
 }
@@ -182,6 +189,8 @@ pub enum DiscardReason {
     Exhausted,
     /// The worker said that another attempt is of no use.
     NonRetryable,
+    /// The job did not start in time.
+    Expired,
 }
 
 impl DiscardReason {
@@ -189,6 +198,7 @@ impl DiscardReason {
         match self {
             Self::Exhausted => "exhausted",
             Self::NonRetryable => "non_retryable",
+            Self::Expired => "expired",
         }
     }
 }
@@ -208,16 +218,28 @@ impl Job {
         Some((self.history[claim].at_ms, end.map(|event| event.at_ms)))
     }
 
+    /// What the job waits for.
+    pub fn conditions(&self) -> impl Iterator<Item = Condition> {
+        self.options.iter().filter_map(|option| Some(option.condition(&self.queue)?.0))
+    }
+
+    /// When the job is discarded unless it has started.
+    pub fn expires_at_ms(&self) -> Option<u64> {
+        self.options.iter().find_map(|option| match option {
+            JobOption::Expires { after_ms } => Some(self.submitted_at_ms.saturating_add(*after_ms)),
+            _ => None,
+        })
+    }
+
     /// When a tick would change it.
     pub fn due_ms(&self) -> Option<u64> {
         match self.state {
-            JobState::Scheduled | JobState::Retryable => Some(self.run_at_ms),
-            JobState::Running => self.lease.as_ref().map(ActiveLease::ends_at_ms),
-            JobState::Available
-            | JobState::Blocked
-            | JobState::Completed
-            | JobState::Cancelled
-            | JobState::Discarded => None,
+            JobState::Scheduled | JobState::Retryable => {
+                Some(self.run_at_ms.min(self.expires_at_ms().unwrap_or(u64::MAX)))
+            }
+            JobState::Running => self.lease.as_deref().map(ActiveLease::ends_at_ms),
+            JobState::Available | JobState::Blocked | JobState::Suspended => self.expires_at_ms(),
+            JobState::Completed | JobState::Cancelled | JobState::Discarded => None,
         }
     }
 

@@ -16,17 +16,19 @@ use std::{
     sync::Arc,
 };
 
-use raftdeck_machine::At;
+use raftdeck_machine::{At, Tracked};
 
 use crate::{
-    FinishedJobs, Fire, Job, JobId, JobState, Name, QueueCounts, QueueLimits, Recent, Schedule, ScheduleState,
+    FinishedJobs, Fire, Job, JobId, JobState, QueueCounts, QueueLimits, Recent, Schedule, ScheduleState,
+    batches::Batches,
     blocked::Blocked,
     counts::Counts,
     due::Due,
+    fairness::TurnTable,
     figures::Figures,
     keys::Keys,
     limits::{Bounds, JOB_BYTES, KEY_BYTES, LIVE_BYTES_MAX},
-    lines::Lines,
+    lines::{Line, Lines},
     paused::Paused,
     queue_limits::Limited,
     ready::Ready,
@@ -34,6 +36,7 @@ use crate::{
     schedule::{self, Schedules},
     unique::Uniques,
     withdrawn::Withdrawals,
+    workers::Workers,
 };
 
 /// The state of the job service. Changes are collected until storage takes them.
@@ -48,6 +51,7 @@ pub struct Jobs {
     /// Sum of the digests of all live jobs except those in `changed`.
     pub(crate) live_digest: u64,
     live_payload_bytes: u64,
+    live_option_bytes: u64,
     /// A setting of this node, not part of the state: the leader refuses submits beyond it. See [`Jobs::live_bytes`].
     pub(crate) live_bytes_max: u64,
     /// Finished jobs that the state database may not have yet.
@@ -70,6 +74,9 @@ pub struct Jobs {
     pub(crate) blocked: Blocked,
     pub(crate) lines: Lines,
     pub(crate) limited: Limited,
+    pub(crate) batches: Batches,
+    pub(crate) turns: Tracked<TurnTable>,
+    pub(crate) workers: Workers,
     /// Jobs that changed since the last [`Jobs::take_changed`].
     pub(crate) changed: BTreeSet<JobId>,
     /// See [`Jobs::deleted`].
@@ -99,6 +106,7 @@ impl Jobs {
             live: BTreeMap::new(),
             live_digest: 0,
             live_payload_bytes: 0,
+            live_option_bytes: 0,
             live_bytes_max: LIVE_BYTES_MAX,
             finished: BTreeMap::new(),
             finished_digest: 0,
@@ -116,6 +124,9 @@ impl Jobs {
             blocked: Blocked::default(),
             lines: Lines::default(),
             limited: Limited::default(),
+            batches: Batches::default(),
+            turns: Tracked::default(),
+            workers: Workers::default(),
             changed: BTreeSet::new(),
             deleted: Vec::new(),
         }
@@ -144,6 +155,7 @@ impl Jobs {
         self.due.remove(&job);
         if has_begun(job.state) {
             self.begun.remove(&id);
+            self.workers.count(&job, -1);
         }
         if job.options.is_empty() {
             if job.state == JobState::Available {
@@ -159,6 +171,7 @@ impl Jobs {
     pub(crate) fn put(&mut self, mut job: Arc<Job>, at: At) -> Arc<Job> {
         self.counts.add(&job);
         self.changed.insert(job.id);
+        self.update_turn(&mut job);
         if job.state.is_final() {
             self.finish_seq += 1;
             let record = Arc::make_mut(&mut job);
@@ -169,6 +182,7 @@ impl Jobs {
             }
             self.finished.insert(job.id, job.clone());
             self.blocked.finished(&job, self.next_id);
+            self.leave_batch(&job);
             self.counts.job_finished(&job.queue, at.now_ms, &self.bounds);
         } else {
             self.add_live(job.clone(), 0);
@@ -186,6 +200,7 @@ impl Jobs {
         self.due.insert(&job);
         if has_begun(job.state) {
             self.begun.insert(job.id);
+            self.workers.count(&job, 1);
         }
         if job.options.is_empty() {
             if job.state == JobState::Available {
@@ -198,6 +213,7 @@ impl Jobs {
     }
 
     fn add_with_options(&mut self, job: &Job) {
+        self.live_option_bytes += job.options.bytes();
         self.uniques.insert(job);
         self.blocked.insert(job);
         match job.line() {
@@ -208,6 +224,7 @@ impl Jobs {
     }
 
     fn remove_with_options(&mut self, job: &Job) {
+        self.live_option_bytes -= job.options.bytes();
         self.uniques.remove(job);
         self.blocked.remove(job);
         if job.line().map_or(job.state == JobState::Available, |line| self.lines.remove(&line, job)) {
@@ -221,11 +238,6 @@ impl Jobs {
             self.refresh_line(&job.queue, &line);
         }
         self.refresh_room(&job.queue);
-    }
-
-    /// Whether a claim would get a job.
-    pub fn claimable(&self, queues: &[Name], handlers: &[Name]) -> bool {
-        self.ready.any(queues, handlers, |queue| self.is_open(queue))
     }
 
     /// Whether a queue gives jobs now.
@@ -278,7 +290,7 @@ impl Jobs {
     /// The memory that live jobs and idempotency keys take, roughly.
     pub fn live_bytes(&self) -> u64 {
         let (jobs, keys) = (self.live.len() as u64, self.keys.table.len() as u64);
-        self.live_payload_bytes + jobs * JOB_BYTES + keys * KEY_BYTES
+        self.live_payload_bytes + self.live_option_bytes + jobs * JOB_BYTES + keys * KEY_BYTES
     }
 
     /// The size of the payloads of live jobs.
@@ -345,6 +357,11 @@ impl Jobs {
     /// The queues with limits, by name.
     pub fn limited_queues(&self) -> impl Iterator<Item = (&str, &QueueLimits)> {
         self.limited.table.iter().map(|(queue, limits)| (queue.as_str(), limits))
+    }
+
+    /// The jobs with keys: each line with its queue and its key, by name. There may be millions.
+    pub fn lines(&self) -> impl Iterator<Item = (&str, &str, &Line)> {
+        self.lines.iter()
     }
 
     /// Whether a job with this id was ever submitted.

@@ -20,6 +20,10 @@
 //! cancel     not running -> cancelled;  running -> a flag, then ack -> completed, fail | expiry | timeout -> cancelled
 //! retry    scheduled | retryable | blocked -> available     on request, before its time; the attempts count on
 //! retry    cancelled | discarded -> available     with one more attempt if none is left
+//! release    running -> available | scheduled (snooze)     the attempt does not count
+//! suspend  scheduled | available | retryable -> suspended -> scheduled | available;  a job can also be submitted as suspended
+//! terminate  any live state -> cancelled     at once; the token is refused from then on
+//! expire   scheduled | available | blocked | suspended -> discarded     it did not start in time
 //! ```
 //!
 //! # Laws
@@ -31,7 +35,7 @@
 //! - A finished job does not change, except that a cancelled or discarded one can be retried.
 //! - Workers get no jobs of a paused queue; everything else that happens to its jobs continues (`paused.rs`).
 //! - Only a tick acts on the passing of time: a late ack that reached the log before the tick that would have expired
-//!   its lease is accepted.
+//!   its lease is accepted. The exception is a claim: it discards an expired job instead of starting it.
 //! - A bulk is atomic.
 //! - Each time of a schedule is handled once, in the entry that moves the schedule on (`schedule`).
 //! - `apply` accepts whatever the log holds: limits on requests are checked before an operation is proposed
@@ -46,11 +50,13 @@
 //! finished job has left memory (`recent.rs`).
 
 mod backoff;
+mod batches;
 mod blocked;
 mod choice;
 mod counts;
 mod due;
 mod event;
+mod fairness;
 mod figures;
 mod ids;
 mod job;
@@ -64,6 +70,7 @@ mod options;
 mod owner;
 mod paused;
 mod persist;
+mod progress;
 mod queue_limits;
 mod ready;
 mod recent;
@@ -74,6 +81,7 @@ mod transition;
 mod unique;
 mod validation;
 mod withdrawn;
+mod workers;
 
 #[cfg(test)]
 mod tests;
@@ -88,6 +96,7 @@ pub type Call = raftdeck_machine::Call<Op>;
 pub type Changes = raftdeck_machine::Changes<Jobs>;
 
 pub use backoff::Backoff;
+pub use batches::Batch;
 pub use counts::QueueCounts;
 pub use event::{JobEvent, JobSpan};
 pub use figures::HandlerFigures;
@@ -96,9 +105,11 @@ pub use job::{ActiveLease, DiscardReason, FinishedJobs, HistoryEvent, HistoryKin
 pub use jobs::Jobs;
 pub use keys::KeyEntry;
 pub use lease::{Lease, LeaseRefusal, Settled, Standing};
+pub use lines::Line;
 pub use ops::*;
 pub use options::{Condition, IfFailed, JobOption, JobOptions};
 pub use persist::{JobRecords, Meta, RestoreError};
+pub use progress::Progress;
 pub use queue_limits::{QueueLimits, Rate};
 pub use raftdeck_machine::{Answer, DecodeError, SessionCall, SessionEntry, SessionId, SessionRefusal};
 pub use recent::{MissingRecent, Recent};
@@ -107,3 +118,4 @@ pub use state::{JobState, UnknownState};
 pub use unique::{IfExists, Unique, Until};
 pub use validation::{Invalid, check_queue_name};
 pub use withdrawn::Withdrawn;
+pub use workers::Worker;

@@ -44,6 +44,18 @@ pub const RUN_AT_MS_MAX: u64 = 253_402_300_799_999;
 pub const RETRY_MS_MAX: u64 = 30 * DAY_MS;
 /// Most jobs and events that one job may wait for.
 pub const OPTIONS_MAX: usize = 100;
+/// Most labels that a job may need, or a worker may have.
+pub const LABELS_MAX: usize = 16;
+/// Greatest weight of a key.
+pub const WEIGHT_MAX: u32 = 1000;
+/// Most steps of a job.
+pub const STEPS_MAX: usize = 100;
+/// Most bytes of all steps of a job, with their names.
+pub const STEP_BYTES_MAX: usize = 64 << 10;
+/// Lines that are kept of the log of a job: the last ones.
+pub const LOG_LINES_MAX: usize = 20;
+/// Longest line in the log of a job.
+pub const LOG_LINE_BYTES_MAX: usize = 256;
 /// Most jobs of a rate.
 pub const RATE_JOBS_MAX: u32 = 1_000_000;
 /// Shortest period of a rate.
@@ -73,6 +85,16 @@ pub const KEYS_MAX: usize = 2_000_000;
 pub const KEY_TTL_MS: u64 = DAY_MS;
 /// Most queues that may be paused: they are looked up for every claim, and part of every status.
 pub const PAUSED_QUEUES_MAX: usize = 1000;
+/// Most registered workers.
+pub const WORKERS_MAX: usize = 10_000;
+/// How long the registration of a worker lasts unless it is repeated.
+pub const WORKER_TTL_MS: u64 = 120_000;
+/// Most handlers that workers may register.
+pub const HANDLERS_MAX: usize = 10_000;
+/// How long a handler is known at least, after its last worker has gone.
+pub const HANDLER_TTL_MS: u64 = 30 * DAY_MS;
+/// Most batches without live jobs that are known; beyond them, the one that finished first is forgotten.
+pub const FINISHED_BATCHES_MAX: usize = 100_000;
 /// Most schedules.
 pub const SCHEDULES_MAX: usize = 10_000;
 /// Most queues with limits.

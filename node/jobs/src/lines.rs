@@ -1,59 +1,50 @@
 //! Jobs with a key: those of one queue and key run in the order of their submits, usually one at a time.
 //!
 //! Only the jobs at the head of a line are in the claim order, so a claim never passes over jobs that it may not take. A job
-//! that failed keeps its place while it waits for its next attempt, if its line runs one job at a time: otherwise, the jobs
+//! that failed or was snoozed keeps its place while it waits for its next attempt, if its line runs one job at a time: otherwise, the jobs
 //! behind would overtake it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{Job, JobId, JobState, Name};
+use crate::{HistoryKind, Job, JobId, JobState, Name, ids::scoped};
 
 /// The jobs of one queue and key.
 #[derive(Clone, Debug, Default)]
-struct Line {
-    /// Available jobs, in their order.
-    waiting: BTreeSet<JobId>,
-    running: BTreeSet<JobId>,
+pub struct Line {
+    /// Available jobs that are in the claim order.
+    pub open: BTreeSet<JobId>,
+    /// Available jobs that may not start yet.
+    pub waiting: BTreeSet<JobId>,
+    pub running: BTreeSet<JobId>,
     /// Jobs that wait for their next attempt.
-    failed: BTreeSet<JobId>,
-    /// Those of `waiting` that are in the claim order.
-    open: BTreeSet<JobId>,
+    pub failed: BTreeSet<JobId>,
 }
 
 /// The lines by queue and key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lines {
-    lines: BTreeMap<Name, Line>,
+    lines: BTreeMap<Name, Box<Line>>,
     /// Available jobs that are not in the claim order, by queue.
     hidden: BTreeMap<Name, u64>,
     pub(crate) hidden_total: u64,
 }
 
-/// Which jobs enter and leave the claim order.
-#[derive(Debug, Default)]
-pub(crate) struct Moved {
-    pub(crate) opened: Vec<JobId>,
-    pub(crate) closed: Vec<JobId>,
-}
-
 impl Job {
-    /// The line that it stands in, if it has a key: its queue, whose name has no space, and the key.
+    /// The line that it stands in, if it has a key.
     pub(crate) fn line(&self) -> Option<Name> {
-        self.options.key().map(|key| format!("{} {key}", self.queue).into())
+        self.options.key().map(|key| scoped(&self.queue, key))
     }
 }
 
 impl Line {
-    fn set_of(&mut self, state: JobState) -> Option<&mut BTreeSet<JobId>> {
-        match state {
+    fn set_of(&mut self, job: &Job) -> Option<&mut BTreeSet<JobId>> {
+        let was_snoozed = || job.history.iter().any(|event| event.what == HistoryKind::Snoozed);
+        match job.state {
             JobState::Available => Some(&mut self.waiting),
             JobState::Running => Some(&mut self.running),
             JobState::Retryable => Some(&mut self.failed),
-            JobState::Scheduled
-            | JobState::Blocked
-            | JobState::Completed
-            | JobState::Cancelled
-            | JobState::Discarded => None,
+            JobState::Scheduled if was_snoozed() => Some(&mut self.failed),
+            _ => None,
         }
     }
 }
@@ -61,7 +52,7 @@ impl Line {
 impl Lines {
     /// Adds a job. If it is available, it is hidden until its line opens for it.
     pub(crate) fn insert(&mut self, scope: &Name, job: &Job) {
-        if let Some(jobs) = self.lines.entry(scope.clone()).or_default().set_of(job.state) {
+        if let Some(jobs) = self.lines.entry(scope.clone()).or_default().set_of(job) {
             jobs.insert(job.id);
         }
         if job.state == JobState::Available {
@@ -72,7 +63,7 @@ impl Lines {
     /// Removes a job. Returns whether it was in the claim order.
     pub(crate) fn remove(&mut self, scope: &Name, job: &Job) -> bool {
         let Some(line) = self.lines.get_mut(scope) else { return false };
-        if let Some(jobs) = line.set_of(job.state) {
+        if let Some(jobs) = line.set_of(job) {
             jobs.remove(&job.id);
         }
         let was_open = line.open.remove(&job.id);
@@ -83,27 +74,48 @@ impl Lines {
     }
 
     /// Opens the first jobs of a line, as many as may run now: `at_a_time` less those that run, and not more than `starts`.
-    pub(crate) fn refresh(&mut self, queue: &Name, scope: &Name, at_a_time: u32, starts: u32) -> Moved {
-        let Some(line) = self.lines.get_mut(scope) else { return Moved::default() };
-        let busy = line.running.len() + if at_a_time == 1 { line.failed.len() } else { 0 };
-        let room = (at_a_time as usize).saturating_sub(busy).min(starts as usize);
-        let open: BTreeSet<JobId> = line.waiting.iter().take(room).copied().collect();
-        let moved = Moved {
-            opened: open.difference(&line.open).copied().collect(),
-            closed: line.open.difference(&open).copied().collect(),
+    /// Calls `set_open` for each job that enters or leaves the claim order.
+    pub(crate) fn refresh(
+        &mut self,
+        queue: &Name,
+        scope: &Name,
+        at_a_time: u32,
+        starts: u32,
+        mut set_open: impl FnMut(JobId, bool),
+    ) {
+        let Some(Line { open, waiting, running, failed }) = self.lines.get_mut(scope).map(|line| &mut **line) else {
+            return;
         };
-        line.open = open;
-        if line.waiting.is_empty() && line.running.is_empty() && line.failed.is_empty() {
+        let busy = running.len() + if at_a_time == 1 { failed.len() } else { 0 };
+        let room = (at_a_time as usize).saturating_sub(busy).min(starts as usize);
+        let hidden_before = waiting.len() as u64;
+        while let Some(&first) = waiting.first().filter(|first| open.len() < room || Some(*first) < open.last()) {
+            waiting.remove(&first);
+            open.insert(first);
+            set_open(first, true);
+        }
+        while open.len() > room
+            && let Some(last) = open.pop_last()
+        {
+            waiting.insert(last);
+            set_open(last, false);
+        }
+        let hidden = waiting.len() as u64;
+        if [open, waiting, running, failed].iter().all(|jobs| jobs.is_empty()) {
             self.lines.remove(scope);
         }
-        self.hide(queue, moved.opened.len() as u64, moved.closed.len() as u64);
-        moved
+        self.hide(queue, hidden_before, hidden);
     }
 
-    /// Every line, with its queue.
-    pub(crate) fn all(&self) -> Vec<(Name, Name)> {
-        let queue = |scope: &Name| scope.split(' ').next().unwrap_or_default().into();
-        self.lines.keys().map(|scope| (queue(scope), scope.clone())).collect()
+    /// The available job that comes before this one in its line.
+    pub(crate) fn before(&self, job: &Job) -> Option<JobId> {
+        let line = self.lines.get(&job.line()?)?;
+        line.open.range(..job.id).next_back().max(line.waiting.range(..job.id).next_back()).copied()
+    }
+
+    /// Every line with its queue and its key, by name.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str, &Line)> {
+        self.lines.iter().filter_map(|(scope, line)| scope.split_once(' ').map(|(queue, key)| (queue, key, &**line)))
     }
 
     /// The lines of a queue.

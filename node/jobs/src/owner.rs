@@ -6,7 +6,7 @@
 
 use raftdeck_machine::SessionOwner;
 
-use crate::{Jobs, Lease, NewJob, Op, keys};
+use crate::{Claim, Jobs, Lease, NewJob, Op, Register, Snooze, keys};
 
 impl Op {
     /// Makes `user` the owner of the leases, session or idempotency keys that this operation creates. Call it after
@@ -17,7 +17,9 @@ impl Op {
         match self {
             Op::Submit(submit) => submit.jobs.iter_mut().for_each(assign_key),
             Op::SubmitWith(submit) => submit.jobs.iter_mut().for_each(|(job, _)| assign_key(job)),
-            Op::Claim(claim) => claim.worker = format!("{user}/{}", claim.worker).into(),
+            Op::Claim(Claim { worker, .. }) | Op::Register(Register { worker, .. }) => {
+                *worker = format!("{user}/{worker}").into();
+            }
             Op::OpenSession => *self = Op::OpenSessionFor(SessionOwner::named(user)),
             _ => {}
         }
@@ -27,7 +29,8 @@ impl Op {
     pub fn leases(&self) -> Vec<Lease> {
         match self {
             Op::Heartbeat(heartbeat) => heartbeat.leases.clone(),
-            Op::Release(release) => release.leases.clone(),
+            Op::Release(release) | Op::Snooze(Snooze { release, .. }) => release.leases.clone(),
+            Op::Report(report) => vec![report.lease],
             Op::Ack(batch) => batch.acks.iter().map(|ack| Lease { job: ack.job, token: ack.token }).collect(),
             Op::Fail(batch) => batch.failures.iter().map(|fail| Lease { job: fail.job, token: fail.token }).collect(),
             _ => Vec::new(),

@@ -67,7 +67,21 @@ pub enum RestoreError {
 impl Jobs {
     /// Every small table. Schema, writing, snapshots and restoring follow from this list.
     pub(crate) fn tables(&mut self) -> Vec<&mut dyn Persisted> {
-        let Self { counts, keys, paused, recents, schedules, withdrawals, uniques, blocked, limited, .. } = self;
+        let Self {
+            counts,
+            keys,
+            paused,
+            recents,
+            schedules,
+            withdrawals,
+            uniques,
+            blocked,
+            limited,
+            batches,
+            turns,
+            workers,
+            ..
+        } = self;
         vec![
             &mut counts.queues,
             &mut counts.idle,
@@ -82,6 +96,10 @@ impl Jobs {
             &mut blocked.signals,
             &mut limited.table,
             &mut limited.starts,
+            &mut batches.table,
+            turns,
+            &mut workers.table,
+            &mut workers.handlers,
         ]
     }
 
@@ -154,6 +172,10 @@ impl Jobs {
             self.blocked.signals.digest(),
             self.limited.table.digest(),
             self.limited.starts.digest(),
+            self.batches.table.digest(),
+            self.turns.digest(),
+            self.workers.table.digest(),
+            self.workers.handlers.digest(),
         ];
         let tables_digest = tables.into_iter().fold(sessions_digest, u64::wrapping_add);
         digest(&(jobs_digest, tables_digest, self.next_id, now_ms, self.finish_seq))
@@ -169,6 +191,8 @@ impl Jobs {
         self.schedules.restore();
         self.uniques.restore();
         self.limited.restore();
+        self.batches.restore();
+        self.workers.restore();
         self.recents.restore(meta.finish_seq, self.bounds.recent_max)?;
         for job in live {
             if job.state.is_final() {

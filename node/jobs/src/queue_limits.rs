@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Invalid, JobId, JobState, Jobs, Name,
+    ids::scoped,
     limits::{LIVE_JOBS_MAX, RATE_JOBS_MAX, RATE_MS_MAX, RATE_MS_MIN},
     validation::between,
 };
@@ -257,7 +258,9 @@ impl Jobs {
     /// Opens the lines of all queues, after a restart.
     pub(crate) fn reopen_all(&mut self) {
         let limited: Vec<Name> = self.limited.table.iter().map(|(queue, _)| queue.clone()).collect();
-        self.lines.all().iter().for_each(|(queue, line)| self.refresh_line(queue, line));
+        let lines: Vec<(Name, Name)> =
+            self.lines.iter().map(|(queue, key, _)| (queue.into(), scoped(queue, key))).collect();
+        lines.iter().for_each(|(queue, line)| self.refresh_line(queue, line));
         limited.iter().for_each(|queue| self.refresh_room(queue));
     }
 
@@ -282,8 +285,14 @@ impl Jobs {
     pub(crate) fn refresh_line(&mut self, queue: &Name, scope: &Name) {
         let limits = self.limited.of(queue).copied().unwrap_or_default();
         let starts = self.limited.rate_left(scope, limits.rate_per_key);
-        let moved = self.lines.refresh(queue, scope, limits.running_per_key.unwrap_or(1), starts);
-        moved.closed.iter().for_each(|id| self.ready.remove(&self.live[id].job));
-        moved.opened.iter().for_each(|id| self.ready.insert(&self.live[id].job));
+        self.lines.refresh(queue, scope, limits.running_per_key.unwrap_or(1), starts, |id, is_open| {
+            let job = &self.live[&id].job;
+            if is_open { self.ready.insert(job) } else { self.ready.remove(job) }
+        });
+    }
+
+    /// How many available jobs of a queue wait because of its own limits, not those of a key.
+    pub fn withheld(&self, queue: &str) -> u64 {
+        self.limited.withheld.get(queue).copied().unwrap_or(0)
     }
 }

@@ -4,8 +4,8 @@ use raftdeck_machine::{Admission, At, DecodeError, Persisted, Service, SessionRe
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    JobEvent, JobId, JobRecords, Jobs, LeaseToken, Meta, Op, Reply, RestoreError, RetryRefusal, Submit, SubmitRefusal,
-    ops::claim,
+    JobEvent, JobId, JobOption, JobRecords, Jobs, LeaseToken, Meta, Op, Reply, RestoreError, RetryRefusal,
+    SubmitRefusal, ops::claim,
 };
 
 /// What a session keeps of a reply.
@@ -35,7 +35,13 @@ impl Service for Jobs {
     fn next_due_ms(&self) -> Option<u64> {
         // Signals that have not reached all jobs are due at once.
         let signals = (!self.blocked.signals.is_empty()).then_some(0);
-        let others = [self.keys.due_ms(&self.bounds), self.schedules.due_ms(), signals, self.limited.due_ms()];
+        let others = [
+            self.keys.due_ms(&self.bounds),
+            self.schedules.due_ms(),
+            signals,
+            self.limited.due_ms(),
+            self.workers.due_ms(),
+        ];
         self.due.first_ms().into_iter().chain(others.into_iter().flatten()).min()
     }
 
@@ -79,11 +85,15 @@ impl Service for Jobs {
         proposed: impl Iterator<Item = &'a Op>,
         under_way: impl Iterator<Item = &'a Op>,
     ) -> Vec<(usize, Op)> {
-        // Those with options may have to wait: their claims are proposed when they are available.
-        let submitted = proposed.filter_map(|op| if let Op::Submit(Submit { jobs }) = op { Some(jobs) } else { None });
+        // Jobs with options other than a key probably have to wait: their claims are proposed when they are available.
+        let is_plain = |op: &&Op| match op {
+            Op::SubmitWith(submit) => submit.options().all(|option| matches!(option, JobOption::Key(_))),
+            op => matches!(op, Op::Submit(_)),
+        };
+        let submitted = proposed.filter(is_plain).flat_map(Op::new_jobs);
         // Only claims wait, so their positions are those in `waiting`.
         let waiting = waiting.filter_map(|(op, has_session)| Some((op.as_claim()?, has_session)));
-        let chosen = claim::choose_waiting(self, waiting, submitted.flatten(), under_way.filter_map(Op::as_claim));
+        let chosen = claim::choose_waiting(self, waiting, submitted, under_way.filter_map(Op::as_claim));
         chosen.into_iter().map(|(place, claim)| (place, Op::Claim(claim))).collect()
     }
 

@@ -52,6 +52,8 @@ job_states! {
     Discarded = 7, "discarded", Finished;
     /// Waits for other jobs or for events.
     Blocked = 8, "blocked", Live;
+    /// Waits until an operator lets it run.
+    Suspended = 9, "suspended", Live;
 }
 
 impl JobState {

@@ -8,23 +8,25 @@ use raftdeck_machine::At;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    ActiveLease, DiscardReason, Failure, HistoryEvent, HistoryKind, IfFailed, Job, JobId, JobOption, JobOptions,
-    JobState, LeaseToken, NewJob, Outcome, Settlement, backoff,
+    ActiveLease, DiscardReason, Failure, HistoryEvent, HistoryKind, Job, JobId, JobOption, JobOptions, JobState,
+    LeaseToken, NewJob, Outcome, Settlement, backoff,
     limits::{HISTORY_MAX, NOTE_BYTES_MAX},
     ops::ack_digest,
     options::Condition,
 };
 
 impl Job {
-    /// submit -> scheduled | available | blocked
-    pub(crate) fn submit(id: JobId, new: &NewJob, options: JobOptions, at: At) -> Self {
+    /// submit -> scheduled | available | blocked | suspended
+    pub(crate) fn submit(id: JobId, new: &NewJob, mut options: JobOptions, at: At) -> Self {
         // A time that has passed counts as now: a run-at time long ago does not overtake earlier jobs.
         let run_at_ms = new.run_at_ms.unwrap_or(at.now_ms).max(at.now_ms).saturating_add(new.delay_ms);
         let state = match run_at_ms > at.now_ms {
-            _ if options.conditions().next().is_some() => JobState::Blocked,
+            _ if options.iter().any(JobOption::is_condition) => JobState::Blocked,
+            _ if options.iter().any(|option| *option == JobOption::Suspended) => JobState::Suspended,
             true => JobState::Scheduled,
             false => JobState::Available,
         };
+        options.remove(|option| matches!(option, JobOption::Suspended | JobOption::Fence { .. }));
         let mut job = Self {
             id,
             queue: new.queue.clone(),
@@ -59,39 +61,74 @@ impl Job {
     ///
     /// `state` is that of the job for which it waited; `None` for an event.
     pub(crate) fn meet(&mut self, condition: &Condition, state: Option<JobState>, at: At) {
-        let needs = |option: &JobOption| matches!(option, JobOption::After { if_failed: IfFailed::Cancel, .. });
-        let is_needed =
-            self.options.iter().any(|option| needs(option) && option.condition().as_ref() == Some(condition));
-        if let Some(state) = state.filter(|state| is_needed && *state != JobState::Completed) {
+        let if_failed = |option: &JobOption| Some(option.condition(&self.queue).filter(|(own, _)| own == condition)?.1);
+        let forbids = |state: &JobState| self.options.iter().filter_map(if_failed).any(|policy| !policy.allows(*state));
+        if let Some(state) = state.filter(forbids) {
             self.state = JobState::Cancelled;
             self.note(at, HistoryKind::Cancelled, &format!("{condition} is {state}"));
             return;
         }
-        self.options.remove(condition);
-        if self.options.conditions().next().is_none() {
-            self.run_at_ms = self.run_at_ms.max(at.now_ms);
-            self.state = if self.run_at_ms > at.now_ms { JobState::Scheduled } else { JobState::Available };
+        self.options.remove(|option| if_failed(option).is_some());
+        if self.conditions().next().is_none() {
+            self.enqueue(self.run_at_ms, at);
             self.note(at, HistoryKind::Unblocked, &condition.to_string());
         }
     }
 
+    /// Lets the job run from a time on. A time that has passed counts as now.
+    fn enqueue(&mut self, run_at_ms: u64, at: At) {
+        self.run_at_ms = run_at_ms.max(at.now_ms);
+        self.state = if self.run_at_ms > at.now_ms { JobState::Scheduled } else { JobState::Available };
+    }
+
+    /// scheduled | available | retryable -> suspended
+    pub(crate) fn suspend(&mut self, at: At) {
+        self.state = JobState::Suspended;
+        self.note(at, HistoryKind::Suspended, "");
+    }
+
+    /// suspended -> scheduled | available
+    pub(crate) fn unsuspend(&mut self, at: At) {
+        self.enqueue(self.run_at_ms, at);
+        self.note(at, HistoryKind::Unsuspended, "");
+    }
+
+    /// any live state -> cancelled
+    pub(crate) fn terminate(&mut self, at: At) {
+        (self.state, self.lease, self.cancel_requested) = (JobState::Cancelled, None, false);
+        self.note(at, HistoryKind::Cancelled, "terminated");
+    }
+
     /// Gives a job that has not started the work of another submit, and with `restart` also its time.
-    pub(crate) fn replace(&mut self, new: &NewJob, restart: bool, at: At) {
+    pub(crate) fn replace(&mut self, new: &NewJob, options: &[JobOption], restart: bool, at: At) {
         let other = Self::submit(self.id, new, JobOptions::default(), at);
         let Self { handler, priority, payload, payload_digest, max_attempts, timeout_ms, backoff, .. } = other;
         (self.handler, self.priority, self.payload, self.payload_digest) = (handler, priority, payload, payload_digest);
         (self.max_attempts, self.timeout_ms, self.backoff) = (max_attempts, timeout_ms, backoff);
         if restart {
             self.run_at_ms = other.run_at_ms;
-            self.state = if self.state == JobState::Blocked { self.state } else { other.state };
+            if !matches!(self.state, JobState::Blocked | JobState::Suspended) {
+                self.state = other.state;
+            }
         }
+        // Labels, expiry and progress belong to the work. The job keeps its key, its batch and what it waits for.
+        self.options.remove(|option| {
+            matches!(option, JobOption::Needs(_) | JobOption::Expires { .. } | JobOption::Progress(_))
+        });
+        let age_ms = at.now_ms.saturating_sub(self.submitted_at_ms);
+        let taken = options.iter().filter_map(|option| match option {
+            JobOption::Needs(_) => Some(option.clone()),
+            JobOption::Expires { after_ms } => Some(JobOption::Expires { after_ms: after_ms.saturating_add(age_ms) }),
+            _ => None,
+        });
+        self.options = JobOptions::new(self.options.iter().cloned().chain(taken).collect());
         self.note(at, HistoryKind::Replaced, "");
     }
 
     /// Says in the history what submitted it, if that was no client.
     pub(crate) fn note_origin(&mut self, origin: &str) {
         if let Some(submitted) = self.history.first_mut() {
-            submitted.note = cut(origin, NOTE_BYTES_MAX).into();
+            submitted.note = origin[..origin.floor_char_boundary(NOTE_BYTES_MAX)].into();
         }
     }
 
@@ -99,13 +136,14 @@ impl Job {
     pub(crate) fn claim(&mut self, worker: &str, lease_ms: u64, at: At) {
         self.state = JobState::Running;
         self.attempt = self.attempt.saturating_add(1);
-        self.lease = Some(ActiveLease {
+        self.options.remove(|option| matches!(option, JobOption::Expires { .. }));
+        self.lease = Some(Box::new(ActiveLease {
             token: LeaseToken(at.index),
             deadline_ms: at.now_ms.saturating_add(lease_ms),
             timeout_at_ms: self.timeout_ms.map(|timeout_ms| at.now_ms.saturating_add(timeout_ms)),
             claimed_at_ms: at.now_ms,
             worker: worker.into(),
-        });
+        }));
         self.note(at, HistoryKind::Claimed, worker);
     }
 
@@ -136,11 +174,11 @@ impl Job {
         self.settled = Some(Settlement { token, outcome: Outcome::Fail, digest, state: self.state });
     }
 
-    /// running -> available | cancelled
+    /// running -> available | scheduled | cancelled
     ///
-    /// The job keeps its place in the order, and the attempt does not count.
-    pub(crate) fn release(&mut self, at: At) {
-        self.note(at, HistoryKind::Released, "");
+    /// The attempt does not count. Without a delay, the job keeps its place in the order.
+    pub(crate) fn release(&mut self, delay_ms: u64, at: At) {
+        self.note(at, if delay_ms == 0 { HistoryKind::Released } else { HistoryKind::Snoozed }, "");
         self.lease = None;
         if std::mem::take(&mut self.cancel_requested) {
             self.state = JobState::Cancelled;
@@ -148,6 +186,9 @@ impl Job {
         } else {
             self.state = JobState::Available;
             self.attempt = self.attempt.saturating_sub(1);
+            if delay_ms > 0 {
+                self.enqueue(at.now_ms.saturating_add(delay_ms), at);
+            }
         }
     }
 
@@ -158,7 +199,11 @@ impl Job {
                 self.cancel_requested = true;
                 self.note(at, HistoryKind::CancelRequested, "");
             }
-            JobState::Scheduled | JobState::Available | JobState::Retryable | JobState::Blocked => {
+            JobState::Scheduled
+            | JobState::Available
+            | JobState::Retryable
+            | JobState::Blocked
+            | JobState::Suspended => {
                 self.state = JobState::Cancelled;
                 self.note(at, HistoryKind::Cancelled, "");
             }
@@ -166,14 +211,14 @@ impl Job {
         }
     }
 
-    /// scheduled | retryable | blocked -> available
+    /// scheduled | retryable | blocked | suspended -> available
     ///
     /// A job that was due already, and was only not moved by a tick yet, keeps its place in the order.
     pub(crate) fn retry(&mut self, at: At) {
         match self.state {
-            JobState::Scheduled | JobState::Retryable | JobState::Blocked => {
-                self.options.remove_conditions();
-                let waited_for_time = self.state != JobState::Blocked;
+            JobState::Scheduled | JobState::Retryable | JobState::Blocked | JobState::Suspended => {
+                self.options.remove(JobOption::is_condition);
+                let waited_for_time = matches!(self.state, JobState::Scheduled | JobState::Retryable);
                 self.state = JobState::Available;
                 self.run_at_ms = if waited_for_time { self.run_at_ms.min(at.now_ms) } else { at.now_ms };
                 self.note(at, HistoryKind::Retried, "");
@@ -188,7 +233,7 @@ impl Job {
 
     /// cancelled | discarded -> available
     pub(crate) fn requeue(&mut self, at: At) {
-        self.options.remove_conditions();
+        self.options.remove(|option| option.is_condition() || matches!(option, JobOption::Expires { .. }));
         self.state = JobState::Available;
         self.run_at_ms = at.now_ms;
         (self.finished_at_ms, self.finish_seq) = (None, None);
@@ -197,19 +242,23 @@ impl Job {
     }
 
     /// scheduled | retryable -> available;  running -> retryable | discarded | cancelled
+    ///
+    /// A job that has expired before its start is discarded.
     pub(crate) fn come_due(&mut self, at: At) {
-        match self.state {
-            JobState::Scheduled | JobState::Retryable => {
-                self.state = JobState::Available;
-                self.note(at, HistoryKind::Available, "");
-            }
-            JobState::Running => self.lose_lease(at),
-            JobState::Available
-            | JobState::Blocked
-            | JobState::Completed
-            | JobState::Cancelled
-            | JobState::Discarded => {}
+        if self.has_expired(at.now_ms) {
+            self.state = JobState::Discarded;
+            self.error = Some("expired before it started".into());
+            self.note(at, HistoryKind::Discarded, DiscardReason::Expired.as_str());
+        } else if self.state == JobState::Running {
+            self.lose_lease(at);
+        } else {
+            self.state = JobState::Available;
+            self.note(at, HistoryKind::Available, "");
         }
+    }
+
+    pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
+        self.expires_at_ms().is_some_and(|expires_at_ms| expires_at_ms <= now_ms)
     }
 
     /// Ends an attempt whose worker was silent for too long, or which took too long. The limit that was reached first
@@ -253,13 +302,7 @@ impl Job {
             self.history.remove(0);
             self.history_dropped = self.history_dropped.saturating_add(1);
         }
-        let note = cut(note, NOTE_BYTES_MAX).into();
+        let note = note[..note.floor_char_boundary(NOTE_BYTES_MAX)].into();
         self.history.push(HistoryEvent { at_ms: at.now_ms, index: at.index, attempt: self.attempt, what, note });
     }
-}
-
-/// The beginning of a text, cut between characters.
-fn cut(text: &str, bytes_max: usize) -> &str {
-    let end = (0..=bytes_max.min(text.len())).rev().find(|&end| text.is_char_boundary(end));
-    &text[..end.unwrap_or(0)]
 }

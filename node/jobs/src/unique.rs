@@ -10,8 +10,9 @@ use raftdeck_machine::{At, Table, Tracked, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Invalid, Job, JobId, JobState, Jobs, Name, NewJob, Submitted,
+    Invalid, Job, JobId, JobOption, JobState, Jobs, Name, NewJob, Submitted,
     choice::choice,
+    ids::scoped,
     limits::{KEY_TTL_MS, NAME_BYTES_MAX},
     validation::{at_least_one, at_most, between},
 };
@@ -175,16 +176,19 @@ impl Jobs {
     }
 
     /// Answers a submit whose key another job has.
-    pub(crate) fn join(&mut self, holder: Submitted, new: &NewJob, if_exists: IfExists, at: At) -> Submitted {
+    pub(crate) fn join(
+        &mut self,
+        holder: Submitted,
+        new: &NewJob,
+        options: &[JobOption],
+        if_exists: IfExists,
+        at: At,
+    ) -> Submitted {
         if !if_exists.replaces() || !self.is_replaceable(holder.id) {
             return holder;
         }
-        let state = self.change(holder.id, at, |job| job.replace(new, if_exists == IfExists::Debounce, at)).state;
+        let state =
+            self.change(holder.id, at, |job| job.replace(new, options, if_exists == IfExists::Debounce, at)).state;
         Submitted { state, index: at.index, ..holder }
     }
-}
-
-/// A key with its queue, whose name has no space.
-fn scoped(queue: &str, key: &str) -> Name {
-    format!("{queue} {key}").into()
 }

@@ -281,6 +281,11 @@ impl Keys {
         Range::of(span).read(&self.history)
     }
 
+    /// Whether a revision created one of the first `most` keys of a range.
+    pub fn has_created(&self, span: &Span, revision: i64, most: usize) -> bool {
+        self.history.read(span, i64::MAX).take(most).any(|key| key.created == revision)
+    }
+
     /// The changes of a range from a revision on, with all those of each revision. Looks at about `limit` changes.
     ///
     /// # Errors

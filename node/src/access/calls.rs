@@ -30,11 +30,14 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Jobs/Heartbeat"
         | "/raftdeck.v1.Jobs/Ack"
         | "/raftdeck.v1.Jobs/Fail"
-        | "/raftdeck.v1.Jobs/Release" => WORKERS,
+        | "/raftdeck.v1.Jobs/Release"
+        | "/raftdeck.v1.Jobs/Report"
+        | "/raftdeck.v1.Jobs/Register" => WORKERS,
         "/raftdeck.v1.Jobs/Get"
         | "/raftdeck.v1.Jobs/List"
         | "/raftdeck.v1.Jobs/Schedules"
-        | "/raftdeck.v1.Jobs/Limits" => READERS_OF_JOBS,
+        | "/raftdeck.v1.Jobs/Limits"
+        | "/raftdeck.v1.Jobs/Workers" => READERS_OF_JOBS,
         "/raftdeck.v1.Jobs/Cancel"
         | "/raftdeck.v1.Jobs/Retry"
         | "/raftdeck.v1.Jobs/PauseQueue"
@@ -42,7 +45,9 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Jobs/SetSchedule"
         | "/raftdeck.v1.Jobs/ChangeSchedule"
         | "/raftdeck.v1.Jobs/Delete"
-        | "/raftdeck.v1.Jobs/SetLimits" => OPERATORS,
+        | "/raftdeck.v1.Jobs/SetLimits"
+        | "/raftdeck.v1.Jobs/ChangeJob"
+        | "/raftdeck.v1.Jobs/Quiet" => OPERATORS,
 
         "/raftdeck.v1.Admin/Status" | "/raftdeck.v1.Admin/Members" => EVERY_ROLE,
         "/raftdeck.v1.Admin/Observe" | "/raftdeck.v1.Admin/Audit" | "/raftdeck.v1.Admin/LogRange" => READERS,
@@ -97,8 +102,8 @@ pub(super) fn respects_queues(path: &str) -> bool {
     match path.rsplit_once('/') {
         Some(("/raftdeck.v1.Jobs", call)) => {
             matches!(call, "Calls" | "OpenSession" | "Submit" | "SubmitBulk" | "Get" | "List")
-                || matches!(call, "Claim" | "Heartbeat" | "Ack" | "Fail" | "Release")
-                || matches!(call, "Cancel" | "Retry" | "PauseQueue" | "Purge" | "SetLimits")
+                || matches!(call, "Claim" | "Heartbeat" | "Ack" | "Fail" | "Release" | "Report" | "Register")
+                || matches!(call, "Cancel" | "Retry" | "PauseQueue" | "Purge" | "SetLimits" | "ChangeJob")
         }
         Some(("/raftdeck.v1.Admin", "Status" | "Members") | ("/grpc.reflection.v1.ServerReflection", _)) => true,
         _ => false,

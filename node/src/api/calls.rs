@@ -205,7 +205,7 @@ impl CallStream {
         if self.pending.contains_key(&number) {
             return Err(Status::invalid_argument(format!("call {number} is already pending")));
         }
-        prepare(request, &self.caller, &self.service)
+        prepare(request, &self.caller)
     }
 
     /// Answers a call that the replica has decided, unless it was answered at its deadline.
@@ -247,11 +247,11 @@ impl CallStream {
 macro_rules! prepare {
     ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
         /// Checks and converts a call of any operation.
-        fn prepare(request: call::Request, caller: &Caller, service: &JobsService) -> Result<(Terms, Ask, Convert), Status> {
+        fn prepare(request: call::Request, caller: &Caller) -> Result<(Terms, Ask, Convert), Status> {
             match request {
                 $(call::Request::$variant(request) => {
                     caller.check(concat!("/raftdeck.v1.Jobs/", stringify!($variant)))?;
-                    prepare_as(request, caller, service)
+                    prepare_as(request, caller)
                 })*
                 call::Request::Keys(_) => Err(Status::internal("expected an operation on jobs, got one on keys")),
             }
@@ -261,7 +261,7 @@ macro_rules! prepare {
 
 raftdeck_shared::operations!(prepare);
 
-fn prepare_as<O: Serve>(request: O, caller: &Caller, service: &JobsService) -> Result<(Terms, Ask, Convert), Status> {
-    let (terms, ask) = operations::prepare(request, service.cluster(), caller)?;
+fn prepare_as<O: Serve>(request: O, caller: &Caller) -> Result<(Terms, Ask, Convert), Status> {
+    let (terms, ask) = operations::prepare(request, caller)?;
     Ok((terms, ask, |terms, applied| operations::answer::<O>(terms, applied).map(O::into_outcome)))
 }

@@ -4,26 +4,17 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use raftdeck_jobs::{
-    Ack, Backoff, ClaimedJob, Failure, Invalid, Job, JobId, JobState, Lease, LeaseRefusal, LeaseToken, NewJob, Renewed,
-    SessionCall, SessionId, Settled, Submitted,
+    Ack, Backoff, ClaimedJob, Failure, Invalid, Job, JobId, JobState, Lease, LeaseRefusal, LeaseToken, NewJob,
+    Progress, Renewed, SessionCall, SessionId, Settled, Submitted,
 };
-use raftdeck_shared::{
-    cluster::{BUILT_IN_HANDLERS, ClusterFile},
-    states, wire,
-};
+use raftdeck_shared::{states, wire};
 use tonic::Status;
 
 /// A new job; fields that the caller left out get their defaults.
 ///
 /// # Errors
-/// No node has its handler, or its priority is no priority.
-pub(super) fn new_job(job: wire::NewJob, cluster: &ClusterFile) -> Result<NewJob, Status> {
-    if !job.handler.is_empty() && !cluster.knows_handler(&job.handler) {
-        let mut known: Vec<&str> = cluster.handlers.keys().map(String::as_str).collect();
-        known.extend(BUILT_IN_HANDLERS);
-        let message = format!("there is no handler {:?} in the cluster file; it has {}", job.handler, known.join(", "));
-        return Err(Status::invalid_argument(message));
-    }
+/// Its priority is out of range.
+pub(super) fn new_job(job: wire::NewJob) -> Result<NewJob, Status> {
     let default = NewJob::default();
     let priority = match job.priority {
         None => default.priority,
@@ -102,6 +93,7 @@ pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJo
         handler: job.handler.into(),
         payload: job.payload,
         lease_ms,
+        steps: job.steps.into_iter().map(|(name, value)| wire::Step { name: name.into(), value }).collect(),
     }
 }
 
@@ -156,10 +148,25 @@ pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
         },
         started_at_ms: last_attempt.map(|(started_at_ms, _)| started_at_ms),
         ended_at_ms: last_attempt.and_then(|(_, ended_at_ms)| ended_at_ms),
-        waits_for: job.options.conditions().map(|condition| condition.to_string()).collect(),
+        waits_for: job.conditions().map(|condition| condition.to_string()).collect(),
         unique_key: job.options.unique().map(|unique| unique.key.to_string()).unwrap_or_default(),
         key: job.options.key().map(ToString::to_string).unwrap_or_default(),
+        weight: job.options.weight().map(|(weight, _)| weight),
+        expires_at_ms: job.expires_at_ms(),
+        needs: job.options.needs().map(ToString::to_string).collect(),
+        batch: job.options.batch().map(ToString::to_string).unwrap_or_default(),
+        progress: job
+            .options
+            .progress()
+            .map(|progress| Box::new(if whole { progress.into() } else { brief(progress) })),
+        dependencies: Vec::new(),
+        dependents: Vec::new(),
     }
+}
+
+/// The progress of a job in a list.
+fn brief(Progress { done, total, log, .. }: &Progress) -> wire::Progress {
+    wire::Progress { steps: Vec::new(), done: *done, total: *total, log: Vec::from_iter(log.last().cloned()) }
 }
 
 fn event_to_wire(event: &raftdeck_jobs::HistoryEvent) -> wire::JobEvent {

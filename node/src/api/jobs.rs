@@ -25,7 +25,7 @@ impl JobsService {
     /// Carries out an operation that came as a request of its own.
     async fn perform<O: Serve>(&self, request: Request<O>) -> Result<Response<O::Reply>, Status> {
         let caller = Caller::of(&request);
-        let (terms, ask) = operations::prepare(request.into_inner(), self.cluster(), &caller)?;
+        let (terms, ask) = operations::prepare(request.into_inner(), &caller)?;
         let applied = self.carry_out(terms, ask, &caller).await?;
         operations::answer::<O>(terms, applied).map(Response::new)
     }
@@ -95,6 +95,10 @@ macro_rules! serve {
 
             async fn limits(&self, request: Request<wire::LimitsRequest>) -> Result<Response<wire::LimitsReply>, Status> {
                 self.read_limits(request.into_inner()).await.map(Response::new)
+            }
+
+            async fn workers(&self, request: Request<wire::WorkersRequest>) -> Result<Response<wire::WorkersReply>, Status> {
+                self.read_workers(request.into_inner()).await.map(Response::new)
             }
 
             async fn schedules(

@@ -1,8 +1,10 @@
 //! The limits of queues, and events: their operations and reads.
 
-use raftdeck_jobs::{Happen, LimitsOutcome, Op, QueueLimits, Rate, Reply, SetLimits};
+use std::collections::BTreeMap;
+
+use raftdeck_jobs::{Happen, JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SetLimits};
 use raftdeck_raft::Index;
-use raftdeck_shared::{cluster::ClusterFile, wire};
+use raftdeck_shared::wire;
 use tonic::Status;
 
 use super::{
@@ -11,8 +13,15 @@ use super::{
     service::JobsService,
 };
 
+/// Most keys, and most running jobs, that are looked at while the replica waits.
+const LOOKED_AT_MAX: usize = 10_000;
+
+/// Most waits in a reply, and most jobs that each names.
+const WAITS_MAX: usize = 200;
+const BEHIND_MAX: usize = 5;
+
 impl Serve for wire::EventRequest {
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         Ok(Op::Happen(Happen { event: self.name.into() }))
     }
 
@@ -23,7 +32,7 @@ impl Serve for wire::EventRequest {
 }
 
 impl Serve for wire::SetLimitsRequest {
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         let limits = self.limits.ok_or_else(|| Status::invalid_argument("the request has no limits"))?;
         let rate = |rate: Option<wire::Rate>| rate.map(|wire::Rate { jobs, period_ms }| Rate { jobs, period_ms });
         Ok(Op::SetLimits(SetLimits {
@@ -49,13 +58,35 @@ impl JobsService {
     pub(super) async fn read_limits(&self, request: wire::LimitsRequest) -> Result<wire::LimitsReply, Status> {
         self.until_readable(request.min_index).await?;
         let look = self.handle().look(|replica, _| {
-            let machine = replica.machine();
-            let queues = machine.service().jobs.limited_queues();
-            (queues.map(|(queue, limits)| to_wire(queue, limits)).collect(), machine.applied())
+            let jobs = &replica.machine().service().jobs;
+            let queues = jobs.limited_queues().map(|(queue, limits)| to_wire(queue, limits)).collect();
+            wire::LimitsReply { queues, applied: replica.machine().applied(), waits: waits(jobs) }
         });
-        let (queues, applied) = look.await.map_err(|_| stopping())?;
-        Ok(wire::LimitsReply { queues, applied })
+        look.await.map_err(|_| stopping())
     }
+}
+
+/// The jobs that limits hold back, by queue and by key, with the jobs that they wait for.
+fn waits(jobs: &Jobs) -> Vec<wire::Wait> {
+    let begun = || jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(LOOKED_AT_MAX);
+    let mut running: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    for job in begun().filter(|job| job.state == JobState::Running) {
+        running.entry(&job.queue).or_default().push(job.id.0);
+    }
+    let queues = jobs.limited_queues().filter(|(queue, _)| jobs.withheld(queue) > 0).map(|(queue, limits)| {
+        let is_full =
+            limits.running.is_some_and(|limit| jobs.queue_counts(queue).get(JobState::Running) >= limit.into());
+        let behind =
+            running.get(queue).filter(|_| is_full).into_iter().flatten().rev().take(BEHIND_MAX).copied().collect();
+        wire::Wait { queue: queue.into(), waiting: jobs.withheld(queue), behind, ..Default::default() }
+    });
+    let keys = jobs.lines().take(LOOKED_AT_MAX).filter_map(|(queue, key, line)| {
+        let next = Some(line.waiting.first()?.0);
+        let behind =
+            line.running.iter().chain(&line.open).chain(&line.failed).take(BEHIND_MAX).map(|job| job.0).collect();
+        Some(wire::Wait { queue: queue.into(), key: key.into(), waiting: line.waiting.len() as u64, next, behind })
+    });
+    queues.chain(keys).take(WAITS_MAX).collect()
 }
 
 fn to_wire(queue: &str, limits: &QueueLimits) -> wire::QueueLimits {

@@ -12,6 +12,8 @@
 //! | `retry` | retries, which may need the record of a finished job |
 //! | `options` | submits with options: unique jobs, jobs that wait |
 //! | `limits` | limits of queues, and events |
+//! | `workers` | registrations and reports of workers, and their list |
+//! | `dependencies` | what a job waits for, as a tree |
 //! | `users` | users and their tokens |
 //! | `scope` | confines a user to its sessions and queues |
 //! | `admin` | status, log ranges, faults |
@@ -29,6 +31,7 @@ mod admin;
 mod backup;
 mod calls;
 mod convert;
+mod dependencies;
 mod jobs;
 mod keys;
 mod limits;
@@ -44,6 +47,7 @@ mod schedules;
 mod scope;
 mod service;
 mod users;
+mod workers;
 
 use std::{sync::Arc, time::Duration};
 

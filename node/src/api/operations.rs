@@ -7,16 +7,18 @@
 use std::time::Duration;
 
 use raftdeck_jobs::{
-    AckBatch, Cancel, CancelOutcome, Claim, Delete, FailBatch, Heartbeat, JobId, JobState, LeaseRefusal, Name, Op,
-    PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal, Settled,
+    AckBatch, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, Delete, FailBatch, Heartbeat, JobId, JobState,
+    LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
+    Settled, Snooze,
 };
 use raftdeck_raft::Index;
-use raftdeck_shared::{client::CLAIM_WAIT_MAX, cluster::ClusterFile, operations::OperationRequest, wire};
+use raftdeck_shared::{client::CLAIM_WAIT_MAX, operations::OperationRequest, wire};
 use tonic::Status;
 
 use super::{
     convert::{
-        ack, claimed_to_wire, failure, known_state, lease, renewal_to_wire, session, settled_to_wire, submitted_to_wire,
+        ack, choice, claimed_to_wire, failure, known_state, lease, renewal_to_wire, session, settled_to_wire,
+        submitted_to_wire,
     },
     options,
     refusal::session_refused,
@@ -32,7 +34,7 @@ pub(super) trait Serve: OperationRequest {
     }
 
     /// Converts the request. Limits are checked afterwards, by [`Op::validate`].
-    fn into_op(self, cluster: &ClusterFile) -> Result<Op, Status>;
+    fn into_op(self) -> Result<Op, Status>;
 
     /// Converts the machine's reply.
     fn to_reply(terms: Terms, index: Index, reply: Reply) -> Result<Self::Reply, Status>;
@@ -52,15 +54,11 @@ pub(super) struct Terms {
 /// Checks a request and converts it.
 ///
 /// # Errors
-/// A limit is exceeded, the cluster file has no such handler, or the request is beyond what the caller may use.
-pub(super) fn prepare<O: Serve>(
-    mut request: O,
-    cluster: &ClusterFile,
-    caller: &Caller,
-) -> Result<(Terms, Ask), Status> {
+/// A limit is exceeded, or the request is beyond what the caller may use.
+pub(super) fn prepare<O: Serve>(mut request: O, caller: &Caller) -> Result<(Terms, Ask), Status> {
     let terms = request.terms();
     let session = session(request.session().take());
-    let op = request.into_op(cluster)?;
+    let op = request.into_op()?;
     op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
     let mut ask = Ask { op, session, wait: terms.wait, user: None };
     caller.logged(scope::confine(&mut ask, &caller.principal))?;
@@ -93,9 +91,9 @@ pub(super) fn unexpected(reply: &Reply) -> Status {
 }
 
 impl Serve for wire::SubmitRequest {
-    fn into_op(self, cluster: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         let job = self.job.ok_or_else(|| Status::invalid_argument("the request has no job"))?;
-        options::submit(vec![job], cluster)
+        options::submit(vec![job])
     }
 
     fn to_reply(_: Terms, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
@@ -106,8 +104,8 @@ impl Serve for wire::SubmitRequest {
 }
 
 impl Serve for wire::SubmitBulkRequest {
-    fn into_op(self, cluster: &ClusterFile) -> Result<Op, Status> {
-        options::submit(self.jobs, cluster)
+    fn into_op(self) -> Result<Op, Status> {
+        options::submit(self.jobs)
     }
 
     fn to_reply(_: Terms, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
@@ -123,7 +121,7 @@ impl Serve for wire::ClaimRequest {
         Terms { wait: Some(wait), lease_ms: self.lease_ms, job: None }
     }
 
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         let names = |names: Vec<String>| names.into_iter().map(Name::from).collect();
         let wire::ClaimRequest { worker, queues, handlers, max_jobs, lease_ms, wait_ms: _, session: _ } = self;
         Ok(Op::Claim(Claim {
@@ -143,20 +141,23 @@ impl Serve for wire::ClaimRequest {
 }
 
 impl Serve for wire::HeartbeatLeasesRequest {
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         let leases = self.leases.into_iter().map(|l| lease(Some(l))).collect::<Result<_, _>>()?;
         Ok(Op::Heartbeat(Heartbeat { leases, lease_ms: self.lease_ms }))
     }
 
     fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::HeartbeatLeasesReply, Status> {
-        let Reply::Heartbeats(renewals) = reply else { return Err(unexpected(&reply)) };
+        let quiet = matches!(reply, Reply::QuietHeartbeats(_));
+        let (Reply::Heartbeats(renewals) | Reply::QuietHeartbeats(renewals)) = reply else {
+            return Err(unexpected(&reply));
+        };
         let renewals = renewals.into_iter().map(renewal_to_wire).collect();
-        Ok(wire::HeartbeatLeasesReply { renewals, index: index.0 })
+        Ok(wire::HeartbeatLeasesReply { renewals, index: index.0, quiet })
     }
 }
 
 impl Serve for wire::AckRequest {
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         Ok(Op::Ack(AckBatch { acks: self.acks.into_iter().map(ack).collect::<Result<_, _>>()? }))
     }
 
@@ -167,7 +168,7 @@ impl Serve for wire::AckRequest {
 }
 
 impl Serve for wire::FailRequest {
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         Ok(Op::Fail(FailBatch { failures: self.failures.into_iter().map(failure).collect::<Result<_, _>>()? }))
     }
 
@@ -178,8 +179,13 @@ impl Serve for wire::FailRequest {
 }
 
 impl Serve for wire::ReleaseRequest {
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
-        Ok(Op::Release(Release { leases: self.leases.into_iter().map(|l| lease(Some(l))).collect::<Result<_, _>>()? }))
+    fn into_op(self) -> Result<Op, Status> {
+        let release = Release { leases: self.leases.into_iter().map(|l| lease(Some(l))).collect::<Result<_, _>>()? };
+        Ok(if self.delay_ms == 0 {
+            Op::Release(release)
+        } else {
+            Op::Snooze(Snooze { release, delay_ms: self.delay_ms })
+        })
     }
 
     fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
@@ -197,7 +203,7 @@ impl Serve for wire::CancelRequest {
         Terms { job: Some(JobId(self.id)), ..Terms::default() }
     }
 
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         Ok(Op::Cancel(Cancel { job: JobId(self.id) }))
     }
 
@@ -217,7 +223,7 @@ impl Serve for wire::RetryRequest {
         Terms { job: Some(JobId(self.id)), ..Terms::default() }
     }
 
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         Ok(Op::Retry(Retry { job: JobId(self.id) }))
     }
 
@@ -236,8 +242,27 @@ impl Serve for wire::RetryRequest {
     }
 }
 
+impl Serve for wire::ChangeJobRequest {
+    fn terms(&self) -> Terms {
+        Terms { job: Some(JobId(self.id)), ..Terms::default() }
+    }
+
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::ChangeJob(ChangeJob { job: JobId(self.id), change: choice(&self.change)? }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::ChangeJobReply, Status> {
+        match reply {
+            Reply::JobChanged(Ok(state)) => Ok(wire::ChangeJobReply { state: state.number().into(), index: index.0 }),
+            Reply::JobChanged(Err(refusal @ ChangeRefusal::Unknown(_))) => Err(Status::not_found(refusal.to_string())),
+            Reply::JobChanged(Err(refusal)) => Err(Status::out_of_range(refusal.to_string())),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
 impl Serve for wire::PauseQueueRequest {
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         Ok(Op::PauseQueue(PauseQueue { queue: self.queue.into(), paused: self.paused }))
     }
 
@@ -249,7 +274,7 @@ impl Serve for wire::PauseQueueRequest {
 }
 
 impl Serve for wire::PurgeRequest {
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         let state = (self.state != 0).then(|| known_state(self.state)).transpose()?;
         let queue = Some(Name::from(self.queue)).filter(|queue| !queue.is_empty());
         Ok(Op::Purge(Purge { queue, state, older_than_ms: self.older_than_ms }))
@@ -262,7 +287,7 @@ impl Serve for wire::PurgeRequest {
 }
 
 impl Serve for wire::DeleteRequest {
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         Ok(Op::Delete(Delete { jobs: self.ids.into_iter().map(JobId).collect() }))
     }
 

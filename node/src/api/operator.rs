@@ -1,11 +1,11 @@
 //! Records the requests of operators: in the node's own log, in its audit log, and as observations.
 
-use raftdeck_jobs::{ChangeSchedule, JobState, Op, ScheduleChange};
+use raftdeck_jobs::{ChangeJob, ChangeSchedule, JobState, Op, Quiet, ScheduleChange};
 use raftdeck_shared::{
     describe::describe,
     wire::{
-        ChangeScheduleRequest, Observation, OperatorRequest, PurgeRequest, TimeRange, change_schedule_request::Change,
-        observation::What, operator_request::Request,
+        ChangeJobRequest, ChangeScheduleRequest, Observation, OperatorRequest, PurgeRequest, QuietRequest, TimeRange,
+        change_schedule_request::Change, observation::What, operator_request::Request,
     },
 };
 use tonic::{Code, Status};
@@ -61,7 +61,16 @@ pub(super) fn request_of(op: &Op) -> Option<Request> {
         })),
         Op::Happen(happen) => Some(Request::Event(happen.event.to_string())),
         Op::SetLimits(set) => Some(Request::SetLimits(set.queue.to_string())),
+        Op::ChangeJob(ChangeJob { job, change }) => {
+            Some(Request::ChangeJob(ChangeJobRequest { id: job.0, change: change.as_str().into(), session: None }))
+        }
+        Op::Quiet(Quiet { worker, quiet }) => {
+            Some(Request::Quiet(QuietRequest { worker: worker.to_string(), quiet: *quiet, session: None }))
+        }
         Op::Submit(_)
+        | Op::Snooze(_)
+        | Op::Report(_)
+        | Op::Register(_)
         | Op::SubmitWith(_)
         | Op::Claim(_)
         | Op::Heartbeat(_)

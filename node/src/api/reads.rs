@@ -12,6 +12,7 @@ use tonic::Status;
 
 use super::{
     convert::{job_to_wire, known_state},
+    dependencies,
     operations::{self, Terms},
     refusal::stopping,
     service::JobsService,
@@ -50,7 +51,12 @@ impl JobsService {
         if !caller.principal.may_use(&job.queue) {
             return Err(no_job(job.id));
         }
-        Ok(wire::GetReply { job: Some(job_to_wire(&job, true)), applied })
+        let (mut job, caller) = (job_to_wire(&job, true), caller.clone());
+        let look = self.handle().look(move |replica, _| {
+            dependencies::add(&replica.machine().service().jobs, &caller.principal, &mut job);
+            wire::GetReply { job: Some(job), applied }
+        });
+        look.await.map_err(|_| stopping())
     }
 
     /// Lists jobs, or counts them, until the page is full or the time is up.

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | FAILED_PRECONDITION | not done: another node, or this one a moment later, may do it |
 //! | RESOURCE_EXHAUSTED | not done: there is no room now |
-//! | ABORTED | not done, and decided |
+//! | ABORTED | not done: its entry was replaced; clients send it again |
+//! | OUT_OF_RANGE | not done: the state of a job or of the cluster does not allow it |
 //! | PERMISSION_DENIED | not done: this user may not do it |
 //! | UNIMPLEMENTED | not done: a member of the cluster must be upgraded first |
 //! | UNKNOWN | the outcome is unknown: it may be done, or be done later |
@@ -34,6 +35,7 @@ pub(super) fn refused(book: &AddressBook, here: NodeId, error: &RequestError) ->
         }
         RequestError::Refused(Refused::Superseded | Refused::NotNow(_)) => Status::aborted(error.to_string()),
         RequestError::Refused(Refused::ForeignLease { .. }) => Status::permission_denied(error.to_string()),
+        RequestError::Refused(Refused::Invalid(why)) => Status::invalid_argument(why),
         RequestError::Refused(Refused::OlderRelease(_)) => Status::unimplemented(error.to_string()),
         RequestError::Refused(Refused::LowDisks(disks)) => {
             Status::resource_exhausted(low_disks(disks, |node| book.name_of(*node)))

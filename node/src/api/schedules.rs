@@ -8,10 +8,7 @@ use raftdeck_jobs::{
     ScheduleRefusal, ScheduleState, SetSchedule, Zone,
 };
 use raftdeck_raft::Index;
-use raftdeck_shared::{
-    cluster::ClusterFile,
-    wire::{self, change_schedule_request::Change},
-};
+use raftdeck_shared::wire::{self, change_schedule_request::Change};
 use tonic::Status;
 
 use super::{
@@ -28,11 +25,11 @@ const CATCH_UP_MS_DEFAULT: u64 = 60 * 60 * 1000;
 const READ_AT_ONCE: usize = 500;
 
 impl Serve for wire::SetScheduleRequest {
-    fn into_op(self, cluster: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         let schedule = self.schedule.ok_or_else(|| Status::invalid_argument("the request has no schedule"))?;
         let job = schedule.job.ok_or_else(|| Status::invalid_argument("the schedule has no job"))?;
         if has_options(&job) {
-            let message = "the job of a schedule can have no key and wait for nothing; to keep jobs apart, set overlap";
+            let message = "the job of a schedule can have no key, label, batch or expiry and wait for nothing; to keep jobs apart, set overlap";
             return Err(Status::invalid_argument(message));
         }
         Ok(Op::SetSchedule(SetSchedule {
@@ -42,7 +39,7 @@ impl Serve for wire::SetScheduleRequest {
                 expression: schedule.cron,
                 zone: zone(&schedule.time_zone)?,
                 clock_change: choice(&schedule.clock_change)?,
-                job: new_job(job, cluster)?,
+                job: new_job(job)?,
                 overlap: choice(&schedule.overlap)?,
                 catch_up: choice(&schedule.catch_up)?,
                 catch_up_ms: schedule.catch_up_ms.unwrap_or(CATCH_UP_MS_DEFAULT),
@@ -60,7 +57,7 @@ impl Serve for wire::SetScheduleRequest {
 }
 
 impl Serve for wire::ChangeScheduleRequest {
-    fn into_op(self, _: &ClusterFile) -> Result<Op, Status> {
+    fn into_op(self) -> Result<Op, Status> {
         let change = match self.change {
             Some(Change::Pause(note)) => ScheduleChange::Pause { note },
             Some(Change::Resume(_)) => ScheduleChange::Resume,
@@ -193,7 +190,7 @@ mod tests {
 
     fn refusal(schedule: wire::Schedule) -> String {
         let request = wire::SetScheduleRequest { schedule: Some(schedule), replace: false, session: None };
-        let op = request.into_op(&ClusterFile::default());
+        let op = request.into_op();
         op.expect_err("refused").message().to_owned()
     }
 

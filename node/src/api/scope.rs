@@ -24,6 +24,7 @@ fn confine_to_queues(op: &mut Op, principal: &Principal) -> Result<(), Status> {
     let check = |queue: &str| check_queue(queue, principal);
     match op {
         Op::Submit(submit) => submit.jobs.iter().try_for_each(|job| check(&job.queue)),
+        Op::SubmitWith(submit) if !submit.fences().is_empty() => Err(principal.beyond_queues("use locks")),
         Op::SubmitWith(submit) => submit.jobs.iter().try_for_each(|(job, _)| check(&job.queue)),
         Op::Claim(claim) if claim.queues.is_empty() => {
             claim.queues.extend(own.iter().cloned());
@@ -34,9 +35,10 @@ fn confine_to_queues(op: &mut Op, principal: &Principal) -> Result<(), Status> {
         Op::SetLimits(set) => check(&set.queue),
         Op::Purge(purge) => check(purge.queue.as_deref().unwrap_or_default()),
         // A lease stems from a claim that was checked.
-        Op::OpenSession | Op::Heartbeat(_) | Op::Ack(_) | Op::Fail(_) | Op::Release(_) => Ok(()),
+        Op::Heartbeat(_) | Op::Ack(_) | Op::Fail(_) | Op::Release(_) | Op::Snooze(_) | Op::Report(_) => Ok(()),
+        Op::OpenSession | Op::Register(_) => Ok(()),
         // `JobsService::carry_out` reads the job and checks its queue.
-        Op::Cancel(_) | Op::Retry(_) => Ok(()),
+        Op::Cancel(_) | Op::Retry(_) | Op::ChangeJob(_) => Ok(()),
         other => Err(principal.beyond_queues(&other.to_string())),
     }
 }

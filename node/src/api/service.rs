@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_shared::cluster::ClusterFile;
 use tokio_rusqlite::Connection;
 use tonic::Status;
 
@@ -35,10 +34,6 @@ pub(super) struct JobsService {
 }
 
 impl JobsService {
-    pub(super) fn cluster(&self) -> &ClusterFile {
-        &self.view.cluster
-    }
-
     pub(super) fn handle(&self) -> &Handle {
         &self.view.handle
     }

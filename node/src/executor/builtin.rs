@@ -3,14 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raftdeck_shared::wire;
-use tokio::time::sleep;
-
-use super::{
-    lease::Lease,
-    outcome::{Outcome, expiry},
-    output::Tail,
-};
+use raftdeck_shared::worker::{Job, JobError, Outcome};
 
 /// Longest sleep: a day.
 const SLEEP_MS_MAX: u64 = 24 * 60 * 60 * 1000;
@@ -18,58 +11,19 @@ const SLEEP_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 /// Length of a sleep without a payload.
 const SLEEP_MS_DEFAULT: u64 = 1000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BuiltIn {
-    /// Returns its payload; if that is too long, the end of it, as with the output of a program.
-    Echo,
-    /// Fails, with its payload as the error.
-    Fail,
-    /// Sleeps for the number of milliseconds in its payload.
-    Sleep,
+/// Fails, with the payload as the error.
+pub(super) async fn fail(job: Job) -> Outcome {
+    match String::from_utf8_lossy(&job.payload).trim() {
+        "" => Err("failed on request".into()),
+        text => Err(text.into()),
+    }
 }
 
-impl BuiltIn {
-    pub(super) fn named(name: &str) -> Option<BuiltIn> {
-        match name {
-            "echo" => Some(BuiltIn::Echo),
-            "fail" => Some(BuiltIn::Fail),
-            "sleep" => Some(BuiltIn::Sleep),
-            _ => None,
-        }
-    }
-
-    /// Runs until the handler is done, the time limit has passed, or the job has to stop.
-    pub(super) async fn run(
-        self,
-        job: &wire::ClaimedJob,
-        limit: Option<Duration>,
-        output_bytes_max: usize,
-        lease: &mut Lease,
-    ) -> Outcome {
-        tokio::select! {
-            biased;
-            outcome = self.outcome(&job.payload, output_bytes_max) => outcome,
-            stop = lease.stopped() => Outcome::Stopped(stop),
-            limit = expiry(limit) => Outcome::timed_out(limit),
-        }
-    }
-
-    async fn outcome(self, payload: &Bytes, output_bytes_max: usize) -> Outcome {
-        match self {
-            BuiltIn::Echo => Outcome::Done(Tail::of(payload, output_bytes_max)),
-            BuiltIn::Fail => match String::from_utf8_lossy(payload).trim() {
-                "" => Outcome::retryable("failed on request"),
-                text => Outcome::retryable(text),
-            },
-            BuiltIn::Sleep => match sleep_ms(payload) {
-                Ok(ms) => {
-                    sleep(Duration::from_millis(ms)).await;
-                    Outcome::Done(format!("slept {ms} ms").into())
-                }
-                Err(error) => Outcome::Failed { error, retry: false },
-            },
-        }
-    }
+/// Sleeps for the number of milliseconds in the payload.
+pub(super) async fn sleep(job: Job) -> Outcome {
+    let ms = sleep_ms(&job.payload).map_err(JobError::Discard)?;
+    tokio::time::sleep(Duration::from_millis(ms)).await;
+    Ok(format!("slept {ms} ms").into())
 }
 
 fn sleep_ms(payload: &Bytes) -> Result<u64, String> {
@@ -86,15 +40,7 @@ fn sleep_ms(payload: &Bytes) -> Result<u64, String> {
 
 #[cfg(test)]
 mod tests {
-    use raftdeck_shared::cluster::BUILT_IN_HANDLERS;
-
     use super::*;
-
-    #[test]
-    fn every_built_in_name_has_a_handler() {
-        assert!(BUILT_IN_HANDLERS.iter().all(|name| BuiltIn::named(name).is_some()));
-        assert_eq!(BuiltIn::named("count"), None);
-    }
 
     #[test]
     fn a_sleep_is_a_number_of_milliseconds_up_to_a_day() {

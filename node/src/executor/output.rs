@@ -31,7 +31,7 @@ impl Tail {
         }
     }
 
-    fn push(&mut self, bytes: &[u8]) {
+    pub(super) fn push(&mut self, bytes: &[u8]) {
         self.seen_bytes += bytes.len() as u64;
         self.kept.extend(bytes);
         let excess = self.kept.len().saturating_sub(self.bytes_max);

@@ -9,6 +9,7 @@
 //! | `JOB_ID`, `ATTEMPT`, `QUEUE` | of the job |
 //! | `FENCE_TOKEN` | grows with each attempt: a store that keeps the greatest can refuse an older one |
 //! | `DEADLINE` | end of the lease when the job was claimed, in unix ms by the cluster's clock; renewals extend it |
+//! | `STEP_name` | the value of each step that an earlier attempt has finished |
 //!
 //! A program is looked up in `PATH`. One named with a slash should be an absolute path, since the working directory is
 //! empty.
@@ -16,9 +17,12 @@
 //! Exit code 0 is success, and stdout the result. Codes 100 to 109 fail the job without a retry, all others with one. The
 //! last line of stderr becomes part of the error.
 //!
+//! Lines of stderr are the log of the job, except for `::progress DONE/TOTAL` and `::step NAME [VALUE]`.
+//!
 //! # Laws
 //!
-//! - The program leads a process group, and no process of that group is left when [`run`] ends or is dropped.
+//! - The program leads a process group, and no process of that group is left when [`run`] ends or is dropped, or
+//!   when the node dies.
 //! - stdin is written while the output is read, so the program and the node never wait for each other; a program need not
 //!   read its payload.
 //! - Output costs bounded memory, and a pipe that a process outside the group keeps open costs bounded time.
@@ -40,24 +44,30 @@ use futures_util::{
     FutureExt as _,
     future::{Either, FusedFuture, select},
 };
-use raftdeck_shared::{cluster::Handler, wire};
+use raftdeck_jobs::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
+use raftdeck_shared::{
+    cluster::Handler,
+    wire,
+    worker::{Job, JobError, Outcome},
+};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
-    io::AsyncWriteExt as _,
-    process::{Child, ChildStdin, Command},
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    process::{Child, ChildStderr, ChildStdin, Command},
     time::timeout,
 };
 use tracing::warn;
 
 use super::{
-    lease::{Lease, Stop},
-    outcome::{Outcome, expiry},
     output::Tail,
     sandbox::{self, Account},
 };
 
 /// Bytes kept of stderr.
 const STDERR_BYTES_MAX: usize = 4096;
+
+/// Longest line of stderr. A step that is cut here is too large for the cluster, so none is recorded in part.
+const LINE_BYTES_MAX: u64 = 2 * STEP_BYTES_MAX as u64;
 
 /// Time to read the rest of the output when the process group has ended.
 const DRAIN_MAX: Duration = Duration::from_millis(500);
@@ -68,83 +78,52 @@ const EXIT_NON_RETRYABLE: std::ops::RangeInclusive<i32> = 100..=109;
 /// The search path if the node was started without one.
 const PATH_DEFAULT: &str = "/usr/local/bin:/usr/bin:/bin";
 
-/// Why the wait for a program ended.
-enum End {
-    Exited(io::Result<ExitStatus>),
-    Stopped(Stop),
-    TimedOut(Duration),
-}
-
 /// Runs a program until it exits, the time limit has passed, or the job has to stop.
-pub(super) async fn run(
-    handler: &Handler,
-    folder: &Path,
-    job: &wire::ClaimedJob,
-    limit: Option<Duration>,
-    output_bytes_max: usize,
-    lease: &mut Lease,
-) -> Outcome {
+pub(super) async fn run(handler: &Handler, folder: &Path, job: &Job, output_bytes_max: usize) -> Outcome {
     let argv = sandbox::command_line(handler);
-    let [program, arguments @ ..] = &argv[..] else {
-        return Outcome::retryable(format!("handler {:?} has no program", job.handler));
-    };
-    let account = match handler.user.as_deref().map(Account::find).transpose() {
-        Ok(account) => account,
-        Err(error) => return Outcome::retryable(error),
-    };
-    let scratch = match Scratch::create(folder, job, account) {
-        Ok(scratch) => scratch,
-        Err(error) => return Outcome::retryable(format!("no working directory: {error}")),
-    };
+    let (program, arguments) = argv.split_first().ok_or("the handler has no program")?;
+    let account = handler.user.as_deref().map(Account::find).transpose()?;
+    let scratch = Scratch::create(folder, job, account).map_err(|error| format!("no working directory: {error}"))?;
     let mut command = Command::new(program);
     command.args(arguments).current_dir(&scratch.path).process_group(0);
     if let Some(Account { uid, gid }) = account {
         command.uid(uid).gid(gid);
     }
     command.env_clear().envs(environment(job));
+    for step in &job.steps {
+        command.env(format!("STEP_{}", step.name), String::from_utf8_lossy(&step.value).replace('\0', ""));
+    }
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let outcome = match command.spawn() {
-        Ok(child) => supervise(child, &job.payload, limit, output_bytes_max, lease).await,
+        Ok(child) => supervise(child, job, handler.timeout_ms, output_bytes_max).await,
         // Retryable: another node may have the program.
-        Err(error) => Outcome::retryable(format!("program {program:?}: {error}")),
+        Err(error) => Err(format!("program {program:?}: {error}").into()),
     };
     scratch.remove().await;
     outcome
 }
 
 /// Feeds a program and reads its output until it has ended, or has to end. Then ends its process group.
-async fn supervise(
-    mut child: Child,
-    payload: &Bytes,
-    limit: Option<Duration>,
-    output_bytes_max: usize,
-    lease: &mut Lease,
-) -> Outcome {
+async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, output_bytes_max: usize) -> Outcome {
     let group = Group::led_by(&child);
     let (mut stdout, mut stderr) = (Tail::new(output_bytes_max), Tail::new(STDERR_BYTES_MAX));
     let end = {
         let pipes = "stdin, stdout and stderr are piped";
-        let feeding = feed(child.stdin.take().expect(pipes), payload);
+        let feeding = feed(child.stdin.take().expect(pipes), &job.payload);
         let reading_out = stdout.read_from(child.stdout.take().expect(pipes));
-        let reading_err = stderr.read_from(child.stderr.take().expect(pipes));
+        let reading_err = read_log(child.stderr.take().expect(pipes), job, &mut stderr);
         let mut pipes_io = pin!(async { tokio::join!(feeding, reading_out, reading_err) }.fuse());
 
         let end = async {
             tokio::select! {
                 biased;
-                status = child.wait() => End::Exited(status),
-                stop = lease.stopped() => End::Stopped(stop),
-                limit = expiry(limit) => End::TimedOut(limit),
+                status = child.wait() => Ok(status),
+                error = job.interrupted(timeout_ms) => Err(error),
             }
         };
         let end = poll_beside(pipes_io.as_mut(), end).await;
-        let grace = match end {
-            End::Exited(_) => None,
-            End::Stopped(stop) => Some(lease.grace(Some(stop))),
-            End::TimedOut(_) => Some(lease.grace(None)),
-        };
-        if let Some(grace) = grace {
-            poll_beside(pipes_io.as_mut(), group.end(&mut child, grace)).await;
+        if end.is_err() {
+            poll_beside(pipes_io.as_mut(), group.end(&mut child, job.grace())).await;
         }
         // Kills the processes that the program has left in its group, which closes the pipes.
         drop(group);
@@ -153,26 +132,54 @@ async fn supervise(
         }
         end
     };
-    match end {
-        End::Exited(Ok(status)) => outcome(status, stdout, &stderr),
-        End::Exited(Err(error)) => Outcome::retryable(format!("cannot wait for the program: {error}")),
-        End::Stopped(stop) => Outcome::Stopped(stop),
-        End::TimedOut(limit) => Outcome::timed_out(limit),
-    }
+    let status = end?.map_err(|error| format!("cannot wait for the program: {error}"))?;
+    outcome(status, stdout, &stderr)
 }
 
 /// The outcome that an exit status means.
 fn outcome(status: ExitStatus, stdout: Tail, stderr: &Tail) -> Outcome {
-    match status.code() {
-        Some(0) => Outcome::Done(stdout.into_bytes()),
-        Some(code) => {
-            let why = stderr.last_line().map(|line| format!(": {line}")).unwrap_or_default();
-            Outcome::Failed { error: format!("exit {code}{why}"), retry: !EXIT_NON_RETRYABLE.contains(&code) }
+    let why = stderr.last_line().map(|line| format!(": {line}")).unwrap_or_default();
+    match (status.code(), status.signal()) {
+        (Some(0), _) => Ok(stdout.into_bytes()),
+        (Some(code), _) if EXIT_NON_RETRYABLE.contains(&code) => Err(JobError::Discard(format!("exit {code}{why}"))),
+        (Some(code), _) => Err(format!("exit {code}{why}").into()),
+        (None, Some(signal)) => Err(format!("killed by signal {signal}").into()),
+        (None, None) => Err(status.into()),
+    }
+}
+
+/// Turns the lines of stderr into the steps, the progress and the log of the job. A very long line counts as several.
+async fn read_log(stderr: ChildStderr, job: &Job, tail: &mut Tail) {
+    let (mut stderr, mut bytes) = (BufReader::new(stderr), Vec::new());
+    let fraction =
+        |text: &str| text.split_once('/').and_then(|(done, total)| done.parse().ok().zip(total.parse().ok()));
+    while let Ok(1..) = (&mut stderr).take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes).await {
+        let line = String::from_utf8_lossy(bytes.trim_ascii_end());
+        if let Some((done, total)) = line.strip_prefix("::progress ").and_then(fraction) {
+            job.progress(done, total);
+        } else if let Some(step) = line.strip_prefix("::step ") {
+            finish_step(job, step);
+        } else {
+            job.log(&line);
+            tail.push(&bytes);
         }
-        None => match status.signal() {
-            Some(signal) => Outcome::retryable(format!("killed by signal {signal}")),
-            None => Outcome::retryable(status.to_string()),
-        },
+        bytes.clear();
+        // One read may bring thousands of lines, and this thread also sends heartbeats.
+        tokio::task::consume_budget().await;
+    }
+}
+
+/// Records `NAME [VALUE]`. The name must be one that a shell keeps in its environment.
+fn finish_step(job: &Job, step: &str) {
+    let (name, value) = step.split_once(' ').unwrap_or((step, ""));
+    if !(1..=NAME_BYTES_MAX).contains(&name.len())
+        || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    {
+        job.log(&format!("step name is {name:?}, expected up to {NAME_BYTES_MAX} of a-z A-Z 0-9 _"));
+    } else if step.len() > STEP_BYTES_MAX {
+        job.log(&format!("step {name} is {} bytes, the limit is {STEP_BYTES_MAX}", step.len()));
+    } else {
+        job.finish_step(name, value.to_owned().into());
     }
 }
 
@@ -205,12 +212,20 @@ fn environment(job: &wire::ClaimedJob) -> [(&'static str, String); 7] {
 ///
 /// The system does not reuse the number of a group that has a member. Between the end of the last member and the drop are
 /// microseconds, in which it would have to use up all other process numbers for a foreign group to be killed.
-struct Group(Pid);
+struct Group {
+    id: Pid,
+    /// A member of the group that kills it when a pipe from the node closes, however the node has died. It needs `/bin/sh`. A
+    /// container without that ends all its processes with the node anyway.
+    _watchdog: Option<Child>,
+}
 
 impl Group {
     fn led_by(child: &Child) -> Group {
-        let pid = child.id().and_then(|pid| Pid::from_raw(pid as i32));
-        Group(pid.expect("a child that was not waited for has a process id"))
+        let id = child.id().expect("a child that was not waited for has a process id").cast_signed();
+        let mut watchdog = Command::new("/bin/sh");
+        watchdog.args(["-c", "trap '' TERM HUP INT; read _; kill -KILL 0"]).env_clear().process_group(id);
+        watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        Group { id: Pid::from_raw(id).expect("a process id is positive"), _watchdog: watchdog.spawn().ok() }
     }
 
     /// Sends TERM, and KILL if the program has not ended after `grace`. Returns when it has ended.
@@ -224,7 +239,7 @@ impl Group {
 
     fn signal(&self, signal: Signal) {
         // Fails if the group is empty, as it should be, or if its programs run as another user, which cannot be helped.
-        let _ = kill_process_group(self.0, signal);
+        let _ = kill_process_group(self.id, signal);
     }
 }
 

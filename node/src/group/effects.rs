@@ -45,6 +45,8 @@ pub enum Refused {
     /// It is impossible in the current state, or was tried and failed.
     #[error("{0}")]
     NotNow(String),
+    #[error("{0}")]
+    Invalid(String),
     #[error("the lease of job {job} belongs to another user")]
     ForeignLease { job: u64 },
     #[error("{0} runs an older release, which does not know this operation; upgrade it first")]

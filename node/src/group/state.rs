@@ -6,8 +6,8 @@
 use std::fmt;
 
 use raftdeck_access::Users;
-use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError};
-use raftdeck_keys::Keys;
+use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, SubmitRefusal};
+use raftdeck_keys::{Keys, Span};
 use raftdeck_machine::{
     Admission, At, DecodeError, Operation, Persisted, Service, SessionOwner, SessionReply, decode, encode,
 };
@@ -28,7 +28,10 @@ const KEYS: u8 = 127;
 const USERS: u8 = 126;
 
 /// The newest format of log entries that this release reads. A release that adds operations raises it, see [`Op::format`].
-pub const LOG_FORMAT: u32 = 1;
+pub const LOG_FORMAT: u32 = 2;
+
+/// Most holders and waiters of a lock among which a fence looks for its token.
+const LOCK_KEYS_MAX: usize = 10_000;
 
 /// What the replicas of a group agree on.
 #[derive(Clone, Debug, Default)]
@@ -202,6 +205,17 @@ impl Applied<Reply> {
     }
 }
 
+impl State {
+    /// Refuses a submit whose sender has lost its lock. A holder has a key below the name of the lock until then, and its
+    /// token is the revision that created this key.
+    fn fenced(&self, op: &raftdeck_jobs::Op, at: At) -> Option<SubmitRefusal> {
+        let raftdeck_jobs::Op::SubmitWith(submit) = op else { return None };
+        let (lock, token) = submit.fences().pop_first().filter(|_| !submit.is_repeat(&self.jobs, at.now_ms))?;
+        let is_held = self.keys.has_created(&Span::prefix(format!("{lock}/")), token, LOCK_KEYS_MAX);
+        (!is_held).then(|| SubmitRefusal::Fenced { lock: lock.clone(), token })
+    }
+}
+
 impl Service for State {
     type Op = Op;
     type Reply = Reply;
@@ -216,7 +230,10 @@ impl Service for State {
                 if matches!(op, raftdeck_jobs::Op::Tick) {
                     self.keys.tick(at);
                 }
-                Reply::Jobs(self.jobs.apply(op, at, events))
+                Reply::Jobs(match self.fenced(op, at) {
+                    Some(refusal) => raftdeck_jobs::Reply::Submitted(Err(refusal)),
+                    None => self.jobs.apply(op, at, events),
+                })
             }
             Op::Keys(op) => Reply::Keys(Box::new(self.keys.apply(op, at))),
             Op::Users(op) => Reply::Users(Box::new(self.users.apply(op, at))),

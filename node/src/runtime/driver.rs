@@ -11,7 +11,10 @@
 use std::{collections::HashMap, future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use raftdeck_raft::{Index, RoleKind, Term, Write};
-use raftdeck_shared::wire::{ClockCompared, observation::What};
+use raftdeck_shared::{
+    cluster::ClusterFile,
+    wire::{ClockCompared, observation::What},
+};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, MissedTickBehavior, interval, timeout},
@@ -91,8 +94,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// A driver for a replica whose state database has everything up to `persisted`. It ticks every `tick`. If more
-    /// than `sleep` passes between two ticks, the other nodes may have elected another leader meanwhile.
+    /// A driver for a replica whose state database has everything up to `persisted`.
     #[must_use]
     pub fn new(
         replica: Replica,
@@ -100,9 +102,10 @@ impl Driver {
         disk: Disk,
         outbox: Outbox,
         (observer, faults): (Arc<Observer>, Arc<Faults>),
-        (tick, sleep): (Duration, Duration),
+        cluster: Arc<ClusterFile>,
         persisted: Index,
     ) -> Driver {
+        let [tick, sleep] = [cluster.timing.tick_ms, cluster.timing.election_min_ms].map(Duration::from_millis);
         let snapshots = Snapshots::new(&disk);
         inbox.users.send_replace(replica.machine().service().users.clone());
         Driver {
@@ -118,7 +121,7 @@ impl Driver {
             callers: HashMap::new(),
             control_callers: HashMap::new(),
             last_ticket: 0,
-            guard: Guard::default(),
+            guard: Guard { cluster, formats: Default::default() },
             deferred: Vec::new(),
             leaderless_since: None,
             collected: Vec::new(),

@@ -1,13 +1,22 @@
-//! Keeps operations out of the log that a member cannot read, or that use the lease of another user.
+//! Keeps operations out of the log that a member cannot read, that use the lease of another user, or that name
+//! an unknown handler.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use raftdeck_raft::{NodeId, RoleKind};
+use raftdeck_raft::{Index, NodeId, RoleKind};
+use raftdeck_shared::cluster::{BUILT_IN_HANDLERS, ClusterFile};
 
 use crate::group::{Op, Refused, Replica};
 
-#[derive(Debug, Default)]
+/// Most registered handlers that an error lists.
+const LISTED_MAX: usize = 20;
+
+#[derive(Debug)]
 pub(super) struct Guard {
+    pub(super) cluster: Arc<ClusterFile>,
     /// The newest format of log entries that each peer reads, as of its last connection.
     pub(super) formats: BTreeMap<NodeId, u32>,
 }
@@ -16,11 +25,28 @@ impl Guard {
     /// Checks an operation before the replica gets it.
     pub(super) fn check(&self, replica: &Replica, op: &Op, user: Option<&str>) -> Result<(), Refused> {
         let checked = self.check_format(replica, op).and_then(|()| check_leases(replica, op, user));
+        let checked = checked.and_then(|()| self.check_handlers(replica, op));
         // A follower may be behind, so the leader has the last word.
         let raft = replica.raft();
         checked.map_err(|why| {
             if raft.role() == RoleKind::Leader { why } else { Refused::NotLeader { leader: raft.leader() } }
         })
+    }
+
+    /// A job with a mistyped handler would wait forever.
+    fn check_handlers(&self, replica: &Replica, op: &Op) -> Result<(), Refused> {
+        let (raft, machine) = (replica.raft(), replica.machine());
+        let jobs = &machine.service().jobs;
+        let mut handlers = op.as_jobs().into_iter().flat_map(|op| op.new_jobs()).map(|job| &job.handler);
+        let Some(name) = handlers.find(|name| !self.cluster.knows_handler(name) && !jobs.has_handler(name)) else {
+            return Ok(());
+        };
+        if raft.log().term_at(Index(machine.applied())) != Some(raft.term()) {
+            return Err(Refused::AskAgain("the new leader does not know all handlers yet".into()));
+        }
+        let declared = self.cluster.handlers.keys().map(String::as_str).chain(BUILT_IN_HANDLERS);
+        let known = Vec::from_iter(BTreeSet::from_iter(declared.chain(jobs.handlers().take(LISTED_MAX)))).join(", ");
+        Err(Refused::Invalid(format!("there is no handler {name:?}; the cluster file and the workers have {known}")))
     }
 
     /// An older member would refuse the entry and all later ones. If such members are a majority, the cluster would stop.

@@ -22,6 +22,12 @@ const COMPLETED: u8 = JobState::Completed.number();
 /// Most finished jobs that are looked at in one go, because a write may wait meanwhile.
 const LOOKED_AT_MAX: usize = 2_000;
 
+/// The first byte of a compressed record. Others begin with their format version.
+const COMPRESSED: u8 = 0xC1;
+
+/// Smaller records save too little for the time that it takes.
+const COMPRESSED_FROM_BYTES: usize = 1024;
+
 /// Which jobs a list contains. An empty field matches every job.
 #[derive(Clone, Debug, Default)]
 pub struct JobFilter {
@@ -161,7 +167,7 @@ fn write_jobs(tx: &Connection, jobs: &[Arc<Job>]) -> rusqlite::Result<()> {
     let mut live_gone = tx.prepare_cached("delete from live where id = ?")?;
     let mut finished_row = tx.prepare_cached("insert or replace into finished values (?, ?, ?, ?, ?, ?)")?;
     for job in jobs {
-        let (id, record) = (job.id.0.cast_signed(), job.encode());
+        let (id, record) = (job.id.0.cast_signed(), compress(job.encode()));
         let crc = crc32fast::hash(&record);
         if job.state.is_final() {
             live_gone.execute([id])?;
@@ -286,11 +292,50 @@ pub(super) fn count_discarded(conn: &Connection, limit: u32) -> Result<u64, Stor
     count.map(i64::cast_unsigned).map_err(StorageError::sqlite(STATE))
 }
 
+/// Compresses a large record, if that saves an eighth of it.
+fn compress(record: Vec<u8>) -> Vec<u8> {
+    let compressed = (record.len() >= COMPRESSED_FROM_BYTES).then(|| lz4_flex::block::compress_prepend_size(&record));
+    match compressed {
+        Some(compressed) if compressed.len() < record.len() / 8 * 7 => [&[COMPRESSED], &compressed[..]].concat(),
+        _ => record,
+    }
+}
+
 fn read_job(row: &Row<'_>) -> Result<Job, StorageError> {
-    let record: Vec<u8> = row.get(0).map_err(StorageError::sqlite(STATE))?;
+    let mut record: Vec<u8> = row.get(0).map_err(StorageError::sqlite(STATE))?;
     let crc: u32 = row.get(1).map_err(StorageError::sqlite(STATE))?;
     if crc != crc32fast::hash(&record) {
         return Err(StorageError::Damaged(format!("{STATE}: a job's record does not match its checksum")));
     }
+    if let [COMPRESSED, compressed @ ..] = &record[..] {
+        record = lz4_flex::block::decompress_size_prepended(compressed)
+            .map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
+    }
     Job::decode(&record).map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_jobs::{Command, Machine, NewJob, Op, Submit};
+
+    use super::*;
+
+    #[test]
+    fn only_records_that_shrink_are_compressed() {
+        let mut noise = vec![0; 10_000];
+        blake3::Hasher::new().finalize_xof().fill(&mut noise);
+        let jobs =
+            [b"0123456789".repeat(1000), noise].map(|payload| NewJob { payload: payload.into(), ..NewJob::default() });
+        let (mut machine, conn) = (Machine::new(), Connection::open_in_memory().unwrap());
+        machine.apply(1, &Command::of(1, Op::Submit(Submit { jobs: jobs.into() }), None));
+        let records = machine.take_changes().records;
+        make_tables(&conn).unwrap();
+        write(&conn, &records).unwrap();
+        let bytes = |id: u32| {
+            conn.query_row("select length(record) from live where id = ?", [id], |row| row.get::<_, u32>(0)).unwrap()
+        };
+        assert!(bytes(1) < 200, "{}", bytes(1));
+        assert_eq!(bytes(2) as usize, records.jobs[1].encode().len());
+        assert_eq!(read_live(&conn).unwrap(), records.jobs);
+    }
 }

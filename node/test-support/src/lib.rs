@@ -121,6 +121,10 @@ macro_rules! serve_and_forward {
                 self.0.schedules(request.into_inner()).await.map(Response::new)
             }
 
+            async fn workers(&self, _: Request<wire::WorkersRequest>) -> Result<Response<wire::WorkersReply>, Status> {
+                Err(not_scripted())
+            }
+
             type CallsStream = ReceiverStream<Result<wire::AnswerFrame, Status>>;
 
             async fn calls(

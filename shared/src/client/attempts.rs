@@ -211,6 +211,15 @@ impl Attempts<'_> {
                     Repeat::Forbidden => Err(Failed::Final(ClientError::Unknown(self.last.clone()))),
                 }
             }
+            // The node has not looked at the session, so it says nothing about the earlier attempt.
+            Verdict::Refused
+                if self.maybe_done && matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) =>
+            {
+                Err(Failed::Final(ClientError::Unknown(format!(
+                    "an attempt got no reply, and the next was refused by {}",
+                    self.last
+                ))))
+            }
             Verdict::Refused => Err(Failed::Final(ClientError::refused(status))),
         }
     }

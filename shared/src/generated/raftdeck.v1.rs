@@ -671,7 +671,7 @@ pub struct Call {
     pub number: u64,
     #[prost(
         oneof = "call::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 30"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 30"
     )]
     pub request: ::core::option::Option<call::Request>,
 }
@@ -711,6 +711,14 @@ pub mod call {
         Event(super::EventRequest),
         #[prost(message, tag = "23")]
         SetLimits(super::SetLimitsRequest),
+        #[prost(message, tag = "24")]
+        Report(super::ReportRequest),
+        #[prost(message, tag = "25")]
+        Register(super::RegisterRequest),
+        #[prost(message, tag = "26")]
+        Quiet(super::QuietRequest),
+        #[prost(message, tag = "27")]
+        ChangeJob(super::ChangeJobRequest),
         #[prost(message, tag = "30")]
         Keys(super::KeysRequest),
     }
@@ -721,7 +729,7 @@ pub struct Answer {
     pub number: u64,
     #[prost(
         oneof = "answer::Outcome",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 30, 15"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 30, 15"
     )]
     pub outcome: ::core::option::Option<answer::Outcome>,
 }
@@ -761,6 +769,14 @@ pub mod answer {
         Event(super::EventReply),
         #[prost(message, tag = "23")]
         SetLimits(super::SetLimitsReply),
+        #[prost(message, tag = "24")]
+        Report(super::ReportReply),
+        #[prost(message, tag = "25")]
+        Register(super::WorkerReply),
+        #[prost(message, tag = "26")]
+        Quiet(super::WorkerReply),
+        #[prost(message, tag = "27")]
+        ChangeJob(super::ChangeJobReply),
         #[prost(message, tag = "30")]
         Keys(super::KeysReply),
         #[prost(message, tag = "15")]
@@ -853,7 +869,7 @@ pub struct NewJob {
     pub idempotency_key: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "11")]
     pub unique: ::core::option::Option<Unique>,
-    /// waits until these jobs have finished
+    /// waits until these jobs or batches have finished
     #[prost(message, repeated, tag = "12")]
     pub after: ::prost::alloc::vec::Vec<After>,
     /// waits until each of these has happened
@@ -862,6 +878,32 @@ pub struct NewJob {
     /// jobs of a queue with the same key run one at a time, in their order
     #[prost(string, tag = "14")]
     pub key: ::prost::alloc::string::String,
+    /// 1 to 1000: its key takes turns with the other keys of the queue, in this proportion
+    #[prost(uint32, optional, tag = "15")]
+    pub weight: ::core::option::Option<u32>,
+    /// is discarded unless it starts within this time after the submit
+    #[prost(uint64, optional, tag = "16")]
+    pub expires_ms: ::core::option::Option<u64>,
+    /// runs only on a worker with these labels
+    #[prost(string, repeated, tag = "17")]
+    pub needs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// belongs to this batch of its queue
+    #[prost(string, tag = "18")]
+    pub batch: ::prost::alloc::string::String,
+    /// waits until it is unsuspended
+    #[prost(bool, tag = "19")]
+    pub suspended: bool,
+    #[prost(message, optional, boxed, tag = "20")]
+    pub fence: ::core::option::Option<::prost::alloc::boxed::Box<Fence>>,
+}
+/// The submit gets OUT_OF_RANGE unless this fencing token still holds the lock, or leads the election.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Fence {
+    #[prost(string, tag = "1")]
+    pub lock: ::prost::alloc::string::String,
+    /// the revision that created the holder's key
+    #[prost(int64, tag = "2")]
+    pub token: i64,
 }
 /// While a job has a key, no other job of its queue gets it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -878,13 +920,17 @@ pub struct Unique {
     #[prost(string, tag = "4")]
     pub if_exists: ::prost::alloc::string::String,
 }
+/// The submit gets OUT_OF_RANGE if the job has finished in a way that would cancel the new one, or too long ago to know.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct After {
     #[prost(uint64, tag = "1")]
     pub job: u64,
-    /// if it does not complete: cancel (default) or run
+    /// if it does not complete: cancel (default), run, or only: run in no other case
     #[prost(string, tag = "2")]
     pub if_failed: ::prost::alloc::string::String,
+    /// instead of a job: all jobs of this batch, in the same queue. Submit them first
+    #[prost(string, tag = "3")]
+    pub batch: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitRequest {
@@ -951,7 +997,7 @@ pub struct ClaimReply {
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClaimedJob {
     #[prost(uint64, tag = "1")]
     pub id: u64,
@@ -977,6 +1023,9 @@ pub struct ClaimedJob {
     /// granted: renew well before
     #[prost(uint64, tag = "10")]
     pub lease_ms: u64,
+    /// that earlier attempts have finished
+    #[prost(message, repeated, tag = "11")]
+    pub steps: ::prost::alloc::vec::Vec<Step>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRef {
@@ -1001,6 +1050,9 @@ pub struct HeartbeatLeasesReply {
     pub renewals: ::prost::alloc::vec::Vec<LeaseRenewal>,
     #[prost(uint64, tag = "2")]
     pub index: u64,
+    /// the worker gets no new jobs
+    #[prost(bool, tag = "3")]
+    pub quiet: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRenewal {
@@ -1060,6 +1112,139 @@ pub struct ReleaseRequest {
     pub leases: ::prost::alloc::vec::Vec<LeaseRef>,
     #[prost(message, optional, tag = "2")]
     pub session: ::core::option::Option<SessionCall>,
+    /// snoozes the jobs for this long; 0: they are available at once
+    #[prost(uint64, tag = "3")]
+    pub delay_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportRequest {
+    #[prost(message, optional, tag = "1")]
+    pub lease: ::core::option::Option<LeaseRef>,
+    /// what is new since the last report
+    #[prost(message, optional, tag = "2")]
+    pub progress: ::core::option::Option<Progress>,
+    #[prost(message, optional, tag = "3")]
+    pub session: ::core::option::Option<SessionCall>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportReply {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Progress {
+    /// a job has at most 100, of 64 KiB together; one replaces an earlier one of its name
+    #[prost(message, repeated, tag = "1")]
+    pub steps: ::prost::alloc::vec::Vec<Step>,
+    /// units of work, out of `total`
+    #[prost(uint64, tag = "2")]
+    pub done: u64,
+    /// 0: not stated
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
+    /// at most 20 lines of 256 bytes; a job keeps its last 20
+    #[prost(string, repeated, tag = "4")]
+    pub log: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Step {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegisterRequest {
+    #[prost(string, tag = "1")]
+    pub worker: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub handlers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "3")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// the worker shuts down: its claims get no more jobs, also one that waits already
+    #[prost(bool, tag = "4")]
+    pub stopping: bool,
+    #[prost(message, optional, tag = "5")]
+    pub session: ::core::option::Option<SessionCall>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Label {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// most running jobs that need it; 0: no limit
+    #[prost(uint32, tag = "2")]
+    pub capacity: u32,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuietRequest {
+    #[prost(string, tag = "1")]
+    pub worker: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub quiet: bool,
+    #[prost(message, optional, tag = "3")]
+    pub session: ::core::option::Option<SessionCall>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkerReply {
+    #[prost(bool, tag = "1")]
+    pub quiet: bool,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkersRequest {
+    #[prost(uint64, tag = "1")]
+    pub min_index: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkersReply {
+    /// at most 1000, by name, with 20 handlers each; without those that have stopped
+    #[prost(message, repeated, tag = "1")]
+    pub workers: ::prost::alloc::vec::Vec<Worker>,
+    #[prost(uint64, tag = "2")]
+    pub applied: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Worker {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub handlers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "3")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(bool, tag = "4")]
+    pub quiet: bool,
+    #[prost(bool, tag = "5")]
+    pub stopping: bool,
+    #[prost(uint32, tag = "6")]
+    pub running: u32,
+    #[prost(uint64, tag = "7")]
+    pub seen_at_ms: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeJobRequest {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// suspend, unsuspend, or terminate: cancel at once, without waiting for the worker
+    #[prost(string, tag = "2")]
+    pub change: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub session: ::core::option::Option<SessionCall>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeJobReply {
+    #[prost(enumeration = "JobState", tag = "1")]
+    pub state: i32,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettleReply {
@@ -1382,6 +1567,26 @@ pub struct LimitsReply {
     pub queues: ::prost::alloc::vec::Vec<QueueLimits>,
     #[prost(uint64, tag = "2")]
     pub applied: u64,
+    /// at most 200, out of the first 10,000 keys
+    #[prost(message, repeated, tag = "3")]
+    pub waits: ::prost::alloc::vec::Vec<Wait>,
+}
+/// Available jobs that a limit holds back.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Wait {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// empty: a limit of the whole queue
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub waiting: u64,
+    /// the first job of the key that waits
+    #[prost(uint64, optional, tag = "4")]
+    pub next: ::core::option::Option<u64>,
+    /// up to 5 jobs that take the places; none if the limit is a rate
+    #[prost(uint64, repeated, tag = "5")]
+    pub behind: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRequest {
@@ -1559,6 +1764,47 @@ pub struct Job {
     /// jobs of the queue with the same key run in their order
     #[prost(string, tag = "32")]
     pub key: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "33")]
+    pub weight: ::core::option::Option<u32>,
+    #[prost(uint64, optional, tag = "34")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    #[prost(string, repeated, tag = "35")]
+    pub needs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "36")]
+    pub batch: ::prost::alloc::string::String,
+    /// in a list, without steps and with the last line of the log only
+    #[prost(message, optional, boxed, tag = "37")]
+    pub progress: ::core::option::Option<::prost::alloc::boxed::Box<Progress>>,
+    /// what it waits for, as a tree in pre-order; at most 50. Not in a list
+    #[prost(message, repeated, tag = "38")]
+    pub dependencies: ::prost::alloc::vec::Vec<Dependency>,
+    /// the jobs that wait for it; at most 50. Not in a list
+    #[prost(uint64, repeated, tag = "39")]
+    pub dependents: ::prost::alloc::vec::Vec<u64>,
+}
+/// A job, a batch or an event that a job waits for.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Dependency {
+    /// 0 if the job itself waits for it
+    #[prost(uint32, tag = "1")]
+    pub depth: u32,
+    /// such as "job 17"
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// of a job
+    #[prost(string, tag = "3")]
+    pub handler: ::prost::alloc::string::String,
+    /// of a job
+    #[prost(enumeration = "JobState", tag = "4")]
+    #[serde(with = "job_state")]
+    pub state: i32,
+    /// jobs of a batch, out of `total`
+    #[prost(uint64, tag = "5")]
+    pub finished: u64,
+    #[prost(uint64, tag = "6")]
+    pub total: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -1584,7 +1830,7 @@ pub struct JobsChanged {
     pub index: u64,
     #[prost(
         oneof = "jobs_changed::Event",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 21"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 21, 22, 23"
     )]
     pub event: ::core::option::Option<jobs_changed::Event>,
 }
@@ -1632,6 +1878,10 @@ pub mod jobs_changed {
         /// cancelled, because a job that they waited for did not complete
         #[prost(message, tag = "21")]
         ParentFailed(super::JobIds),
+        #[prost(message, tag = "22")]
+        Suspended(super::JobIds),
+        #[prost(message, tag = "23")]
+        Unsuspended(super::JobIds),
     }
 }
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -1685,6 +1935,8 @@ pub enum JobState {
     Discarded = 7,
     /// waits for other jobs or for events
     Blocked = 8,
+    /// waits until it is unsuspended
+    Suspended = 9,
 }
 impl JobState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1702,6 +1954,7 @@ impl JobState {
             Self::Cancelled => "JOB_STATE_CANCELLED",
             Self::Discarded => "JOB_STATE_DISCARDED",
             Self::Blocked => "JOB_STATE_BLOCKED",
+            Self::Suspended => "JOB_STATE_SUSPENDED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1716,6 +1969,7 @@ impl JobState {
             "JOB_STATE_CANCELLED" => Some(Self::Cancelled),
             "JOB_STATE_DISCARDED" => Some(Self::Discarded),
             "JOB_STATE_BLOCKED" => Some(Self::Blocked),
+            "JOB_STATE_SUSPENDED" => Some(Self::Suspended),
             _ => None,
         }
     }
@@ -1960,8 +2214,7 @@ pub mod jobs_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Fail"));
             self.inner.unary(req, path, codec).await
         }
-        /// Gives jobs back that their worker does not finish, because it stops. They are available at once, and the attempt does
-        /// not count.
+        /// Gives jobs back that their worker does not finish now. The attempt does not count.
         pub async fn release(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseRequest>,
@@ -1978,6 +2231,106 @@ pub mod jobs_client {
             let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Release");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Release"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Records steps, progress and log lines of a running job. A stale lease gets NOT_FOUND.
+        pub async fn report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReportReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Report");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Report"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Registers a worker with its handlers and labels. A worker repeats this every 30 s, and is forgotten after 2 minutes.
+        /// Jobs can then be submitted for its handlers, whether the cluster file has them or not.
+        pub async fn register(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RegisterRequest>,
+        ) -> std::result::Result<tonic::Response<super::WorkerReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Jobs/Register",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Register"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lets a registered worker take no new jobs, or take them again.
+        pub async fn quiet(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QuietRequest>,
+        ) -> std::result::Result<tonic::Response<super::WorkerReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Quiet");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Quiet"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn workers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WorkersRequest>,
+        ) -> std::result::Result<tonic::Response<super::WorkersReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Workers");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Workers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Suspends, unsuspends or terminates a job. A job in the wrong state gets OUT_OF_RANGE.
+        pub async fn change_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::ChangeJobReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Jobs/ChangeJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "ChangeJob"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn cancel(
@@ -2318,12 +2671,36 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::FailRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleReply>, tonic::Status>;
-        /// Gives jobs back that their worker does not finish, because it stops. They are available at once, and the attempt does
-        /// not count.
+        /// Gives jobs back that their worker does not finish now. The attempt does not count.
         async fn release(
             &self,
             request: tonic::Request<super::ReleaseRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleReply>, tonic::Status>;
+        /// Records steps, progress and log lines of a running job. A stale lease gets NOT_FOUND.
+        async fn report(
+            &self,
+            request: tonic::Request<super::ReportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReportReply>, tonic::Status>;
+        /// Registers a worker with its handlers and labels. A worker repeats this every 30 s, and is forgotten after 2 minutes.
+        /// Jobs can then be submitted for its handlers, whether the cluster file has them or not.
+        async fn register(
+            &self,
+            request: tonic::Request<super::RegisterRequest>,
+        ) -> std::result::Result<tonic::Response<super::WorkerReply>, tonic::Status>;
+        /// Lets a registered worker take no new jobs, or take them again.
+        async fn quiet(
+            &self,
+            request: tonic::Request<super::QuietRequest>,
+        ) -> std::result::Result<tonic::Response<super::WorkerReply>, tonic::Status>;
+        async fn workers(
+            &self,
+            request: tonic::Request<super::WorkersRequest>,
+        ) -> std::result::Result<tonic::Response<super::WorkersReply>, tonic::Status>;
+        /// Suspends, unsuspends or terminates a job. A job in the wrong state gets OUT_OF_RANGE.
+        async fn change_job(
+            &self,
+            request: tonic::Request<super::ChangeJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::ChangeJobReply>, tonic::Status>;
         async fn cancel(
             &self,
             request: tonic::Request<super::CancelRequest>,
@@ -2805,6 +3182,221 @@ pub mod jobs_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReleaseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Jobs/Report" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::ReportRequest>
+                    for ReportSvc<T> {
+                        type Response = super::ReportReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::report(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Jobs/Register" => {
+                    #[allow(non_camel_case_types)]
+                    struct RegisterSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::RegisterRequest>
+                    for RegisterSvc<T> {
+                        type Response = super::WorkerReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RegisterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::register(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RegisterSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Jobs/Quiet" => {
+                    #[allow(non_camel_case_types)]
+                    struct QuietSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::QuietRequest>
+                    for QuietSvc<T> {
+                        type Response = super::WorkerReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QuietRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::quiet(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = QuietSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Jobs/Workers" => {
+                    #[allow(non_camel_case_types)]
+                    struct WorkersSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::WorkersRequest>
+                    for WorkersSvc<T> {
+                        type Response = super::WorkersReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WorkersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::workers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WorkersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Jobs/ChangeJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeJobSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::ChangeJobRequest>
+                    for ChangeJobSvc<T> {
+                        type Response = super::ChangeJobReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::change_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeJobSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4532,7 +5124,7 @@ pub struct OperatorRequest {
     pub principal: ::prost::alloc::string::String,
     #[prost(
         oneof = "operator_request::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27"
     )]
     pub request: ::core::option::Option<operator_request::Request>,
 }
@@ -4584,6 +5176,10 @@ pub mod operator_request {
         /// always true
         #[prost(bool, tag = "25")]
         Backup(bool),
+        #[prost(message, tag = "26")]
+        ChangeJob(super::ChangeJobRequest),
+        #[prost(message, tag = "27")]
+        Quiet(super::QuietRequest),
     }
 }
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -17,6 +17,9 @@ pub struct Args {
     /// Payload size in bytes
     #[arg(long, value_name = "BYTES", default_value_t = 200, value_parser = clap::value_parser!(u32).range(0..=PAYLOAD_BYTES_MAX as i64))]
     pub payload: u32,
+    /// w3: spread the jobs over this many keys, each of which runs one job at a time
+    #[arg(long, value_name = "N")]
+    pub keys: Option<std::num::NonZeroUsize>,
     /// Length of the measured window, after one second of warm-up
     #[arg(long, value_name = "S", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=3600))]
     pub seconds: u32,

@@ -33,6 +33,7 @@ pub struct Case {
     pub(crate) repeat: u16,
     pub(crate) handler: String,
     pub(crate) payload_bytes: usize,
+    pub(crate) keys: Option<std::num::NonZeroUsize>,
     pub(crate) window: Duration,
     /// Requests per second in an open loop.
     pub(crate) rate: Option<u32>,

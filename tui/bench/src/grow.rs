@@ -69,6 +69,7 @@ pub(crate) fn tables(args: &Args) -> Result<Vec<Table>, String> {
 /// Returns the case of a row. The value was checked, so it fits its type.
 fn case(args: &Args, growth: Growth, point: u64) -> Case {
     let submits = Case {
+        keys: None,
         nodes: NODES_DEFAULT,
         row: Some((growth, point)),
         workload: Workload::W1,

@@ -41,6 +41,7 @@ mod life;
 mod limits;
 mod memory;
 mod plan;
+mod prefetch;
 mod report;
 mod submit;
 mod tally;

@@ -14,7 +14,7 @@ use std::{
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use raftdeck_shared::{
-    client::{Client, ClientError, Taken},
+    client::{Client, ClientError},
     ids::{JobId, LeaseToken},
     wire::{ClaimedJob, JobState, NewJob},
 };
@@ -26,6 +26,7 @@ use crate::{
     case::Case,
     claim::{LEASE_MS, claim, complete_rest},
     cluster::{self, Cluster},
+    prefetch::{Jobs, Taken},
     tally::Tally,
     turns::Turns,
     window::{Outcome, accepted, ended, watch, window},
@@ -51,6 +52,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 struct Lives {
     epoch: Instant,
     job: NewJob,
+    keys: Option<std::num::NonZeroUsize>,
     /// Permits for unfinished jobs.
     room: Semaphore,
     ledger: Mutex<Ledger>,
@@ -136,6 +138,7 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, depth: u32) -> R
     let lives = Arc::new(Lives {
         epoch: Instant::now(),
         job,
+        keys: case.keys,
         room: Semaphore::new(usize::try_from(depth).unwrap_or(Semaphore::MAX_PERMITS)),
         ledger: Mutex::default(),
         tally: Arc::new(Tally::new(window(case))),
@@ -177,7 +180,8 @@ impl Lives {
         payload.put_u64(u64::try_from((begun - self.epoch).as_micros()).unwrap_or(u64::MAX));
         payload.put_u64(number as u64);
         payload.put_slice(&self.job.payload[STAMP_BYTES..]);
-        NewJob { payload: payload.freeze(), ..self.job.clone() }
+        let key = self.keys.map(|keys| (number % keys).to_string()).unwrap_or_default();
+        NewJob { payload: payload.freeze(), key, ..self.job.clone() }
     }
 
     fn completed(&self, mut payload: Bytes) {
@@ -225,7 +229,7 @@ async fn produce(client: Arc<Client>, lives: Arc<Lives>, turns: Arc<Turns>) {
 
 /// Claims up to [`PREFETCH`] jobs at a time and completes each at once.
 async fn work(client: Arc<Client>, lives: Arc<Lives>) {
-    let mut jobs = client.jobs(claim(&lives.job, PREFETCH, CLAIM_WAIT_MS));
+    let mut jobs = Jobs::claim(&client, claim(&lives.job, PREFETCH, CLAIM_WAIT_MS));
     let mut completing = FuturesUnordered::new();
     while !lives.drained.load(Ordering::Relaxed) {
         tokio::select! {

@@ -55,6 +55,7 @@ pub fn plan(args: &Args, running: bool) -> Result<Plan, String> {
             repeat: repeat.unwrap_or(1),
             handler: args.handler.clone().unwrap_or_else(|| BENCH_HANDLER.to_owned()),
             payload_bytes: args.payload as usize,
+            keys: args.keys,
             window: Duration::from_secs(args.seconds.into()),
             rate: args.rate,
             limits: args.limits,

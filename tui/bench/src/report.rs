@@ -286,6 +286,7 @@ mod tests {
 
     fn case(workload: Workload, load: Load, repeat: u16) -> Case {
         Case {
+            keys: None,
             nodes: 3,
             row: None,
             workload,

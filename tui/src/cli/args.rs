@@ -77,8 +77,10 @@ pub enum Verb {
     Job(ShowArgs),
     /// List queues with job counts
     Queues,
-    /// List queues with limits
+    /// List queues with limits, and which jobs wait for which
     Limits,
+    /// List registered workers with their handlers and labels
+    Workers,
     #[command(flatten)]
     Command(commands::Arguments),
     /// Back up the jobs of a running cluster to a file

@@ -159,7 +159,7 @@ fn holders(keys: &[KeyValue]) -> String {
 
 fn start(command: &[OsString], token: i64) -> Result<Child, Failure> {
     let mut child = Command::new(&command[0]);
-    child.args(&command[1..]).env("RAFTDECK_TOKEN", token.to_string()).kill_on_drop(true);
+    child.args(&command[1..]).env("FENCE_TOKEN", token.to_string()).kill_on_drop(true);
     child.spawn().map_err(|error| format!("{}: {error}", command[0].display()).into())
 }
 

@@ -10,7 +10,7 @@ use crate::{
     commands::selection::{self, JobFilter},
     failure::Failure,
     plain::plain,
-    text::{Table, add_bytes, clock, excerpt, job_error, job_output, job_state, now_ms, span_ms},
+    text::{Table, add_bytes, clock, excerpt, job_details, job_error, job_output, job_state, now_ms, span_ms},
 };
 
 #[derive(Debug, Args)]
@@ -92,13 +92,22 @@ fn whole(job: &wire::Job, applied: u64) -> Value {
     add_bytes(&mut json, "result", job_output(job));
     add_bytes(&mut json, "payload", Some(&job.payload));
     json["completed_token"] = job.completed_token.into();
-    for (name, key) in [("unique_key", &job.unique_key), ("key", &job.key)] {
+    for (name, key) in [("unique_key", &job.unique_key), ("key", &job.key), ("batch", &job.batch)] {
         if !key.is_empty() {
             json[name] = key.as_str().into();
         }
     }
     if !job.waits_for.is_empty() {
         json["waits_for"] = job.waits_for.clone().into();
+    }
+    json["weight"] = job.weight.into();
+    json["expires_at_ms"] = job.expires_at_ms.into();
+    json["needs"] = job.needs.clone().into();
+    json["dependents"] = job.dependents.clone().into();
+    if let Some(progress) = &job.progress {
+        let steps = Vec::from_iter(progress.steps.iter().map(|step| &step.name));
+        json["progress"] =
+            json!({ "done": progress.done, "total": progress.total, "steps": steps, "log": progress.log });
     }
     json["history"] = job.history.iter().map(event).collect();
     json["applied"] = applied.into();
@@ -120,15 +129,7 @@ fn describe(job: &wire::Job) -> String {
     if let Some(token) = job.completed_token {
         add("token", token.to_string());
     }
-    if !job.waits_for.is_empty() {
-        add("after", plain(&job.waits_for.join(", ")));
-    }
-    if !job.unique_key.is_empty() {
-        add("unique", plain(&job.unique_key));
-    }
-    if !job.key.is_empty() {
-        add("key", plain(&job.key));
-    }
+    job_details(job).into_iter().for_each(|(label, text)| add(label, text));
     if !job.error.is_empty() {
         add("error", plain(&job.error));
     }
@@ -222,7 +223,7 @@ mod tests {
                 r#"{"id":17,"state":"completed","index":42,"queue":"default","handler":"echo","priority":5,"#,
                 r#""attempt":1,"max_attempts":25,"submitted_at_ms":1,"started_at_ms":2,"ended_at_ms":5,"finished_at_ms":5,"#,
                 r#""error":null,"result":"hi","payload":null,"payload_base64":"aP9p","#,
-                r#""completed_token":43,"#,
+                r#""completed_token":43,"weight":null,"expires_at_ms":null,"needs":[],"dependents":[],"#,
                 r#""history":[{"at_ms":5,"index":6,"attempt":1,"what":"completed","note":"by n1"}],"applied":50}"#,
             )
         );

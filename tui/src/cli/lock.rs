@@ -17,7 +17,7 @@ pub struct Lock {
     /// If this machine fails, the lock is free after this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     ttl: Duration,
-    /// Command to run; its variable RAFTDECK_TOKEN is a number that grows with each holder
+    /// Command to run; its variable FENCE_TOKEN is a number that grows with each holder
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -32,7 +32,7 @@ pub struct Elect {
     /// If this machine fails, another command is elected after this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     ttl: Duration,
-    /// Command to run; its variable RAFTDECK_TOKEN is a number that grows with each leader
+    /// Command to run; its variable FENCE_TOKEN is a number that grows with each leader
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }

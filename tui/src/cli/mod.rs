@@ -38,6 +38,7 @@ pub mod submit;
 pub mod up;
 pub mod user;
 pub mod watch;
+pub mod workers;
 
 use std::process::ExitCode;
 
@@ -141,6 +142,7 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         Verb::Schedule(args) => schedule::run(&target()?, args, out).await,
         Verb::Jobs(args) => jobs::list(&target()?, args, out).await,
         Verb::Job(args) => jobs::show(&target()?, args, out).await,
+        Verb::Workers => workers::list(&target()?, out).await,
         Verb::Limits => limits::list(&target()?, out).await,
         Verb::Queues => queues::list(&target()?, out).await,
         Verb::Command(command) => out.outcome(command.run(&target()?).await?),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_jobs::JobState;
 use raftdeck_shared::wire::{HandlerFigures, QueueStatus};
 use serde_json::{Value, json};
 
@@ -84,6 +85,8 @@ pub fn to_json(queue: &QueueStatus) -> Value {
         "running": queue.running,
         "scheduled": queue.scheduled,
         "retryable": queue.retryable,
+        "blocked": queue.count(JobState::Blocked),
+        "suspended": queue.count(JobState::Suspended),
         "completed": queue.completed,
         "cancelled": queue.cancelled,
         "discarded": queue.discarded,
@@ -91,8 +94,15 @@ pub fn to_json(queue: &QueueStatus) -> Value {
     })
 }
 
+/// The table, and below it the blocked and suspended jobs, which most queues do not have.
 pub fn table(queues: &[Value], columns: Option<usize>) -> String {
-    TABLE.of(columns, queues)
+    let mut text = TABLE.of(columns, queues);
+    for queue in queues {
+        for state in ["blocked", "suspended"].into_iter().filter(|state| queue[state].as_u64() > Some(0)) {
+            text += &format!("\n{}: {} {state}", plain(queue["name"].as_str().unwrap_or_default()), queue[state]);
+        }
+    }
+    text
 }
 
 pub async fn list(target: &Target, out: Out) -> Result<(), Failure> {

@@ -7,8 +7,7 @@ use raftdeck_jobs::{CatchUp, ClockChange, Overlap};
 use raftdeck_shared::{
     client::Client,
     wire::{
-        self, ChangeScheduleRequest, ScheduleReply, ScheduleStatus, SetScheduleRequest, TimeRange,
-        change_schedule_request::Change,
+        self, ChangeScheduleRequest, ScheduleReply, SetScheduleRequest, TimeRange, change_schedule_request::Change,
     },
 };
 use serde_json::{Value, json};
@@ -21,7 +20,7 @@ use crate::{
     cluster::{CALL_WITHIN, Target},
     failure::Failure,
     plain::plain,
-    text::{Table, add_bytes, count_jobs, ms, values},
+    text::{Table, count_jobs, flow, ms, values},
 };
 
 #[derive(Debug, Subcommand)]
@@ -115,20 +114,6 @@ impl Schedule {
     }
 }
 
-const LIST: Table<7> = Table {
-    columns: [
-        ("SCHEDULE", "name"),
-        ("CRON", "cron"),
-        ("TIME ZONE", "time_zone"),
-        ("HANDLER", "handler"),
-        ("QUEUE", "queue"),
-        ("NEXT (UTC)", "next"),
-        ("LAST JOB", "last_job"),
-    ],
-    short: None,
-    optional: &[4, 2, 6],
-};
-
 const HISTORY: Table<2> = Table { columns: [("TIME (UTC)", "time"), ("JOB", "job")], short: None, optional: &[] };
 
 pub async fn run(target: &Target, schedule: &Schedule, out: Out) -> Result<(), Failure> {
@@ -137,10 +122,9 @@ pub async fn run(target: &Target, schedule: &Schedule, out: Out) -> Result<(), F
         Schedule::Add(args) => add(&client, args, out).await,
         Schedule::List => {
             let reply = client.schedules("", CALL_WITHIN).await?;
-            let schedules: Vec<Value> = reply.schedules.iter().map(to_json).collect();
+            let schedules: Vec<Value> = reply.schedules.iter().map(flow::schedule_json).collect();
             out.print(&json!({ "schedules": schedules, "applied": reply.applied }), || {
-                let rows = schedules.iter().zip(&reply.schedules).map(|(json, status)| row(json, status));
-                LIST.text(out.columns, &rows.collect::<Vec<_>>())
+                flow::schedules(&reply.schedules, out.columns)
             })
         }
         Schedule::History { name } => history(&client, name, out).await,
@@ -189,7 +173,7 @@ async fn change(client: &Client, name: &str, change: Change) -> Result<ScheduleR
 fn done(name: &str, reply: &ScheduleReply, what: &str, out: Out) -> Result<(), Failure> {
     let ScheduleReply { changed, next_ms, submitted, index } = reply;
     let json = json!({ "name": name, "changed": changed, "next_ms": next_ms, "submitted": submitted, "index": index });
-    let next = next_ms.map(|next_ms| format!("; next at {}", values::date_time(next_ms)));
+    let next = next_ms.map(|next_ms| format!("; next at {} UTC", values::date_time(next_ms)));
     out.print(&json, || format!("schedule {}: {what}{}", plain(name), next.unwrap_or_default()))
 }
 
@@ -210,42 +194,4 @@ async fn history(client: &Client, name: &str, out: Out) -> Result<(), Failure> {
         };
         HISTORY.text(out.columns, &fires.iter().map(row).collect::<Vec<_>>())
     })
-}
-
-fn to_json(status: &ScheduleStatus) -> Value {
-    let schedule = status.schedule.clone().unwrap_or_default();
-    let job = schedule.job.unwrap_or_default();
-    let mut json = json!({
-        "name": schedule.name,
-        "cron": schedule.cron,
-        "time_zone": schedule.time_zone,
-        "handler": job.handler,
-        "queue": job.queue,
-        "next_ms": status.next_ms,
-        "paused": status.paused.is_some(),
-        "note": status.paused,
-        "last_job": status.last_job,
-        "overlap": schedule.overlap,
-        "catch_up": schedule.catch_up,
-        "catch_up_ms": schedule.catch_up_ms,
-        "clock_change": schedule.clock_change,
-        "jitter_ms": schedule.jitter_ms,
-        "start_ms": schedule.start_ms,
-        "end_ms": schedule.end_ms,
-    });
-    if !job.payload.is_empty() {
-        add_bytes(&mut json, "payload", Some(&job.payload));
-    }
-    json
-}
-
-fn row(json: &Value, status: &ScheduleStatus) -> [String; 7] {
-    let mut row = LIST.row(json);
-    row[5] = match (&status.paused, status.next_ms) {
-        (Some(note), _) if note.is_empty() => "paused".into(),
-        (Some(note), _) => format!("paused: {}", plain(note)),
-        (None, Some(next_ms)) => values::date_time(next_ms),
-        (None, None) => "ended".into(),
-    };
-    row
 }

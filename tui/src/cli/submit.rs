@@ -19,7 +19,7 @@ use raftdeck_jobs::{IfExists, IfFailed, JobState, limits};
 use raftdeck_shared::{
     client::{Client, ClientError},
     ids::JobId,
-    wire::{After, Job, NewJob, Submitted, Unique},
+    wire::{After, Fence, Job, NewJob, Submitted, Unique},
 };
 use serde_json::{Value, json};
 
@@ -38,6 +38,7 @@ use crate::{
 const COUNTED_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("parents").multiple(true))]
 pub struct Submit {
     /// Handler that runs the job: echo, sleep, fail, or one of the cluster file
     handler: String,
@@ -74,10 +75,13 @@ pub struct Submit {
     #[arg(long, value_name = "POLICY", default_value = "return", requires = "unique")]
     if_exists: IfExists,
     /// Start after these jobs have finished
-    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    #[arg(long, value_name = "ID", value_delimiter = ',', group = "parents")]
     after: Vec<u64>,
-    /// If one of them does not complete: cancel this job, or run it
-    #[arg(long, value_name = "POLICY", default_value = "cancel", requires = "after")]
+    /// Start after all jobs of these batches of the queue have finished
+    #[arg(long, value_name = "NAME", value_delimiter = ',', group = "parents", value_parser = NonEmptyStringValueParser::new())]
+    after_batch: Vec<String>,
+    /// If one of them does not complete: cancel this job, run it, or run it only then (cancel, run, only)
+    #[arg(long, value_name = "POLICY", default_value = "cancel", requires = "parents")]
     if_failed: IfFailed,
     /// Start after these events, see `event`
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
@@ -85,6 +89,24 @@ pub struct Submit {
     /// Run the jobs of the queue with this key one at a time, in their order
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     key: Option<String>,
+    /// Let the key take turns with the other keys of the queue, in this proportion (1 to 1000)
+    #[arg(long, value_name = "N", requires = "key")]
+    weight: Option<u32>,
+    /// Add the job to this batch of the queue, see --after-batch
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    batch: Option<String>,
+    /// Run only on a worker with these labels
+    #[arg(long, value_name = "LABEL", value_delimiter = ',')]
+    needs: Vec<String>,
+    /// Discard the job unless it starts within this time
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    expires: Option<Duration>,
+    /// Do not start before `unsuspend`
+    #[arg(long, conflicts_with_all = ["parents", "after_event"])]
+    suspended: bool,
+    /// Submit only while this token holds the lock, e.g. `--fence nightly:$FENCE_TOKEN` under `lock nightly`
+    #[arg(long, value_name = "LOCK:TOKEN", value_parser = fence)]
+    fence: Option<Fence>,
     /// Wait for the job; fails unless it completes
     #[arg(long)]
     wait: bool,
@@ -93,7 +115,19 @@ pub struct Submit {
     within: Duration,
 }
 
+fn fence(text: &str) -> Result<Fence, &'static str> {
+    let fence =
+        text.rsplit_once(':').and_then(|(lock, token)| Some(Fence { lock: lock.into(), token: token.parse().ok()? }));
+    fence.ok_or("expected a lock and a token such as nightly:17")
+}
+
 impl Submit {
+    fn after(&self) -> Vec<After> {
+        let after = After { if_failed: self.if_failed.as_str().into(), ..After::default() };
+        let batches = self.after_batch.iter().map(|batch| After { batch: batch.clone(), ..after.clone() });
+        self.after.iter().map(|job| After { job: *job, ..after.clone() }).chain(batches).collect()
+    }
+
     fn unique(&self) -> Option<Unique> {
         let key = self.unique.clone()?;
         let until = if self.unique_for.is_some() { String::new() } else { self.unique_until.clone() };
@@ -141,7 +175,13 @@ pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure
         delay_ms: args.delay.map_or(0, ms),
         idempotency_key: args.idempotency_key.clone().unwrap_or_default(),
         unique: args.unique(),
-        after: args.after.iter().map(|job| After { job: *job, if_failed: args.if_failed.as_str().into() }).collect(),
+        after: args.after(),
+        weight: args.weight,
+        batch: args.batch.clone().unwrap_or_default(),
+        needs: args.needs.clone(),
+        expires_ms: args.expires.map(ms),
+        suspended: args.suspended,
+        fence: args.fence.clone().map(Box::new),
         events: args.after_event.clone(),
         key: args.key.clone().unwrap_or_default(),
         ..args.job.job(&args.handler)

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{
     execute::{ActionKind, Cluster, Execute, Failure, Outcome, Preview, Target},
-    selection::{self, Bulk, Selection},
+    selection::{self, Bulk, LIVE, Selection},
 };
 use crate::{
     cluster::CALL_WITHIN,
@@ -19,8 +19,6 @@ pub struct Cancel {
     #[command(flatten)]
     jobs: Selection,
 }
-
-const LIVE: [JobState; 4] = [JobState::Scheduled, JobState::Available, JobState::Running, JobState::Retryable];
 
 const BULK: Bulk = Bulk { verb: "Cancel", when: "", done: "cancelled", takes: &LIVE, default: &LIVE, rate: None };
 

@@ -79,7 +79,7 @@ impl Execute for Limit {
         let what = match (reply.changed, self.none) {
             (false, _) => "has these limits already",
             (true, true) => "has no limits any more",
-            (true, false) => "has new limits",
+            (true, false) => "has these limits now, and no others",
         };
         Ok(Outcome::new(&json, format!("queue {} {what}", self.queue)))
     }

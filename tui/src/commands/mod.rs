@@ -8,6 +8,7 @@
 
 pub mod add;
 pub mod cancel;
+pub mod change_job;
 pub mod clock;
 pub mod cluster;
 pub mod cut;
@@ -22,6 +23,7 @@ pub mod limit;
 pub mod link;
 pub mod pause;
 pub mod purge;
+pub mod quiet;
 pub mod remove;
 pub mod restart;
 pub mod retry;
@@ -82,6 +84,14 @@ commands! {
     Cancel(cancel::Cancel),
     /// Retry jobs now, e.g. `retry 17`, or all that match: `retry --state discarded --handler mail`
     Retry(retry::Retry),
+    /// Cancel jobs at once, without waiting for their workers
+    Terminate(change_job::Terminate),
+    /// Keep waiting jobs from starting, e.g. `suspend 17` or `suspend --handler mail`
+    Suspend(change_job::Suspend),
+    /// Let suspended jobs start
+    Unsuspend(change_job::Unsuspend),
+    /// Give a worker no new jobs; running jobs finish
+    Quiet(quiet::Quiet),
     /// Pause a queue: running jobs finish, no new ones start
     Pause(pause::Pause),
     /// Resume a paused queue

@@ -24,6 +24,16 @@ use crate::{
     text::{count, count_jobs, format_duration, job_state, ms, span_ms, values},
 };
 
+/// The states of unfinished jobs.
+pub(super) const LIVE: [JobState; 6] = [
+    JobState::Scheduled,
+    JobState::Available,
+    JobState::Running,
+    JobState::Retryable,
+    JobState::Blocked,
+    JobState::Suspended,
+];
+
 /// Jobs of one page.
 const PAGE: u32 = 1_000;
 

@@ -119,7 +119,7 @@ impl State {
         let client = world.client()?;
         let restore = async {
             for lease in taken {
-                client.release(lease, CALL_WITHIN).await?; // One that has ended is refused in the reply.
+                client.release(lease, 0, CALL_WITHIN).await?; // One that has ended is refused in the reply.
             }
             let states = JobState::ALL.iter().filter(|state| !state.is_final()).map(|state| state.number().into());
             let request = wire::ListRequest { states: states.collect(), limit: 1_000, ..wire::ListRequest::default() };

@@ -1,13 +1,14 @@
 //! What people type and read: durations, times, sizes, tables, and the payloads of jobs.
 
 pub mod excerpt;
+pub mod flow;
 pub mod job;
 pub mod table;
 pub mod values;
 
 pub use self::{
     excerpt::{add_bytes, excerpt},
-    job::{count_jobs, job_error, job_output, job_state},
+    job::{count_jobs, job_details, job_error, job_output, job_state, progress_bar},
     table::Table,
     values::{
         clock, count, day, duration, format_duration, ms, now_ms, offset_ms, percent_ppm, shell_line, short_ms, span_ms,

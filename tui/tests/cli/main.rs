@@ -20,7 +20,7 @@ use raftdeck_shared::wire::{JobState, LeaderFound, Observation, fault_spec::Faul
 pub(crate) fn raftdeck(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftdeck"));
     command.args(arguments).env_remove("RAFTDECK_CLUSTER").env_remove("RAFTDECK_CONNECT").env_remove("TMUX");
-    command.env_remove("KITTY_WINDOW_ID");
+    command.env_remove("KITTY_WINDOW_ID").env_remove("ZELLIJ");
     command.current_dir(std::env::temp_dir()).stdin(Stdio::null());
     command
 }
@@ -55,7 +55,7 @@ fn invalid_arguments_give_one_line_and_exit_code_2() {
     for (arguments, line) in [
         (
             &["sumbit"][..],
-            "unrecognized subcommand 'sumbit' tip: some similar subcommands exist: 'limit', 'audit', 'submit'",
+            "unrecognized subcommand 'sumbit' tip: some similar subcommands exist: 'quiet', 'limit', 'audit', 'submit'",
         ),
         (&["submit"], "the following required arguments were not provided: <HANDLER>"),
         (&["cut"], "the following required arguments were not provided: <NODE,..[ / NODE,..]>..."),
@@ -99,7 +99,7 @@ fn invalid_arguments_give_one_line_and_exit_code_2() {
         (
             &["jobs", "--state", "done"],
             "invalid value 'done' for '--state <STATE>': \"done\" is not a job state; the states are scheduled, \
-             available, running, retryable, completed, cancelled, discarded, blocked",
+             available, running, retryable, completed, cancelled, discarded, blocked, suspended",
         ),
         (&["add"], "the following required arguments were not provided: <NODE>"),
         (&["add", "n 4"], "invalid value 'n 4' for '<NODE>': node name \"n 4\": 1 to 64 of a-z A-Z 0-9 . _ -"),

@@ -98,9 +98,9 @@ QUEUE  HANDLER  OLDEST WAITS  JOBS/S   FAILED  WAIT P50  WAIT P99  RUN P50  RUN 
 a      send                -  12000.0       1  0ms       0ms       1.5s     0ms";
     assert_eq!(call_at(&fake, &["queues"]).await, ok(list));
     let json = concat!(
-        r#"{"queues":[{"name":"a","available":0,"running":1,"scheduled":0,"retryable":0,"completed":0,"cancelled":0,"#,
+        r#"{"queues":[{"name":"a","available":0,"running":1,"scheduled":0,"retryable":0,"blocked":0,"suspended":0,"completed":0,"cancelled":0,"#,
         r#""discarded":0,"paused":false,"handlers":[{"handler":"send","oldest_waits_ms":null,"completed_per_s":12000.0,"#,
-        r#""completed":12,"failed":1,"wait_p50_ms":0,"wait_p99_ms":0,"run_p50_ms":1500,"run_p99_ms":0}]},{"name":"mail","available":12,"running":0,"scheduled":0,"retryable":0,"#,
+        r#""completed":12,"failed":1,"wait_p50_ms":0,"wait_p99_ms":0,"run_p50_ms":1500,"run_p99_ms":0}]},{"name":"mail","available":12,"running":0,"scheduled":0,"retryable":0,"blocked":0,"suspended":0,"#,
         r#""completed":0,"cancelled":0,"discarded":0,"paused":true,"handlers":[]}]}"#,
     );
     assert_eq!(call_at(&fake, &["queues", "--json"]).await, ok(json));

@@ -23,7 +23,7 @@ fn invalid_input_gives_one_line_and_loses_no_job() {
     assert_eq!(cluster.call(&["submit", "echo", "kept", "--wait"]).code, 0);
     let before = cluster.call(&["status", "--json"]).json();
 
-    let line = "there is no handler \"nope\" in the cluster file; it has echo, fail, sleep";
+    let line = "there is no handler \"nope\"; the cluster file and the workers have echo, fail, sleep";
     assert_refused(&cluster.call(&["submit", "nope", "x"]), 1, line);
     let large = cluster.path("large");
     fs::write(&large, vec![b'x'; (1 << 20) + 1]).unwrap();
@@ -48,7 +48,7 @@ fn invalid_input_gives_one_line_and_loses_no_job() {
     assert_refused(
         &output,
         1,
-        "DIR/broken.toml:8: unknown field `pear`, expected one of `id`, `name`, `api`, `peer`, `etcd`, `listen_api`, `listen_peer`, `listen_etcd`, `metrics`, `joins`",
+        "DIR/broken.toml:8: unknown field `pear`, expected one of `id`, `name`, `api`, `peer`, `etcd`, `listen_api`, `listen_peer`, `listen_etcd`, `metrics`, `labels`, `joins`",
     );
 
     // The log has grown by the clients' sessions; nothing else has changed.

@@ -50,6 +50,18 @@ pub(crate) fn node_program() -> PathBuf {
 }
 
 impl Cluster {
+    /// Runs a command line that must succeed, and returns its output.
+    pub(crate) fn run(&self, line: &str) -> String {
+        let output = self.call(&Vec::from_iter(line.split(' ')));
+        assert_eq!(output.code, 0, "{line}: {output:?}");
+        output.out
+    }
+
+    /// Runs a command line again and again until its output has a text, and returns that output.
+    pub(crate) async fn until(&self, line: &str, text: &str) -> String {
+        wait_for(text, crate::WITHIN, async || Some(self.run(line)).filter(|out| out.contains(text))).await
+    }
+
     /// Starts nodes with these additional settings (TOML) and short leases, and waits for a leader.
     pub(crate) fn start(nodes: usize, settings: &str) -> Cluster {
         let dir = tempfile::tempdir().unwrap();

@@ -6,6 +6,7 @@ use std::{
     process::Command,
 };
 
+use raftdeck_shared::wire::RegisterRequest;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
@@ -80,6 +81,11 @@ async fn the_documented_fields_are_those_that_are_printed() {
     run(&format!("submit echo --file {} --wait", path("payload")));
     run(&format!("submit later --bulk {} --delay 1h", path("payload")));
     for line in ["event ready", "limit mail --running 5 --rate 9/1m", "limits"] {
+        run(line);
+    }
+    let worker = RegisterRequest { worker: "w".into(), handlers: vec!["h".into()], ..Default::default() };
+    cluster.client(None).call(worker, crate::WITHIN).await.unwrap();
+    for line in ["workers", "quiet w", "submit h", "suspend 5", "unsuspend 5", "terminate 5"] {
         run(line);
     }
     for line in ["retry 2", "retry 4", "cancel 4", "pause mail", "resume mail"] {

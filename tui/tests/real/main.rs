@@ -2,6 +2,7 @@
 
 mod backup;
 mod bad_input;
+mod bad_requests;
 mod bench;
 mod cluster;
 mod connections;
@@ -10,6 +11,7 @@ mod disk_space;
 mod doctor;
 mod etcd;
 mod faults;
+mod handlers;
 mod json;
 mod link;
 mod members;
@@ -18,6 +20,7 @@ mod names;
 mod operator;
 mod security;
 mod users;
+mod workers;
 
 use std::{
     collections::BTreeMap,

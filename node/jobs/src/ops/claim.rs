@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    Invalid, Job, JobEvent, JobId, JobSpan, Jobs, LeaseToken, Name, NewJob,
+    Invalid, Job, JobEvent, JobId, JobSpan, Jobs, LeaseToken, Name, NewJob, Progress,
     limits::{CLAIM_JOBS_MAX, NAMES_MAX},
     validation::{at_least_one, at_most, between, lease, name},
 };
@@ -47,6 +47,8 @@ pub struct ClaimedJob {
     pub queue: Name,
     pub handler: Name,
     pub payload: Bytes,
+    /// The steps that earlier attempts have finished.
+    pub steps: BTreeMap<Name, Bytes>,
 }
 
 impl JobOp for Claim {
@@ -72,10 +74,10 @@ impl JobOp for Claim {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        let ids = jobs.choose(self);
-        let claimed = JobSpan::of(ids.iter().copied());
-        events.extend(claimed.map(|jobs| JobEvent::Claimed { jobs, worker: self.worker.clone() }));
-        ids.into_iter().map(|id| jobs.lease(id, self, at)).collect()
+        let claimed = jobs.claim(self, at);
+        let span = JobSpan::of(claimed.iter().map(|job| job.id));
+        events.extend(span.map(|jobs| JobEvent::Claimed { jobs, worker: self.worker.clone() }));
+        claimed
     }
 }
 
@@ -86,32 +88,50 @@ impl Claim {
         let same = under_way.filter(|claim| claim.queues == self.queues && claim.handlers == self.handlers);
         let taken: u64 = same.map(|claim| u64::from(claim.max_jobs)).sum();
         let all_taken = taken > 0 && taken >= jobs.claimable_count();
-        if all_taken || !jobs.claimable(&self.queues, &self.handlers) { Admission::Nothing } else { Admission::Propose }
+        if all_taken || !jobs.claimable(self) { Admission::Nothing } else { Admission::Propose }
     }
 }
 
 impl Jobs {
-    /// The jobs that a claim gets: in order, until there are enough or their payloads are large enough for one reply.
-    fn choose(&self, claim: &Claim) -> Vec<JobId> {
-        let mut bytes = 0;
-        let mut chosen = Vec::new();
-        let mut taken: BTreeMap<Name, u64> = BTreeMap::new();
-        let take = |queue: &Name| {
-            let Some(room) = self.limited.room(queue) else { return true };
-            let taken = taken.entry(queue.clone()).or_default();
-            *taken += 1;
-            *taken <= room
-        };
-        let is_open = |queue: &Name| self.is_open(queue);
-        let ready = self.ready.in_order(&claim.queues, &claim.handlers, is_open, take);
-        for id in ready.take(claim.max_jobs as usize) {
-            bytes += self.live[&id].job.payload.len();
-            if bytes > self.bounds.claim_bytes_max && !chosen.is_empty() {
-                break;
+    /// Leases jobs in order, until there are enough or they are large enough for one reply.
+    fn claim(&mut self, claim: &Claim, at: At) -> Vec<ClaimedJob> {
+        let (mut claimed, mut bytes) = (Vec::new(), 0);
+        loop {
+            let (ids, fills_label) = self.choose(claim, claim.max_jobs as usize - claimed.len());
+            for id in ids {
+                let job = &self.live[&id].job;
+                if job.has_expired(at.now_ms) {
+                    // A tick is due, for example because the cluster was down. It discards the others that have expired.
+                    self.change(id, at, |job| job.come_due(at));
+                    return claimed;
+                }
+                bytes += job.payload.len() + job.options.progress().map_or(0, Progress::step_bytes);
+                if bytes > self.bounds.claim_bytes_max && !claimed.is_empty() {
+                    return claimed;
+                }
+                claimed.push(self.lease(id, claim, at));
             }
-            chosen.push(id);
+            if !fills_label {
+                return claimed;
+            }
         }
-        chosen
+    }
+
+    /// The next jobs of a claim. The list ends early, and the flag is true, with a job that fills the capacity of a label: from
+    /// then on, the claim has other lanes.
+    fn choose(&self, claim: &Claim, most: usize) -> (Vec<JobId>, bool) {
+        let (mut chosen, mut free) = (Vec::new(), BTreeMap::new());
+        for id in self.in_claim_order(claim).take(most) {
+            chosen.push(id);
+            for label in self.live[&id].job.options.needs() {
+                let free = free.entry(label).or_insert_with(|| self.workers.free(&claim.worker, label));
+                *free -= 1;
+                if *free == 0 {
+                    return (chosen, true);
+                }
+            }
+        }
+        (chosen, false)
     }
 
     fn lease(&mut self, id: JobId, claim: &Claim, at: At) -> ClaimedJob {
@@ -139,6 +159,7 @@ fn claimed(job: &Job, token: LeaseToken) -> Option<ClaimedJob> {
         queue: job.queue.clone(),
         handler: job.handler.clone(),
         payload: job.payload.clone(),
+        steps: job.options.progress().map(|progress| progress.steps.clone()).unwrap_or_default(),
     })
 }
 
@@ -169,7 +190,8 @@ pub(crate) fn choose_waiting<'a>(
         let fits = |job: &&NewJob| {
             claim.handlers.contains(&job.handler) && (claim.queues.is_empty() || claim.queues.contains(&job.queue))
         };
-        if jobs.claimable(&claim.queues, &claim.handlers) || submitted.iter().any(fits) {
+        if jobs.claimable(claim) || (submitted.iter().any(fits) && jobs.workers.can_run(&claim.worker, [].into_iter()))
+        {
             if !is_in_session {
                 sharing.push(chosen.len());
             }
@@ -252,6 +274,7 @@ mod tests {
         let expected = ClaimedJob {
             id: JobId(1),
             token: LeaseToken(2),
+            steps: [].into(),
             attempt: 1,
             max_attempts: 3,
             deadline_ms: 31_000,

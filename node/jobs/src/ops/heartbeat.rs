@@ -47,6 +47,17 @@ impl JobOp for Heartbeat {
     }
 }
 
+impl Heartbeat {
+    /// Whether the worker that holds these leases is to take no new jobs.
+    pub(super) fn is_quiet(&self, jobs: &Jobs) -> bool {
+        let worker = |lease: &Lease| {
+            let live = jobs.live.get(&lease.job)?.job.lease.as_ref().filter(|live| live.token == lease.token)?;
+            jobs.workers.table.get(&live.worker)
+        };
+        self.leases.iter().filter_map(worker).any(|worker| worker.quiet)
+    }
+}
+
 impl Jobs {
     fn renew(&mut self, lease: Lease, lease_ms: u64, at: At) -> Result<Renewed, LeaseRefusal> {
         match self.check(lease)? {

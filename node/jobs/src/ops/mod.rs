@@ -4,6 +4,7 @@
 
 mod ack;
 mod cancel;
+mod change_job;
 mod change_schedule;
 pub(crate) mod claim;
 mod delete;
@@ -13,7 +14,10 @@ mod heartbeat;
 mod job_op;
 mod pause;
 mod purge;
+mod quiet;
+mod register;
 mod release;
+mod report;
 mod requeue;
 mod retry;
 mod set_limits;
@@ -23,8 +27,9 @@ mod submit_with;
 mod tick;
 
 pub use self::{
-    ack::*, cancel::*, change_schedule::*, claim::*, delete::*, fail::*, happen::*, heartbeat::*, pause::*, purge::*,
-    release::*, requeue::*, retry::*, set_limits::*, set_schedule::*, submit::*, submit_with::*,
+    ack::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, fail::*, happen::*, heartbeat::*,
+    pause::*, purge::*, quiet::*, register::*, release::*, report::*, requeue::*, retry::*, set_limits::*,
+    set_schedule::*, submit::*, submit_with::*,
 };
 
 use std::fmt;
@@ -33,7 +38,7 @@ use raftdeck_machine::{Admission, At, Operation, SessionId, SessionOwner, Sessio
 use serde::{Deserialize, Serialize};
 
 use self::{job_op::JobOp as _, tick::Tick};
-use crate::{Invalid, JobEvent, JobId, Jobs, LeaseRefusal, Settled};
+use crate::{Invalid, JobEvent, JobId, JobState, Jobs, LeaseRefusal, Settled};
 
 /// Everything that can be done to jobs. New operations are added at the end: the place of an operation is its number in
 /// the log.
@@ -62,6 +67,11 @@ pub enum Op {
     SetLimits(SetLimits),
     /// Opens a session that only one user may use.
     OpenSessionFor(SessionOwner),
+    ChangeJob(ChangeJob),
+    Snooze(Snooze),
+    Report(Report),
+    Register(Register),
+    Quiet(Quiet),
 }
 
 /// The reply to an operation. New replies are added at the end: the place of a reply is its number in the sessions.
@@ -109,6 +119,12 @@ pub enum Reply {
         waiting: u64,
     },
     LimitsSet(Result<LimitsOutcome, LimitsRefusal>),
+    JobChanged(Result<JobState, ChangeRefusal>),
+    Reported(Result<(), ReportRefusal>),
+    /// Whether the worker is quiet.
+    Worker(Result<bool, WorkerRefusal>),
+    /// As `Heartbeats`, for a worker that is quiet.
+    QuietHeartbeats(Vec<Result<Renewed, LeaseRefusal>>),
 }
 
 impl Reply {
@@ -119,13 +135,16 @@ impl Reply {
         }
         match self {
             Self::Submitted(submitted) => refusal(submitted),
-            Self::Heartbeats(renewed) => renewed.iter().find_map(refusal),
+            Self::Heartbeats(renewed) | Self::QuietHeartbeats(renewed) => renewed.iter().find_map(refusal),
             Self::Acked(settled) | Self::Failed(settled) | Self::Released(settled) => settled.iter().find_map(refusal),
             Self::Cancelled(outcome) => refusal(outcome),
             Self::Retried(outcome) => refusal(outcome),
             Self::QueuePaused(outcome) => refusal(outcome),
             Self::Scheduled(outcome) => refusal(outcome),
             Self::LimitsSet(outcome) => refusal(outcome),
+            Self::JobChanged(outcome) => refusal(outcome),
+            Self::Reported(outcome) => refusal(outcome),
+            Self::Worker(outcome) => refusal(outcome),
             Self::SessionRefused(refusal) => Some(refusal.to_string()),
             Self::Claimed(_)
             | Self::Ticked { .. }
@@ -163,6 +182,11 @@ macro_rules! for_request {
             Op::SubmitWith($request) => $do,
             Op::Happen($request) => $do,
             Op::SetLimits($request) => $do,
+            Op::ChangeJob($request) => $do,
+            Op::Snooze($request) => $do,
+            Op::Report($request) => $do,
+            Op::Register($request) => $do,
+            Op::Quiet($request) => $do,
         }
     };
 }
@@ -180,6 +204,7 @@ impl Op {
             Op::SubmitWith(submit) => submit.admit(jobs),
             Op::Claim(claim) => claim.admit(jobs, under_way.filter_map(Op::as_claim)),
             Op::Requeue(_) => Requeue::admit(jobs),
+            Op::Report(report) if !report.progress.steps.is_empty() => Report::admit_steps(jobs),
             _ => Admission::Propose,
         }
     }
@@ -190,9 +215,22 @@ impl Op {
         match self {
             Submit(_) | Claim(_) | Heartbeat(_) | Ack(_) | Fail(_) | Cancel(_) | Tick | OpenSession | Retry(_)
             | PauseQueue(_) => 0,
-            Purge(_) | Release(_) | SetSchedule(_) | ChangeSchedule(_) | Requeue(_) | Delete(_) | SubmitWith(_)
-            | Happen(_) | SetLimits(_) | OpenSessionFor(_) => 1,
+            Purge(_) | Release(_) | SetSchedule(_) | ChangeSchedule(_) | Requeue(_) | Delete(_) | Happen(_)
+            | SetLimits(_) | OpenSessionFor(_) => 1,
+            SubmitWith(submit) => submit.options().map(crate::JobOption::format).max().unwrap_or(1),
+            ChangeJob(_) | Snooze(_) | Report(_) | Register(_) | Quiet(_) => 2,
         }
+    }
+
+    /// The jobs that this submits, now or on a schedule.
+    pub fn new_jobs(&self) -> impl Iterator<Item = &NewJob> {
+        let (plain, with_options) = match self {
+            Op::Submit(submit) => (&submit.jobs[..], &[][..]),
+            Op::SubmitWith(submit) => (&[][..], &submit.jobs[..]),
+            Op::SetSchedule(set) => (std::slice::from_ref(&set.schedule.job), &[][..]),
+            _ => Default::default(),
+        };
+        plain.iter().chain(with_options.iter().map(|(job, _)| job))
     }
 
     pub(crate) fn as_claim(&self) -> Option<&Claim> {
@@ -203,6 +241,7 @@ impl Op {
         match self {
             Op::Submit(request) => Reply::Submitted(request.apply(jobs, at, events)),
             Op::Claim(request) => Reply::Claimed(request.apply(jobs, at, events)),
+            Op::Heartbeat(request) if request.is_quiet(jobs) => Reply::QuietHeartbeats(request.apply(jobs, at, events)),
             Op::Heartbeat(request) => Reply::Heartbeats(request.apply(jobs, at, events)),
             Op::Ack(request) => Reply::Acked(request.apply(jobs, at, events)),
             Op::Fail(request) => Reply::Failed(request.apply(jobs, at, events)),
@@ -219,6 +258,11 @@ impl Op {
             Op::SubmitWith(request) => Reply::Submitted(request.apply(jobs, at, events)),
             Op::Happen(request) => Reply::Happened { waiting: request.apply(jobs, at, events) },
             Op::SetLimits(request) => Reply::LimitsSet(request.apply(jobs, at, events)),
+            Op::ChangeJob(request) => Reply::JobChanged(request.apply(jobs, at, events)),
+            Op::Snooze(request) => Reply::Released(request.apply(jobs, at, events)),
+            Op::Report(request) => Reply::Reported(request.apply(jobs, at, events)),
+            Op::Register(request) => Reply::Worker(request.apply(jobs, at, events)),
+            Op::Quiet(request) => Reply::Worker(request.apply(jobs, at, events)),
         }
     }
 }
@@ -264,6 +308,9 @@ impl Operation for Op {
     fn may_follow(&self, earlier: &Self) -> bool {
         // A lease token is the index of the claim. After a failure or a release in the same entry, the same job might be
         // leased twice under one token.
-        !matches!((earlier, self), (Self::Fail(_) | Self::Release(_), Self::Claim(_)))
+        !matches!(
+            (earlier, self),
+            (Self::Fail(_) | Self::Release(_) | Self::Snooze(_) | Self::ChangeJob(_), Self::Claim(_))
+        )
     }
 }

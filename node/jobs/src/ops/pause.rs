@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn workers_get_no_job_of_a_paused_queue_and_everything_else_continues() {
         let mut log = TestLog::new();
-        let any = |log: &TestLog| log.jobs().claimable(&[], &["h".into()]);
+        let any = |log: &TestLog| log.jobs().claimable(&claim_of(&[], &["h".into()]));
         let lease = log.running(in_queue("mail"));
         assert_eq!(log.pause("mail", true), Ok(true));
         assert_eq!(log.pause("mail", true), Ok(false), "the queue was paused already");
@@ -81,7 +81,7 @@ mod tests {
         let later = log.submit(NewJob { delay_ms: 5, ..in_queue("mail") }).id;
         assert_eq!(log.wait(5).tick(), 1);
         assert_eq!((log.state(waiting), log.state(later)), (JobState::Available, JobState::Available));
-        assert!(!any(&log) && !log.jobs().claimable(&["mail".into()], &["h".into()]));
+        assert!(!any(&log) && !log.jobs().claimable(&claim_of(&["mail".into()], &["h".into()])));
         assert_eq!(log.jobs().claimable_count(), 0);
         assert_eq!(log.claim_from(&[], &["h"], 9), []);
         assert_eq!(log.claim_from(&["mail", "default"], &["h"], 9), []);

@@ -1,4 +1,4 @@
-//! Release: a worker gives jobs back that it does not finish, because it stops. The attempt does not count.
+//! Release and snooze: a worker gives jobs back, because it stops or because they cannot run yet. The attempt does not count.
 
 use raftdeck_machine::At;
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use super::job_op::JobOp;
 use crate::{
     Invalid, JobEvent, Jobs, Lease, LeaseRefusal, Settled,
     lease::{Check, settled_span},
-    limits::LEASES_MAX,
+    limits::{LEASES_MAX, RETRY_MS_MAX},
     validation::at_most,
 };
 
@@ -32,18 +32,52 @@ impl JobOp for Release {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        let released: Vec<_> = self.leases.iter().map(|lease| jobs.release(*lease, at)).collect();
+        self.give_back(0, jobs, at, events)
+    }
+}
+
+impl Release {
+    fn give_back(&self, delay_ms: u64, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> <Self as JobOp>::Reply {
+        let released: Vec<_> = self.leases.iter().map(|lease| jobs.release(*lease, delay_ms, at)).collect();
         let span = settled_span(self.leases.iter().map(|lease| lease.job), &released);
         events.extend(span.map(|jobs| JobEvent::Released { jobs }));
         released
     }
 }
 
+/// A release after which the jobs wait for some time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Snooze {
+    pub release: Release,
+    pub delay_ms: u64,
+}
+
+impl JobOp for Snooze {
+    type Reply = Vec<Result<Settled, LeaseRefusal>>;
+
+    fn describe(&self) -> String {
+        format!("snooze {} jobs", self.release.leases.len())
+    }
+
+    fn validate(&self) -> Result<(), Invalid> {
+        at_most("snooze", self.delay_ms, RETRY_MS_MAX, " ms")?;
+        self.release.validate()
+    }
+
+    fn weight_bytes(&self) -> usize {
+        self.release.weight_bytes()
+    }
+
+    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
+        self.release.give_back(self.delay_ms, jobs, at, events)
+    }
+}
+
 impl Jobs {
-    fn release(&mut self, lease: Lease, at: At) -> Result<Settled, LeaseRefusal> {
+    fn release(&mut self, lease: Lease, delay_ms: u64, at: At) -> Result<Settled, LeaseRefusal> {
         match self.check(lease)? {
             Check::Live => {
-                let state = self.change(lease.job, at, |job| job.release(at)).state;
+                let state = self.change(lease.job, at, |job| job.release(delay_ms, at)).state;
                 Ok(Settled { state, repeated: false })
             }
             Check::Settled(_) => Err(self.stale(lease)),

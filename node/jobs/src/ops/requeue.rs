@@ -87,6 +87,7 @@ impl Jobs {
         self.withdraw(id);
         self.counts.requeued(record);
         self.counts.wake(&record.queue);
+        self.batches.join(record);
         let mut numbers = self.withdrawals.numbers();
         numbers.requeued += 1;
         self.withdrawals.set_numbers(numbers);

@@ -75,6 +75,10 @@ pub enum SubmitRefusal {
     ParentForgotten { job: JobId },
     #[error("{} jobs would wait in queue {queue}, the limit is {limit}", .waiting + 1)]
     QueueFull { queue: Name, waiting: u64, limit: u64 },
+    #[error("queue {queue} has no batch {batch} to wait for: submit its jobs first")]
+    UnknownBatch { queue: Name, batch: Name },
+    #[error("token {token} does not hold the lock {lock:?}")]
+    Fenced { lock: Name, token: i64 },
 }
 
 impl JobOp for Submit {
@@ -147,6 +151,7 @@ impl Jobs {
     ) -> Result<(), SubmitRefusal> {
         let mut in_bulk: BTreeMap<&str, (u64, JobId)> = BTreeMap::new();
         let mut unique_in_bulk: BTreeMap<(&str, &str), JobId> = BTreeMap::new();
+        let mut new_batches = Vec::new();
         let mut by_queue: BTreeMap<&str, u64> = BTreeMap::new();
         let mut next_id = self.next_id;
         for (new, options) in jobs {
@@ -166,6 +171,7 @@ impl Jobs {
                 joins_other = joins_other || self.refuse_option(new, option, &mut unique_in_bulk, next_id, at)?;
             }
             if !joins_other {
+                self.refuse_unknown_batches(&new.queue, options, &mut new_batches)?;
                 self.refuse_beyond_limit(&new.queue, &mut by_queue)?;
                 next_id.0 += 1;
             }
@@ -209,7 +215,9 @@ impl Jobs {
         let id = self.next_id;
         self.next_id.0 += 1;
         self.counts.wake(&new.queue);
-        let state = self.put(Arc::new(Job::submit(id, new, options, at)), at).state;
+        let job = Arc::new(Job::submit(id, new, options, at));
+        self.batches.join(&job);
+        let state = self.put(job, at).state;
         Submitted { id, state, index: at.index, duplicate: false }
     }
 }

@@ -1,12 +1,15 @@
 //! Submit with options: new jobs that are unique, or that wait for other jobs or for events. All of them or none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_machine::{Admission, At};
 use serde::{Deserialize, Serialize};
 
 use super::{NewJob, SubmitRefusal, Submitted, job_op::JobOp, validate_bulk};
-use crate::{IfExists, IfFailed, Invalid, JobEvent, JobId, JobOption, JobOptions, JobState, Jobs, options};
+use crate::{
+    IfExists, IfFailed, Invalid, JobEvent, JobId, JobOption, JobOptions, Jobs, Name, ids::scoped, options,
+    validation::at_most,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitWith {
@@ -23,6 +26,7 @@ impl JobOp for SubmitWith {
 
     fn validate(&self) -> Result<(), Invalid> {
         self.jobs.iter().try_for_each(|(_, options)| options::validate(options))?;
+        at_most("number of different fences in a bulk", self.fences().len(), 1, "")?;
         validate_bulk(self.jobs.iter().map(|(job, _)| job))
     }
 
@@ -37,6 +41,26 @@ impl JobOp for SubmitWith {
 }
 
 impl SubmitWith {
+    /// The locks and tokens that the sender must hold.
+    pub fn fences(&self) -> BTreeSet<(&Name, i64)> {
+        let fences = self.options().filter_map(|option| match option {
+            JobOption::Fence { lock, token } => Some((lock, *token)),
+            _ => None,
+        });
+        fences.collect()
+    }
+
+    /// Whether it creates no job, because all its idempotency keys are known.
+    pub fn is_repeat(&self, jobs: &Jobs, now_ms: u64) -> bool {
+        let is_known = |key: &str| jobs.keys.get(key, now_ms, &jobs.bounds).is_some();
+        self.jobs.iter().all(|(job, _)| job.idempotency_key.as_deref().is_some_and(is_known))
+    }
+
+    /// The options of all its jobs.
+    pub(crate) fn options(&self) -> impl Iterator<Item = &JobOption> {
+        self.jobs.iter().flat_map(|(_, options)| options)
+    }
+
     pub(super) fn admit(&self, jobs: &Jobs) -> Admission {
         jobs.admit_jobs(self.jobs.iter().map(|(job, _)| job))
     }
@@ -71,15 +95,36 @@ impl Jobs {
                 }
             }
             JobOption::After { job, .. } if !self.was_made(*job) => Err(SubmitRefusal::UnknownParent { job: *job }),
-            JobOption::After { job, if_failed: IfFailed::Cancel } if !self.live.contains_key(job) => {
+            JobOption::After { job, if_failed } if *if_failed != IfFailed::Run && !self.live.contains_key(job) => {
                 match self.recents.get(*job).map(|recent| recent.state) {
-                    Some(JobState::Completed) => Ok(false),
+                    Some(state) if if_failed.allows(state) => Ok(false),
                     Some(state) => Err(SubmitRefusal::ParentFailed { job: *job, state }),
                     None => Err(SubmitRefusal::ParentForgotten { job: *job }),
                 }
             }
-            JobOption::After { .. } | JobOption::Event(_) | JobOption::Key(_) => Ok(false),
+            _ => Ok(false),
         }
+    }
+
+    /// Refuses a job that waits for a batch without jobs. `in_bulk` has the batches of earlier jobs in this request.
+    pub(super) fn refuse_unknown_batches(
+        &self,
+        queue: &Name,
+        options: &[JobOption],
+        in_bulk: &mut Vec<Name>,
+    ) -> Result<(), SubmitRefusal> {
+        for option in options {
+            match option {
+                JobOption::Batch(batch) => in_bulk.push(scoped(queue, batch)),
+                JobOption::AfterBatch { batch, .. }
+                    if self.batch(queue, batch).is_none() && !in_bulk.contains(&scoped(queue, batch)) =>
+                {
+                    return Err(SubmitRefusal::UnknownBatch { queue: queue.clone(), batch: batch.clone() });
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// Submits a job, unless another one has its unique key. Jobs that have finished are not waited for.
@@ -90,13 +135,16 @@ impl Jobs {
         if let Some(unique) = unique
             && let Some(holder) = self.holder(&new.queue, unique, at.now_ms)
         {
-            return self.join(holder, new, unique.if_exists, at);
+            return self.join(holder, new, options, unique.if_exists, at);
         }
-        let is_open = |option: &&JobOption| match option {
-            JobOption::After { job, .. } => self.live.contains_key(job),
-            JobOption::Unique(_) | JobOption::Event(_) | JobOption::Key(_) => true,
-        };
-        let submitted = self.add(new, JobOptions::new(options.iter().filter(is_open).cloned().collect()), at);
+        let mut open = JobOptions::new(options.to_vec());
+        open.remove(|option| matches!(option, JobOption::After { job, .. } if !self.live.contains_key(job)));
+        let submitted = self.add(new, open, at);
+        for option in options {
+            if let JobOption::AfterBatch { batch, .. } = option {
+                self.signal_batch(scoped(&new.queue, batch));
+            }
+        }
         if let Some(unique) = unique {
             self.uniques.keep(&new.queue, unique, submitted, at.now_ms);
         }

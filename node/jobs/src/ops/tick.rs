@@ -18,6 +18,7 @@ impl JobOp for Tick {
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
         jobs.keys.drop_expired(at.now_ms, &jobs.bounds);
+        jobs.workers.drop_silent(at.now_ms);
         let moved = jobs.tick(at);
         if moved > 0 {
             events.push(JobEvent::TimePassed { moved });
@@ -59,11 +60,11 @@ mod tests {
         let made = log.submit(NewJob { delay_ms: 500, ..job() });
         assert_eq!(made.state, JobState::Scheduled);
         assert_eq!(log.jobs().next_due_ms(), Some(1500));
-        assert!(!log.jobs().claimable(&[], &["h".into()]));
+        assert!(!log.jobs().claimable(&claim_of(&[], &["h".into()])));
         assert_eq!(log.wait(499).tick(), 0);
         assert_eq!(log.wait(1).tick(), 1);
         assert_eq!(log.state(made.id), JobState::Available);
-        assert!(log.jobs().claimable(&[], &["h".into()]));
+        assert!(log.jobs().claimable(&claim_of(&[], &["h".into()])));
         assert_eq!(log.jobs().next_due_ms(), None);
     }
 

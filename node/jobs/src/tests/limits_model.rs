@@ -12,6 +12,8 @@ pub(crate) struct LimitsModel {
     queues: BTreeMap<Name, QueueLimits>,
     /// The moments until which the starts of a queue, or of a queue and a key, count.
     starts: BTreeMap<String, Vec<u64>>,
+    /// The latest turn that has started in each queue and priority.
+    turns: BTreeMap<(Name, u8), u64>,
 }
 
 impl LimitsModel {
@@ -29,7 +31,32 @@ fn key(row: &Row) -> Option<&Name> {
     row.options.iter().find_map(|option| if let JobOption::Key(key) = option { Some(key) } else { None })
 }
 
+impl Row {
+    pub(super) fn turn(&self) -> u64 {
+        self.options.iter().map(|option| if let JobOption::Weight { turn, .. } = option { *turn } else { 0 }).sum()
+    }
+}
+
 impl Model {
+    pub(super) fn update_turn(&mut self, job: JobId) {
+        let row = self.row(job).expect("it has changed").clone();
+        let queue = || self.jobs.iter().filter(|other| other.new.queue == row.new.queue);
+        let started = self.limits_set.turns.entry((row.new.queue.clone(), row.new.priority)).or_default();
+        if queue().all(|other| other.state.is_final()) {
+            self.limits_set.turns.retain(|(queue, _), _| *queue != row.new.queue);
+        } else if row.state == JobState::Running {
+            *started = row.turn().max(*started);
+        } else if row.state == JobState::Available {
+            let before = queue().rfind(|other| other.id < job && other.state == row.state && key(other) == key(&row));
+            let from = before.filter(|other| other.new.priority == row.new.priority).map_or(0, Row::turn).max(*started);
+            for option in &mut self.row(job).expect("found above").options {
+                if let JobOption::Weight { weight, turn } = option {
+                    *turn = from + 720_720 / u64::from(*weight);
+                }
+            }
+        }
+    }
+
     fn limits_of(&self, queue: &str) -> QueueLimits {
         self.limits_set.queues.get(queue).copied().unwrap_or_default()
     }
@@ -39,7 +66,7 @@ impl Model {
         if known == limits {
             return Ok(LimitsOutcome { changed: false });
         }
-        let LimitsModel { queues, starts } = &mut self.limits_set;
+        let LimitsModel { queues, starts, .. } = &mut self.limits_set;
         if known == QueueLimits::default() && queues.len() == limit {
             return Err(LimitsRefusal::TooMany { limit: limit as u64 });
         }
@@ -83,8 +110,9 @@ impl Model {
         let limits = self.limits_of(&row.new.queue);
         let at_a_time = limits.running_per_key.unwrap_or(1);
         let line = || self.jobs.iter().filter(|other| other.new.queue == row.new.queue && key(other) == Some(own));
-        let is_busy =
-            |other: &&Row| other.state == JobState::Running || at_a_time == 1 && other.state == JobState::Retryable;
+        let has_begun =
+            |row: &Row| row.state == JobState::Retryable || row.state == JobState::Scheduled && row.was_snoozed;
+        let is_busy = |other: &&Row| other.state == JobState::Running || at_a_time == 1 && has_begun(other);
         let room = (at_a_time as usize).saturating_sub(line().filter(is_busy).count());
         let room = room.min(self.limits_set.rate_left(&format!("{} {own}", row.new.queue), limits.rate_per_key));
         let before = line().filter(|other| other.state == JobState::Available && other.id < row.id).count();

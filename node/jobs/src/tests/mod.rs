@@ -5,12 +5,14 @@ mod lease;
 mod life;
 mod limits_model;
 mod model;
+mod options;
 mod options_model;
 mod random;
 mod schedule_model;
 mod sessions;
 pub(crate) mod tables;
 mod validation;
+mod workers_model;
 
 pub(crate) use std::sync::Arc;
 
@@ -21,13 +23,14 @@ pub(crate) use raftdeck_machine::{
 pub(crate) use serde::{Serialize, de::DeserializeOwned};
 
 pub(crate) use crate::{
-    Ack, AckBatch, Backoff, Call, Cancel, CancelOutcome, CancelRefusal, CatchUp, ChangeSchedule, Claim, ClaimedJob,
-    ClockChange, Command, Cron, Delete, FailBatch, Failure, Fire, Happen, Heartbeat, HistoryKind, IfExists, IfFailed,
-    Job, JobId, JobOption, JobState, Jobs, Lease, LeaseRefusal, LeaseToken, LimitsOutcome, LimitsRefusal, Machine,
-    Name, NewJob, Op, Overlap, PauseOutcome, PauseQueue, PauseRefusal, Purge, QueueLimits, Rate, Release, Renewed,
-    Reply, Requeue, Retry, RetryOutcome, RetryRefusal, Schedule, ScheduleChange, ScheduleOutcome, ScheduleRefusal,
-    SessionCall, SessionId, SessionRefusal, SetLimits, SetSchedule, Settled, Submit, SubmitRefusal, SubmitWith,
-    Submitted, Unique, Until, Zone, limits::*, validate_bulk,
+    Ack, AckBatch, Backoff, Call, Cancel, CancelOutcome, CancelRefusal, CatchUp, ChangeJob, ChangeRefusal,
+    ChangeSchedule, Claim, ClaimedJob, ClockChange, Command, Cron, Delete, FailBatch, Failure, Fire, Happen, Heartbeat,
+    HistoryKind, IfExists, IfFailed, Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, LeaseRefusal, LeaseToken,
+    LimitsOutcome, LimitsRefusal, Machine, Name, NewJob, Op, Overlap, PauseOutcome, PauseQueue, PauseRefusal, Progress,
+    Purge, QueueLimits, Quiet, Rate, Register, Release, Renewed, Reply, Report, ReportRefusal, Requeue, Retry,
+    RetryOutcome, RetryRefusal, Schedule, ScheduleChange, ScheduleOutcome, ScheduleRefusal, SessionCall, SessionId,
+    SessionRefusal, SetLimits, SetSchedule, Settled, Snooze, Submit, SubmitRefusal, SubmitWith, Submitted, Unique,
+    Until, WorkerRefusal, Zone, limits::*, validate_bulk,
 };
 
 /// A machine that applies one entry after the other.
@@ -245,4 +248,18 @@ pub(crate) fn in_queue(queue: &str) -> NewJob {
 /// The text of a refused request.
 pub(crate) fn message(result: Result<(), crate::Invalid>) -> String {
     result.expect_err("refused").to_string()
+}
+
+/// A claim of one job for worker "w1".
+pub(crate) fn claim_of(queues: &[Name], handlers: &[Name]) -> Claim {
+    Claim { worker: "w1".into(), queues: queues.into(), handlers: handlers.into(), max_jobs: 1, lease_ms: 30_000 }
+}
+
+#[test]
+fn each_test_that_the_table_of_features_links_to_exists() {
+    for link in include_str!("../../FEATURES.md").split("](").skip(1) {
+        let (file, rest) = link.split_once(" \"").unwrap();
+        let test = format!("fn {}(", rest.split('"').next().unwrap());
+        assert!(std::fs::read_to_string(file).unwrap().contains(&test), "{file} has no {test}");
+    }
 }

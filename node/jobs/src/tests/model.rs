@@ -19,6 +19,8 @@ pub(crate) struct Model {
     pub(crate) schedules: Vec<Planned>,
     pub(crate) options: Options,
     pub(crate) limits_set: LimitsModel,
+    /// The last registration of each worker, whether it is quiet, and when it is forgotten.
+    pub(super) workers: Vec<(Register, bool, u64)>,
 }
 
 struct Session {
@@ -48,11 +50,14 @@ pub(crate) struct Row {
     pub(crate) finish_seq: Option<u64>,
     pub(crate) options: Vec<JobOption>,
     pub(crate) submit_index: u64,
-    settled: Option<(LeaseToken, Report, JobState)>,
+    pub(super) submitted_at_ms: u64,
+    pub(super) was_snoozed: bool,
+    settled: Option<(LeaseToken, Ending, JobState)>,
 }
 
 #[derive(Clone)]
 pub(crate) struct RowLease {
+    pub(crate) worker: Name,
     pub(crate) token: LeaseToken,
     pub(crate) deadline_ms: u64,
     pub(crate) timeout_at_ms: Option<u64>,
@@ -68,25 +73,23 @@ struct Key {
 
 /// How a worker ended an attempt.
 #[derive(Clone, PartialEq)]
-enum Report {
+enum Ending {
     Ack(Bytes),
     Fail(String, Option<u64>, bool),
 }
 
 impl Row {
     pub(crate) fn due_ms(&self) -> Option<u64> {
-        match self.state {
-            JobState::Scheduled | JobState::Retryable => Some(self.run_at_ms),
-            JobState::Running => {
-                let lease = self.lease.as_ref()?;
-                Some(lease.deadline_ms.min(lease.timeout_at_ms.unwrap_or(u64::MAX)))
-            }
-            JobState::Available
-            | JobState::Blocked
-            | JobState::Completed
-            | JobState::Cancelled
-            | JobState::Discarded => None,
-        }
+        let waits = matches!(self.state, JobState::Scheduled | JobState::Retryable).then_some(self.run_at_ms);
+        let runs = self.lease.as_ref().map(|lease| lease.deadline_ms.min(lease.timeout_at_ms.unwrap_or(u64::MAX)));
+        [waits, runs, self.expires_ms()].into_iter().flatten().min().filter(|_| !self.state.is_final())
+    }
+
+    fn expires_ms(&self) -> Option<u64> {
+        self.options.iter().find_map(|option| match option {
+            JobOption::Expires { after_ms } => Some(self.submitted_at_ms + after_ms),
+            _ => None,
+        })
     }
 
     pub(crate) fn is_claimable(&self, queues: &[Name], handlers: &[Name], paused: &[Name]) -> bool {
@@ -115,6 +118,7 @@ impl Model {
             schedules,
             options,
             limits_set: LimitsModel::default(),
+            workers: Vec::new(),
         }
     }
 
@@ -176,8 +180,9 @@ impl Model {
 
     /// A claimed job as its worker would get it now, if the lease still holds.
     fn renewed_claim(&mut self, job: ClaimedJob) -> Option<ClaimedJob> {
-        let lease = self.row(job.id)?.lease.as_ref().filter(|lease| lease.token == job.token)?;
-        Some(ClaimedJob { deadline_ms: lease.deadline_ms, ..job })
+        let row = self.row(job.id)?;
+        let lease = row.lease.as_ref().filter(|lease| lease.token == job.token)?;
+        Some(ClaimedJob { deadline_ms: lease.deadline_ms, steps: row.progress().steps, ..job })
     }
 
     fn forget_sessions(&mut self) {
@@ -214,20 +219,30 @@ impl Model {
             Op::SubmitWith(SubmitWith { jobs }) => Reply::Submitted(self.submit(index, jobs)),
             Op::SetLimits(SetLimits { queue, limits }) => Reply::LimitsSet(self.set_limits(queue, *limits)),
             Op::Happen(Happen { event }) => Reply::Happened { waiting: self.happen(event) },
-            Op::Claim(Claim { worker: _, queues, handlers, max_jobs, lease_ms }) => {
-                Reply::Claimed(self.claim(index, queues, handlers, *max_jobs, *lease_ms))
-            }
+            Op::Claim(claim) => Reply::Claimed(self.claim(index, claim)),
             Op::Heartbeat(Heartbeat { leases, lease_ms }) => {
-                Reply::Heartbeats(leases.iter().map(|&lease| self.heartbeat(lease, *lease_ms)).collect())
+                let renewed = leases.iter().map(|&lease| self.heartbeat(lease, *lease_ms)).collect();
+                if self.any_holder_is_quiet(leases) {
+                    Reply::QuietHeartbeats(renewed)
+                } else {
+                    Reply::Heartbeats(renewed)
+                }
             }
+            Op::Snooze(Snooze { release, delay_ms }) => {
+                Reply::Released(release.leases.iter().map(|&lease| self.release(lease, *delay_ms)).collect())
+            }
+            Op::ChangeJob(ChangeJob { job, change }) => Reply::JobChanged(self.change_job(*job, *change)),
+            Op::Report(report) => Reply::Reported(self.report(report)),
+            Op::Register(register) => Reply::Worker(Ok(self.register(register))),
+            Op::Quiet(quiet) => Reply::Worker(self.quiet(quiet)),
             Op::Ack(AckBatch { acks }) => Reply::Acked(
-                acks.iter().map(|ack| self.settle(ack.job, ack.token, Report::Ack(ack.result.clone()))).collect(),
+                acks.iter().map(|ack| self.settle(ack.job, ack.token, Ending::Ack(ack.result.clone()))).collect(),
             ),
             Op::Fail(FailBatch { failures }) => Reply::Failed(
                 failures
                     .iter()
                     .map(|failure| {
-                        let report = Report::Fail(failure.error.clone(), failure.retry_after_ms, failure.non_retryable);
+                        let report = Ending::Fail(failure.error.clone(), failure.retry_after_ms, failure.non_retryable);
                         self.settle(failure.job, failure.token, report)
                     })
                     .collect(),
@@ -245,7 +260,7 @@ impl Model {
             Op::Retry(Retry { job }) => Reply::Retried(self.retry(*job)),
             Op::PauseQueue(PauseQueue { queue, paused }) => Reply::QueuePaused(self.pause(queue, *paused)),
             Op::Release(Release { leases }) => {
-                Reply::Released(leases.iter().map(|&lease| self.release(lease)).collect())
+                Reply::Released(leases.iter().map(|&lease| self.release(lease, 0)).collect())
             }
             Op::SetSchedule(request) => Reply::Scheduled(self.set_schedule(request)),
             Op::ChangeSchedule(request) => Reply::Scheduled(self.change_schedule(request)),
@@ -259,16 +274,34 @@ impl Model {
         }
     }
 
+    fn change_job(&mut self, job: JobId, change: JobChange) -> Result<JobState, ChangeRefusal> {
+        let now_ms = self.now_ms;
+        let row = self.row(job).ok_or(ChangeRefusal::Unknown(job))?;
+        match (change, row.state.as_str()) {
+            (_, "completed" | "cancelled" | "discarded") => return Err(ChangeRefusal::Finished(job)),
+            (JobChange::Suspend, "scheduled" | "available" | "retryable") => row.state = JobState::Suspended,
+            (JobChange::Unsuspend, "suspended") if row.run_at_ms > now_ms => row.state = JobState::Scheduled,
+            (JobChange::Unsuspend, "suspended") => (row.state, row.run_at_ms) = (JobState::Available, now_ms),
+            (JobChange::Terminate, _) => {
+                (row.state, row.lease, row.cancel_requested) = (JobState::Cancelled, None, false)
+            }
+            _ => return Err(ChangeRefusal::WrongState { job, change, state: row.state }),
+        }
+        Ok(self.state_changed(job))
+    }
+
     fn retry(&mut self, job: JobId) -> Result<RetryOutcome, RetryRefusal> {
         let (now_ms, forgotten) = (self.now_ms, self.forgotten(job));
         let Some(row) = self.row(job) else { return Err(RetryRefusal::UnknownJob { job }) };
         match row.state {
             JobState::Available => Ok(RetryOutcome::AlreadyAvailable),
             JobState::Running => Err(RetryRefusal::Running { job, token: row.lease.as_ref().unwrap().token }),
-            JobState::Scheduled | JobState::Retryable | JobState::Blocked => {
-                row.run_at_ms = if row.state == JobState::Blocked { now_ms } else { row.run_at_ms.min(now_ms) };
+            JobState::Scheduled | JobState::Retryable | JobState::Blocked | JobState::Suspended => {
+                let was_held = matches!(row.state, JobState::Blocked | JobState::Suspended);
+                row.run_at_ms = if was_held { now_ms } else { row.run_at_ms.min(now_ms) };
                 row.state = JobState::Available;
-                row.options.retain(|option| matches!(option, JobOption::Unique(_) | JobOption::Key(_)));
+                row.options.retain(|option| !option.is_condition());
+                self.state_changed(job);
                 Ok(RetryOutcome::Available)
             }
             state @ (JobState::Completed | JobState::Cancelled | JobState::Discarded) => {
@@ -289,7 +322,8 @@ impl Model {
         }
         (row.state, row.run_at_ms, row.finish_seq) = (JobState::Available, now_ms, None);
         row.new.max_attempts = row.new.max_attempts.max(row.attempt + 1);
-        row.options.retain(|option| matches!(option, JobOption::Unique(_) | JobOption::Key(_)));
+        row.options.retain(|option| !option.is_condition() && !matches!(option, JobOption::Expires { .. }));
+        self.state_changed(job);
         Ok(RetryOutcome::Available)
     }
 
@@ -328,11 +362,16 @@ impl Model {
         let answer = match self.join_other(index, new, options)? {
             Some(other) => other,
             None => {
-                let options = self.open_options(options)?;
+                let options = self.open_options(&new.queue, options)?;
                 self.refuse_beyond_limit(&new.queue)?;
                 let (id, state) = self.add(new, options);
                 let answer = Submitted { id, state, index, duplicate: false };
                 self.keep_unique(&new.queue, &request.1, answer);
+                for option in &request.1 {
+                    if let JobOption::AfterBatch { batch, .. } = option {
+                        self.signal_batch(&new.queue, batch);
+                    }
+                }
                 answer
             }
         };
@@ -343,10 +382,12 @@ impl Model {
     }
 
     /// Adds a job.
-    pub(super) fn add(&mut self, new: &NewJob, options: Vec<JobOption>) -> (JobId, JobState) {
+    pub(super) fn add(&mut self, new: &NewJob, mut options: Vec<JobOption>) -> (JobId, JobState) {
         let run_at_ms = new.run_at_ms.unwrap_or(0).max(self.now_ms) + new.delay_ms;
         let state = if run_at_ms <= self.now_ms { JobState::Available } else { JobState::Scheduled };
-        let waits = options.iter().any(|option| !matches!(option, JobOption::Unique(_) | JobOption::Key(_)));
+        let state = if options.contains(&JobOption::Suspended) { JobState::Suspended } else { state };
+        options.retain(|option| *option != JobOption::Suspended);
+        let waits = options.iter().any(JobOption::is_condition);
         let state = if waits { JobState::Blocked } else { state };
         let id = JobId(self.jobs.len() as u64 + 1);
         self.jobs.push(Row {
@@ -360,34 +401,43 @@ impl Model {
             finish_seq: None,
             options,
             submit_index: self.index,
+            submitted_at_ms: self.now_ms,
+            was_snoozed: false,
             settled: None,
         });
-        (id, state)
+        (id, self.state_changed(id))
     }
 
-    fn claim(
-        &mut self,
-        index: u64,
-        queues: &[Name],
-        handlers: &[Name],
-        max_jobs: u32,
-        lease_ms: u64,
-    ) -> Vec<ClaimedJob> {
-        let mut claimed: Vec<ClaimedJob> = Vec::new();
-        while claimed.len() < max_jobs as usize {
-            let fits = |row: &&Row| row.is_claimable(queues, handlers, &self.paused) && self.may_start(row);
-            let next = self.jobs.iter().filter(fits).min_by_key(|row| (row.new.priority, row.run_at_ms, row.id));
+    fn claim(&mut self, index: u64, Claim { worker, queues, handlers, max_jobs, lease_ms }: &Claim) -> Vec<ClaimedJob> {
+        let (mut claimed, mut bytes) = (Vec::new(), 0);
+        while claimed.len() < *max_jobs as usize {
+            let fits = |row: &&Row| {
+                row.is_claimable(queues, handlers, &self.paused) && self.may_start(row) && self.can_run(worker, row)
+            };
+            let fitting: Vec<&Row> = self.jobs.iter().filter(fits).collect();
+            let first_of_queue = |of: &&Row| {
+                let queue = fitting.iter().filter(|row| row.new.queue == of.new.queue);
+                queue.min_by_key(|row| (row.new.priority, row.turn(), row.run_at_ms, row.id))
+            };
+            let next =
+                fitting.iter().filter_map(first_of_queue).min_by_key(|row| (row.new.priority, row.run_at_ms, row.id));
             let Some(next) = next.map(|row| row.id) else { break };
             let row = self.jobs.iter_mut().find(|row| row.id == next).expect("found above");
-            let bytes: usize = claimed.iter().map(|job| job.payload.len()).sum();
-            if !claimed.is_empty() && bytes + row.new.payload.len() > self.bounds.claim_bytes_max {
+            if row.expires_ms().is_some_and(|at_ms| at_ms <= self.now_ms) {
+                row.state = JobState::Discarded;
+                self.state_changed(next);
                 break;
             }
+            bytes += row.new.payload.len() + row.progress().step_bytes();
+            if !claimed.is_empty() && bytes > self.bounds.claim_bytes_max {
+                break;
+            }
+            row.options.retain(|option| !matches!(option, JobOption::Expires { .. }));
             row.state = JobState::Running;
             row.attempt += 1;
             let (token, deadline_ms) = (LeaseToken(index), self.now_ms + lease_ms);
             let timeout_at_ms = row.new.timeout_ms.map(|timeout_ms| self.now_ms + timeout_ms);
-            row.lease = Some(RowLease { token, deadline_ms, timeout_at_ms });
+            row.lease = Some(RowLease { worker: worker.clone(), token, deadline_ms, timeout_at_ms });
             claimed.push(ClaimedJob {
                 id: row.id,
                 token,
@@ -398,8 +448,10 @@ impl Model {
                 queue: row.new.queue.clone(),
                 handler: row.new.handler.clone(),
                 payload: row.new.payload.clone(),
+                steps: row.progress().steps,
             });
             self.count_start(next);
+            self.state_changed(next);
         }
         claimed
     }
@@ -415,31 +467,35 @@ impl Model {
         Err(self.refusal(lease.job, lease.token))
     }
 
-    fn release(&mut self, Lease { job, token }: Lease) -> Result<Settled, LeaseRefusal> {
+    fn release(&mut self, Lease { job, token }: Lease, delay_ms: u64) -> Result<Settled, LeaseRefusal> {
+        let now_ms = self.now_ms;
         if let Some(row) = self.row(job).filter(|row| row.lease.as_ref().is_some_and(|live| live.token == token)) {
             row.lease = None;
+            row.was_snoozed |= delay_ms > 0;
             if std::mem::take(&mut row.cancel_requested) {
                 row.state = JobState::Cancelled;
+            } else if delay_ms > 0 {
+                (row.state, row.attempt, row.run_at_ms) = (JobState::Scheduled, row.attempt - 1, now_ms + delay_ms);
             } else {
                 (row.state, row.attempt) = (JobState::Available, row.attempt - 1);
             }
-            return Ok(Settled { state: self.finish_if_final(job), repeated: false });
+            return Ok(Settled { state: self.state_changed(job), repeated: false });
         }
         Err(self.refusal(job, token))
     }
 
-    fn settle(&mut self, job: JobId, token: LeaseToken, report: Report) -> Result<Settled, LeaseRefusal> {
+    fn settle(&mut self, job: JobId, token: LeaseToken, report: Ending) -> Result<Settled, LeaseRefusal> {
         let forgotten = self.forgotten(job);
         let Some(row) = self.row(job) else { return Err(LeaseRefusal::UnknownJob { job }) };
         if row.lease.as_ref().is_some_and(|live| live.token == token) {
             let state = match &report {
-                Report::Ack(_) => {
+                Ending::Ack(_) => {
                     row.state = JobState::Completed;
                     row.lease = None;
                     row.cancel_requested = false;
-                    self.finish_if_final(job)
+                    self.state_changed(job)
                 }
-                Report::Fail(_, retry_after_ms, non_retryable) => {
+                Ending::Fail(_, retry_after_ms, non_retryable) => {
                     self.end_attempt(job, *retry_after_ms, *non_retryable)
                 }
             };
@@ -466,11 +522,12 @@ impl Model {
             return Ok(CancelOutcome::Requested);
         }
         row.state = JobState::Cancelled;
-        self.finish_if_final(job);
+        self.state_changed(job);
         Ok(CancelOutcome::Cancelled)
     }
 
     fn tick(&mut self) -> u32 {
+        self.workers.retain(|(.., until_ms)| *until_ms > self.now_ms);
         let mut moved = 0;
         while moved < self.bounds.tick_moves_max {
             let due = self.jobs.iter_mut().filter_map(|row| Some((row.due_ms()?, row)));
@@ -478,11 +535,13 @@ impl Model {
             if due_ms > self.now_ms {
                 break;
             }
+            let id = row.id;
             if row.state == JobState::Running {
-                let id = row.id;
                 self.end_attempt(id, None, false);
             } else {
-                row.state = JobState::Available;
+                let has_expired = row.expires_ms().is_some_and(|at_ms| at_ms <= self.now_ms);
+                row.state = if has_expired { JobState::Discarded } else { JobState::Available };
+                self.state_changed(id);
             }
             moved += 1;
         }
@@ -510,10 +569,12 @@ impl Model {
             let backoff_ms = backoff::delay_ms(row.new.backoff, row.id, row.attempt);
             row.run_at_ms = now_ms + retry_after_ms.unwrap_or(backoff_ms);
         }
-        self.finish_if_final(job)
+        self.state_changed(job)
     }
 
-    pub(super) fn finish_if_final(&mut self, job: JobId) -> JobState {
+    /// Does what follows from the new state of a job, and returns that state.
+    pub(super) fn state_changed(&mut self, job: JobId) -> JobState {
+        self.update_turn(job);
         let next = self.finished + 1;
         let row = self.row(job).expect("changed just now");
         let state = row.state;
@@ -525,7 +586,7 @@ impl Model {
         state
     }
 
-    fn refusal(&mut self, job: JobId, token: LeaseToken) -> LeaseRefusal {
+    pub(super) fn refusal(&mut self, job: JobId, token: LeaseToken) -> LeaseRefusal {
         let forgotten = self.forgotten(job);
         let Some(row) = self.row(job) else { return LeaseRefusal::UnknownJob { job } };
         let standing = match &row.lease {

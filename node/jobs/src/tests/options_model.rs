@@ -22,17 +22,25 @@ fn unique(options: &[JobOption]) -> Option<&Unique> {
 }
 
 /// What an option waits for, in words.
-fn condition(option: &JobOption) -> Option<String> {
+fn condition(queue: &str, option: &JobOption) -> Option<String> {
     match option {
-        JobOption::Unique(_) | JobOption::Key(_) => None,
+        JobOption::AfterBatch { batch, .. } => Some(format!("batch {batch} of queue {queue}")),
         JobOption::After { job, .. } => Some(format!("job {job}")),
         JobOption::Event(event) => Some(format!("event {event}")),
+        _ => None,
     }
+}
+
+/// Whether a job with this option must not run after another one that finished in this state.
+fn forbids(option: &JobOption, state: JobState) -> bool {
+    let (JobOption::After { if_failed, .. } | JobOption::AfterBatch { if_failed, .. }) = option else { return false };
+    *if_failed == if state == JobState::Completed { IfFailed::Only } else { IfFailed::Cancel }
 }
 
 impl Row {
     fn waits_for_start(&self) -> bool {
-        self.attempt == 0 && matches!(self.state, JobState::Scheduled | JobState::Available | JobState::Blocked)
+        self.attempt == 0
+            && matches!(self.state, JobState::Scheduled | JobState::Available | JobState::Blocked | JobState::Suspended)
     }
 
     fn has_key(&self, queue: &Name, key: &Name) -> bool {
@@ -45,7 +53,8 @@ impl Row {
     }
 
     fn waits_for(&self, what: &str) -> bool {
-        self.state == JobState::Blocked && self.options.iter().any(|option| condition(option).as_deref() == Some(what))
+        self.state == JobState::Blocked
+            && self.options.iter().any(|option| condition(&self.new.queue, option).as_deref() == Some(what))
     }
 }
 
@@ -80,9 +89,22 @@ impl Model {
             if unique.if_exists == IfExists::Debounce {
                 row.run_at_ms = run_at_ms;
                 let state = if run_at_ms > now_ms { JobState::Scheduled } else { JobState::Available };
-                row.state = if row.state == JobState::Blocked { row.state } else { state };
+                row.state =
+                    if matches!(row.state, JobState::Blocked | JobState::Suspended) { row.state } else { state };
             }
-            return Ok(Some(Submitted { id: job, state: row.state, index, duplicate: true }));
+            row.options.retain(|option| {
+                !matches!(option, JobOption::Progress(_) | JobOption::Needs(_) | JobOption::Expires { .. })
+            });
+            for option in options {
+                match option {
+                    JobOption::Needs(_) => row.options.push(option.clone()),
+                    JobOption::Expires { after_ms } => {
+                        row.options.push(JobOption::Expires { after_ms: now_ms + after_ms - row.submitted_at_ms })
+                    }
+                    _ => {}
+                }
+            }
+            return Ok(Some(Submitted { id: job, state: self.state_changed(job), index, duplicate: true }));
         }
         match row.state.is_final() {
             true => Ok(period.map(|first| Submitted { duplicate: true, ..first })),
@@ -91,7 +113,7 @@ impl Model {
     }
 
     /// The options of a new job, without jobs that have finished.
-    pub(super) fn open_options(&self, options: &[JobOption]) -> Result<Vec<JobOption>, SubmitRefusal> {
+    pub(super) fn open_options(&self, queue: &Name, options: &[JobOption]) -> Result<Vec<JobOption>, SubmitRefusal> {
         let mut open = Vec::new();
         for option in options {
             if let JobOption::After { job, if_failed } = option {
@@ -99,17 +121,22 @@ impl Model {
                 let mut known = self.jobs.iter().take(self.options.known_jobs);
                 let parent = known.find(|row| row.id == job).ok_or(SubmitRefusal::UnknownParent { job })?;
                 let state = parent.state;
-                if state.is_final() && *if_failed == IfFailed::Cancel {
+                if state.is_final() && *if_failed != IfFailed::Run {
                     if self.forgotten(job) {
                         return Err(SubmitRefusal::ParentForgotten { job });
                     }
-                    if state != JobState::Completed {
+                    if forbids(option, state) {
                         return Err(SubmitRefusal::ParentFailed { job, state });
                     }
                 }
                 if state.is_final() {
                     continue;
                 }
+            }
+            if let JobOption::AfterBatch { batch, .. } = option
+                && self.states_of(queue, batch).is_empty()
+            {
+                return Err(SubmitRefusal::UnknownBatch { queue: queue.clone(), batch: batch.clone() });
             }
             open.push(option.clone());
         }
@@ -131,6 +158,25 @@ impl Model {
 
     pub(super) fn job_finished(&mut self, job: JobId, state: JobState) {
         self.signal(format!("job {job}"), Some(state));
+        let row = self.row(job).expect("it has finished").clone();
+        for option in &row.options {
+            if let JobOption::Batch(batch) = option {
+                self.signal_batch(&row.new.queue, batch);
+            }
+        }
+    }
+
+    fn states_of(&self, queue: &Name, batch: &Name) -> Vec<JobState> {
+        let belongs = |row: &&Row| row.new.queue == queue && row.options.contains(&JobOption::Batch(batch.clone()));
+        self.jobs.iter().filter(belongs).map(|row| row.state).collect()
+    }
+
+    pub(super) fn signal_batch(&mut self, queue: &Name, batch: &Name) {
+        let states = self.states_of(queue, batch);
+        if states.iter().all(|state| state.is_final()) {
+            let failed = states.into_iter().find(|state| *state != JobState::Completed);
+            self.signal(format!("batch {batch} of queue {queue}"), failed.or(Some(JobState::Completed)));
+        }
     }
 
     fn signal(&mut self, what: String, state: Option<JobState>) {
@@ -151,18 +197,17 @@ impl Model {
                 continue;
             };
             let id = row.id;
-            let needs = |option: &JobOption| matches!(option, JobOption::After { if_failed: IfFailed::Cancel, .. });
-            let is_needed = row.options.iter().any(|o| needs(o) && condition(o).as_deref() == Some(&what));
-            if is_needed && state.is_some_and(|state| state != JobState::Completed) {
+            let is_met = |option: &JobOption| condition(&row.new.queue, option).as_deref() == Some(&what);
+            if state.is_some_and(|state| row.options.iter().any(|option| is_met(option) && forbids(option, state))) {
                 row.state = JobState::Cancelled;
-                self.finish_if_final(id);
             } else {
-                row.options.retain(|option| condition(option).as_deref() != Some(&what));
-                if row.options.iter().all(|option| condition(option).is_none()) {
+                row.options.retain(|option| !is_met(option));
+                if !row.options.iter().any(JobOption::is_condition) {
                     row.run_at_ms = row.run_at_ms.max(now_ms);
                     row.state = if row.run_at_ms > now_ms { JobState::Scheduled } else { JobState::Available };
                 }
             }
+            self.state_changed(id);
             moved += 1;
         }
         moved

@@ -1,6 +1,8 @@
 //! Random logs, applied by the reference model and by two machines. One machine never persists anything. The other persists its
 //! changes from time to time, removes finished jobs from memory, and sometimes crashes, is restored from its tables and applies
 //! the rest of the log again. All three must give the same replies.
+//!
+//! A log has about 45 operations: `PROPTEST_CASES=30000 cargo test -p raftdeck-jobs agree` runs more than a million.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +14,8 @@ use super::{
     *,
 };
 use crate::{
-    Changes, KeyEntry, Meta, Name, QueueCounts, ScheduleState, SessionEntry, blocked::Signal, queue_limits::Starts,
-    unique::Period,
+    Batch, Changes, KeyEntry, Meta, Name, QueueCounts, ScheduleState, SessionEntry, Worker, blocked::Signal,
+    queue_limits::Starts, unique::Period,
 };
 
 /// Small limits, which are reached often.
@@ -58,12 +60,6 @@ enum Action {
     SubmitWith(Vec<(NewJob, Vec<JobOption>)>),
     Happen(&'static str),
     SetLimits(&'static str, QueueLimits),
-    Claim {
-        queues: Vec<Name>,
-        handlers: Vec<Name>,
-        max_jobs: u32,
-        lease_ms: u64,
-    },
     Heartbeat {
         picks: Vec<Pick>,
         lease_ms: u64,
@@ -71,6 +67,11 @@ enum Action {
     Ack(Vec<(Pick, bool)>),
     Fail(Vec<(Pick, Option<u64>, bool)>),
     Release(Vec<Pick>),
+    Snooze(Pick, u64),
+    /// Records a step with a name and a value.
+    Report(Pick, &'static str, u8),
+    /// An operation that does not depend on earlier replies.
+    Op(Op),
     Cancel(u64),
     Retry(u64),
     /// A retry of a finished job: of the record that is read now, or of one that was read earlier, counted back.
@@ -128,18 +129,31 @@ fn action() -> impl Strategy<Value = Action> {
     let words = |words: &'static [&'static str]| vec(select(words).prop_map(Name::from), 0..3);
     let lease_ms = || prop_oneof![Just(0_u64), 1..2000_u64];
     let picks = || (0..6_usize, prop::bool::weighted(0.1)).prop_map(|(back, forged)| Pick { back, forged });
-    let claim = (words(&["a", "b", "none"]), words(&["f", "g", "none"]), 0..4_u32, lease_ms())
-        .prop_map(|(queues, handlers, max_jobs, lease_ms)| Action::Claim { queues, handlers, max_jobs, lease_ms });
+    let worker = || select(vec!["w1", "w1", "w2"]).prop_map(Name::from);
+    let handlers = prop_oneof![Just(vec!["f".into(), "g".into()]), words(&["f", "g", "none"])];
+    let claim = (worker(), words(&["a", "b", "none"]), handlers, 0..4_u32, lease_ms()).prop_map(
+        |(worker, queues, handlers, max_jobs, lease_ms)| {
+            Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms })
+        },
+    );
+    let register = (worker(), 0..3_u32, prop::bool::weighted(0.1)).prop_map(|(worker, gpus, stopping)| {
+        Op::Register(Register { worker, handlers: vec!["f".into()], labels: [("gpu".into(), gpus)].into(), stopping })
+    });
+    let quiet = (worker(), any::<bool>()).prop_map(|(worker, quiet)| Op::Quiet(Quiet { worker, quiet }));
+    let change = (0..12_u64, select(vec![JobChange::Suspend, JobChange::Unsuspend, JobChange::Terminate]))
+        .prop_map(|(job, change)| Op::ChangeJob(ChangeJob { job: JobId(job), change }));
     let pause = (select(vec!["a", "b", "none"]), any::<bool>());
     let pause = pause.prop_map(|(queue, paused)| Action::Pause(queue, paused));
     let purge = (0..5_000_u64).prop_map(Action::Purge);
     let wait_ms = || option::of(prop_oneof![Just(0_u64), 1..3000_u64]);
     prop_oneof![
         5 => vec(new_job(), 0..4).prop_map(Action::Submit),
-        4 => vec((new_job(), options()), 0..4).prop_map(Action::SubmitWith),
+        10 => vec((new_job(), options()), 0..4).prop_map(Action::SubmitWith),
         1 => select(vec!["e", "d"]).prop_map(Action::Happen),
         2 => (select(vec!["a", "b"]), queue_limits()).prop_map(|(queue, limits)| Action::SetLimits(queue, limits)),
-        6 => claim,
+        20 => prop_oneof![12 => claim, 3 => register, 1 => quiet, 4 => change].prop_map(Action::Op),
+        2 => (picks(), 1..500_u64).prop_map(|(pick, delay_ms)| Action::Snooze(pick, delay_ms)),
+        3 => (picks(), select(vec!["s", "t"]), 0..3_u8).prop_map(|(pick, name, value)| Action::Report(pick, name, value)),
         2 => (vec(picks(), 0..3), lease_ms()).prop_map(|(picks, lease_ms)| Action::Heartbeat { picks, lease_ms }),
         4 => vec((picks(), prop::bool::weighted(0.2)), 0..3).prop_map(Action::Ack),
         4 => vec((picks(), wait_ms(), prop::bool::weighted(0.2)), 0..3).prop_map(Action::Fail),
@@ -210,13 +224,23 @@ fn options() -> impl Strategy<Value = Vec<JobOption>> {
     let if_exists = select(vec![IfExists::Return, IfExists::Reject, IfExists::Replace, IfExists::Debounce]);
     let unique = (select(vec!["u", "v"]), until, if_exists)
         .prop_map(|(key, until, if_exists)| JobOption::Unique(Unique { key: key.into(), until, if_exists }));
-    let after = (1..9_u64, select(vec![IfFailed::Cancel, IfFailed::Run]))
-        .prop_map(|(job, if_failed)| JobOption::After { job: JobId(job), if_failed });
+    let if_failed = || select(vec![IfFailed::Cancel, IfFailed::Run, IfFailed::Only]);
+    let after_batch = if_failed().prop_map(|if_failed| JobOption::AfterBatch { batch: "b".into(), if_failed });
+    let after = (1..9_u64, if_failed()).prop_map(|(job, if_failed)| JobOption::After { job: JobId(job), if_failed });
     let event = select(vec!["e", "d"]).prop_map(|event| JobOption::Event(event.into()));
-    let key = select(vec!["x", "y"]).prop_map(|key| JobOption::Key(key.into()));
-    let waits = vec(prop_oneof![2 => after, 1 => event], 0..2);
-    (option::weighted(0.3, unique), waits, option::of(key))
-        .prop_map(|(unique, waits, key)| unique.into_iter().chain(waits).chain(key).collect())
+    let key = (select(vec!["x", "y"]), option::of(1..4_u32)).prop_map(|(key, weight)| {
+        [Some(JobOption::Key(key.into())), weight.map(|weight| JobOption::Weight { weight, turn: 0 })]
+    });
+    let waits = prop_oneof![2 => after, 1 => event, 1 => after_batch, 1 => Just(JobOption::Suspended)];
+    let others = [
+        option::weighted(0.3, unique.boxed()),
+        option::weighted(0.4, waits.boxed()),
+        option::weighted(0.3, Just(JobOption::Batch("b".into())).boxed()),
+        option::weighted(0.3, Just(JobOption::Needs("gpu".into())).boxed()),
+        option::weighted(0.2, (1..3000_u64).prop_map(|after_ms| JobOption::Expires { after_ms }).boxed()),
+    ];
+    (others, option::of(key))
+        .prop_map(|(others, key)| others.into_iter().chain(key.unwrap_or_default()).flatten().collect())
 }
 
 fn new_job() -> impl Strategy<Value = NewJob> {
@@ -336,8 +360,13 @@ impl Bench {
             Action::SubmitWith(jobs) => Op::SubmitWith(SubmitWith { jobs }),
             Action::SetLimits(queue, limits) => Op::SetLimits(SetLimits { queue: queue.into(), limits }),
             Action::Happen(event) => Op::Happen(Happen { event: event.into() }),
-            Action::Claim { queues, handlers, max_jobs, lease_ms } => {
-                Op::Claim(Claim { worker: "w".into(), queues, handlers, max_jobs, lease_ms })
+            Action::Op(op) => op,
+            Action::Snooze(pick, delay_ms) => {
+                Op::Snooze(Snooze { release: Release { leases: vec![self.pick(pick)] }, delay_ms })
+            }
+            Action::Report(pick, name, value) => {
+                let progress = Progress { steps: [(name.into(), vec![value].into())].into(), ..Progress::default() };
+                Op::Report(Report { lease: self.pick(pick), progress: Box::new(progress) })
             }
             Action::Heartbeat { picks, lease_ms } => {
                 Op::Heartbeat(Heartbeat { leases: picks.into_iter().map(|pick| self.pick(pick)).collect(), lease_ms })
@@ -448,6 +477,7 @@ impl Bench {
         let rows = &self.model.jobs;
         let schedules = &self.model.schedules;
         let due = rows.iter().filter_map(Row::due_ms).chain(schedules.iter().filter_map(|known| known.next_ms));
+        let due = due.chain(self.model.workers.iter().map(|(.., until_ms)| *until_ms));
         let signals = (!self.model.options.signals.is_empty()).then_some(0);
         assert_eq!(steady.next_due_ms(), due.chain(signals).chain(self.model.limits_set.due_ms()).min());
         assert_eq!(steady.schedules_after("").count(), schedules.len());
@@ -457,8 +487,10 @@ impl Bench {
         }
         let mut paused = self.model.paused.clone();
         let (queues, handlers) = ([Name::from("a")], [Name::from("f")]);
-        let is_claimable = |row: &Row| row.is_claimable(&queues, &handlers, &paused) && self.model.may_start(row);
-        assert_eq!(steady.claimable(&queues, &handlers), rows.iter().any(is_claimable));
+        let is_claimable = |row: &Row| {
+            row.is_claimable(&queues, &handlers, &paused) && self.model.may_start(row) && self.model.can_run("w1", row)
+        };
+        assert_eq!(steady.claimable(&claim_of(&queues, &handlers)), rows.iter().any(is_claimable));
         let open = ["a", "b", "default"].map(Name::from).into_iter().filter(|queue| !paused.contains(queue));
         assert_eq!(steady.claimable_count(), open.map(|queue| self.model.can_start(&queue)).sum::<u64>());
         paused.sort();
@@ -549,6 +581,15 @@ fn text(key: Key) -> Name {
     if let Key::Text(text) = key { text } else { panic!("a number") }
 }
 
+/// The sum of the digests of the rows of a table.
+fn sum<V: Serialize + DeserializeOwned>(tables: &Tables, table: &'static str) -> u64 {
+    let mut sum = 0_u64;
+    for (key, record) in tables.rows(table) {
+        sum = sum.wrapping_add(digest(&(text(key), decode_record::<V>(&record).unwrap())));
+    }
+    sum
+}
+
 /// Calculates the state hash from all rows, by its definition.
 fn hash_from_scratch(tables: &Tables, meta: Meta) -> u64 {
     let jobs_digest = tables.all_jobs().fold(tables.withdrawn_digest, |sum, job| sum.wrapping_add(job.digest()));
@@ -593,6 +634,13 @@ fn hash_from_scratch(tables: &Tables, meta: Meta) -> u64 {
         let row = digest(&("starts", text(scope), decode_record::<Starts>(&record).unwrap()));
         tables_digest = tables_digest.wrapping_add(row);
     }
+    let sums = [
+        sum::<Batch>(tables, "batches"),
+        sum::<BTreeMap<u8, u64>>(tables, "turns"),
+        sum::<Worker>(tables, "workers"),
+        sum::<u64>(tables, "handlers"),
+    ];
+    let tables_digest = sums.into_iter().fold(tables_digest, u64::wrapping_add);
     digest(&(jobs_digest, tables_digest, meta.next_id, meta.now_ms, meta.finish_seq))
 }
 

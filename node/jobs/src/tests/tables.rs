@@ -193,7 +193,7 @@ fn altered_jobs_are_refused() {
 fn counts_without_the_latest_states_are_read() {
     let counts: QueueCounts = decode_record(&[1, 2, 3]).unwrap();
     let counted = JobState::ALL.map(|state| counts.get(state));
-    assert_eq!(counted, [1, 2, 3, 0, 0, 0, 0, 0]);
+    assert_eq!(counted, [1, 2, 3, 0, 0, 0, 0, 0, 0]);
 }
 
 const SETTLED: Settlement =

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     process::Command,
     sync::{
         Arc, Mutex,
@@ -12,7 +13,7 @@ use std::{
 
 use raftdeck_shared::{
     client::Client,
-    cluster::{ExecutorSettings, Handler},
+    cluster::{ExecutorSettings, Handler, NodeEntry},
     wire::{self, answer::Outcome, call},
 };
 use raftdeck_test_support::{FakeJobs, not_scripted, serve};
@@ -24,6 +25,9 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 use tonic::{Code, Status};
+
+/// The address of the node: the executor does not use it.
+const UNUSED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 
 /// Time limit of each test.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -178,7 +182,7 @@ impl Fixture {
         let folder = tempfile::tempdir().unwrap();
         let scratch = folder.path().join("work");
         let run = tokio::spawn(super::super::run(
-            "n1".into(),
+            NodeEntry::new(1, UNUSED, UNUSED),
             client,
             handlers,
             settings,

@@ -77,7 +77,7 @@ async fn a_claim_names_only_the_handlers_of_this_node() {
     let external = Handler { external: true, ..Handler::default() };
     let mut cluster = Fixture::start([("count", command(&["wc"])), ("elsewhere", external)], settings(3, 10_000)).await;
     let claim = cluster.claim().await;
-    assert_eq!(claim.handlers, ["echo", "fail", "sleep", "count"]);
+    assert_eq!(claim.handlers, ["count", "echo", "fail", "sleep"]);
     assert_eq!((claim.worker.as_str(), claim.max_jobs, claim.lease_ms), ("n1", 3, 10_000));
 }
 

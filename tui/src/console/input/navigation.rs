@@ -11,6 +11,7 @@ use crate::console::{
     Cmd, Direction, Filter, Index, Loss, Model, Pane, Slot, Source, Stamp, Time, View, lists, playback,
     state::{events::scrolled, jobs, lost::Lost, model::LogText, trace::Row},
 };
+use crate::text::job_details;
 
 /// The interval at which the shown jobs or log are requested again.
 const ASK_EVERY_MS: u64 = 1_000;
@@ -63,7 +64,8 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
         View::Jobs => lists::jobs(model).len(),
         View::Queues => model.shown().queues().len(),
         View::Faults => lists::faults(model.shown()).len() + model.shown().outages.newest().count(),
-        View::Job => 4 + model.shown().job.as_ref().map_or(0, |job| job.history.len()),
+        View::Job => 4 + model.shown().job.as_ref().map_or(0, |job| job.history.len() + job_details(job).len()),
+        View::Flow => model.browse.flow.as_ref().map_or(0, |flow| flow.lines(None).len()),
     };
     let last = count.saturating_sub(1);
     let row = model.browse.row(view).min(last).saturating_add_signed(by).min(last);
@@ -160,7 +162,7 @@ pub(crate) fn open(model: &mut Model) -> Result<Vec<Cmd>, String> {
                 return Ok(go(model, View::Cluster));
             }
         }
-        View::Election | View::Job | View::Log => {}
+        View::Election | View::Flow | View::Job | View::Log => {}
     }
     Ok(Vec::new())
 }
@@ -234,7 +236,7 @@ pub(crate) fn back(model: &mut Model) -> Vec<Cmd> {
             browse.restart_jobs();
             is_open
         }
-        View::Election | View::Queues | View::Faults | View::Job => false,
+        View::Election | View::Queues | View::Faults | View::Flow | View::Job => false,
     };
     let is_filtered = model.filters.remove(&model.view).is_some_and(|filter| !filter.is_empty());
     if is_open | is_filtered | !std::mem::take(&mut model.marked).is_empty() {
@@ -268,6 +270,7 @@ pub(crate) fn request_data(model: &mut Model) -> Vec<Cmd> {
             let list = wire::ListRequest { limit: jobs::PAGE_MAX, before_id, ..request.clone() };
             return [Some(Cmd::List(list)), count(model, request)].into_iter().flatten().collect();
         }
+        View::Flow => Some(Cmd::ReadFlow),
         View::Job => Some(Cmd::Get(model.browse.job)),
         View::Log if model.browse.log.held.is_none() => {
             model.live.node(slot).and_then(|node| node.id).map(|id| Cmd::ReadLog { slot, id })

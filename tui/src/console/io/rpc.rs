@@ -14,7 +14,7 @@ use crate::{
     console::{
         Body, Cmd, EventSender, Msg, NodeId, Slot, clean,
         io::streams,
-        state::{jobs, lesson::Order, msg::ActId},
+        state::{flow::Flow, jobs, lesson::Order, msg::ActId},
     },
     failure::Failure,
     launch::{Folder, Log},
@@ -91,6 +91,16 @@ impl Rpc {
                 let reply = rpc.jobs.get(JobId(id), 0, CALL_MAX).await.map_err(|e| e.to_string());
                 let job = reply.and_then(|r| r.job.ok_or_else(|| "no such job".into()));
                 Body::Job(job.map(|job| Arc::new(jobs::clean_job(job))).map_err(|e| clean(&format!("job {id}: {e}"))))
+            }),
+            Cmd::ReadFlow => self.answer(async move {
+                let read = tokio::try_join!(
+                    rpc.jobs.schedules("", CALL_MAX),
+                    rpc.jobs.limits(CALL_MAX),
+                    rpc.jobs.workers(CALL_MAX)
+                );
+                Body::Flow(read.map_err(|e| clean(&format!("flow: {e}"))).map(|(schedules, limits, workers)| {
+                    Arc::new(Flow { schedules: schedules.schedules, limits, workers: workers.workers })
+                }))
             }),
             Cmd::ReadLog { slot, id } => self.answer(async move {
                 let read = |folder: &Folder, node: &NodeEntry| {

@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn a_value_that_a_field_cannot_have_is_an_error() {
         let number = "expected term:6, term>6 or term<6";
-        let states = "expected state: and one of scheduled, available, running, retryable, completed, cancelled, discarded, blocked";
+        let states = "expected state: and one of scheduled, available, running, retryable, completed, cancelled, discarded, blocked, suspended";
         for (text, why) in [
             ("votes term>abc", format!("term>abc is not a filter: {number}")),
             ("!term:", format!("!term: is not a filter: {number}")),

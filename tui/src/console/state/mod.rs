@@ -10,6 +10,7 @@ pub(crate) mod events;
 pub(crate) mod fact;
 pub(crate) mod fault;
 pub(crate) mod filter;
+pub(crate) mod flow;
 pub(crate) mod jobs;
 pub(crate) mod leadership;
 pub(crate) mod lesson;

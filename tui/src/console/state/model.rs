@@ -12,7 +12,8 @@ use std::{
 use raftdeck_shared::wire;
 
 use super::{
-    Fact, Filter, Index, Order, Pane, Record, Slot, Stamp, Time, Tone, View, World, jobs, lesson::Progress, msg::ActId,
+    Fact, Filter, Index, Order, Pane, Record, Slot, Stamp, Time, Tone, View, World, flow::Flow, jobs, lesson::Progress,
+    msg::ActId,
 };
 use crate::{
     commands::Command,
@@ -98,6 +99,7 @@ pub(crate) struct Browse {
     pub(crate) counted_run_ms: Option<u64>,
     pub(crate) job: u64,
     pub(crate) log: LogText,
+    pub(crate) flow: Option<Arc<Flow>>,
     /// When the shown jobs or log were requested last.
     pub(crate) requested_run_ms: Option<u64>,
 }
@@ -261,7 +263,7 @@ impl Model {
 
     /// Whether the view shows jobs or a log, which have to be requested.
     pub(crate) fn needs_data(&self) -> bool {
-        self.playback.is_none() && matches!(self.view, View::Jobs | View::Job | View::Log)
+        self.playback.is_none() && matches!(self.view, View::Jobs | View::Job | View::Log | View::Flow)
     }
 
     /// What the simulation runs to.

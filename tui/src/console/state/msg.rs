@@ -9,6 +9,7 @@ use raftdeck_shared::wire;
 
 use super::{
     NodeId, NodeMsg, Slot, Time,
+    flow::Flow,
     lesson::{News, Order},
 };
 use crate::{commands::Command, console::Stretch};
@@ -36,6 +37,7 @@ pub(crate) enum Body {
     Done(ActId, Result<String, String>),
     Jobs(Result<Arc<wire::ListReply>, String>),
     Job(Result<Arc<wire::Job>, String>),
+    Flow(Result<Arc<Flow>, String>),
     /// How many jobs match a request. Nothing if they could not be counted.
     Counted(wire::ListRequest, Option<Arc<wire::JobSummary>>),
     /// The last lines of a node's log file.
@@ -92,6 +94,8 @@ pub(crate) enum Cmd {
     Count(wire::ListRequest),
     /// Answered with [`Body::Job`].
     Get(u64),
+    /// Answered with [`Body::Flow`].
+    ReadFlow,
     /// Answered with [`Body::Log`].
     ReadLog {
         slot: Slot,

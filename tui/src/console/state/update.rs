@@ -52,6 +52,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Cmd> {
         Body::Jobs(Ok(page)) => model.add_fact(Fact::Jobs(page)),
         Body::Job(Ok(job)) if model.live.job.as_ref() == Some(&job) => {}
         Body::Job(Ok(job)) => model.add_fact(Fact::Job(job)),
+        Body::Flow(Ok(flow)) => model.browse.flow = Some(flow),
         Body::Counted(request, summary) => {
             model.browse.counted = summary.map(|summary| (request, summary)).or(model.browse.counted.take());
         }
@@ -59,7 +60,9 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Cmd> {
         Body::Lesson(news) => lesson::take(model, news),
         Body::Stretch(stretch) => playback::take(model, *stretch),
         Body::Notice(Ok(text)) => model.notify(Tone::Good, text),
-        Body::Notice(Err(why)) | Body::Jobs(Err(why)) | Body::Job(Err(why)) => model.notify(Tone::Bad, why),
+        Body::Notice(Err(why)) | Body::Jobs(Err(why)) | Body::Job(Err(why)) | Body::Flow(Err(why)) => {
+            model.notify(Tone::Bad, why)
+        }
         Body::Done(act, outcome) => {
             let (what, is_submit) = model.pending.remove(&act.0).unwrap_or_default();
             match outcome {

@@ -11,14 +11,16 @@ pub(crate) enum View {
     Queues,
     Log,
     Faults,
+    /// Schedules, limits and workers.
+    Flow,
     /// One job, opened from the list.
     Job,
 }
 
 impl View {
     /// The views that have a key, in the order of the keys.
-    pub(crate) const ALL: [View; 7] =
-        [View::Cluster, View::Messages, View::Election, View::Jobs, View::Queues, View::Log, View::Faults];
+    pub(crate) const ALL: [View; 8] =
+        [View::Cluster, View::Messages, View::Election, View::Jobs, View::Queues, View::Log, View::Faults, View::Flow];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -29,6 +31,7 @@ impl View {
             View::Queues => "queues",
             View::Log => "log",
             View::Faults => "faults",
+            View::Flow => "flow",
             View::Job => "job",
         }
     }

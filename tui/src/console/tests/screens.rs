@@ -17,6 +17,7 @@ use crate::console::{
     io::screenshot,
     state::{
         Body, Fact, Model, Slot, View,
+        flow::Flow,
         jobs::{clean_job, clean_page},
     },
     views::{
@@ -192,6 +193,24 @@ fn with_view(mut console: TestConsole, keys: &str) -> TestConsole {
     console
 }
 
+fn flow() -> Flow {
+    let schedule = wire::Schedule { name: "report".into(), cron: "0 6 * * *".into(), ..Default::default() };
+    let schedule = wire::ScheduleStatus { schedule: Some(schedule), next_ms: Some(UNIX_MS), ..Default::default() };
+    let limits = wire::LimitsReply {
+        queues: vec![wire::QueueLimits { queue: "mail".into(), running: Some(5), ..Default::default() }],
+        waits: vec![wire::Wait {
+            queue: "mail".into(),
+            key: "a\x1b[2J".into(),
+            waiting: 3,
+            next: Some(9),
+            behind: vec![7],
+        }],
+        applied: 42,
+    };
+    let worker = wire::Worker { name: "w1".into(), handlers: vec!["send".into()], quiet: true, ..Default::default() };
+    Flow { schedules: vec![schedule], limits, workers: vec![worker] }
+}
+
 #[test]
 fn views() {
     let mut consoles: Vec<(String, TestConsole)> = Vec::new();
@@ -239,6 +258,12 @@ fn views() {
         console.keys("NN");
         console
     }));
+    consoles.push(("flow".into(), {
+        let mut console = TestConsole::healthy();
+        console.keys("8");
+        console.tell(Body::Flow(Ok(Arc::new(flow()))));
+        console
+    }));
     consoles.push(("faults, measured".into(), {
         let mut console = node_down();
         console.press(KeyCode::Esc);
@@ -265,7 +290,7 @@ fn cells_have_the_style_of_their_role() {
 fn the_ascii_skin_draws_only_ascii_characters() {
     let mut console = with_election(split());
     console.model.skin.glyphs = ASCII;
-    for keys in ["", "K", "W", "?", ":", "2", "3", "4", "5", "6", "7"] {
+    for keys in ["", "K", "W", "?", ":", "2", "3", "4", "5", "6", "7", "8"] {
         console.model.dialog = None;
         console.keys(keys);
         let screen = text(&console.model, 120, 40);

@@ -67,7 +67,9 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     };
     let marked = match model.view {
         View::Jobs | View::Job => model.browse.jobs_marked.len(),
-        View::Cluster | View::Messages | View::Election | View::Queues | View::Log | View::Faults => model.marked.len(),
+        View::Cluster | View::Messages | View::Election | View::Queues | View::Log | View::Faults | View::Flow => {
+            model.marked.len()
+        }
     };
     let marked = match model.browse.jobs_all {
         true => " all marked ".to_owned(),
@@ -97,7 +99,7 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
 fn has_effect(action: Action, place: Place) -> bool {
     match action {
         Action::Mark => NODE.holds(place) || place.view == View::Jobs,
-        Action::Open => !matches!(place.view, View::Election | View::Log | View::Job),
+        Action::Open => !matches!(place.view, View::Election | View::Log | View::Job | View::Flow),
         Action::Filter => matches!(place.view, View::Cluster | View::Messages | View::Jobs | View::Log),
         _ => true,
     }

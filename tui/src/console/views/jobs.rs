@@ -2,8 +2,12 @@
 
 use raftdeck_shared::wire::{Job, JobSummary};
 
-use super::{Canvas, Line, Model, Source, Span, Tone, View, clock_ms, fit, labelled, lists, minute_ms, span_ms};
-use crate::{commands::selection::describe_group, console::state::jobs};
+use super::{Canvas, Line, Model, Source, Span, Tone, View, clean, clock_ms, fit, labelled, lists, minute_ms, span_ms};
+use crate::{
+    commands::selection::describe_group,
+    console::state::jobs,
+    text::{job_details, progress_bar},
+};
 
 /// The width from which names have more room.
 const WIDE: usize = 100;
@@ -62,7 +66,6 @@ pub(super) fn list(model: &Model, mut canvas: Canvas<'_>) {
     canvas.below(1).list(jobs.len(), Some(cursor), |at| {
         let job = jobs[at];
         let attempt = format!("{}/{}", job.attempt, job.max_attempts);
-        let why = if job.error.is_empty() { job.worker.clone() } else { format!("{} {}", job.worker, job.error) };
         let is_marked = browse.jobs_all || browse.jobs_marked.contains(&job.id);
         vec![
             skin.span(Tone::You, if is_marked { skin.glyphs.marked } else { " " }),
@@ -72,9 +75,23 @@ pub(super) fn list(model: &Model, mut canvas: Canvas<'_>) {
             Span::raw(format!(" {:>4} {attempt:>7}  ", job.priority)),
             skin.span(Tone::Dim, fit(&minute_ms(job.submitted_at_ms), time, false)),
             skin.span(tone(job), format!("{:>5}  ", ran(model, job))),
-            Span::raw(fit(why.trim_start(), room, false)),
+            Span::raw(fit(&remarks(job), room, false)),
         ]
     });
+}
+
+/// The last column of the list: how far a running job is and its worker, what a blocked job waits for, and the last error.
+fn remarks(job: &Job) -> String {
+    let progress = job.progress.clone().filter(|_| job.token.is_some()).unwrap_or_default();
+    let after = match jobs::state(job) {
+        "blocked" => format!("after {}", job.waits_for.join(", ")),
+        "available" if !job.needs.is_empty() => format!("needs {}", job.needs.join(", ")),
+        "available" if !job.key.is_empty() => format!("key {}", job.key),
+        _ => String::new(),
+    };
+    let parts =
+        [&progress_bar(progress.done, progress.total), &job.worker, &after, progress.log.last().unwrap_or(&job.error)];
+    clean(&Vec::from_iter(parts.into_iter().map(String::as_str).filter(|part| !part.is_empty())).join(" "))
 }
 
 /// How many jobs match the filter, if they have been counted.
@@ -160,6 +177,7 @@ fn details(model: &Model, job: &Job, width: usize) -> Vec<Line<'static>> {
         vec![label("handler"), format!("{}   queue {}", job.handler, job.queue).into()].into(),
         vec![label("submitted"), submitted.into()].into(),
     ];
+    lines.extend(job_details(job).into_iter().map(|(name, text)| Line::from(vec![label(name), text.into()])));
     for (name, said, tone) in [
         ("payload", jobs::text(&job.payload), Tone::Plain),
         ("output", jobs::text(&job.result), Tone::Good),

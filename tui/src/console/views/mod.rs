@@ -10,6 +10,7 @@ mod confirm;
 mod election;
 mod events;
 mod faults;
+mod flow;
 mod footer;
 mod form;
 mod header;
@@ -214,6 +215,7 @@ fn list(view: View, model: &Model, overview: &Overview, mut canvas: Canvas<'_>) 
         View::Queues => queues::draw(model, canvas),
         View::Log => log_file::draw(model, canvas),
         View::Faults => faults::draw(model, canvas),
+        View::Flow => flow::draw(model, canvas),
         View::Cluster => {}
     }
 }

@@ -31,7 +31,8 @@ fn lately(model: &Model, queue: &QueueStatus, mut canvas: Canvas<'_>) {
     let mut canvas = canvas.frame(&format!("Handlers of {}", queue.name), Tone::Dim, "in the last 1 to 2 minutes");
     let head = ["waits", "jobs/s", "failed", "wait p50", "p99", "run p50", "p99"];
     let head: String = head.iter().map(|name| format!(" {name:>8}")).collect();
-    canvas.text(0, Tone::Dim, &format!("  {:<16}{head}", "handler"));
+    let name = canvas.width().saturating_sub(head.len() + 2).clamp(7, 16);
+    canvas.text(0, Tone::Dim, &format!("  {:<name$}{head}", "handler"));
     canvas.below(1).list(queue.handlers.len(), None, |at| {
         let figures = &queue.handlers[at];
         let time = |ms: u64| format!(" {:>8}", span_ms(ms));
@@ -41,7 +42,7 @@ fn lately(model: &Model, queue: &QueueStatus, mut canvas: Canvas<'_>) {
         let times = [figures.wait_p50_ms, figures.wait_p99_ms, figures.run_p50_ms, figures.run_p99_ms].map(time);
         vec![
             Span::raw(" "),
-            skin.span(Tone::Title, fit(&figures.handler, 16, false)),
+            skin.span(Tone::Title, fit(&figures.handler, name, false)),
             skin.span(Tone::Warn, waits),
             Span::raw(format!(" {:>8}", figures.completed_per_s(now_ms))),
             skin.span(failed, format!(" {:>8}", count(figures.failed))),
@@ -69,6 +70,7 @@ fn list(model: &Model, queues: &[QueueStatus], cursor: usize, mut canvas: Canvas
             let jobs = queue.count(state);
             skin.span(if jobs == 0 { Tone::Dim } else { tone }, format!(" {:>wide$}", count(jobs)))
         };
+        let held = [JobState::Blocked, JobState::Suspended].into_iter().filter(|state| queue.count(*state) > 0);
         let filled = queue.waiting().saturating_mul(BAR).div_ceil(most).min(BAR) as usize;
         vec![
             Span::raw(" "),
@@ -81,6 +83,7 @@ fn list(model: &Model, queues: &[QueueStatus], cursor: usize, mut canvas: Canvas
             number(JobState::Cancelled, Tone::Plain),
             number(JobState::Discarded, Tone::Bad),
             skin.span(Tone::Bad, if queue.paused { "  paused " } else { "  " }),
+            Span::raw(held.map(|state| format!("{} {state} ", count(queue.count(state)))).collect::<String>()),
             skin.span(Tone::Warn, skin.glyphs.eighths[8].repeat(filled)),
         ]
     });

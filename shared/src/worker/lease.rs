@@ -1,8 +1,7 @@
-//! The leases that this node holds: when they end, when they are renewed, and when a job has to stop.
+//! The leases that this worker holds: when they end, when they are renewed, and when a job has to stop.
 //!
 //! The loop that renews leases and the tasks that run jobs share the table [`Leases`]. A task sees only its own lease:
-//! it waits for [`Lease::stopped`] beside its work, and the lease is renewed until the task ends it with
-//! [`Lease::stop_renewal`] or drops it.
+//! it waits for [`Lease::stopped`] beside its work, and the lease is renewed until the task drops its [`Renewal`].
 //!
 //! # Laws
 //!
@@ -21,12 +20,12 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_jobs::limits::LEASES_MAX;
-use raftdeck_shared::{
+use crate::{
     client::{Client, ClientError},
     ids::{JobId, LeaseToken},
     wire,
 };
+use raftdeck_jobs::limits::LEASES_MAX;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep_until},
@@ -42,9 +41,9 @@ const MARGIN_MAX: Duration = Duration::from_secs(2);
 
 /// The reason why a job has to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stop {
+pub enum Stop {
     Cancelled,
-    NodeStopping,
+    Shutdown,
     /// The cluster refused to renew the lease: the job may already run elsewhere.
     Lost,
     /// The cluster does not answer and the lease is about to end: the job may soon run elsewhere.
@@ -79,7 +78,7 @@ impl LeaseState {
     }
 }
 
-/// All leases that this node holds.
+/// All leases that this worker holds.
 pub(super) struct Leases {
     /// The length that renewals ask for.
     length: Duration,
@@ -97,13 +96,13 @@ impl Leases {
     }
 
     /// Adds the lease of a job that was just claimed.
-    pub(super) fn hold(self: &Arc<Self>, job: &wire::ClaimedJob, claim_sent: Instant) -> Lease {
+    pub(super) fn hold(self: &Arc<Self>, job: &wire::ClaimedJob, claim_sent: Instant) -> (Lease, Renewal) {
         let id = (JobId(job.id), LeaseToken(job.token));
         let state = LeaseState { sent: claim_sent, length: Duration::from_millis(job.lease_ms), stop: None };
         let (sender, state) = watch::channel(state);
         self.change(|held| held.insert(id, sender));
         self.added.notify_one();
-        Lease { id, state, leases: Arc::clone(self) }
+        (Lease { state }, Renewal { id, leases: Arc::clone(self) })
     }
 
     /// Asks every job to stop.
@@ -180,11 +179,10 @@ impl Leases {
     }
 }
 
-/// The lease of one job. It is renewed until this is dropped.
+/// The lease of one job.
+#[derive(Debug)]
 pub(super) struct Lease {
-    id: LeaseId,
     state: watch::Receiver<LeaseState>,
-    leases: Arc<Leases>,
 }
 
 impl Lease {
@@ -195,15 +193,16 @@ impl Lease {
     }
 
     /// Waits until the job has to stop.
-    pub(super) async fn stopped(&mut self) -> Stop {
+    pub(super) async fn stopped(&self) -> Stop {
+        let mut state = self.state.clone();
         loop {
-            let stop_at = self.state.borrow_and_update().stop_at();
+            let stop_at = state.borrow_and_update().stop_at();
             if let Some(stop) = self.stop_reason() {
                 return stop;
             }
             tokio::select! {
                 () = sleep_until(stop_at) => {}
-                changed = self.state.changed() => changed.expect("the table keeps the entry as long as its lease exists"),
+                Ok(()) = state.changed() => {}
             }
         }
     }
@@ -213,20 +212,24 @@ impl Lease {
     pub(super) fn grace(&self, stop: Option<Stop>) -> Duration {
         match stop {
             Some(Stop::Lost) => Duration::ZERO,
-            Some(Stop::Cancelled | Stop::NodeStopping | Stop::Unrenewed) | None => {
+            Some(Stop::Cancelled | Stop::Shutdown | Stop::Unrenewed) | None => {
                 GRACE.min(self.state.borrow().deadline().saturating_duration_since(Instant::now()) / 2)
             }
         }
     }
 
-    /// Stops renewing the lease when the job has run. Returns its end, until which the job can be settled: a cluster
-    /// that does not answer cannot keep a slot busy forever.
-    pub(super) fn stop_renewal(self) -> Instant {
+    pub(super) fn deadline(&self) -> Instant {
         self.state.borrow().deadline()
     }
 }
 
-impl Drop for Lease {
+/// A lease is renewed until this is dropped.
+pub(super) struct Renewal {
+    id: LeaseId,
+    leases: Arc<Leases>,
+}
+
+impl Drop for Renewal {
     fn drop(&mut self) {
         self.leases.change(|held| held.remove(&self.id));
     }

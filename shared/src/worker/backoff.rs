@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftdeck_shared::client::ClientError;
+use crate::client::ClientError;
 use tokio::time::sleep;
 use tonic::Code;
 use tracing::{info, warn};

@@ -6,27 +6,33 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use raftdeck_jobs::limits::ERROR_BYTES_MAX;
-use raftdeck_shared::{
+use crate::{
     client::{Client, ClientError},
     ids::{JobId, LeaseToken},
     wire,
 };
+use bytes::Bytes;
+use raftdeck_jobs::limits::{ERROR_BYTES_MAX, RETRY_MS_MAX};
 use tokio::time::Instant;
 use tonic::Code;
 use tracing::{debug, info, warn};
 
-use super::{backoff::Backoff, lease::Stop, outcome::Outcome};
+use super::{
+    backoff::Backoff,
+    lease::Stop,
+    outcome::{JobError, Outcome},
+};
 
-/// Time for settling jobs when the node stops and their programs have ended.
+/// Time for settling jobs when the worker stops and their programs have ended.
 pub(super) const SETTLE_AT_STOP_MAX: Duration = Duration::from_secs(2);
 
 enum Report {
     Ack(Bytes),
     Fail(wire::Failure),
     /// The attempt does not count.
-    Release(wire::LeaseRef),
+    Release {
+        delay_ms: u64,
+    },
 }
 
 /// Acks or fails a job under its token, unless its lease was lost.
@@ -34,22 +40,29 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
     let lease = wire::LeaseRef { job: job.id, token: job.token };
     let failure = |error: String| wire::Failure {
         lease: Some(lease),
-        error: cut(error),
+        error: error[..error.floor_char_boundary(ERROR_BYTES_MAX)].to_owned(),
         retry_after_ms: None,
         non_retryable: false,
     };
+    let ms = |delay: Duration| delay.as_millis().min(RETRY_MS_MAX.into()) as u64;
     let mut report = match outcome {
-        Outcome::Done(result) => Report::Ack(result),
-        Outcome::Failed { error, retry } => Report::Fail(wire::Failure { non_retryable: !retry, ..failure(error) }),
+        Ok(result) => Report::Ack(result),
+        Err(JobError::Retry(error)) => Report::Fail(failure(error)),
+        Err(JobError::RetryAfter(error, delay)) => {
+            Report::Fail(wire::Failure { retry_after_ms: Some(ms(delay)), ..failure(error) })
+        }
+        Err(JobError::Discard(error)) => Report::Fail(wire::Failure { non_retryable: true, ..failure(error) }),
+        Err(JobError::Snooze(delay)) => Report::Release { delay_ms: ms(delay) },
+        Err(JobError::TimedOut(limit)) => Report::Fail(failure(format!("timed out after {} ms", limit.as_millis()))),
         // Without a retry; the cluster knows about the cancellation and records the job as cancelled.
-        Outcome::Stopped(Stop::Cancelled) => {
+        Err(JobError::Stopped(Stop::Cancelled)) => {
             Report::Fail(wire::Failure { non_retryable: true, ..failure("cancelled".into()) })
         }
-        Outcome::Stopped(Stop::NodeStopping) => {
+        Err(JobError::Stopped(Stop::Shutdown)) => {
             until = until.min(Instant::now() + SETTLE_AT_STOP_MAX);
-            Report::Release(lease)
+            Report::Release { delay_ms: 0 }
         }
-        Outcome::Stopped(stop @ (Stop::Lost | Stop::Unrenewed)) => {
+        Err(JobError::Stopped(stop @ (Stop::Lost | Stop::Unrenewed))) => {
             return warn!(
                 job = job.id,
                 attempt = job.attempt,
@@ -68,7 +81,7 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
         let answer = match &report {
             Report::Ack(result) => client.ack(JobId(job.id), LeaseToken(job.token), result.clone(), left).await,
             Report::Fail(failure) => client.fail(failure.clone(), left).await,
-            Report::Release(lease) => client.release(*lease, left).await,
+            Report::Release { delay_ms } => client.release(lease, *delay_ms, left).await,
         };
         match answer {
             Ok(settled) if settled.refused.is_empty() => {
@@ -86,31 +99,11 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
                 report = Report::Fail(wire::Failure { non_retryable: true, ..failure(message) });
             }
             // The leader runs an older release.
-            Err(ClientError::Refused { code: Code::Unimplemented, .. }) if matches!(report, Report::Release(_)) => {
+            Err(ClientError::Refused { code: Code::Unimplemented, .. }) if matches!(report, Report::Release { .. }) => {
                 let stopping = failure("node is stopping".into());
                 report = Report::Fail(wire::Failure { retry_after_ms: Some(0), ..stopping });
             }
             Err(error) => backoff.failed(&error).await,
         }
-    }
-}
-
-/// Cuts a text to the longest error that the cluster takes, between characters.
-fn cut(mut text: String) -> String {
-    if text.len() > ERROR_BYTES_MAX {
-        let end = (0..=ERROR_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end));
-        text.truncate(end.unwrap_or(0));
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_error_is_cut_between_characters() {
-        assert_eq!(cut("ü".repeat(2048)).len(), 4096);
-        assert_eq!(cut(format!("x{}", "ü".repeat(2048))).len(), 4095);
     }
 }

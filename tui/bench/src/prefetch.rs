@@ -10,23 +10,25 @@ use tokio::{
     time::sleep,
 };
 
-use super::{Client, ClientError};
-use crate::wire;
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    wire,
+};
 
 /// Pause after a claim that failed.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A job. It counts against the worker's `max_jobs` until this is dropped.
 #[derive(Debug)]
-pub struct Taken {
+pub(crate) struct Taken {
     /// The job, leased.
-    pub job: wire::ClaimedJob,
+    pub(crate) job: wire::ClaimedJob,
     _room: OwnedSemaphorePermit,
 }
 
 /// The jobs of one worker. When this is dropped, jobs that were claimed and not taken return when their leases end.
 #[derive(Debug)]
-pub struct Jobs {
+pub(crate) struct Jobs {
     claimed: mpsc::Receiver<Result<Taken, ClientError>>,
 }
 
@@ -35,17 +37,14 @@ impl Jobs {
     ///
     /// # Errors
     /// A claim failed, see [`ClientError`].
-    pub async fn next(&mut self) -> Result<Taken, ClientError> {
+    pub(crate) async fn next(&mut self) -> Result<Taken, ClientError> {
         self.claimed.recv().await.expect("the claiming task runs as long as this receiver exists")
     }
-}
 
-impl Client {
     /// Claims jobs for a worker, which never has more than `max_jobs` of the claim at a time.
-    #[must_use]
-    pub fn jobs(self: &Arc<Self>, claim: wire::ClaimRequest) -> Jobs {
+    pub(crate) fn claim(client: &Arc<Client>, claim: wire::ClaimRequest) -> Jobs {
         let (found, claimed) = mpsc::channel(claim.max_jobs.max(1) as usize);
-        tokio::spawn(keep_claiming(Arc::clone(self), claim, found));
+        tokio::spawn(keep_claiming(Arc::clone(client), claim, found));
         Jobs { claimed }
     }
 }

@@ -1,0 +1,229 @@
+"""The client of a cluster: it finds the leader and follows it.
+
+Laws:
+- each call ends by its deadline;
+- an operation is never done twice: all attempts at it are the same call of one session;
+- an operation that may have been done raises `Unknown`, never `NotDone` or `Refused`.
+"""
+
+import copy
+import random
+import threading
+import time
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any, Self
+
+import grpc
+from google.protobuf.message import Message
+from grpc import StatusCode as Code
+
+from . import jobs_pb2 as wire
+
+# All times are in seconds.
+TIMEOUT = 10.0
+ATTEMPT_MAX = 2.0  # before another node is asked
+PAUSE = 0.04  # between attempts
+PAUSE_FULL = 0.2  # between attempts at a cluster that is full
+
+METHODS = {method.input_type.name: method for method in wire.DESCRIPTOR.services_by_name["Jobs"].methods}
+FINISHED = {wire.JOB_STATE_COMPLETED, wire.JOB_STATE_CANCELLED, wire.JOB_STATE_DISCARDED}
+
+# The attempt may have been done.
+UNDECIDED = {Code.UNAVAILABLE, Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.CANCELLED, Code.INTERNAL}
+# The node refused without a look at the session, so an earlier attempt may still have been done.
+NOT_ADMITTED = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED}
+# gRPC says only in words that it had no connection. If these change, `NotDone` becomes `Unknown`, which is safe.
+NEVER_SENT = ("failed to connect to all addresses", "errors resolving", "DNS resolution failed")
+
+OPTIONS = [
+    ("grpc.enable_retries", 0),  # The client must know of every attempt.
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 1000),
+    ("grpc.max_receive_message_length", -1),
+]
+
+
+class Error(Exception):
+    """A request has failed."""
+
+
+class NotDone(Error):
+    """Nothing was done: the request reached no node that could decide it."""
+
+
+class Refused(Error):
+    """Nothing was done: a node decided against the request."""
+
+    def __init__(self, code: Code, message: str) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class Unknown(Error):
+    """The request was sent and no reply came: it may have been done, or may be done later."""
+
+
+class Client:
+    """Submits and manages jobs. Threads may share a client.
+
+    `addresses` are the api addresses of some nodes: a list, or `"HOST:PORT,HOST:PORT"`. A cluster with TLS needs the
+    file `ca`, and either the files `cert` and `key` or a `token`.
+    """
+
+    def __init__(
+        self,
+        addresses: str | Iterable[str],
+        *,
+        ca: str | Path | None = None,
+        cert: str | Path | None = None,
+        key: str | Path | None = None,
+        token: str | None = None,
+    ) -> None:
+        self._seeds = _split(addresses) if isinstance(addresses, str) else list(addresses)
+        if not self._seeds:
+            raise ValueError("expected the address of at least one node")
+        if bool(cert) != bool(key):
+            raise ValueError("expected both cert and key, or neither")
+        if (cert or token) and not ca:
+            raise ValueError("expected ca: a certificate or a token needs TLS")
+        pems = [Path(file).read_bytes() if file else None for file in (ca, key, cert)]
+        self._tls = grpc.ssl_channel_credentials(*pems) if ca else None
+        self._headers = (("authorization", f"Bearer {token.strip()}"),) if token else ()
+        self._lock = threading.Lock()
+        self._members: list[str] = []
+        self._leader = self._seeds[0]
+        self._channels: dict[str, grpc.Channel] = {}
+        self._idle_sessions: list[wire.SessionCall] = []
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connections. A later call opens new ones."""
+        with self._lock:
+            while self._channels:
+                self._channels.popitem()[1].close()
+
+    def submit(self, handler: str, payload: bytes | str = b"", **fields: Any) -> wire.Submitted:
+        """Submits a job. `fields` are those of `wire.NewJob`, such as `queue="mail"` or `delay_ms=5000`."""
+        job = wire.NewJob(handler=handler, payload=to_bytes(payload), **fields)
+        reply: wire.SubmitReply = self.call(wire.SubmitRequest(job=job))
+        return reply.job
+
+    def get(self, job_id: int, timeout: float = TIMEOUT) -> wire.Job:
+        """Reads a job with its result and its history."""
+        reply: wire.GetReply = self.call(wire.GetRequest(id=job_id), timeout)
+        return reply.job
+
+    def wait(self, job_id: int, timeout: float = float("inf")) -> wire.Job:
+        """Returns a job once it is completed, cancelled or discarded. Raises `TimeoutError` if that takes too long."""
+        deadline, pause, cause = time.monotonic() + timeout, PAUSE, None
+        while left := _left(deadline):
+            try:
+                if (job := self.get(job_id, left)).state in FINISHED:
+                    return job
+            except NotDone as error:
+                cause = error
+            time.sleep(min(pause, _left(deadline)))
+            pause = min(1.5 * pause, 1.0)
+        raise TimeoutError(f"job {job_id} has not finished within {timeout:g} s") from cause
+
+    def call(self, request: Message, timeout: float = TIMEOUT) -> Any:
+        """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
+        deadline = time.monotonic() + timeout
+        if not hasattr(request, "session"):
+            return self._attempts(request, None, deadline)
+        with self._lock:
+            session = self._idle_sessions.pop() if self._idle_sessions else wire.SessionCall()
+        session.seq += 1
+        try:
+            return self._attempts(copy.deepcopy(request), session, deadline)
+        finally:
+            with self._lock:
+                self._idle_sessions.append(session)
+
+    def _attempts(self, request: Any, session: wire.SessionCall | None, deadline: float) -> Any:
+        """Asks one node after the other, until one decides the request or the time is up."""
+        maybe_done = False
+        failure: Error = NotDone("no time to ask a node")
+        while _left(deadline):
+            if session is not None:
+                session.id = session.id or self._attempts(wire.OpenSessionRequest(), None, deadline).session
+                request.session.CopyFrom(session)
+            address, pause = self._leader, PAUSE
+            try:
+                return self._send(address, request, deadline)
+            except grpc.RpcError as error:
+                code, text, headers = _status(error)
+            failure = NotDone(f"no leader replied in time; last attempt at {address}: {text}")
+            if session is not None and headers.get("raftdeck-session") == "expired" and not maybe_done:
+                session.id = 0
+            elif "raftdeck-session" in headers or code in NOT_ADMITTED:
+                failure = Refused(code, text)
+                break
+            elif code == Code.FAILED_PRECONDITION:
+                self._leave(address, headers)
+            elif code in UNDECIDED:
+                maybe_done |= session is not None and not text.startswith(NEVER_SENT)
+                self._leave(address, headers)
+            elif code == Code.RESOURCE_EXHAUSTED:
+                failure, pause = Refused(code, text), PAUSE_FULL
+                if session is not None and not maybe_done:
+                    session.seq += 1  # The session may have recorded the refusal.
+            elif code != Code.ABORTED:  # ABORTED: another leader replaced the entry, so try again.
+                raise Refused(code, text)
+            if _left(deadline) < 2 * pause:
+                break  # An attempt without time for its reply would only make the outcome unknown.
+            time.sleep(pause)
+        raise Unknown(f"the outcome is unknown: {failure}") if maybe_done else failure
+
+    def _send(self, address: str, request: Message, deadline: float) -> Any:
+        method = METHODS[request.DESCRIPTOR.name]
+        reply = getattr(wire, method.output_type.name)
+        path = f"/{method.containing_service.full_name}/{method.name}"
+        rpc = self._channel(address).unary_unary(path, type(request).SerializeToString, reply.FromString)
+        limit = ATTEMPT_MAX + getattr(request, "wait_ms", 0) / 1000
+        return rpc(request, timeout=min(limit, _left(deadline)), metadata=self._headers)
+
+    def _channel(self, address: str) -> grpc.Channel:
+        with self._lock:
+            if address not in self._channels:
+                if self._tls:
+                    self._channels[address] = grpc.secure_channel(address, self._tls, OPTIONS)
+                else:
+                    self._channels[address] = grpc.insecure_channel(address, OPTIONS)
+            return self._channels[address]
+
+    def _leave(self, address: str, headers: dict[str, str]) -> None:
+        """Turns to the leader that a node has named, or else to any other node."""
+        with self._lock:
+            self._members = _split(headers.get("raftdeck-members", "")) or self._members
+            if self._leader != address:
+                return  # Another thread has left this node already.
+            if leader := headers.get("raftdeck-leader"):
+                self._leader = leader
+            else:
+                others = sorted({*self._seeds, *self._members} - {address}) or [address]
+                self._leader = random.choice(others)
+
+
+def to_bytes(value: bytes | str | None) -> bytes:
+    if not isinstance(value, bytes | str | None):
+        raise TypeError(f"expected bytes, str or None, got {type(value).__name__}")
+    return value.encode() if isinstance(value, str) else value or b""
+
+
+def _status(error: Any) -> tuple[Code, str, dict[str, str]]:
+    return error.code(), error.details() or "", dict(error.trailing_metadata() or ())
+
+
+def _split(addresses: str) -> list[str]:
+    return addresses.replace(",", " ").split()
+
+
+def _left(deadline: float) -> float:
+    return max(deadline - time.monotonic(), 0.0)

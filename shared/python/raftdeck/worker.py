@@ -1,0 +1,358 @@
+"""A worker: it claims jobs, runs each in a thread of its own, and settles them.
+
+Laws:
+- a job is completed only if its handler has returned;
+- a job takes a slot until its handler has ended, also if its lease is lost;
+- claims, heartbeats and reports have a thread each, so that a slow one of them does not delay the others.
+"""
+
+import logging
+import os
+import queue
+import re
+import signal
+import socket
+import threading
+import time
+import traceback
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from typing import TypeVar
+
+from google.protobuf.message import Message
+from grpc import StatusCode as Code
+
+from . import jobs_pb2 as wire
+from .client import Client, Error, Refused, to_bytes
+
+# All times are in seconds.
+REGISTER_EVERY = 30.0
+REPORT_EVERY = 1.0
+CLAIM_WAIT = 1.0  # A worker that stops waits for its last claim.
+STOP_TIMEOUT = 4.0  # of a call that may delay the stop of the worker
+
+# Limits of the cluster.
+LEASES_MAX = 1000
+ERROR_BYTES_MAX = 4096
+LOG_LINES_MAX = 20
+LOG_LINE_BYTES_MAX = 256
+
+logger = logging.getLogger("raftdeck")
+
+
+class Snooze(Exception):
+    """Raise this to run the job again after some time. The attempt does not count."""
+
+    def __init__(self, seconds: float) -> None:
+        super().__init__(seconds)
+        self.delay_ms = max(round(seconds * 1000), 0)
+
+
+class Discard(Exception):
+    """Raise this to fail the job without further attempts."""
+
+
+class Interrupted(BaseException):
+    """The job is cancelled, its lease is lost, or its worker stops. `except Exception` does not catch this."""
+
+
+class Job:
+    """An attempt at a job, as its handler gets it."""
+
+    def __init__(self, client: Client, claimed: wire.ClaimedJob) -> None:
+        self.id = claimed.id
+        self.queue = claimed.queue
+        self.payload = claimed.payload
+        self.attempt = claimed.attempt  # from 1
+        self.token = claimed.token  # fencing token: greater with each claim
+        self._client = client
+        self._lease = wire.LeaseRef(job=claimed.id, token=claimed.token)
+        self._renewed_at = time.monotonic()
+        self._steps = {step.name: step.value for step in claimed.steps}
+        self._interrupted = threading.Event()
+        self._reason = ""
+        self._progress = self._reported = (0, 0)
+        self._lines: deque[str] = deque(maxlen=LOG_LINES_MAX)
+        self._reporting = threading.Lock()  # keeps the reports in order
+
+    def check(self) -> None:
+        """Raises `Interrupted` if the handler is to stop."""
+        self.sleep(0)
+
+    def sleep(self, seconds: float) -> None:
+        """Sleeps, and raises `Interrupted` as soon as the handler is to stop."""
+        if self._interrupted.wait(seconds):
+            raise Interrupted(self._reason)
+
+    def step(self, name: str, function: Callable[[], bytes | str | None]) -> bytes:
+        """Returns the recorded result of a step, or else runs `function` and records its result."""
+        self.check()
+        if name not in self._steps:
+            step = wire.Step(name=name, value=to_bytes(function()))
+            self._report(wire.Progress(steps=[step]))
+            self._steps[name] = step.value
+        return self._steps[name]
+
+    def progress(self, done: int, total: int) -> None:
+        """Says how many units of work are done. Does not wait for the cluster."""
+        checked = wire.Progress(done=min(done, total), total=total)  # A wrong value raises here, in the handler.
+        self._progress = (checked.done, checked.total)
+
+    def log(self, line: str) -> None:
+        """Adds a line to the log of the job, which keeps the last 20. Does not wait for the cluster."""
+        self._lines.append(_cut(line, LOG_LINE_BYTES_MAX))
+
+    def _interrupt(self, reason: str) -> None:
+        self._reason = self._reason or reason
+        self._interrupted.set()
+
+    def _flush(self) -> None:
+        """Reports new progress and log lines. The lines of a report that fails are dropped."""
+        with self._reporting, _logged(f"report on job {self.id}"), suppress(Interrupted):
+            done, total = self._progress
+            lines = [self._lines.popleft() for _ in range(len(self._lines))]
+            if lines or (done, total) != self._reported:
+                self._reported = (done, total)
+                self._report(wire.Progress(done=done, total=total, log=lines))
+
+    def _report(self, progress: wire.Progress) -> None:
+        try:
+            self._client.call(wire.ReportRequest(lease=self._lease, progress=progress))
+        except Refused as error:
+            if error.code != Code.NOT_FOUND:
+                raise
+            self._interrupt(str(error))
+            self.check()
+
+    def _run(self, handler: "Handler") -> None:
+        outcome = self._outcome(handler)
+        self._flush()
+        with _logged(f"settle job {self.id}"):
+            try:
+                reply = self._client.call(outcome)
+            except Refused as error:  # For example, the result is too large.
+                reply = self._client.call(self._failure(str(error)))
+            if (refused := reply.settled[0].refused) and not self._interrupted.is_set():
+                logger.warning("cannot settle job %d: %s", self.id, refused)
+
+    def _outcome(self, handler: "Handler") -> Message:
+        """Runs the handler, and returns the request that settles the job."""
+        try:
+            return wire.AckRequest(acks=[wire.Ack(lease=self._lease, result=to_bytes(handler(self)))])
+        except Interrupted:
+            return wire.ReleaseRequest(leases=[self._lease])  # This cancels the job if a client has asked for that.
+        except Snooze as snooze:
+            return wire.ReleaseRequest(leases=[self._lease], delay_ms=snooze.delay_ms)
+        except Discard as discard:
+            return self._failure(str(discard), non_retryable=True)
+        except BaseException as error:
+            logger.exception("attempt %d at job %d failed", self.attempt, self.id)
+            return self._failure(f"{type(error).__name__}: {error}\n{traceback.format_exc()}")
+
+    def _failure(self, text: str, non_retryable: bool = False) -> wire.FailRequest:
+        failure = wire.Failure(lease=self._lease, error=_cut(text, ERROR_BYTES_MAX), non_retryable=non_retryable)
+        return wire.FailRequest(failures=[failure])
+
+
+Handler = Callable[[Job], bytes | str | None]
+H = TypeVar("H", bound=Handler)
+
+
+class Worker:
+    """Runs up to `concurrency` jobs at a time, from `queues` or else from all queues.
+
+    `name` must be unique in the cluster. `labels` has the capacity of each label; 0 is no limit. A job is retried if
+    its worker is silent for `lease` seconds. When the worker stops, running jobs have `grace` seconds to finish.
+    """
+
+    def __init__(
+        self,
+        client: Client,
+        name: str | None = None,
+        *,
+        queues: Iterable[str] = (),
+        concurrency: int = 4,
+        labels: Mapping[str, int] | None = None,
+        lease: float = 10.0,
+        grace: float = 25.0,
+    ) -> None:
+        if not 1 <= concurrency <= LEASES_MAX:
+            raise ValueError(f"expected a concurrency from 1 to {LEASES_MAX}, got {concurrency}")
+        self.name = name or re.sub(r"[^A-Za-z0-9._-]", "-", f"{socket.gethostname()[:100]}-{os.getpid()}")
+        self._client = client
+        self._queues = [queues] if isinstance(queues, str) else list(queues)
+        self._concurrency = concurrency
+        self._labels = [wire.Label(name=label, capacity=capacity) for label, capacity in (labels or {}).items()]
+        self._lease = lease
+        self._grace = grace
+        self._handlers: dict[str, Handler] = {}
+        self._running: set[Job] = set()
+        self._changed = threading.Condition()  # guards `_running`
+        # Requests to stop, each with its error if it has one. Unlike an event, this is safe in a signal handler.
+        self._stops: queue.SimpleQueue[Exception | None] = queue.SimpleQueue()
+        self._stopping = threading.Event()
+        self._stopped = threading.Event()
+
+    def handler(self, name: str) -> Callable[[H], H]:
+        """Makes the decorated function the handler of this name. Its return value is the result of the job."""
+
+        def add(function: H) -> H:
+            self._handlers[name] = function
+            return function
+
+        return add
+
+    def run(self) -> None:
+        """Runs jobs until `stop` is called or, in the main thread, until SIGTERM or SIGINT.
+
+        Waits for a cluster that is down. Raises `Refused` if the cluster does not accept the worker.
+        """
+        if self._stopping.is_set():
+            raise RuntimeError("this worker has stopped; expected a new one")
+        with _on_signals(self.stop):
+            while not self._register():
+                if not self._stops.empty():
+                    return
+            claims = self._repeat(self._claim, 0, until=self._stopping)
+            self._repeat(self._renew, self._lease / 4, until=self._stopped)
+            self._repeat(self._expire, self._lease / 20, until=self._stopped)
+            self._repeat(self._flush, REPORT_EVERY, until=self._stopped)
+            try:
+                self._stay_registered()
+            finally:
+                self._drain(claims)
+
+    def stop(self) -> None:
+        """Asks `run` to finish or release its jobs and to return. Does not wait for that."""
+        self._stops.put(None)
+
+    def _repeat(self, action: Callable[[], None], pause: float, until: threading.Event) -> threading.Thread:
+        """Repeats an action in a new thread. If it raises, the worker stops and `run` raises the error."""
+
+        def repeat() -> None:
+            try:
+                while not until.wait(pause):
+                    action()
+            except Exception as error:
+                self._stops.put(error)
+
+        thread = threading.Thread(target=repeat, name=f"raftdeck{action.__name__}", daemon=True)
+        thread.start()
+        return thread
+
+    def _register(self, stopping: bool = False) -> bool:
+        request = wire.RegisterRequest(
+            worker=self.name, handlers=list(self._handlers), labels=self._labels, stopping=stopping
+        )
+        with _logged("register", raise_refusal=not stopping):
+            self._client.call(request, STOP_TIMEOUT)
+            return True
+        return False
+
+    def _stay_registered(self) -> None:
+        while True:
+            with suppress(queue.Empty):
+                if error := self._stops.get(timeout=REGISTER_EVERY):
+                    raise error
+                return
+            self._register()
+
+    def _claim(self) -> None:
+        with self._changed:
+            self._changed.wait_for(lambda: len(self._running) < self._concurrency or self._stopping.is_set())
+            free = self._concurrency - len(self._running)
+        if self._stopping.is_set():
+            return
+        request = wire.ClaimRequest(
+            worker=self.name,
+            queues=self._queues,
+            handlers=list(self._handlers),
+            max_jobs=free,
+            lease_ms=round(self._lease * 1000),
+            wait_ms=round(CLAIM_WAIT * 1000),
+        )
+        with _logged("claim jobs", raise_refusal=True):
+            for claimed in self._client.call(request).jobs:
+                job = Job(self._client, claimed)
+                with self._changed:
+                    if self._stopped.is_set():
+                        return  # The reply came too late: the leases expire.
+                    self._running.add(job)
+                threading.Thread(target=self._execute, args=(job, claimed.handler), daemon=True).start()
+
+    def _execute(self, job: Job, handler: str) -> None:
+        try:
+            job._run(self._handlers[handler])
+        finally:
+            with self._changed:
+                self._running.remove(job)
+                self._changed.notify_all()
+
+    def _jobs(self) -> list[Job]:
+        with self._changed:
+            return list(self._running)
+
+    def _renew(self) -> None:
+        if not (jobs := self._jobs()):
+            return
+        sent_at = time.monotonic()
+        request = wire.HeartbeatLeasesRequest(leases=[job._lease for job in jobs], lease_ms=round(self._lease * 1000))
+        with _logged("renew leases"):
+            for job, renewal in zip(jobs, self._client.call(request, self._lease / 2).renewals):
+                job._renewed_at = sent_at
+                if renewal.refused or renewal.cancel_requested:
+                    job._interrupt(renewal.refused or "the job is cancelled")
+
+    def _expire(self) -> None:
+        """Interrupts the jobs that another worker may get, while this one cannot reach the leader."""
+        for job in self._jobs():
+            if time.monotonic() - job._renewed_at >= self._lease:
+                job._interrupt("the lease was not renewed in time")
+
+    def _flush(self) -> None:
+        for job in self._jobs():
+            job._flush()
+
+    def _drain(self, claims: threading.Thread) -> None:
+        """Stops the claims, waits for the running jobs, and releases those that take too long."""
+        deadline = time.monotonic() + self._grace
+        with self._changed:
+            self._stopping.set()
+            self._changed.notify_all()
+        self._register(stopping=True)
+        claims.join(STOP_TIMEOUT)
+        with self._changed:
+            self._changed.wait_for(lambda: not self._running, deadline - time.monotonic())
+            self._stopped.set()
+        if jobs := self._jobs():
+            for job in jobs:
+                job._interrupt("the worker stops")
+            with _logged("release jobs"):
+                self._client.call(wire.ReleaseRequest(leases=[job._lease for job in jobs]), STOP_TIMEOUT)
+
+
+@contextmanager
+def _logged(action: str, raise_refusal: bool = False) -> Iterator[None]:
+    """Logs the error of a call and continues. With `raise_refusal`, raises a refusal that waiting does not end."""
+    try:
+        yield
+    except Error as error:
+        if raise_refusal and isinstance(error, Refused) and error.code != Code.RESOURCE_EXHAUSTED:
+            raise
+        logger.warning("cannot %s: %s", action, error)
+
+
+@contextmanager
+def _on_signals(action: Callable[[], None]) -> Iterator[None]:
+    numbers = [signal.SIGTERM, signal.SIGINT] if threading.current_thread() is threading.main_thread() else []
+    before = {number: signal.signal(number, lambda *_: action()) for number in numbers}
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def _cut(text: str, bytes_max: int) -> str:
+    return text.encode(errors="replace")[:bytes_max].decode(errors="ignore")

@@ -1,0 +1,154 @@
+//! A running job as its handler sees it.
+
+use std::{
+    convert::Infallible,
+    ops::Deref,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use raftdeck_jobs::{
+    Progress,
+    limits::{LOG_LINE_BYTES_MAX, STEPS_MAX},
+};
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::{
+    lease::{Lease, Stop},
+    outcome::{JobError, Outcome},
+};
+use crate::{
+    client::{Client, ClientError},
+    wire,
+};
+
+/// Interval at which progress and log lines are sent. Each report is an entry in the log of the cluster.
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+
+/// Time limit of a step's report: it may wait for an election.
+const STEP_REPORT_WITHIN: Duration = Duration::from_secs(10);
+
+/// A job that runs. It has the fields of [`wire::ClaimedJob`], such as `payload`. Clones share everything.
+#[derive(Clone, Debug)]
+pub struct Job(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    claimed: wire::ClaimedJob,
+    lease: Lease,
+    client: Arc<Client>,
+    unsent: Mutex<Progress>,
+}
+
+impl Deref for Job {
+    type Target = wire::ClaimedJob;
+
+    fn deref(&self) -> &wire::ClaimedJob {
+        &self.0.claimed
+    }
+}
+
+impl Job {
+    pub(super) fn new(claimed: wire::ClaimedJob, lease: Lease, client: Arc<Client>) -> Job {
+        Job(Arc::new(Shared { claimed, lease, client, unsent: Mutex::default() }))
+    }
+
+    pub(super) fn lease(&self) -> &Lease {
+        &self.0.lease
+    }
+
+    /// Returns the result that an earlier attempt has recorded for a step. Otherwise runs `work` and records its result.
+    ///
+    /// # Errors
+    /// `work` has failed, or the cluster has not recorded the step. The next attempt may then run it again.
+    pub async fn step(&self, name: &str, work: impl Future<Output = Outcome>) -> Outcome {
+        if let Some(step) = self.steps.iter().find(|step| step.name == name) {
+            return Ok(step.value.clone());
+        }
+        let value = work.await?;
+        let progress = Progress { steps: [(name.into(), value.clone())].into(), ..Progress::default() };
+        self.send(&progress, STEP_REPORT_WITHIN).await?;
+        Ok(value)
+    }
+
+    /// Records a step with the next report, without waiting for it.
+    pub fn finish_step(&self, name: &str, value: Bytes) {
+        self.add(Progress { steps: [(name.into(), value)].into(), ..Progress::default() });
+    }
+
+    /// Says how far the job is.
+    pub fn progress(&self, done: u64, total: u64) {
+        self.add(Progress { done: done.min(total), total, ..Progress::default() });
+    }
+
+    /// Adds a line to the log of the job, of which the cluster keeps the end.
+    pub fn log(&self, line: &str) {
+        let line = line[..line.floor_char_boundary(LOG_LINE_BYTES_MAX)].to_owned();
+        self.add(Progress { log: vec![line], ..Progress::default() });
+    }
+
+    /// Waits until the job has to stop, or until its time limit has passed: its own or `timeout_ms`, whichever is shorter.
+    pub async fn interrupted(&self, timeout_ms: Option<u64>) -> JobError {
+        let own_ms = Some(self.timeout_ms).filter(|ms| *ms > 0);
+        let limit = own_ms.into_iter().chain(timeout_ms).min().map_or(Duration::MAX, Duration::from_millis);
+        tokio::select! {
+            biased;
+            stop = self.lease().stopped() => JobError::Stopped(stop),
+            () = sleep(limit) => JobError::TimedOut(limit),
+        }
+    }
+
+    /// The time that an interrupted handler may take to clean up.
+    #[must_use]
+    pub fn grace(&self) -> Duration {
+        self.lease().grace(self.lease().stop_reason())
+    }
+
+    /// Reports periodically.
+    pub(super) async fn report_forever(&self) -> Infallible {
+        loop {
+            sleep(REPORT_EVERY).await;
+            self.report().await;
+        }
+    }
+
+    /// Sends any buffered steps, progress and log lines.
+    pub(super) async fn report(&self) {
+        let mut new = std::mem::take(&mut *self.0.unsent.lock().expect("no holder panics"));
+        if new == Progress::default() || matches!(self.lease().stop_reason(), Some(Stop::Lost | Stop::Unrenewed)) {
+            return;
+        }
+        match self.send(&new, REPORT_EVERY).await {
+            Ok(()) => {}
+            Err(refused @ ClientError::Refused { .. }) => warn!(job = self.id, "progress is not recorded: {refused}"),
+            Err(_) => {
+                let mut unsent = self.0.unsent.lock().expect("no holder panics");
+                new.add(std::mem::take(&mut unsent));
+                *unsent = new;
+            }
+        }
+    }
+
+    fn add(&self, progress: Progress) {
+        let mut unsent = self.0.unsent.lock().expect("no holder panics");
+        // With more steps, the cluster refuses the report anyway.
+        if unsent.steps.len() <= STEPS_MAX {
+            unsent.add(progress);
+        }
+    }
+
+    async fn send(&self, progress: &Progress, within: Duration) -> Result<(), ClientError> {
+        let lease = Some(wire::LeaseRef { job: self.id, token: self.token });
+        let request = wire::ReportRequest { lease, progress: Some(progress.into()), session: None };
+        self.0.client.call(request, within).await.map(drop)
+    }
+}
+
+impl From<&Progress> for wire::Progress {
+    fn from(Progress { steps, done, total, log }: &Progress) -> wire::Progress {
+        let steps = steps.iter().map(|(name, value)| wire::Step { name: name.to_string(), value: value.clone() });
+        wire::Progress { steps: steps.collect(), done: *done, total: *total, log: log.clone() }
+    }
+}
