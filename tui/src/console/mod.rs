@@ -101,13 +101,13 @@ pub async fn run(target: &Target, console_args: &ConsoleArgs) -> anyhow::Result<
     need_terminal("raftdeck watch --plain")?;
     let (sender, inbox) = sender();
     let rpc = rpc(target, &sender)?;
-    open(model(Some(target), console_args, sender.clock), Some(rpc), None, sender, inbox).await
+    open(model(Some(target), console_args, sender.clock.now()), Some(rpc), None, sender, inbox).await
 }
 
 /// Opens the console on a cluster that was started for a lesson, with the lesson below the views.
 pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) -> anyhow::Result<()> {
     let (sender, inbox) = sender();
-    let mut model = model(Some(target), console_args, sender.clock);
+    let mut model = model(Some(target), console_args, sender.clock.now());
     model.lesson = Some(Box::new(Progress::new(&lesson)));
     let mut rpc = rpc(target, &sender)?;
     let target = Target { caller: Caller::Console, ..target.clone() };
@@ -120,7 +120,7 @@ pub async fn replay(file: &Path, console_args: &ConsoleArgs) -> anyhow::Result<(
     let records = recording::read(file).map_err(anyhow::Error::msg)?;
     need_terminal("raftdeck replay FILE --svg PICTURE")?;
     let (sender, inbox) = sender();
-    let mut model = model(None, console_args, sender.clock);
+    let mut model = model(None, console_args, sender.clock.now());
     playback::open_recording(&mut model, records);
     open(model, None, None, sender, inbox).await
 }
@@ -129,7 +129,7 @@ pub async fn replay(file: &Path, console_args: &ConsoleArgs) -> anyhow::Result<(
 pub async fn simulate(simulation: Simulation, console_args: &ConsoleArgs) -> anyhow::Result<()> {
     need_terminal("raftdeck sim, in a pipe")?;
     let (sender, inbox) = sender();
-    let mut model = model(None, console_args, sender.clock);
+    let mut model = model(None, console_args, sender.clock.now());
     let mut stretches = simulation.start().context("cannot simulate")?;
     let first = stretches.recv().await.context("the simulation did not begin")?;
     playback::open_simulation(&mut model, simulation, first);
@@ -144,7 +144,7 @@ pub async fn learn_simulated(
 ) -> anyhow::Result<()> {
     need_terminal("raftdeck learn NAME --print")?;
     let (sender, inbox) = sender();
-    let mut model = model(None, console_args, sender.clock);
+    let mut model = model(None, console_args, sender.clock.now());
     io::lesson::simulate(&mut model, simulation, lesson).await?;
     open(model, None, None, sender, inbox).await
 }
@@ -155,7 +155,7 @@ pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()
     let (sender, mut inbox) = sender();
     let rpc = rpc(target, &sender)?;
     let mut signals = Signals::listen().context("cannot listen for signals")?;
-    let mut model = model(Some(target), &ConsoleArgs::default(), sender.clock);
+    let mut model = model(Some(target), &ConsoleArgs::default(), sender.clock.now());
     let begun = Writer::begin(file, &model.live, &model.history);
     let mut writer = begun.with_context(|| format!("cannot write {}", file.display()))?;
     let mut until = std::pin::pin!(until);
@@ -205,7 +205,7 @@ fn rpc(target: &Target, sender: &EventSender) -> anyhow::Result<Rpc> {
 }
 
 /// The model before any node was heard. Without a target, there is no cluster: it shows a recording or a simulation.
-fn model(target: Option<&Target>, console_args: &ConsoleArgs, clock: Clock) -> Model {
+fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Time) -> Model {
     let Config { theme, ascii, mouse, read_only, keys, colors, mistakes } =
         config::read(console_args.config.as_deref());
     // The command line wins over NO_COLOR and a dumb terminal, and these over the config file.
@@ -217,7 +217,7 @@ fn model(target: Option<&Target>, console_args: &ConsoleArgs, clock: Clock) -> M
     skin.own = colors;
     let file = target.and_then(|target| target.file.as_ref());
     let mut model = Model::new(file.map_or_else(String::new, |file| file.cluster_id.clone()), skin);
-    model.now = clock.now();
+    model.now = now;
     if let Some(target) = target {
         (model.is_local, model.flags) = (target.folder.is_some(), target.flags.clone());
         for Member { id, name, api, .. } in &target.members {

@@ -323,10 +323,12 @@ impl History {
 
 /// Roughly the memory that a fact takes.
 fn weight(fact: &Fact) -> usize {
-    size_of::<Kept>()
+    // The ring of records doubles when it grows, so it may be half empty.
+    2 * size_of::<Kept>()
         + match fact {
             Fact::Node(_, NodeMsg::Snapshot(status) | NodeMsg::Status(status)) => status.weight(),
-            Fact::Node(_, NodeMsg::Observed(o)) => size_of_val(&**o) + 32,
+            // With its counts of references, its boot id and a short list.
+            Fact::Node(_, NodeMsg::Observed(o)) => size_of_val(&**o) + 96,
             Fact::Jobs(page) => 400 * page.jobs.len(),
             Fact::Job(job) => 1_000 + 120 * job.history.len(),
             _ => 60,

@@ -13,7 +13,7 @@ use ratatui::{Frame, buffer::Buffer, layout::Rect};
 use crate::{
     cluster::Target,
     console::{
-        Body, Clock, Cmd, ConsoleArgs, Model, Msg, NodeMsg, Simulation, Slot, Status, Time,
+        Body, Cmd, ConsoleArgs, Model, Msg, NodeMsg, Simulation, Slot, Status, Time,
         history::recording,
         input::keymap::Key,
         io::{lesson::simulate, svg},
@@ -48,9 +48,7 @@ pub struct Headless {
 impl Headless {
     /// Creates a console for nodes of which nothing is known yet.
     pub fn watching(target: Option<&Target>, console_args: &ConsoleArgs) -> Headless {
-        let mut model = crate::console::model(target, console_args, Clock::start());
-        model.now = Time { run_ms: 0, unix_ms: UNIX_MS };
-        Headless { model }
+        Headless { model: crate::console::model(target, console_args, Time { run_ms: 0, unix_ms: UNIX_MS }) }
     }
 
     /// Opens a recording at its end.

@@ -50,7 +50,8 @@ impl Status {
         message.faults.truncate(LIST_MAX);
         message.known.truncate(LIST_MAX);
         // The history keeps thousands of statuses, so they lose what is never shown.
-        message.ended_faults.clear();
+        message.peers.shrink_to_fit();
+        message.ended_faults = Vec::new();
         (message.storage_id, message.version) = Default::default();
         if let Some(Membership { voters, outgoing, learners, .. }) = message.membership.take() {
             let [voters, outgoing] = [voters, outgoing].map(|ids| ids.into_iter().take(LIST_MAX).collect());
@@ -91,7 +92,12 @@ impl Status {
     /// Roughly the memory that it takes.
     pub(crate) fn weight(&self) -> usize {
         let figures: usize = self.queues.iter().map(|queue| size_of_val(&queue.handlers[..])).sum();
-        size_of_val(self) + size_of_val(&self.peers[..]) + size_of_val(&self.queues[..]) + figures + 400
+        size_of_val(self)
+            + size_of_val(&self.peers[..])
+            + size_of_val(&self.queues[..])
+            + figures
+            + 2 * size_of_val(&self.voters[..])
+            + 400
     }
 
     /// The jobs of all queues.
