@@ -59,7 +59,10 @@ impl Cluster for Store {
 
 #[tonic::async_trait]
 impl Maintenance for Store {
-    async fn alarm(&self, _: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
+    async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
+        if request.get_ref().action() == pb::alarm_request::AlarmAction::Activate {
+            return Err(Status::unimplemented("alarms cannot be raised: a full cluster refuses writes by itself"));
+        }
         Ok(Response::new(pb::AlarmResponse { header: self.header(self.revision()), alarms: Vec::new() }))
     }
 
