@@ -56,7 +56,7 @@ async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
     let reserve = home.path().join("n1/reserve");
     let client = Client::new([api.to_string()]).unwrap();
     let submit = async |within| {
-        let payload = vec![7; 400_000].into();
+        let payload = raftdeck_test_support::noise(400_000).into();
         client.submit(NewJob { handler: "later".into(), payload, ..Default::default() }, within).await
     };
 

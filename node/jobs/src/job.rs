@@ -14,7 +14,7 @@ use raftdeck_machine::{DecodeError, decode, digest, encode};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{Backoff, Condition, JobId, JobOption, JobOptions, JobState, LeaseToken, Name};
+use crate::{Backoff, Condition, JobId, JobOption, JobOptions, JobState, LazyEnd, LeaseToken, Name};
 
 /// The record of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,14 +44,8 @@ pub struct Job {
     pub lease: Option<Box<ActiveLease>>,
     /// The worker is asked to stop.
     pub cancel_requested: bool,
-    pub result: Bytes,
-    /// The error of the last attempt; `None` once the job is completed.
-    pub error: Option<String>,
-    /// The last ack or fail that was accepted, to answer its repeats.
-    pub settled: Option<Settlement>,
-    pub finished_at_ms: Option<u64>,
-    /// Its place among the finished jobs, from 1.
-    pub finish_seq: Option<u64>,
+    /// Takes no memory before the first attempt has ended.
+    pub end: LazyEnd,
     /// The oldest event first; heartbeats are left out.
     pub history: Vec<HistoryEvent>,
     /// Older events that were dropped from the history.
@@ -95,24 +89,6 @@ impl ActiveLease {
     pub fn ends_at_ms(&self) -> u64 {
         self.timeout_at_ms.map_or(self.deadline_ms, |timeout_at_ms| timeout_at_ms.min(self.deadline_ms))
     }
-}
-
-/// An ack or fail that was accepted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Settlement {
-    pub token: LeaseToken,
-    pub outcome: Outcome,
-    /// Digest of the result or error: with another one, it is not a repeat.
-    pub digest: u64,
-    /// The state that followed.
-    pub state: JobState,
-}
-
-/// How a worker ended an attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
-    Ack,
-    Fail,
 }
 
 /// An event in the history of a job.
@@ -206,7 +182,7 @@ impl DiscardReason {
 impl Job {
     /// The token of the ack or fail that finished the job. `None` if it is live, or was finished by time or a cancel.
     pub fn completed_token(&self) -> Option<LeaseToken> {
-        let settled = self.settled.filter(|settled| self.state.is_final() && settled.state.is_final())?;
+        let settled = self.end.settled.filter(|settled| self.state.is_final() && settled.state.is_final())?;
         Some(settled.token)
     }
 
@@ -244,7 +220,7 @@ impl Job {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        encode(self, 512 + self.payload.len() + self.result.len())
+        encode(self, 512 + self.payload.len() + self.end.result.len())
     }
 
     /// Reads what [`Job::encode`] wrote. A payload that is not the submitted one is refused.
@@ -277,11 +253,7 @@ impl Job {
             backoff,
             lease,
             cancel_requested,
-            result,
-            error,
-            settled,
-            finished_at_ms,
-            finish_seq,
+            end,
             history,
             history_dropped,
             options,
@@ -289,8 +261,8 @@ impl Job {
         let options_digest = if options.is_empty() { 0 } else { digest(options) };
         let record_digest = digest(&(
             (id, queue, handler, priority, payload_digest, submitted_at_ms, submit_index, timeout_ms, backoff),
-            (state, attempt, max_attempts, run_at_ms, lease, cancel_requested, result, error, settled),
-            (finished_at_ms, finish_seq, history, history_dropped),
+            (state, attempt, max_attempts, run_at_ms, lease, cancel_requested),
+            (end, history, history_dropped),
         ));
         record_digest.wrapping_add(options_digest)
     }
@@ -312,7 +284,7 @@ impl FinishedJobs {
     pub fn contains(&self, job: &Job) -> bool {
         self.queue.as_ref().is_none_or(|queue| *queue == job.queue)
             && self.state.is_none_or(|state| state == job.state)
-            && job.finished_at_ms.is_some_and(|finished_at_ms| finished_at_ms < self.before_ms)
+            && job.end.finished_at_ms.is_some_and(|finished_at_ms| finished_at_ms < self.before_ms)
     }
 }
 

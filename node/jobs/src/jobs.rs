@@ -175,8 +175,8 @@ impl Jobs {
         if job.state.is_final() {
             self.finish_seq += 1;
             let record = Arc::make_mut(&mut job);
-            record.finish_seq = Some(self.finish_seq);
-            record.finished_at_ms = Some(at.now_ms);
+            record.end.finish_seq = Some(self.finish_seq);
+            record.end.finished_at_ms = Some(at.now_ms);
             if let Some(recent) = Recent::of(&job) {
                 self.recents.push(recent, self.bounds.recent_max);
             }

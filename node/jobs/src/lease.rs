@@ -78,7 +78,7 @@ pub(crate) enum Check {
 impl Jobs {
     pub(crate) fn check(&self, lease: Lease) -> Result<Check, LeaseRefusal> {
         let (held_under, settled) = match self.live.get(&lease.job) {
-            Some(held) => (held.job.lease.as_ref().map(|live| live.token), held.job.settled),
+            Some(held) => (held.job.lease.as_ref().map(|live| live.token), held.job.end.settled),
             None => (None, self.recents.get(lease.job).and_then(|recent| recent.settled)),
         };
         if held_under == Some(lease.token) {

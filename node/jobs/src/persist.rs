@@ -152,7 +152,7 @@ impl Jobs {
     /// Finished jobs leave memory when the state database has them. One that was retried meanwhile may have finished again.
     fn drop_finished(&mut self, written: &[Arc<Job>]) {
         for job in written.iter().filter(|job| job.state.is_final()) {
-            if self.finished.get(&job.id).is_some_and(|held| held.finish_seq == job.finish_seq) {
+            if self.finished.get(&job.id).is_some_and(|held| held.end.finish_seq == job.end.finish_seq) {
                 self.finished.remove(&job.id);
             }
         }

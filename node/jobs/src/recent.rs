@@ -26,7 +26,7 @@ pub struct Recent {
 impl Recent {
     /// What is kept of this job, if it is finished.
     pub fn of(job: &Job) -> Option<Self> {
-        Some(Self { finish_seq: job.finish_seq?, job: job.id, state: job.state, settled: job.settled })
+        Some(Self { finish_seq: job.end.finish_seq?, job: job.id, state: job.state, settled: job.end.settled })
     }
 }
 

@@ -44,11 +44,7 @@ impl Job {
             backoff: new.backoff,
             lease: None,
             cancel_requested: false,
-            result: Bytes::new(),
-            error: None,
-            settled: None,
-            finished_at_ms: None,
-            finish_seq: None,
+            end: Default::default(),
             history: Vec::with_capacity(1), // Most jobs of a long queue have one event.
             history_dropped: 0,
             options,
@@ -159,19 +155,20 @@ impl Job {
         self.state = JobState::Completed;
         self.lease = None;
         self.cancel_requested = false;
-        self.result = result.clone();
-        self.error = None;
-        self.settled = Some(Settlement { token, outcome: Outcome::Ack, digest: ack_digest(result), state: self.state });
+        self.end.result = result.clone();
+        self.end.error = None;
+        self.end.settled =
+            Some(Settlement { token, outcome: Outcome::Ack, digest: ack_digest(result), state: self.state });
         self.note(at, HistoryKind::Completed, "");
     }
 
     /// running -> retryable | discarded | cancelled
     pub(crate) fn fail(&mut self, failure: &Failure, at: At) {
         self.note(at, HistoryKind::Failed, &failure.error);
-        self.error = Some(failure.error.clone());
+        self.end.error = Some(failure.error.clone());
         self.end_attempt(failure.retry_after_ms, failure.non_retryable, at);
         let (token, digest) = (failure.token, failure.digest());
-        self.settled = Some(Settlement { token, outcome: Outcome::Fail, digest, state: self.state });
+        self.end.settled = Some(Settlement { token, outcome: Outcome::Fail, digest, state: self.state });
     }
 
     /// running -> available | scheduled | cancelled
@@ -236,7 +233,7 @@ impl Job {
         self.options.remove(|option| option.is_condition() || matches!(option, JobOption::Expires { .. }));
         self.state = JobState::Available;
         self.run_at_ms = at.now_ms;
-        (self.finished_at_ms, self.finish_seq) = (None, None);
+        (self.end.finished_at_ms, self.end.finish_seq) = (None, None);
         self.max_attempts = self.max_attempts.max(self.attempt.saturating_add(1));
         self.note(at, HistoryKind::Retried, "");
     }
@@ -247,7 +244,7 @@ impl Job {
     pub(crate) fn come_due(&mut self, at: At) {
         if self.has_expired(at.now_ms) {
             self.state = JobState::Discarded;
-            self.error = Some("expired before it started".into());
+            self.end.error = Some("expired before it started".into());
             self.note(at, HistoryKind::Discarded, DiscardReason::Expired.as_str());
         } else if self.state == JobState::Running {
             self.lose_lease(at);
@@ -275,7 +272,7 @@ impl Job {
             }
         };
         self.note(at, what, &error);
-        self.error = Some(error);
+        self.end.error = Some(error);
         self.end_attempt(None, false, at);
     }
 

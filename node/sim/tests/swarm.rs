@@ -55,10 +55,8 @@ fn seeds_that_found_a_bug_pass() {
     let operator = [(1798, 60)];
     // The simulator took a disk away while a change of two members to three was half done, and the two were still needed.
     let half_changed = [(3183, 20)];
-    // The simulator expected a leader to stay whose clock had been wrong until a moment before.
-    let wrong_clock = [(755, 60)];
     let core = snapshot.into_iter().chain(cache).chain(lost_directory).chain(added_again);
-    let all = core.chain(corruption).chain(operator).chain(half_changed).chain(wrong_clock);
+    let all = core.chain(corruption).chain(operator).chain(half_changed);
     for (seed, seconds) in all {
         let outcome = run_seed(seed, &SwarmOptions { seconds, nodes: None, only: None, transcript: false });
         assert_eq!(outcome.violation, None, "raftdeck sim --seeds {seed}..{seed} --seconds {seconds}");

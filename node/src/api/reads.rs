@@ -191,7 +191,7 @@ fn held_jobs(jobs: &Jobs, filter: &JobFilter, limit: usize) -> JobPart {
 
 /// A job as a group of its own, to be counted.
 fn group_of(job: &Job) -> wire::JobGroup {
-    let error = job.error.as_deref().unwrap_or_default().lines().next().unwrap_or_default();
+    let error = job.end.error.as_deref().unwrap_or_default().lines().next().unwrap_or_default();
     wire::JobGroup {
         state: job.state.number().into(),
         handler: job.handler.to_string(),

@@ -80,14 +80,15 @@ pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
 
 /// Enters a job that has finished.
 pub(super) fn add(tx: &Connection, job: &Job) -> rusqlite::Result<()> {
-    let (Some(seq), Some(at_ms)) = (job.finish_seq, job.finished_at_ms) else { return Ok(()) };
+    let (Some(seq), Some(at_ms)) = (job.end.finish_seq, job.end.finished_at_ms) else { return Ok(()) };
     let row = [seq, job.id.0, at_ms, job.digest()].map(u64::cast_signed);
     tx.prepare_cached("insert or replace into finish_order values (?, ?, ?, ?)")?.execute(row).map(|_| ())
 }
 
 /// Deletes jobs that are no longer finished, or were deleted by id.
 pub(super) fn withdraw(tx: &Connection, jobs: &[Job], withdrawn: &Withdrawn) -> rusqlite::Result<()> {
-    let place = |job: &Job| (job.finish_seq.unwrap_or_default().cast_signed(), job.id.0.cast_signed(), job.digest());
+    let place =
+        |job: &Job| (job.end.finish_seq.unwrap_or_default().cast_signed(), job.id.0.cast_signed(), job.digest());
     delete(tx, &jobs.iter().map(place).collect::<Vec<_>>())?;
     count_deleted(tx, withdrawn.unwritten, withdrawn.unwritten_digest)
 }
@@ -125,7 +126,7 @@ pub(super) fn step(
     let mut budget = Budget { jobs: STEP_JOBS, bytes: STEP_BYTES };
     for job in written.iter().filter(|job| job.state.is_final()) {
         budget.jobs += 1;
-        budget.bytes += job.payload.len() + job.result.len();
+        budget.bytes += job.payload.len() + job.end.result.len();
     }
     continue_purges(tx, budget)?;
     let stored = meta.finish_seq.saturating_sub(deleted(tx)?.0);

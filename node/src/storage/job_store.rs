@@ -56,7 +56,7 @@ impl JobFilter {
     pub fn takes(&self, job: &Job) -> bool {
         self.takes_place(job.state, &job.queue, &job.handler)
             && self.before.is_none_or(|before| job.id < before)
-            && self.takes_time(job.finished_at_ms.unwrap_or(job.submitted_at_ms))
+            && self.takes_time(job.end.finished_at_ms.unwrap_or(job.submitted_at_ms))
             && self.takes_text(job)
             && !self.deleted.iter().any(|deleted| deleted.contains(job))
     }
@@ -74,8 +74,8 @@ impl JobFilter {
 
     /// Builds the text of a job only if there are words: a list may look at millions of jobs.
     fn takes_text(&self, job: &Job) -> bool {
-        let error = || job.error.as_deref().unwrap_or_default().to_lowercase();
-        let has_error = self.error.is_empty() || (job.error.is_some() && error().contains(&self.error));
+        let error = || job.end.error.as_deref().unwrap_or_default().to_lowercase();
+        let has_error = self.error.is_empty() || (job.end.error.is_some() && error().contains(&self.error));
         if !has_error {
             return false;
         }

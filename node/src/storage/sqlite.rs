@@ -10,7 +10,9 @@ use super::{STATE, error::StorageError};
 const SQLITE_VERSION_MIN: i32 = 3_051_003;
 
 /// Pages of a database that SQLite keeps in memory, KiB.
-const CACHE_KIB: i64 = 16 << 10;
+const STATE_CACHE_KIB: i64 = 16 << 10;
+/// The log is read only at the start.
+const LOG_CACHE_KIB: i64 = 2 << 10;
 
 /// The number of the mode `INCREMENTAL` of `auto_vacuum`.
 const INCREMENTAL: i64 = 2;
@@ -36,7 +38,7 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     set("journal_mode", &"WAL")?;
     set("synchronous", &synchronous)?;
     // A node mostly reads pages that it has just written.
-    set("cache_size", &-CACHE_KIB)?;
+    set("cache_size", &-(if file == STATE { STATE_CACHE_KIB } else { LOG_CACHE_KIB }))?;
     conn.set_prepared_statement_cache_capacity(64);
     Ok(())
 }

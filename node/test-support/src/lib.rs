@@ -5,7 +5,11 @@
 
 pub mod process;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    net::SocketAddr,
+    sync::Arc,
+};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use raftdeck_shared::{
@@ -56,6 +60,13 @@ pub trait FakeJobs: Send + Sync + 'static {
     ) -> impl Future<Output = Result<wire::SchedulesReply, Status>> + Send {
         async { Err(not_scripted()) }
     }
+}
+
+/// Bytes that cannot be compressed, for tests that need to fill a file.
+#[must_use]
+pub fn noise(length: usize) -> Vec<u8> {
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    (0_u64..).flat_map(|number| hasher.hash_one(number).to_le_bytes()).take(length).collect()
 }
 
 /// The error for a request that the test does not expect.

@@ -99,6 +99,11 @@ class Cluster:
         return f"{len(latencies)} submits, p99 {p99:.1f} ms, longest {max(latencies):.0f} ms, {dict(self.failures)}"
 
 
+def resident(node: Any) -> int:
+    """The memory of a node in bytes."""
+    return int(Path(f"/proc/{node['pid']}/statm").read_text().split()[1]) * resource.getpagesize()
+
+
 async def retention(cluster: Cluster) -> None:
     """Finishes ten million jobs, and prints the disk and memory use of one node as CSV."""
     await cluster.up("--nodes", 3)
@@ -111,9 +116,33 @@ async def retention(cluster: Cluster) -> None:
             await cluster.call(bulk)
             finished += await cluster.complete()
         disk = sum(file.stat().st_size for file in (cluster.folder / node["name"]).rglob("*"))
-        memory = int(Path(f"/proc/{node['pid']}/statm").read_text().split()[1]) * resource.getpagesize()
+        memory = resident(node)
         print(f"{finished},{time.monotonic() - begun:.0f},{disk // 10**6},{memory // 10**6}", flush=True)
     print(f"failures: {dict(cluster.failures)}")
+
+
+async def waiting(cluster: Cluster) -> None:
+    """Submits a million jobs that wait. Prints their memory, the latency of lists, and the time of a restart."""
+
+    async def timed(what: str, *words: object) -> None:
+        begun = time.monotonic()
+        await cluster.run(*words)
+        print(f"{what}: {1000 * (time.monotonic() - begun):.0f} ms")
+
+    async def print_memory() -> None:
+        nodes = (await cluster.run("status"))["nodes"]
+        print("bytes per job, without the payload:", [(resident(node) - empty) // count - len(PAYLOAD) for node in nodes])
+
+    await cluster.up("--nodes", 3)
+    count, empty = 1_000_000, resident(await cluster.leader())
+    await cluster.fill(count)
+    await timed("list of the newest 50", "jobs")
+    await timed("search without a match", "jobs", "--error", "timeout")
+    await timed("count of all", "jobs", "--summary")
+    await print_memory()
+    await cluster.run("down")
+    await timed("start of three nodes", "up", "--bg")
+    await print_memory()
 
 
 async def stops(cluster: Cluster) -> None:
@@ -202,7 +231,7 @@ async def memory(cluster: Cluster) -> None:
 
 
 def main() -> None:
-    runs = {run.__name__: run for run in (retention, stops, crowd, backup, memory)}
+    runs = {run.__name__: run for run in (retention, waiting, stops, crowd, backup, memory)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("run", choices=runs)
     parser.add_argument("--bin", type=Path, default=Path("target/release"), help="the folder with raftdeck")

@@ -176,7 +176,10 @@ fn the_file_shrinks_when_many_jobs_were_deleted() {
     let home = Home::new();
     let mut node = home.open();
     append(&mut node, &[write(3, entries(1..=4, 3), 1)]);
-    finish(&mut node, vec![NewJob { payload: Bytes::from(vec![7; 1 << 20]), ..NewJob::default() }; 40]);
+    finish(
+        &mut node,
+        vec![NewJob { payload: Bytes::from(raftdeck_test_support::noise(1 << 20)), ..NewJob::default() }; 40],
+    );
     let size = |node: &Opened| {
         let _: i64 = node.state.query_row("pragma wal_checkpoint(truncate)", [], |row| row.get(0)).unwrap();
         fs::metadata(home.data().join("state.db")).unwrap().len() >> 20

@@ -50,7 +50,7 @@ fn a_directory_of_release_0_1_can_be_opened_and_written() {
         ]
     );
     let finished = node.state_store.job(&node.state, JobId(1)).unwrap().unwrap();
-    assert_eq!((finished.state, &finished.result[..]), (JobState::Completed, &b"hello"[..]));
+    assert_eq!((finished.state, &finished.end.result[..]), (JobState::Completed, &b"hello"[..]));
 
     let resume = Op::PauseQueue(PauseQueue { queue: "mail".into(), paused: false });
     node.machine.apply(40, &Command::of(0, resume, None));

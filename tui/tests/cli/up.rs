@@ -61,7 +61,9 @@ fn a_second_up_that_contradicts_the_folder_is_refused() {
     }
     assert_eq!(fs::read_to_string(dir.path().join("d/cluster.toml")).unwrap(), made);
     // No node runs, so this can still be changed.
-    assert_eq!(call(dir.path(), &node, &["up", "--dir", "d", "--enable-faults"]).2, "error: n1: no\n");
+    let (_, _, stderr) = call(dir.path(), &node, &["up", "--dir", "d", "--enable-faults"]);
+    // All nodes fail at once, so any of them may be the first.
+    assert_eq!(stderr.replace(|c: char| c.is_ascii_digit(), "N"), "error: nN: no\n");
     let made = fs::read_to_string(dir.path().join("d/cluster.toml")).unwrap();
     assert!(made.contains("enable_faults = true"), "{made}");
 }

@@ -81,8 +81,8 @@ mod tests {
         let lease = log.running(job());
         assert_eq!(log.ack(lease, "out"), settled(JobState::Completed, false));
         let job = log.job(lease.job);
-        assert_eq!((job.result.as_ref(), job.completed_token()), (b"out".as_ref(), Some(lease.token)));
-        assert_eq!((job.finished_at_ms, job.finish_seq), (Some(1000), Some(1)));
+        assert_eq!((job.end.result.as_ref(), job.completed_token()), (b"out".as_ref(), Some(lease.token)));
+        assert_eq!((job.end.finished_at_ms, job.end.finish_seq), (Some(1000), Some(1)));
         assert_eq!(log.history_of(lease.job), ["submitted", "claimed", "completed"]);
         assert_eq!(log.jobs().live_count(), 0);
     }

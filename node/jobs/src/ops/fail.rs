@@ -122,7 +122,7 @@ mod tests {
         let lease = log.running(NewJob { max_attempts: 1, ..job() });
         assert_eq!(log.fail_with(lease, Some(1), false), settled(JobState::Discarded, false));
         assert_eq!(log.job(lease.job).history.last().unwrap().note, "exhausted");
-        assert_eq!(log.job(lease.job).error.as_deref(), Some("boom"));
+        assert_eq!(log.job(lease.job).end.error.as_deref(), Some("boom"));
         assert_eq!(log.job(lease.job).completed_token(), Some(lease.token));
     }
 

@@ -48,7 +48,7 @@ impl JobOp for Requeue {
     }
 
     fn weight_bytes(&self) -> usize {
-        512 + self.job.payload.len() + self.job.result.len()
+        512 + self.job.payload.len() + self.job.end.result.len()
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
@@ -100,7 +100,7 @@ impl Jobs {
     /// Whether this is still the record of a finished job.
     fn is_current(&self, record: &Job, read: ReadAt) -> bool {
         let is_known_since = self.finish_seq.saturating_sub(read.finished) <= self.bounds.recent_max as u64;
-        let is_last = self.recents.get(record.id).is_none_or(|last| Some(last.finish_seq) == record.finish_seq);
+        let is_last = self.recents.get(record.id).is_none_or(|last| Some(last.finish_seq) == record.end.finish_seq);
         let is_kept = self.withdrawals.numbers().deleted_at <= read.index;
         record.state.is_final() && is_known_since && is_last && is_kept
     }

@@ -102,7 +102,7 @@ mod tests {
         log.wait(30_000).tick();
         assert_eq!(log.state(lease.job), JobState::Discarded);
         assert_eq!(log.job(lease.job).completed_token(), None);
-        assert_eq!(log.job(lease.job).error.as_deref(), Some("lease expired: worker w1 fell silent"));
+        assert_eq!(log.job(lease.job).end.error.as_deref(), Some("lease expired: worker w1 fell silent"));
         assert_eq!(log.history_of(lease.job), ["submitted", "claimed", "lease_expired", "discarded"]);
     }
 
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(log.jobs().next_due_ms(), Some(41_000));
         log.wait(20_000).tick();
         assert_eq!(log.state(lease.job), JobState::Retryable);
-        assert_eq!(log.job(lease.job).error.as_deref(), Some("timed out: attempt 1 took over 40000 ms"));
+        assert_eq!(log.job(lease.job).end.error.as_deref(), Some("timed out: attempt 1 took over 40000 ms"));
         assert!(log.ack(lease, "").is_err());
         assert_eq!(log.history_of(lease.job), ["submitted", "claimed", "timed_out"]);
     }

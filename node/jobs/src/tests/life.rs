@@ -42,5 +42,5 @@ fn a_note_is_cut_between_characters() {
     let note = &log.job(job).history.last().unwrap().note;
     assert_eq!(note.len(), crate::limits::NOTE_BYTES_MAX - 1);
     assert!(note.ends_with('ä'));
-    assert!(log.job(job).error.as_ref().unwrap().ends_with('é'), "the record has the whole error");
+    assert!(log.job(job).end.error.as_ref().unwrap().ends_with('é'), "the record has the whole error");
 }

@@ -283,7 +283,7 @@ impl Model {
             (JobChange::Unsuspend, "suspended") if row.run_at_ms > now_ms => row.state = JobState::Scheduled,
             (JobChange::Unsuspend, "suspended") => (row.state, row.run_at_ms) = (JobState::Available, now_ms),
             (JobChange::Terminate, _) => {
-                (row.state, row.lease, row.cancel_requested) = (JobState::Cancelled, None, false)
+                (row.state, row.lease, row.cancel_requested) = (JobState::Cancelled, None, false);
             }
             _ => return Err(ChangeRefusal::WrongState { job, change, state: row.state }),
         }
@@ -314,7 +314,7 @@ impl Model {
         let (now_ms, job) = (self.now_ms, record.id);
         let is_old = self.finished - read.finished > self.bounds.recent_max as u64 || self.deleted_at > read.index;
         let Some(row) = self.row(job).filter(|row| row.state.is_final()) else { return self.retry(job) };
-        if is_old || row.finish_seq != record.finish_seq {
+        if is_old || row.finish_seq != record.end.finish_seq {
             return Err(RetryRefusal::Outdated { job });
         }
         if row.state == JobState::Completed {

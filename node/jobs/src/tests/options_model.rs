@@ -99,7 +99,7 @@ impl Model {
                 match option {
                     JobOption::Needs(_) => row.options.push(option.clone()),
                     JobOption::Expires { after_ms } => {
-                        row.options.push(JobOption::Expires { after_ms: now_ms + after_ms - row.submitted_at_ms })
+                        row.options.push(JobOption::Expires { after_ms: now_ms + after_ms - row.submitted_at_ms });
                     }
                     _ => {}
                 }

@@ -505,7 +505,7 @@ impl Bench {
         assert_eq!(steady.live_count(), live.len());
         assert_eq!(steady.live_payload_bytes(), live.iter().map(|row| row.new.payload.len() as u64).sum::<u64>());
 
-        let is_retried = |job: &Job| rows.iter().any(|row| row.id == job.id && row.finish_seq != job.finish_seq);
+        let is_retried = |job: &Job| rows.iter().any(|row| row.id == job.id && row.finish_seq != job.end.finish_seq);
         for (id, job) in self.finals.iter().filter(|(_, job)| !is_retried(job)) {
             assert_eq!(steady.job(*id), Some(job), "a finished job changes only if it is retried");
         }
@@ -569,7 +569,7 @@ impl Bench {
 
 fn check_job(job: &Job, row: &Row) {
     assert_eq!((job.state, job.attempt, job.run_at_ms), (row.state, row.attempt, row.run_at_ms), "job {}", job.id);
-    assert_eq!((job.cancel_requested, job.finish_seq), (row.cancel_requested, row.finish_seq));
+    assert_eq!((job.cancel_requested, job.end.finish_seq), (row.cancel_requested, row.finish_seq));
     let lease = job.lease.as_ref().map(|lease| (lease.token, lease.deadline_ms, lease.timeout_at_ms));
     assert_eq!(lease, row.lease.as_ref().map(|lease| (lease.token, lease.deadline_ms, lease.timeout_at_ms)));
     assert_eq!(job.lease.is_some(), job.state == JobState::Running, "exactly the running jobs have a lease");

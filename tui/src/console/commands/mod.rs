@@ -185,5 +185,5 @@ pub(crate) fn submit(model: &mut Model, form: &Form) -> Result<Vec<Cmd>, String>
     }
     let job = wire::NewJob { handler, payload, queue, ..Default::default() };
     let act = model.begin(format!("submit {}", job.handler), true);
-    Ok(vec![Cmd::Submit { act, job }])
+    Ok(vec![Cmd::Submit { act, job: Box::new(job) }])
 }

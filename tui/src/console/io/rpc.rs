@@ -110,7 +110,7 @@ impl Rpc {
                 Body::Log(slot, rpc.in_folder(id, read).await)
             }),
             Cmd::Submit { act, job } => self.spawn(act, async move {
-                let done = rpc.jobs.submit(job, SUBMIT_MAX).await.map_err(|e| e.to_string())?;
+                let done = rpc.jobs.submit(*job, SUBMIT_MAX).await.map_err(|e| e.to_string())?;
                 Ok(format!("job {} is {}, at index {}", done.id, job_state(done.state), done.index))
             }),
         }

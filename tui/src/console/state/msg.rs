@@ -84,7 +84,7 @@ pub(crate) enum Cmd {
     },
     Submit {
         act: ActId,
-        job: wire::NewJob,
+        job: Box<wire::NewJob>,
     },
     /// The reader of a lesson goes on.
     Lesson(Order),

@@ -61,7 +61,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Cmd> {
         Body::Stretch(stretch) => playback::take(model, *stretch),
         Body::Notice(Ok(text)) => model.notify(Tone::Good, text),
         Body::Notice(Err(why)) | Body::Jobs(Err(why)) | Body::Job(Err(why)) | Body::Flow(Err(why)) => {
-            model.notify(Tone::Bad, why)
+            model.notify(Tone::Bad, why);
         }
         Body::Done(act, outcome) => {
             let (what, is_submit) = model.pending.remove(&act.0).unwrap_or_default();
