@@ -166,11 +166,13 @@ impl Jobs {
                     None => drop(in_bulk.insert(key, (digest, next_id))),
                 }
             }
-            let mut joins_other = false;
-            for option in options {
-                joins_other = joins_other || self.refuse_option(new, option, &mut unique_in_bulk, next_id, at)?;
-            }
-            if !joins_other {
+            let mut checked =
+                options.iter().map(|option| self.refuse_option(new, option, &mut unique_in_bulk, next_id, at));
+            if let Some(holder) = checked.find_map(Result::transpose).transpose()? {
+                if let Some((_, job)) = new.idempotency_key.as_deref().and_then(|key| in_bulk.get_mut(key)) {
+                    *job = holder;
+                }
+            } else {
                 self.refuse_unknown_batches(&new.queue, options, &mut new_batches)?;
                 self.refuse_beyond_limit(&new.queue, &mut by_queue)?;
                 next_id.0 += 1;

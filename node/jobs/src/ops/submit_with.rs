@@ -67,7 +67,7 @@ impl SubmitWith {
 }
 
 impl Jobs {
-    /// Checks an option of a new job. Returns `true` if another job has its unique key, so that no job is created.
+    /// Checks an option of a new job. Returns the other job that has its unique key, if any: then no job is created.
     /// `next_id` is the id that the job would get; `in_bulk` has the unique keys of earlier jobs in this request.
     pub(super) fn refuse_option<'a>(
         &self,
@@ -76,7 +76,7 @@ impl Jobs {
         in_bulk: &mut BTreeMap<(&'a str, &'a str), JobId>,
         next_id: JobId,
         at: At,
-    ) -> Result<bool, SubmitRefusal> {
+    ) -> Result<Option<JobId>, SubmitRefusal> {
         match option {
             JobOption::Unique(unique) => {
                 let key = unique.key.clone();
@@ -87,22 +87,22 @@ impl Jobs {
                     Some(job) if unique.if_exists.replaces() && job < self.next_id && !self.is_replaceable(job) => {
                         Err(SubmitRefusal::NotReplaceable { key, job })
                     }
-                    Some(_) => Ok(true),
+                    Some(job) => Ok(Some(job)),
                     None => {
                         in_bulk.insert((&new.queue, &unique.key), next_id);
-                        Ok(false)
+                        Ok(None)
                     }
                 }
             }
             JobOption::After { job, .. } if !self.was_made(*job) => Err(SubmitRefusal::UnknownParent { job: *job }),
             JobOption::After { job, if_failed } if *if_failed != IfFailed::Run && !self.live.contains_key(job) => {
                 match self.recents.get(*job).map(|recent| recent.state) {
-                    Some(state) if if_failed.allows(state) => Ok(false),
+                    Some(state) if if_failed.allows(state) => Ok(None),
                     Some(state) => Err(SubmitRefusal::ParentFailed { job: *job, state }),
                     None => Err(SubmitRefusal::ParentForgotten { job: *job }),
                 }
             }
-            _ => Ok(false),
+            _ => Ok(None),
         }
     }
 

@@ -97,3 +97,13 @@ fn replaced_work_has_its_own_labels_and_expiry() {
     log.wait(8).submit_with(job(), options).unwrap();
     assert_eq!((log.job(id).expires_at_ms(), log.job(id).options.needs().count()), (Some(log.stamp_ms + 10), 1));
 }
+
+#[test]
+fn a_conflict_in_a_bulk_names_the_unique_job_that_the_key_led_to() {
+    let mut log = TestLog::new();
+    let unique =
+        vec![JobOption::Unique(Unique { key: "u".into(), until: Until::Finished, if_exists: IfExists::Return })];
+    let job = log.submit_with(job(), unique.clone()).unwrap().id;
+    let reply = log.apply(Op::SubmitWith(SubmitWith { jobs: vec![(keyed("k"), unique), (keyed("k"), Vec::new())] }));
+    assert_eq!(reply, Reply::Submitted(Err(SubmitRefusal::KeyConflict { key: "k".into(), job })));
+}
