@@ -134,7 +134,11 @@ impl Cluster {
     async fn submit(&self, count: usize, bytes: usize) {
         let client = self.client();
         for _ in 0..count {
-            let job = wire::NewJob { handler: "echo".into(), payload: vec![7; bytes].into(), ..Default::default() };
+            let job = wire::NewJob {
+                handler: "echo".into(),
+                payload: raftdeck_test_support::noise(bytes).into(),
+                ..Default::default()
+            };
             client.submit(job, WITHIN).await.unwrap();
         }
     }
