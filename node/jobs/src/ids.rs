@@ -9,7 +9,10 @@ pub type Name = compact_str::CompactString;
 
 /// Joins a name and one within it, such as a queue and a key, with a space. The first has no space.
 pub(crate) fn scoped(outer: &str, inner: &str) -> Name {
-    Name::from(outer) + " " + inner
+    let mut name = Name::new(outer);
+    name.push(' ');
+    name.push_str(inner);
+    name
 }
 
 /// The id of a job: sequential from 1, in the order in which jobs entered the log.

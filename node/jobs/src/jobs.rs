@@ -216,10 +216,8 @@ impl Jobs {
         self.live_option_bytes += job.options.bytes();
         self.uniques.insert(job);
         self.blocked.insert(job);
-        match job.line() {
-            Some(line) => self.lines.insert(&line, job),
-            None if job.state == JobState::Available => self.ready.insert(job),
-            None => {}
+        if job.line().map_or(job.state == JobState::Available, |line| self.lines.insert(line, job)) {
+            self.ready.insert(job);
         }
     }
 

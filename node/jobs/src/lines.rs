@@ -4,9 +4,11 @@
 //! that failed or was snoozed keeps its place while it waits for its next attempt, if its line runs one job at a time: otherwise, the jobs
 //! behind would overtake it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use crate::{HistoryKind, Job, JobId, JobState, Name, ids::scoped};
+
+const SPARE_MAX: usize = 1024;
 
 /// The jobs of one queue and key.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +26,9 @@ pub struct Line {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lines {
     lines: BTreeMap<Name, Box<Line>>,
+    /// Empty lines, to be used again. With many keys, most lines last for one job, and a new one costs four allocations.
+    #[allow(clippy::vec_box, reason = "the boxes are used again, too")]
+    spare: Vec<Box<Line>>,
     /// Available jobs that are not in the claim order, by queue.
     hidden: BTreeMap<Name, u64>,
     pub(crate) hidden_total: u64,
@@ -37,6 +42,10 @@ impl Job {
 }
 
 impl Line {
+    fn is_empty(&self) -> bool {
+        [&self.open, &self.waiting, &self.running, &self.failed].iter().all(|jobs| jobs.is_empty())
+    }
+
     fn set_of(&mut self, job: &Job) -> Option<&mut BTreeSet<JobId>> {
         let was_snoozed = || job.history.iter().any(|event| event.what == HistoryKind::Snoozed);
         match job.state {
@@ -50,14 +59,20 @@ impl Line {
 }
 
 impl Lines {
-    /// Adds a job. If it is available, it is hidden until its line opens for it.
-    pub(crate) fn insert(&mut self, scope: &Name, job: &Job) {
-        if let Some(jobs) = self.lines.entry(scope.clone()).or_default().set_of(job) {
+    /// Adds a job, and returns whether it enters the claim order at once. It does if it is available and alone in its line.
+    /// [`Lines::refresh`] must follow: it opens other jobs, or closes this one again if a rate requires that.
+    pub(crate) fn insert(&mut self, scope: Name, job: &Job) -> bool {
+        let line = self.lines.entry(scope).or_insert_with(|| self.spare.pop().unwrap_or_default());
+        if job.state == JobState::Available && line.is_empty() {
+            return line.open.insert(job.id);
+        }
+        if let Some(jobs) = line.set_of(job) {
             jobs.insert(job.id);
         }
         if job.state == JobState::Available {
             self.hide(&job.queue, 0, 1);
         }
+        false
     }
 
     /// Removes a job. Returns whether it was in the claim order.
@@ -83,9 +98,8 @@ impl Lines {
         starts: u32,
         mut set_open: impl FnMut(JobId, bool),
     ) {
-        let Some(Line { open, waiting, running, failed }) = self.lines.get_mut(scope).map(|line| &mut **line) else {
-            return;
-        };
+        let Entry::Occupied(mut line) = self.lines.entry(scope.clone()) else { return };
+        let Line { open, waiting, running, failed } = &mut **line.get_mut();
         let busy = running.len() + if at_a_time == 1 { failed.len() } else { 0 };
         let room = (at_a_time as usize).saturating_sub(busy).min(starts as usize);
         let hidden_before = waiting.len() as u64;
@@ -101,8 +115,9 @@ impl Lines {
             set_open(last, false);
         }
         let hidden = waiting.len() as u64;
-        if [open, waiting, running, failed].iter().all(|jobs| jobs.is_empty()) {
-            self.lines.remove(scope);
+        if line.get().is_empty() {
+            self.spare.push(line.remove());
+            self.spare.truncate(SPARE_MAX);
         }
         self.hide(queue, hidden_before, hidden);
     }

@@ -5,7 +5,7 @@
 //! A label may have a capacity: the worker runs at most so many jobs that need it. What is in use follows from the leases, so
 //! no capacity can leak.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use raftdeck_machine::{Table, Tracked};
 use serde::{Deserialize, Serialize};
@@ -60,10 +60,10 @@ impl Workers {
     pub(crate) fn count(&mut self, job: &Job, change: i32) {
         let Some(lease) = &job.lease else { return };
         for name in job.options.needs().map(|label| scoped(&lease.worker, label)).chain([lease.worker.clone()]) {
-            let running = self.running.entry(name.clone()).or_default();
-            *running = running.saturating_add_signed(change);
-            if *running == 0 {
-                self.running.remove(&name);
+            match self.running.entry(name) {
+                Entry::Vacant(none) => _ = none.insert(1),
+                Entry::Occupied(last) if *last.get() == 1 && change < 0 => _ = last.remove(),
+                Entry::Occupied(mut running) => _ = running.insert(running.get().saturating_add_signed(change)),
             }
         }
     }
