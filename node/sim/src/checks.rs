@@ -21,6 +21,8 @@ use crate::{forgery::FORGED, violation::Violation};
 pub(crate) struct Checks {
     leaders: BTreeMap<Term, NodeId>,
     committed: Vec<Entry>,
+    /// For each of them, the term of the node that committed it first.
+    committed_in: Vec<Term>,
     /// For each entry, the hash of the log that ends with it.
     chains: BTreeMap<(Index, Term), u64>,
     states: BTreeMap<u64, (NodeId, u64)>,
@@ -141,7 +143,10 @@ impl Checks {
             match self.committed.get(place(entry.index)) {
                 Some(known) if known == entry => {}
                 Some(_) => return Err(Violation::CommittedChanged { node, index: entry.index }),
-                None if place(entry.index) == self.committed.len() => self.committed.push(entry.clone()),
+                None if place(entry.index) == self.committed.len() => {
+                    self.committed.push(entry.clone());
+                    self.committed_in.push(replica.raft().term());
+                }
                 None => return Err(Violation::CommittedChanged { node, index: entry.index }),
             }
         }
@@ -312,8 +317,9 @@ impl Checks {
             e.index < log.start().index
                 || log.term_at(e.index) == Some(e.term) && log.get(e.index).is_none_or(|l| l == e)
         };
-        let lacks = self.committed.iter().find(|e| !has(e));
-        lacks.map_or(Ok(()), |e| Err(Violation::LeaderLacksEntry { leader: node, term, index: e.index }))
+        // A candidate may get its votes so late that later terms have committed entries. It need not have these.
+        let lacks = self.committed.iter().zip(&self.committed_in).find(|(e, at)| **at <= term && !has(e));
+        lacks.map_or(Ok(()), |(e, _)| Err(Violation::LeaderLacksEntry { leader: node, term, index: e.index }))
     }
 
     /// A client got an answer for an entry. `durable` returns the nodes that have an entry on disk. They must be a
