@@ -15,6 +15,9 @@ pub(crate) struct Counts {
     leader_changes: AtomicU64,
     failed_proposals: AtomicU64,
     stale_leases: AtomicU64,
+    /// Calls of etcd's `Authenticate` with a right password, and with a wrong one.
+    pub(crate) logins: AtomicU64,
+    pub(crate) failed_logins: AtomicU64,
 }
 
 impl Counts {

@@ -208,14 +208,15 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     if let Some(tls) = tls.clone() {
         tokio::spawn(tls.watch());
     }
+    let metrics = Source { view: Arc::clone(&view), tls: tls.clone() };
     if let Some(listener) = metrics_listener {
-        tokio::spawn(metrics::serve(listener, Source { view: Arc::clone(&view), tls: tls.clone() }));
+        tokio::spawn(metrics::serve(listener, metrics.clone()));
     }
     let (stop_api, api_stops) = watch::channel(false);
     let gate = Gate::for_clients(tls.clone(), handle.clone());
     let keys = etcd::start(Arc::clone(&view), own_client(&cluster, node.id, own_api.clone(), credentials.clone())?);
     if let Some(listener) = etcd_listener {
-        tokio::spawn(etcd::serve(listener, keys.clone(), gate.clone(), api_stops.clone()));
+        tokio::spawn(etcd::serve(listener, keys.clone(), metrics, gate.clone(), api_stops.clone()));
     }
     let mut api_service =
         tokio::spawn(api::serve(api_listener, view, state_db, etcd::services(&keys), gate, api_stops));

@@ -479,6 +479,9 @@ impl ClusterFile {
                 at(&header, format!("queue {name}: expected keep_finished and keep_finished_days of 1 or more, got 0"));
             }
         }
+        if self.keys.token_ttl_s == 0 {
+            at("token_ttl_s", "expected token_ttl_s of 1 or more, got 0".into());
+        }
         if self.keys.keep_changes == 0 {
             at("keep_changes", "keep_changes = 0: a watch could not continue after a short interruption".into());
         }

@@ -233,6 +233,10 @@ fn request(request: &Request, names: Names<'_>) -> String {
         Request::ChangeJob(request) => format!("{} job {}", request.change, request.id),
         Request::Quiet(request) if request.quiet => format!("give worker {} no new jobs", request.worker),
         Request::Quiet(request) => format!("give worker {} jobs again", request.worker),
+        Request::Etcd(call) => {
+            let user = if call.user.is_empty() { String::new() } else { format!(" as {}", call.user) };
+            format!("call {}({}){user}", call.method, call.arguments.join(", "))
+        }
         Request::SetLimits(queue) => format!("set the limits of queue {queue}"),
         Request::Backup(_) => "make a backup".into(),
         Request::ChangeUser(request) => user_change(request),

@@ -8,13 +8,14 @@ use raftdeck_shared::{
     describe::{KINDS, describe, kind},
     wire::{
         Cause, ChangeJobRequest, ChangeScheduleRequest, ClockCompared, ClockFault, CutFault, DESCRIPTORS, DiskDamaged,
-        DiskRepaired, DiskSpace, DiskStallFault, EntriesAppended, EntriesCommitted, EntriesDiscarded, Fault, FaultEnd,
-        FaultSpec, FounderMissing, JobIds, JobsChanged, JobsClaimed, JobsPurged, LeaderFound, Learner, LinkFault,
-        LogCompacted, MemberAddress, Membership, MembershipChanged, MessageError, MessageRefused, NodeStarted,
-        NodeStopping, Observation, OneWayCutFault, OperatorRequest, PauseFault, PeerConnected, PeerDisconnected,
-        PurgeRequest, QuietRequest, Reason, Replication, ReplicationChanged, Role, RoleChanged, SnapshotInstalled,
-        StateDiffers, TermChanged, TimeRange, TransferEnded, TransferStarted, VoteCast, VoteReceived, VoteRefusal,
-        change_schedule_request::Change, fault_spec, jobs_changed::Event, observation::What, operator_request::Request,
+        DiskRepaired, DiskSpace, DiskStallFault, EntriesAppended, EntriesCommitted, EntriesDiscarded, EtcdCall, Fault,
+        FaultEnd, FaultSpec, FounderMissing, JobIds, JobsChanged, JobsClaimed, JobsPurged, LeaderFound, Learner,
+        LinkFault, LogCompacted, MemberAddress, Membership, MembershipChanged, MessageError, MessageRefused,
+        NodeStarted, NodeStopping, Observation, OneWayCutFault, OperatorRequest, PauseFault, PeerConnected,
+        PeerDisconnected, PurgeRequest, QuietRequest, Reason, Replication, ReplicationChanged, Role, RoleChanged,
+        SnapshotInstalled, StateDiffers, TermChanged, TimeRange, TransferEnded, TransferStarted, VoteCast,
+        VoteReceived, VoteRefusal, change_schedule_request::Change, fault_spec, jobs_changed::Event, observation::What,
+        operator_request::Request,
     },
 };
 
@@ -207,6 +208,14 @@ fn examples() -> Vec<(What, &'static str)> {
         (
             operator(Request::Quiet(QuietRequest { worker: "w".into(), quiet: true, session: None })),
             "10.0.0.9:5000 asked n1 to give worker w no new jobs",
+        ),
+        (
+            operator(Request::Etcd(EtcdCall {
+                method: "UserAdd".into(),
+                arguments: vec!["ann".into()],
+                user: "root".into(),
+            })),
+            "10.0.0.9:5000 asked n1 to call UserAdd(ann) as root",
         ),
         (operator(Request::SetLimits("mail".into())), "10.0.0.9:5000 asked n1 to set the limits of queue mail"),
         (operator(Request::SetSchedule("daily".into())), "10.0.0.9:5000 asked n1 to set schedule daily"),

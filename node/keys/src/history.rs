@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use raftdeck_machine::{Table, Tracked};
-use serde::{Deserialize, Serialize};
 
-use crate::{KeyValue, Span};
+use crate::{Event, KeyValue, Span};
 
 #[derive(Clone, Debug)]
 pub(crate) struct ChangeTable;
@@ -18,14 +17,6 @@ impl Table for ChangeTable {
     const NAME: &'static str = "key_changes";
     type Key = u64;
     type Value = KeyValue;
-}
-
-/// A change of a key, as watchers receive it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Event {
-    pub change: KeyValue,
-    /// The key before, if it existed and the change before was not compacted.
-    pub previous: Option<KeyValue>,
 }
 
 #[derive(Clone, Debug, Default)]

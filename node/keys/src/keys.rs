@@ -4,10 +4,12 @@ use raftdeck_machine::{Admission, At, Persisted, Table, Tracked, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Action, Delete, Done, Event, Found, KeyValue, LeaseId, LeaseView, Op, Outcome, Put, Range, Refusal, Reply, Span,
+    Action, Alarm, Auth, Delete, Done, Events, Found, KeyValue, LeaseId, LeaseView, Op, Outcome, Put, Range, Refusal,
+    Reply, Span,
     history::History,
     leases::Leases,
     limits::{BYTES_MAX, LEASES_MAX, TICK_CHANGES_MAX, TICK_LEASES_MAX},
+    restrictions::Restrictions,
 };
 
 /// The coordination store behind the log.
@@ -16,6 +18,7 @@ pub struct Keys {
     history: History,
     leases: Leases,
     numbers: Tracked<NumbersTable>,
+    restrictions: Restrictions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,14 +55,6 @@ impl Table for NumbersTable {
 /// The only row of the table. A store that was never used has none.
 const ROW: u64 = 1;
 
-/// The events of some revisions.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Events {
-    pub events: Vec<Event>,
-    /// The first revision that was not looked at.
-    pub next: i64,
-}
-
 impl Keys {
     fn numbers(&self) -> Numbers {
         self.numbers.get(&ROW).copied().unwrap_or_default()
@@ -74,7 +69,8 @@ impl Keys {
     /// Applies an operation.
     pub fn apply(&mut self, op: &Op, at: At) -> Reply {
         self.begin_leases(at);
-        let outcome = match op {
+        let (sender, op) = op.split();
+        let outcome = self.restrictions.check(sender, op, &self.leases).and_then(|()| match op {
             Op::Do(action) => {
                 let before = self.revision();
                 self.check(action, before).map(|()| Outcome::Done(self.run(action, before)))
@@ -87,7 +83,12 @@ impl Keys {
             Op::Renew { lease } => Ok(Outcome::Renewed { ttl_s: self.leases.renew(*lease, at.now_ms) }),
             Op::Lease { lease } => Ok(Outcome::Lease(self.lease(*lease))),
             Op::Leases => Ok(self.all_leases()),
-        };
+            Op::Auth(change) => self.restrictions.change_auth(change).map(|()| Outcome::AuthChanged),
+            Op::Alarm { alarm, is_raised } => {
+                Ok(Outcome::Alarm { is_changed: self.restrictions.set_alarm(*alarm, *is_raised) })
+            }
+            Op::From { .. } => Err(Refusal::Denied), // An operation has only one sender.
+        });
         Reply { revision: self.revision(), outcome }
     }
 
@@ -128,7 +129,7 @@ impl Keys {
     /// What the leader does with an operation before it is in the log.
     pub fn admit(&self, op: &Op) -> Admission {
         let (bytes, leases) = (self.history.bytes, self.leases.table.len());
-        match op {
+        match op.split().1 {
             Op::Grant { .. } if leases >= LEASES_MAX => {
                 Admission::Full(format!("there are {leases} leases, the limit is {LEASES_MAX}"))
             }
@@ -251,7 +252,10 @@ impl Keys {
 
     /// The reply to an operation that only reads. `None` if it would change something.
     pub fn read(&self, op: &Op) -> Option<Reply> {
-        let now = self.revision();
+        let (now, (sender, op)) = (self.revision(), op.split());
+        if let Err(refusal) = self.restrictions.check(sender, op, &self.leases) {
+            return Some(Reply { revision: now, outcome: Err(refusal) });
+        }
         let outcome = match op {
             Op::Do(action) => match self.check(action, now) {
                 Ok(()) => Ok(Outcome::Done(self.look(action, now)?)),
@@ -259,7 +263,7 @@ impl Keys {
             },
             Op::Lease { lease } => Ok(Outcome::Lease(self.lease(*lease))),
             Op::Leases => Ok(self.all_leases()),
-            Op::Compact { .. } | Op::Grant { .. } | Op::Revoke { .. } | Op::Renew { .. } => return None,
+            _ => return None,
         };
         Some(Reply { revision: now, outcome })
     }
@@ -295,17 +299,32 @@ impl Keys {
         if from < compacted {
             return Err(compacted);
         }
-        let (mut events, mut last) = (Vec::new(), 0);
-        for (looked_at, (place, change)) in self.history.since(from, places).enumerate() {
-            if looked_at >= limit && change.modified != last {
-                return Ok(Events { events, next: change.modified });
-            }
-            last = change.modified;
-            if span.contains(&change.key) {
-                events.push(self.history.event(place, change));
-            }
-        }
-        Ok(Events { events, next: from.max(revision + 1) })
+        let changes = self.history.since(from, places);
+        let changes = changes.map(|(place, change)| (change, move || self.history.event(place, change)));
+        Ok(Events::collect(changes, span, limit, from.max(revision + 1)))
+    }
+
+    /// The first `limit` keys of a range as of a revision. Unlike a range read, this does not count the others.
+    ///
+    /// # Errors
+    /// The revision cannot be read.
+    pub fn page(&self, span: &Span, revision: i64, limit: usize) -> Result<Vec<KeyValue>, Refusal> {
+        self.is_readable(revision)?;
+        Ok(self.history.read(span, revision).take(limit).cloned().collect())
+    }
+
+    pub fn auth(&self) -> &Auth {
+        &self.restrictions.get().auth
+    }
+
+    /// The alarms that operators have raised.
+    pub fn alarms(&self) -> impl Iterator<Item = Alarm> {
+        self.restrictions.get().alarms.iter().copied()
+    }
+
+    /// All leases, each with its TTL in seconds.
+    pub fn lease_ttls(&self) -> Vec<(LeaseId, i64)> {
+        self.leases.table.iter().map(|(id, lease)| (*id, lease.ttl_s)).collect()
     }
 
     /// The revision of the last change.
@@ -349,9 +368,9 @@ impl Keys {
     /// The revision cannot be read.
     pub fn content_hash(&self, revision: i64) -> Result<u64, Refusal> {
         self.is_readable(revision)?;
-        let revision = if revision == 0 { i64::MAX } else { revision };
+        let revision = if revision == 0 { self.revision() } else { revision };
         let keys = self.history.read(&Span::prefix(""), revision);
-        Ok(keys.fold(0, |sum: u64, key| sum.wrapping_add(digest(key))))
+        Ok(keys.fold(digest(&revision), |sum, key| sum.wrapping_add(digest(key))))
     }
 
     pub fn lease(&self, lease: LeaseId) -> Option<LeaseView> {
@@ -367,8 +386,8 @@ impl Keys {
     }
 
     /// Every table: schema, writing, snapshots and restoring follow from this list.
-    pub fn tables(&mut self) -> [&mut dyn Persisted; 3] {
-        [&mut self.history.changes, &mut self.leases.table, &mut self.numbers]
+    pub fn tables(&mut self) -> [&mut dyn Persisted; 4] {
+        [&mut self.history.changes, &mut self.leases.table, &mut self.numbers, &mut self.restrictions.table]
     }
 
     /// Completes a store whose tables have been loaded.
@@ -380,7 +399,12 @@ impl Keys {
 
     /// The share of the store in the state hash: 0 if it was never used.
     pub fn digest(&self) -> u64 {
-        let tables = [self.history.changes.digest(), self.leases.table.digest(), self.numbers.digest()];
+        let tables = [
+            self.history.changes.digest(),
+            self.leases.table.digest(),
+            self.numbers.digest(),
+            self.restrictions.table.digest(),
+        ];
         tables.into_iter().fold(0, u64::wrapping_add)
     }
 

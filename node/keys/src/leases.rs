@@ -105,6 +105,10 @@ impl Leases {
         }
     }
 
+    pub(crate) fn keys(&self, id: LeaseId) -> impl Iterator<Item = &Bytes> {
+        self.keys.get(&id).into_iter().flatten()
+    }
+
     /// When the first lease may end.
     pub(crate) fn due_ms(&self) -> Option<u64> {
         self.due.first().map(|(due_ms, _)| *due_ms)
@@ -125,7 +129,7 @@ impl Leases {
 
     pub(crate) fn view(&self, id: LeaseId, from_ms: u64) -> Option<LeaseView> {
         let lease = self.table.get(&id)?;
-        let keys = self.keys.get(&id).into_iter().flatten().cloned().collect();
+        let keys = self.keys(id).cloned().collect();
         Some(LeaseView { lease: id, ttl_s: lease.ttl_s, ends_ms: lease.ends_ms(from_ms), keys })
     }
 }

@@ -13,15 +13,19 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `ops` | the operations, their replies, and why one is refused |
+//! | `ops`, `refusal` | the operations, their replies, and why one is refused |
 //! | `keys` | the store: applies an operation |
 //! | `history` | the changes of all keys, by revision |
 //! | `key_value`, `span` | a key with its value; a range of keys |
 //! | `range` | reads: which keys, in which order |
 //! | `txn` | transactions |
 //! | `leases` | leases and their keys |
+//! | `watches`, `event` | the watches of a node, and what they receive |
+//! | `auth`, `restrictions` | users and roles; which operations they and the alarms permit |
 //! | `validation`, `limits` | limits on requests and on the store |
 
+mod auth;
+mod event;
 mod history;
 mod key_value;
 mod keys;
@@ -29,18 +33,25 @@ mod leases;
 pub mod limits;
 mod ops;
 mod range;
+mod refusal;
+mod restrictions;
 mod span;
 mod txn;
 mod validation;
+mod watches;
 
 #[cfg(test)]
 mod tests;
 
-pub use history::Event;
+pub use auth::{Access, Auth, AuthChange, Password, Rights, Sender, User};
+pub use event::{Event, Events};
 pub use key_value::{KeyValue, LeaseId};
-pub use keys::{Events, Keys};
+pub use keys::Keys;
 pub use leases::{Lease, LeaseView};
-pub use ops::{Action, Delete, Done, Op, Outcome, Put, Refusal, Reply};
+pub use ops::{Action, Delete, Done, Op, Outcome, Put, Reply};
 pub use range::{Bounds, Found, Range, SortBy};
+pub use refusal::Refusal;
+pub use restrictions::{Alarm, AlarmKind};
 pub use span::Span;
 pub use txn::{Compare, Relation, Target, Txn};
+pub use watches::{Interest, Taken, WatchId, Watches};

@@ -1,4 +1,5 @@
-//! Limits on requests, and on the store. The leader refuses what exceeds them; no replica depends on them.
+//! Limits on requests, and on the store. The leader checks the public ones. The others are checked when an entry is applied,
+//! so they must be the same on all replicas.
 
 /// Most bytes of a request.
 pub const REQUEST_BYTES_MAX: usize = 3 << 19;
@@ -18,3 +19,6 @@ pub const BYTES_MAX: u64 = 1 << 30;
 /// Most changes that are cleaned up, and leases that end, in one log entry: the replica does nothing else meanwhile.
 pub(crate) const TICK_CHANGES_MAX: usize = 5_000;
 pub(crate) const TICK_LEASES_MAX: usize = 500;
+
+/// Most bytes of all users and roles together.
+pub(crate) const AUTH_BYTES_MAX: usize = 256 << 10;

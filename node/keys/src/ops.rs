@@ -1,11 +1,11 @@
-//! The operations on keys, their replies, and why one is refused.
+//! The operations on keys, and their replies.
 
 use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Found, KeyValue, LeaseId, LeaseView, Range, Span, Txn};
+use crate::{Alarm, AuthChange, Found, KeyValue, LeaseId, LeaseView, Range, Refusal, Sender, Span, Txn};
 
 /// Everything that can be done to keys. New operations are added at the end: the place of an operation is its number in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +34,17 @@ pub enum Op {
     },
     /// ... or the numbers of all.
     Leases,
+    /// An operation with its sender. Without this wrapper, the sender is anonymous.
+    From {
+        sender: Sender,
+        op: Box<Op>,
+    },
+    Auth(AuthChange),
+    /// Raises or clears an alarm.
+    Alarm {
+        alarm: Alarm,
+        is_raised: bool,
+    },
 }
 
 /// An action, alone or in a transaction. New ones are added at the end, as above.
@@ -90,6 +101,10 @@ pub enum Outcome {
     },
     Lease(Option<LeaseView>),
     Leases(Vec<LeaseId>),
+    AuthChanged,
+    Alarm {
+        is_changed: bool,
+    },
 }
 
 /// What an action did.
@@ -110,38 +125,6 @@ pub enum Done {
     },
 }
 
-/// Why an operation did nothing. Clients of etcd recognise these texts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
-    #[error("etcdserver: mvcc: required revision has been compacted")]
-    Compacted,
-    #[error("etcdserver: mvcc: required revision is a future revision")]
-    FutureRevision,
-    /// A put keeps the value or the lease of a key that does not exist.
-    #[error("etcdserver: key not found")]
-    NoKey,
-    #[error("etcdserver: requested lease not found")]
-    NoLease,
-    #[error("etcdserver: lease already exists")]
-    LeaseExists,
-    #[error("etcdserver: key is not provided")]
-    EmptyKey,
-    /// A put keeps the value, and has one.
-    #[error("etcdserver: value is provided")]
-    HasValue,
-    #[error("etcdserver: lease is provided")]
-    HasLease,
-    #[error("etcdserver: too many operations in txn request")]
-    TooManyActions,
-    #[error("etcdserver: duplicate key given in txn request")]
-    DuplicateKey,
-    #[error("etcdserver: too large lease TTL")]
-    LeaseTooLong,
-    /// The store or a disk is full.
-    #[error("etcdserver: mvcc: database space exceeded")]
-    NoSpace,
-}
-
 impl Action {
     pub(crate) fn only_reads(&self) -> bool {
         match self {
@@ -151,13 +134,24 @@ impl Action {
         }
     }
 
+    fn puts(&self) -> bool {
+        match self {
+            Self::Put(_) => true,
+            Self::Range(_) | Self::Delete(_) => false,
+            Self::Txn(txn) => txn.actions().any(Self::puts),
+        }
+    }
+
     fn weight_bytes(&self) -> usize {
         32 + match self {
             Self::Range(range) => range.span.key.len() + range.span.end.len(),
             Self::Put(put) => put.key.len() + put.value.len(),
             Self::Delete(delete) => delete.span.key.len() + delete.span.end.len(),
             Self::Txn(txn) => {
-                let compared = |compare: &crate::Compare| 32 + compare.span.key.len() + compare.span.end.len();
+                let compared = |compare: &crate::Compare| {
+                    let value = if let crate::Target::Value(value) = &compare.target { value.len() } else { 0 };
+                    32 + compare.span.key.len() + compare.span.end.len() + value
+                };
                 txn.compares.iter().map(compared).sum::<usize>() + txn.actions().map(Self::weight_bytes).sum::<usize>()
             }
         }
@@ -165,28 +159,44 @@ impl Action {
 }
 
 impl Op {
+    /// Adds the sender to an operation.
+    #[must_use]
+    pub fn sent_by(self, sender: &Sender) -> Op {
+        if *sender == Sender::Anonymous { self } else { Self::From { sender: sender.clone(), op: Box::new(self) } }
+    }
+
+    /// Splits an operation into its sender and what that asks for.
+    pub fn split(&self) -> (&Sender, &Op) {
+        if let Self::From { sender, op } = self { (sender, op) } else { (&Sender::Anonymous, self) }
+    }
+
+    /// The log format that a node must read to apply this operation.
+    pub fn format(&self) -> u32 {
+        if matches!(self, Self::From { .. } | Self::Auth(_) | Self::Alarm { .. }) { 3 } else { 1 }
+    }
+
     /// The bytes that the client sent, roughly.
     pub fn weight_bytes(&self) -> usize {
-        match self {
+        match self.split().1 {
             Self::Do(action) => action.weight_bytes(),
+            Self::Auth(change) => raftdeck_machine::encode(change, 128).len(),
             _ => 32,
         }
     }
 
     /// Whether it changes nothing, whatever the keys are.
     pub fn only_reads(&self) -> bool {
-        match self {
+        match self.split().1 {
             Self::Do(action) => action.only_reads(),
             Self::Lease { .. } | Self::Leases => true,
-            Self::Compact { .. } | Self::Grant { .. } | Self::Revoke { .. } | Self::Renew { .. } => false,
+            _ => false,
         }
     }
 
     /// Whether it may make the store larger.
     pub fn adds(&self) -> bool {
-        match self {
-            Self::Do(Action::Delete(_)) => false,
-            Self::Do(action) => !action.only_reads(),
+        match self.split().1 {
+            Self::Do(action) => action.puts(),
             Self::Grant { .. } => true,
             _ => false,
         }
@@ -211,6 +221,10 @@ impl fmt::Display for Op {
             Self::Renew { lease } => write!(f, "renew lease {lease}"),
             Self::Lease { lease } => write!(f, "read lease {lease}"),
             Self::Leases => f.write_str("read all leases"),
+            Self::From { op, .. } => op.fmt(f),
+            Self::Auth(_) => f.write_str("change the users or roles of keys"),
+            Self::Alarm { is_raised: true, .. } => f.write_str("raise an alarm"),
+            Self::Alarm { is_raised: false, .. } => f.write_str("clear an alarm"),
         }
     }
 }

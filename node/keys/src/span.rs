@@ -11,7 +11,7 @@ const NO_END: &[u8] = b"\0";
 type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// One key, or a range of keys.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Span {
     pub key: Bytes,
     /// The first key that is not in the range. Empty for a single key, a zero byte for all keys from `key` on.
@@ -52,6 +52,29 @@ impl Span {
         }
     }
 
+    /// Whether each key of this range is in one of `others`, which are ordered by their first key.
+    pub(crate) fn is_covered_by<'a>(&self, others: impl Iterator<Item = &'a Span>) -> bool {
+        let mut first_uncovered = self.key.clone();
+        for other in others {
+            if other.contains(&first_uncovered) {
+                first_uncovered = match &other.end[..] {
+                    [] => successor(&other.key),
+                    NO_END => return true,
+                    _ => other.end.clone(),
+                };
+                if !self.contains(&first_uncovered) {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// All keys that are greater than `key`.
+    pub fn after(key: &[u8]) -> Self {
+        Self { key: successor(key), end: NO_END.into() }
+    }
+
     /// The bounds of a range with keys; `None` if it ends before it begins.
     pub(crate) fn bounds(&self) -> Option<KeyBounds<'_>> {
         let key = &self.key[..];
@@ -61,4 +84,9 @@ impl Span {
             end => (key < end).then_some((Bound::Included(key), Bound::Excluded(end))),
         }
     }
+}
+
+/// Returns the smallest key that is greater than `key`.
+fn successor(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
 }

@@ -21,6 +21,9 @@ const USERS_OF_JOBS: Callers = Callers::Roles(&[Submitter, Worker, Operator, Adm
 const OPERATORS: Callers = Callers::Roles(&[Operator, Admin]);
 const ADMINS: Callers = Callers::Roles(&[Admin]);
 
+/// Stands for a call of `Alarm` that raises or clears one.
+pub(crate) const CHANGE_ALARM: &str = "/etcdserverpb.Maintenance/Alarm to change an alarm";
+
 /// Returns the permitted callers; `None` for an unknown call. `SECURITY.md` has the same table.
 pub(super) fn callers(path: &str) -> Option<Callers> {
     Some(match path {
@@ -66,6 +69,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/etcdserverpb.Lease/LeaseTimeToLive"
         | "/etcdserverpb.Lease/LeaseLeases"
         | "/etcdserverpb.Cluster/MemberList"
+        | "/etcdserverpb.Auth/Authenticate"
         | "/etcdserverpb.Maintenance/Alarm"
         | "/etcdserverpb.Maintenance/Status"
         | "/etcdserverpb.Maintenance/Hash"
@@ -85,7 +89,11 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/v3electionpb.Election/Resign" => USERS_OF_JOBS,
         "/etcdserverpb.KV/Compact"
         | "/etcdserverpb.Maintenance/Defragment"
-        | "/etcdserverpb.Maintenance/MoveLeader" => OPERATORS,
+        | "/etcdserverpb.Maintenance/Snapshot"
+        | "/etcdserverpb.Maintenance/MoveLeader"
+        | CHANGE_ALARM => OPERATORS,
+        path if path.starts_with("/etcdserverpb.Auth/") => ADMINS,
+        "/metrics" => READERS,
         // They say little, and the gateway checks the call that a request becomes.
         "/version" | "/health" | "/readyz" | "/livez" => Callers::All,
         path if path.starts_with("/v3/") => Callers::All,

@@ -35,6 +35,7 @@ pub(crate) mod token;
 pub use self::tls::Tls;
 pub(crate) use self::{
     caller::{Caller, Entered},
+    calls::CHANGE_ALARM,
     gate::Gate,
     principal::Principal,
     quota::{Permit, Resource},

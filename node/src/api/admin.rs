@@ -17,7 +17,7 @@ use crate::{
     access::{Caller, Resource},
     codec::message::entry_to_wire,
     faults::FaultError,
-    group::Command,
+    group::{Command, Op},
     handle::RequestError,
     status::{NodeView, add_figures, named_queues, page_of_queues},
 };
@@ -93,13 +93,15 @@ impl Admin for AdminService {
             (first, last, log.batch(from.max(first), limit as usize, bytes_max))
         });
         let (first, last, entries) = look.await.map_err(|e| stopping(&e))?;
+        let hides_keys = self.view.handle.key_auth().is_enabled;
         let rows = entries
             .into_iter()
             .map(|entry| {
-                let summary = summary(&entry.kind);
+                let is_secret = is_secret(&entry.kind, hides_keys);
+                let summary = if is_secret { "operations on keys or their users".into() } else { summary(&entry.kind) };
                 let wire::LogEntry { index, term, kind, payload, membership: _ } = entry_to_wire(entry);
                 let payload_bytes = payload.len() as u64;
-                let payload = if with_payload { payload } else { bytes::Bytes::new() };
+                let payload = if with_payload && !is_secret { payload } else { bytes::Bytes::new() };
                 wire::LogRow { index, term, kind, summary, payload_bytes, payload }
             })
             .collect();
@@ -197,6 +199,14 @@ impl Admin for AdminService {
 
 fn stopping(error: &RequestError) -> Status {
     Status::unavailable(error.to_string())
+}
+
+/// Whether an entry has the hash of a password, or keys that not every reader of the log may see.
+fn is_secret(kind: &EntryKind, hides_keys: bool) -> bool {
+    let EntryKind::Command(bytes) = kind else { return false };
+    let mut calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
+    calls
+        .any(|call| matches!(call.op, Op::Keys(op) if hides_keys || matches!(op.split().1, raftdeck_keys::Op::Auth(_))))
 }
 
 fn summary(kind: &EntryKind) -> String {

@@ -24,7 +24,8 @@ impl JobsService {
         let done = timeout(OPERATION_MAX, carry_out(self.handle(), op, session(request.session))).await;
         let done = done.map_err(|_| unconfirmed(OPERATION_MAX))?.map_err(|error| self.status(&error))?;
         let reply = done.map_err(session_refused)?;
-        Ok(Outcome::Keys(wire::KeysReply { reply: encode(&reply, 256).into() }))
+        let applied = self.handle().pulse().borrow().applied;
+        Ok(Outcome::Keys(wire::KeysReply { reply: encode(&reply, 256).into(), applied }))
     }
 }
 

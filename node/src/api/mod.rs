@@ -38,7 +38,7 @@ mod limits;
 mod membership;
 mod observe;
 mod operations;
-mod operator;
+pub(crate) mod operator;
 mod options;
 mod reads;
 mod refusal;

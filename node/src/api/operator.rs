@@ -14,7 +14,7 @@ use tracing::info;
 use crate::{access::Caller, observe::wall_ms, status::NodeView};
 
 /// Records a request, unless the outcome says that it was refused.
-pub(super) fn record<T>(
+pub(crate) fn record<T>(
     view: &NodeView,
     caller: &Caller,
     request: impl Into<Option<Request>>,

@@ -1,16 +1,21 @@
 //! Members, the state of this node, and maintenance.
 
-use raftdeck_keys::Refusal;
+use raftdeck_keys::{Alarm, AlarmKind, Keys, Op, Outcome, Refusal};
 use raftdeck_raft::NodeId;
-use raftdeck_shared::etcd::etcdserverpb::{self as pb, cluster_server::Cluster, maintenance_server::Maintenance};
+use raftdeck_shared::etcd::etcdserverpb::{
+    self as pb, AlarmType, alarm_request::AlarmAction, cluster_server::Cluster, maintenance_server::Maintenance,
+};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use super::{
-    VERSION,
-    store::{REQUEST_MAX, Store, refused},
+    VERSION, bolt,
+    errors::{refused, stopped, timed_out},
+    snapshot,
+    store::{REQUEST_MAX, Store},
 };
 use crate::{
+    access::{CHANGE_ALARM, Caller},
     group::Replica,
     handle::{Control, RequestError},
 };
@@ -34,19 +39,41 @@ impl Store {
         self.view.book.members().into_iter().map(member).collect()
     }
 
-    /// The hash of all keys as of a revision, and the revision.
+    /// Returns the current revision, the hash of all keys as of `revision`, and the revision of the last compaction.
     async fn hash(&self, revision: i64) -> Result<(i64, u32, i64), Status> {
-        let look = move |replica: &Replica, _| {
-            let keys = &replica.machine().service().keys;
+        let look = move |keys: &Keys| {
             let hash = keys.content_hash(revision)?;
             Ok::<_, Refusal>((keys.revision(), u32::try_from(hash >> 32).unwrap_or(0), keys.compacted()))
         };
-        self.handle().look(look).await.map_err(|_| stopped())?.map_err(refused)
+        self.look(look).await?.map_err(refused)
+    }
+
+    /// Lists the alarms that operators have raised, and one for this node if the store is full.
+    async fn alarms(&self) -> Result<Vec<Alarm>, Status> {
+        self.catch_up().await?;
+        let full = Alarm { member: self.view.node.0, kind: AlarmKind::NoSpace };
+        self.look(move |keys| keys.alarms().chain(keys.full().map(|_| full)).collect()).await
+    }
+
+    /// Raises or clears an alarm. Returns it, unless there was none to clear.
+    async fn set_alarm(&self, caller: &Caller, alarm: Alarm, is_raised: bool) -> Result<Vec<Alarm>, Status> {
+        caller.check(CHANGE_ALARM)?;
+        if is_raised && alarm.member != 0 && self.view.book.find(NodeId(alarm.member)).is_none() {
+            return Err(Status::not_found("etcdserver: member not found"));
+        }
+        let reply = self.run(Op::Alarm { alarm, is_raised }).await;
+        let action = if is_raised { "raise" } else { "clear" };
+        self.audit(caller, "Alarm", vec![action.into(), alarm_type(alarm.kind).as_str_name().into()], &reply);
+        let is_changed = reply?.outcome == Ok(Outcome::Alarm { is_changed: true });
+        Ok(Vec::from_iter((is_raised || is_changed).then_some(alarm)))
     }
 }
 
-fn stopped() -> Status {
-    Status::unavailable("etcdserver: server stopped")
+fn alarm_type(kind: AlarmKind) -> AlarmType {
+    match kind {
+        AlarmKind::NoSpace => AlarmType::Nospace,
+        AlarmKind::Corrupt => AlarmType::Corrupt,
+    }
 }
 
 #[tonic::async_trait]
@@ -60,16 +87,37 @@ impl Cluster for Store {
 #[tonic::async_trait]
 impl Maintenance for Store {
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
-        if request.get_ref().action() == pb::alarm_request::AlarmAction::Activate {
-            return Err(Status::unimplemented("alarms cannot be raised: a full cluster refuses writes by itself"));
-        }
-        Ok(Response::new(pb::AlarmResponse { header: self.header(self.revision()), alarms: Vec::new() }))
+        let (store, caller, request) = (self.enter(&request).await?, Caller::of(&request), request.into_inner());
+        let kind =
+            [AlarmKind::NoSpace, AlarmKind::Corrupt].into_iter().find(|kind| alarm_type(*kind) == request.alarm());
+        let alarms = match (request.action(), kind) {
+            (AlarmAction::Get, _) => store.alarms().await?,
+            (_, None) => Vec::new(),
+            (action, Some(kind)) => {
+                store
+                    .set_alarm(&caller, Alarm { member: request.member_id, kind }, action == AlarmAction::Activate)
+                    .await?
+            }
+        };
+        let alarms = alarms.into_iter().filter(|alarm| kind.is_none_or(|kind| kind == alarm.kind));
+        let alarms =
+            alarms.map(|alarm| pb::AlarmMember { member_id: alarm.member, alarm: alarm_type(alarm.kind).into() });
+        Ok(Response::new(pb::AlarmResponse { header: self.header(self.revision()), alarms: alarms.collect() }))
+    }
+
+    type SnapshotStream = snapshot::Chunks;
+
+    async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<snapshot::Chunks>, Status> {
+        let store = self.enter_as_root(&request).await?;
+        let chunks = snapshot::export(&store).await;
+        store.audit(&Caller::of(&request), "Snapshot", Vec::new(), &chunks);
+        chunks.map(Response::new)
     }
 
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         let look = |replica: &Replica, _| {
             let (raft, machine) = (replica.raft(), replica.machine());
-            let bytes = i64::try_from(machine.service().keys.bytes()).unwrap_or(i64::MAX);
+            let bytes = i64::try_from(machine.service().keys.bytes() + bolt::EMPTY_BYTES as u64).unwrap_or(i64::MAX);
             pb::StatusResponse {
                 version: VERSION.to_owned(),
                 db_size: bytes,
@@ -88,15 +136,17 @@ impl Maintenance for Store {
     }
 
     async fn defragment(&self, _: Request<pb::DefragmentRequest>) -> Result<Response<pb::DefragmentResponse>, Status> {
-        Ok(Response::new(pb::DefragmentResponse { header: self.header(self.revision()) }))
+        Ok(Response::new(pb::DefragmentResponse { header: None })) // etcd sends none either.
     }
 
-    async fn hash(&self, _: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
+    async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
+        self.enter_as_root(&request).await?;
         let (revision, hash, _) = Store::hash(self, 0).await?;
         Ok(Response::new(pb::HashResponse { header: self.header(revision), hash }))
     }
 
     async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Result<Response<pb::HashKvResponse>, Status> {
+        self.enter_as_root(&request).await?;
         let (revision, hash, compact_revision) = Store::hash(self, request.into_inner().revision.max(0)).await?;
         Ok(Response::new(pb::HashKvResponse { header: self.header(revision), hash, compact_revision }))
     }
@@ -105,15 +155,18 @@ impl Maintenance for Store {
         &self,
         request: Request<pb::MoveLeaderRequest>,
     ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
-        let target = NodeId(request.into_inner().target_id);
+        let store = self.enter_as_root(&request).await?;
+        let target = NodeId(request.get_ref().target_id);
         if !self.leads() {
             return Err(Status::failed_precondition("etcdserver: not leader"));
         }
-        match timeout(REQUEST_MAX, self.handle().control(Control::Transfer(target))).await {
+        let moved = match timeout(REQUEST_MAX, self.handle().control(Control::Transfer(target))).await {
             Ok(Ok(_)) => Ok(Response::new(pb::MoveLeaderResponse { header: self.header(self.revision()) })),
             Ok(Err(RequestError::Stopping)) => Err(stopped()),
             Ok(Err(_)) => Err(Status::failed_precondition("etcdserver: bad leader transferee")),
-            Err(_) => Err(Status::unavailable("etcdserver: request timed out")),
-        }
+            Err(_) => Err(timed_out()),
+        };
+        store.audit(&Caller::of(&request), "MoveLeader", vec![self.view.book.name_of(target)], &moved);
+        moved
     }
 }

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use raftdeck_keys::Op;
+use raftdeck_keys::{Keys, Op, Sender, limits::BYTES_MAX};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
 use super::store::Store;
-use crate::group::Replica;
 
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 
@@ -22,12 +21,10 @@ pub(super) async fn run(store: Store) {
         if !store.leads() {
             continue;
         }
-        let look = move |replica: &Replica, _| {
-            let keys = &replica.machine().service().keys;
-            let is_long = (keys.change_count() - keys.len()) as u64 >= 2 * keep;
-            (keys.revision_before(keep).filter(|_| is_long), keys.full())
-        };
-        let Ok((revision, full)) = store.handle().look(look).await else { return };
+        let Ok((revision, full)) = store.look(move |keys| (due(keys, keep), keys.full())).await else { return };
+        // Members of an older release cannot read an operation with a sender.
+        let store =
+            store.for_sender(if store.handle().key_auth().is_enabled { Sender::Node } else { Sender::Anonymous });
         if let Some(revision) = revision
             && store.run(Op::Compact { revision }).await.is_ok()
         {
@@ -40,4 +37,11 @@ pub(super) async fn run(store: Store) {
         }
         is_full = full.is_some();
     }
+}
+
+/// Returns the revision to compact at, if the history is twice as long as it is to be, or the store is almost full.
+fn due(keys: &Keys, keep: u64) -> Option<i64> {
+    let old_changes = (keys.change_count() - keys.len()) as u64;
+    let keep = if keys.bytes() >= BYTES_MAX / 4 * 3 { keep.min(old_changes / 2).max(1) } else { keep };
+    keys.revision_before(keep).filter(|revision| old_changes / 2 >= keep && *revision > keys.compacted())
 }

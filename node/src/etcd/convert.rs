@@ -14,7 +14,7 @@ use raftdeck_shared::etcd::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::store::refused;
+use super::errors::refused;
 
 pub(super) fn range(request: pb::RangeRequest) -> Result<Range, Status> {
     let unknown = |_| Status::invalid_argument("etcdserver: invalid sort option");

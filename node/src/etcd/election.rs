@@ -18,33 +18,37 @@ fn key_of(leader: Option<pb::LeaderKey>) -> Result<pb::LeaderKey, Status> {
 #[tonic::async_trait]
 impl Election for Store {
     async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Result<Response<pb::CampaignResponse>, Status> {
+        let store = self.enter(&request).await?;
         let pb::CampaignRequest { name, lease, value } = request.into_inner();
-        let (revision, place) = Place::take(self, &name, lease, value).await?.hold(&name).await?;
+        let (revision, place) = Place::take(&store, &name, lease, value).await?.hold(&name).await?;
         let leader = pb::LeaderKey { name, key: place.key.clone(), rev: place.created, lease: place.lease };
-        Ok(Response::new(pb::CampaignResponse { header: self.header(revision), leader: Some(leader) }))
+        Ok(Response::new(pb::CampaignResponse { header: store.header(revision), leader: Some(leader) }))
     }
 
     async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Result<Response<pb::ProclaimResponse>, Status> {
+        let store = self.enter(&request).await?;
         let pb::ProclaimRequest { leader, value } = request.into_inner();
         let pb::LeaderKey { key, rev, lease, .. } = key_of(leader)?;
         let put = Put { key: key.clone(), value, lease: LeaseId(lease), ..Put::default() };
         let txn = Txn { compares: vec![is_same(&key, rev)], success: vec![Action::Put(put)], failure: Vec::new() };
-        match self.transact(txn).await? {
-            (revision, true, _) => Ok(Response::new(pb::ProclaimResponse { header: self.header(revision) })),
+        match store.transact(txn).await? {
+            (revision, true, _) => Ok(Response::new(pb::ProclaimResponse { header: store.header(revision) })),
             (_, false, _) => Err(Status::unknown("election: not leader")),
         }
     }
 
     async fn leader(&self, request: Request<pb::LeaderRequest>) -> Result<Response<pb::LeaderResponse>, Status> {
-        let (revision, leader) = self.first(&request.into_inner().name).await?;
+        let store = self.enter(&request).await?;
+        let (revision, leader) = store.first(&request.into_inner().name).await?;
         let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
-        Ok(Response::new(pb::LeaderResponse { header: self.header(revision), kv: Some(key_value(leader)) }))
+        Ok(Response::new(pb::LeaderResponse { header: store.header(revision), kv: Some(key_value(leader)) }))
     }
 
     type ObserveStream = BoxStream<'static, Result<pb::LeaderResponse, Status>>;
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
-        let (store, name) = (self.clone(), request.into_inner().name);
+        let store = self.enter(&request).await?;
+        let name = request.into_inner().name;
         // The last change that was sent, and the revision up to which the keys are known.
         let leaders = stream::try_unfold((0, 0), move |(sent, seen)| {
             let (store, name) = (store.clone(), name.clone());
@@ -69,10 +73,11 @@ impl Election for Store {
     }
 
     async fn resign(&self, request: Request<pb::ResignRequest>) -> Result<Response<pb::ResignResponse>, Status> {
+        let store = self.enter(&request).await?;
         let pb::LeaderKey { key, rev, .. } = key_of(request.into_inner().leader)?;
         let compares = vec![is_same(&key, rev)];
         let success = vec![Action::Delete(Delete { span: Span::one(key), ..Delete::default() })];
-        let (revision, ..) = self.transact(Txn { compares, success, failure: Vec::new() }).await?;
-        Ok(Response::new(pb::ResignResponse { header: self.header(revision) }))
+        let (revision, ..) = store.transact(Txn { compares, success, failure: Vec::new() }).await?;
+        Ok(Response::new(pb::ResignResponse { header: store.header(revision) }))
     }
 }

@@ -28,13 +28,16 @@ use tonic::{
 };
 
 use super::{VERSION, store::Store};
-use crate::access::Caller;
+use crate::{
+    access::Caller,
+    metrics::{self, Source},
+};
 
 /// Most bytes of a request: values are a third longer in JSON.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
 /// The calls, by their path behind `/v3/`.
-const CALLS: [(&str, &str, &str); 28] = [
+const CALLS: &[(&str, &str, &str)] = &[
     ("kv/range", "etcdserverpb.KV", "Range"),
     ("kv/put", "etcdserverpb.KV", "Put"),
     ("kv/deleterange", "etcdserverpb.KV", "DeleteRange"),
@@ -56,6 +59,24 @@ const CALLS: [(&str, &str, &str); 28] = [
     ("maintenance/hash", "etcdserverpb.Maintenance", "Hash"),
     ("maintenance/hashkv", "etcdserverpb.Maintenance", "HashKV"),
     ("maintenance/transfer-leadership", "etcdserverpb.Maintenance", "MoveLeader"),
+    ("maintenance/snapshot", "etcdserverpb.Maintenance", "Snapshot"),
+    ("auth/enable", "etcdserverpb.Auth", "AuthEnable"),
+    ("auth/disable", "etcdserverpb.Auth", "AuthDisable"),
+    ("auth/status", "etcdserverpb.Auth", "AuthStatus"),
+    ("auth/authenticate", "etcdserverpb.Auth", "Authenticate"),
+    ("auth/user/add", "etcdserverpb.Auth", "UserAdd"),
+    ("auth/user/get", "etcdserverpb.Auth", "UserGet"),
+    ("auth/user/list", "etcdserverpb.Auth", "UserList"),
+    ("auth/user/delete", "etcdserverpb.Auth", "UserDelete"),
+    ("auth/user/changepw", "etcdserverpb.Auth", "UserChangePassword"),
+    ("auth/user/grant", "etcdserverpb.Auth", "UserGrantRole"),
+    ("auth/user/revoke", "etcdserverpb.Auth", "UserRevokeRole"),
+    ("auth/role/add", "etcdserverpb.Auth", "RoleAdd"),
+    ("auth/role/get", "etcdserverpb.Auth", "RoleGet"),
+    ("auth/role/list", "etcdserverpb.Auth", "RoleList"),
+    ("auth/role/delete", "etcdserverpb.Auth", "RoleDelete"),
+    ("auth/role/grant", "etcdserverpb.Auth", "RoleGrantPermission"),
+    ("auth/role/revoke", "etcdserverpb.Auth", "RoleRevokePermission"),
     ("lock/lock", "v3lockpb.Lock", "Lock"),
     ("lock/unlock", "v3lockpb.Lock", "Unlock"),
     ("election/campaign", "v3electionpb.Election", "Campaign"),
@@ -75,13 +96,14 @@ struct Gateway {
 }
 
 /// Adds the paths of the gateway to those of the services that it calls.
-pub(super) fn add_routes(grpc: Routes, store: Store) -> Routes {
+pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Routes {
     let gateway = Gateway { grpc: grpc.clone(), store };
     let paths = Router::new()
         .route("/v3/{*call}", post(call))
         .route("/version", get(async || json_body(&json!({ "etcdserver": VERSION, "etcdcluster": "3.5.0" }))))
         .route("/health", get(health))
         .route("/readyz", get(health))
+        .route("/metrics", get(move || async move { metrics::answer(&source, "/metrics").await }))
         .route("/livez", get(async || "ok"))
         .with_state(gateway);
     grpc.into_axum_router().merge(paths).into()
@@ -152,7 +174,7 @@ impl Gateway {
 /// The messages of a request: one, or several for a stream.
 fn read(method: &MethodDescriptor, body: &[u8]) -> Result<Vec<DynamicMessage>, Status> {
     let mut messages = Vec::new();
-    let mut rest = serde_json::Deserializer::from_slice(body);
+    let mut rest = serde_json::Deserializer::from_slice(if body.is_empty() { b"{}" } else { body });
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     loop {
         let message = DynamicMessage::deserialize_with_options(method.input(), &mut rest, &options);

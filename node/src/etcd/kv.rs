@@ -6,27 +6,16 @@ use tonic::{Request, Response, Status};
 
 use super::{
     convert::{delete, done, put, range, response, txn},
-    store::{Store, refused},
+    store::Store,
 };
 
 impl Store {
-    /// Carries out an action. The response is one to that kind of action.
-    pub(super) async fn act(&self, action: Action) -> Result<Reply, Status> {
-        let reply = self.run(Op::Do(action)).await?;
-        let header = self.header(reply.revision);
-        Ok(response(done(reply)?, header))
+    /// Carries out an action. The response is of the same kind as the action.
+    async fn act(&self, action: Action) -> Result<Reply, Status> {
+        self.respond(self.run(Op::Do(action)).await?)
     }
 
-    /// Reads what this node has. It may be behind the leader.
-    async fn read_here(&self, action: Action) -> Result<Reply, Status> {
-        let op = Op::Do(action);
-        op.validate().map_err(refused)?;
-        let read = self.handle().look(move |replica, _| replica.machine().service().keys.read(&op)).await;
-        let reply = read.map_err(|_| Status::unavailable("etcdserver: server stopped"))?;
-        let reply = reply.ok_or_else(mismatch)?;
-        if let Err(refusal) = reply.outcome {
-            return Err(refused(refusal));
-        }
+    fn respond(&self, reply: raftdeck_keys::Reply) -> Result<Reply, Status> {
         let header = self.header(reply.revision);
         Ok(response(done(reply)?, header))
     }
@@ -39,19 +28,19 @@ fn mismatch() -> Status {
 #[tonic::async_trait]
 impl Kv for Store {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
-        self.check_leader(&request)?;
+        let store = self.enter(&request).await?;
         let request = request.into_inner();
         let is_local = request.serializable;
         let action = Action::Range(range(request)?);
-        match if is_local { self.read_here(action).await? } else { self.act(action).await? } {
+        match if is_local { store.respond(store.read_here(Op::Do(action)).await?)? } else { store.act(action).await? } {
             Reply::ResponseRange(response) => Ok(Response::new(response)),
             _ => Err(mismatch()),
         }
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-        self.check_leader(&request)?;
-        match self.act(Action::Put(put(request.into_inner()))).await? {
+        let store = self.enter(&request).await?;
+        match store.act(Action::Put(put(request.into_inner()))).await? {
             Reply::ResponsePut(response) => Ok(Response::new(response)),
             _ => Err(mismatch()),
         }
@@ -61,16 +50,16 @@ impl Kv for Store {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        self.check_leader(&request)?;
-        match self.act(Action::Delete(delete(request.into_inner()))).await? {
+        let store = self.enter(&request).await?;
+        match store.act(Action::Delete(delete(request.into_inner()))).await? {
             Reply::ResponseDeleteRange(response) => Ok(Response::new(response)),
             _ => Err(mismatch()),
         }
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        self.check_leader(&request)?;
-        match self.act(Action::Txn(txn(request.into_inner())?)).await? {
+        let store = self.enter(&request).await?;
+        match store.act(Action::Txn(txn(request.into_inner())?)).await? {
             Reply::ResponseTxn(response) => Ok(Response::new(response)),
             _ => Err(mismatch()),
         }
@@ -80,7 +69,8 @@ impl Kv for Store {
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
-        let reply = self.run(Op::Compact { revision: request.into_inner().revision }).await?;
-        Ok(Response::new(pb::CompactionResponse { header: self.header(reply.revision) }))
+        let store = self.enter(&request).await?;
+        let reply = store.run(Op::Compact { revision: request.into_inner().revision }).await?;
+        Ok(Response::new(pb::CompactionResponse { header: store.header(reply.revision) }))
     }
 }

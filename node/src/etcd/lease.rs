@@ -41,17 +41,18 @@ impl Lease for Store {
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        self.check_leader(&request)?;
+        let store = self.enter(&request).await?;
         let pb::LeaseGrantRequest { ttl, id } = request.into_inner();
-        self.grant(id, ttl).await.map(Response::new)
+        store.grant(id, ttl).await.map(Response::new)
     }
 
     async fn lease_revoke(
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let reply = self.run(Op::Revoke { lease: LeaseId(request.into_inner().id) }).await?;
-        Ok(Response::new(pb::LeaseRevokeResponse { header: self.header(reply.revision) }))
+        let store = self.enter(&request).await?;
+        let reply = store.run(Op::Revoke { lease: LeaseId(request.into_inner().id) }).await?;
+        Ok(Response::new(pb::LeaseRevokeResponse { header: store.header(reply.revision) }))
     }
 
     type LeaseKeepAliveStream = BoxStream<'static, Result<pb::LeaseKeepAliveResponse, Status>>;
@@ -60,8 +61,7 @@ impl Lease for Store {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        self.check_leader(&request)?;
-        let store = self.clone();
+        let store = self.enter(&request).await?;
         let renewals = request.into_inner().map(move |request| {
             let store = store.clone();
             async move { store.renew(request?.id).await }
@@ -73,9 +73,10 @@ impl Lease for Store {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+        let store = self.enter(&request).await?;
         let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
-        let reply = self.run(Op::Lease { lease: LeaseId(id) }).await?;
-        let header = self.header(reply.revision);
+        let reply = store.run(Op::Lease { lease: LeaseId(id) }).await?;
+        let header = store.header(reply.revision);
         let Ok(Outcome::Lease(lease)) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
         let response = match lease {
             None => pb::LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() },
@@ -92,10 +93,11 @@ impl Lease for Store {
 
     async fn lease_leases(
         &self,
-        _: Request<pb::LeaseLeasesRequest>,
+        request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
-        let reply = self.run(Op::Leases).await?;
-        let header = self.header(reply.revision);
+        let store = self.enter(&request).await?;
+        let reply = store.run(Op::Leases).await?;
+        let header = store.header(reply.revision);
         let Ok(Outcome::Leases(leases)) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
         let leases = leases.into_iter().map(|lease| pb::LeaseStatus { id: lease.0 }).collect();
         Ok(Response::new(pb::LeaseLeasesResponse { header, leases }))

@@ -10,14 +10,16 @@ use super::{queue::Place, store::Store};
 #[tonic::async_trait]
 impl Lock for Store {
     async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
+        let store = self.enter(&request).await?;
         let pb::LockRequest { name, lease } = request.into_inner();
-        let (revision, place) = Place::take(self, &name, lease, Bytes::new()).await?.hold(&name).await?;
-        Ok(Response::new(pb::LockResponse { header: self.header(revision), key: place.key.clone() }))
+        let (revision, place) = Place::take(&store, &name, lease, Bytes::new()).await?.hold(&name).await?;
+        Ok(Response::new(pb::LockResponse { header: store.header(revision), key: place.key.clone() }))
     }
 
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Result<Response<pb::UnlockResponse>, Status> {
+        let store = self.enter(&request).await?;
         let delete = Delete { span: Span::one(request.into_inner().key), ..Delete::default() };
-        let reply = self.run(Op::Do(Action::Delete(delete))).await?;
-        Ok(Response::new(pb::UnlockResponse { header: self.header(reply.revision) }))
+        let reply = store.run(Op::Do(Action::Delete(delete))).await?;
+        Ok(Response::new(pb::UnlockResponse { header: store.header(reply.revision) }))
     }
 }

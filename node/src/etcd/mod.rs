@@ -1,27 +1,35 @@
 //! The services of etcd's protocol, for existing clients. They own no state: all of it is in the keys of the group.
 //!
 //! Every node serves them. What the leader must decide is passed on to it, as a call that takes effect once.
+//! A handler that uses keys begins with `Store::enter`, which establishes its sender.
 //!
 //! | file | content |
 //! |---|---|
 //! | `store` | what the services share: operations on keys, whichever node leads |
-//! | `convert` | conversions between messages and the values of the store |
+//! | `convert`, `errors` | conversions between messages and the values of the store |
 //! | `kv`, `lease`, `cluster` | the services for keys, leases, members and maintenance |
 //! | `watch`, `feed` | watches, and the newest changes for them |
 //! | `lock`, `election`, `queue` | locks and elections, and the queue behind both |
+//! | `auth`, `login` | the service for users and roles; passwords and tokens |
+//! | `snapshot`, `bolt` | exports the keys in the file format of etcd |
 //! | `gateway` | the same services as JSON over HTTP |
 //! | `compaction` | forgets old versions of keys |
 
+mod auth;
+mod bolt;
 mod cluster;
 mod compaction;
 mod convert;
 mod election;
+mod errors;
 mod feed;
 mod gateway;
 mod kv;
 mod lease;
 mod lock;
+mod login;
 mod queue;
+mod snapshot;
 mod store;
 mod watch;
 
@@ -30,7 +38,7 @@ use std::sync::Arc;
 use raftdeck_shared::client::Client;
 use raftdeck_shared::etcd::{
     etcdserverpb::{
-        cluster_server::ClusterServer, kv_server::KvServer, lease_server::LeaseServer,
+        auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer, lease_server::LeaseServer,
         maintenance_server::MaintenanceServer, watch_server::WatchServer,
     },
     v3electionpb::election_server::ElectionServer,
@@ -44,6 +52,7 @@ use crate::{
     access::Gate,
     api,
     listener::{self, Services},
+    metrics::Source,
     status::NodeView,
 };
 
@@ -66,15 +75,22 @@ pub(crate) fn services(store: &Store) -> Routes {
         .add_service(LeaseServer::new(store.clone()))
         .add_service(ClusterServer::new(store.clone()))
         .add_service(MaintenanceServer::new(store.clone()))
+        .add_service(AuthServer::new(store.clone()))
         .add_service(LockServer::new(store.clone()))
         .add_service(ElectionServer::new(store.clone()))
 }
 
 /// Serves the port for clients of etcd: gRPC, and JSON over HTTP. Ends as the api listener does.
-pub(crate) async fn serve(listener: TcpListener, store: Store, gate: Gate, stop: signal::Receiver<bool>) {
+pub(crate) async fn serve(
+    listener: TcpListener,
+    store: Store,
+    metrics: Source,
+    gate: Gate,
+    stop: signal::Receiver<bool>,
+) {
     let services = Services {
         server: api::server(),
-        routes: gateway::add_routes(services(&store), store).prepare(),
+        routes: gateway::add_routes(services(&store), store, metrics).prepare(),
         reserved_for: "/etcdserverpb.Maintenance/",
         gate,
         takes_http1: true,

@@ -5,17 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raftdeck_keys::{
-    Action, Bounds, Compare, Delete, Done, Found, KeyValue, LeaseId, Op, Put, Range, Relation, SortBy, Span, Target,
-    Txn,
+    Action, Bounds, Compare, Delete, Done, Found, Interest, KeyValue, LeaseId, Op, Put, Range, Relation, SortBy, Span,
+    Taken, Target, Txn,
 };
 use tokio::sync::Notify;
 use tonic::Status;
 
-use super::{
-    convert::done,
-    feed::Taken,
-    store::{Store, too_many},
-};
+use super::{convert::done, store::Store};
 
 /// The time of a lease that a client leaves to the node, in seconds.
 const TTL_S: i64 = 60;
@@ -67,14 +63,17 @@ impl Store {
         Ok((revision, found.keys.into_iter().next()))
     }
 
-    /// Waits until one of these keys changes after a revision.
+    /// Waits until one of these keys may have changed after a revision.
     pub(super) async fn changed(&self, span: Span, revision: i64) -> Result<(), Status> {
         let wake = Arc::new(Notify::new());
-        let watcher = self.feed.watch(span, revision + 1, &wake).ok_or_else(too_many)?;
-        while let Taken::Nothing(_) = watcher.take(1) {
-            wake.notified().await;
+        let watcher = self.feed.watch(Interest { span, ..Interest::default() }, revision + 1, &wake)?;
+        loop {
+            match watcher.take() {
+                Taken::Nothing => wake.notified().await,
+                Taken::Some(batch) if batch.events.is_empty() => {}
+                Taken::Some(_) | Taken::TooOld => return Ok(()),
+            }
         }
-        Ok(())
     }
 }
 

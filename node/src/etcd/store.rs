@@ -1,30 +1,45 @@
 //! What the services share: they ask the keys of the group, whichever node leads.
 
-use std::{ops::Deref, sync::Arc, time::Duration};
+use std::{
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
-use raftdeck_keys::{LeaseId, Op, Refusal, Reply, limits::REQUEST_BYTES_MAX};
+use raftdeck_keys::{Keys, LeaseId, Op, Refusal, Reply, Rights, Sender, limits::REQUEST_BYTES_MAX};
 use raftdeck_machine::{decode, digest, encode};
 use raftdeck_shared::{
     client::{Client, ClientError},
     etcd::etcdserverpb::ResponseHeader,
-    wire,
+    wire::{self, EtcdCall, operator_request},
 };
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::{Mutex, Semaphore},
+    time::{sleep, timeout},
+};
 use tonic::{Code, Request, Status};
 
-use super::feed::Feed;
+use super::{
+    errors::{no_leader, refused, stopped, timed_out, too_many},
+    feed::Feed,
+    login::{Credentials, Logins},
+};
 use crate::{
-    api::carry_out,
+    access::Caller,
+    api::{carry_out, operator},
     group::Refused,
-    handle::{Handle, RequestError},
+    handle::{Control, Handle, RequestError},
     status::NodeView,
 };
 
 /// Time limit of a request, with the elections in between.
 pub(super) const REQUEST_MAX: Duration = Duration::from_secs(5);
 
-/// Time for a node to catch up with the leader before it begins a watch.
-const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+/// Time that a call waits for a leader before it fails or continues without one.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Without a leader for so long, streams end that need one.
 const NO_LEADER_MAX: Duration = Duration::from_secs(3);
@@ -32,9 +47,12 @@ const NO_LEADER_MAX: Duration = Duration::from_secs(3);
 /// A client that sends this header rather has an error than an old answer.
 const NEEDS_LEADER: &str = "hasleader";
 
-/// The keys of the group, for the services of this node. Clones share everything.
+/// The keys of the group, as one sender may use them.
 #[derive(Clone, Debug)]
-pub(crate) struct Store(Arc<Shared>);
+pub(crate) struct Store {
+    shared: Arc<Shared>,
+    pub(super) sender: Sender,
+}
 
 #[derive(Debug)]
 pub(crate) struct Shared {
@@ -43,38 +61,120 @@ pub(crate) struct Shared {
     /// Finds the leader.
     client: Client,
     cluster_id: u64,
+    pub(super) logins: Logins,
+    /// Permits one snapshot at a time.
+    pub(super) snapshots: Arc<Semaphore>,
+    /// The numbers of the last round of [`Store::catch_up`] that has started, and of the last that has succeeded.
+    started_round: AtomicU64,
+    finished_round: Mutex<u64>,
 }
 
 impl Deref for Store {
     type Target = Shared;
 
     fn deref(&self) -> &Shared {
-        &self.0
+        &self.shared
     }
 }
 
 impl Store {
     pub(super) fn new(view: Arc<NodeView>, client: Client) -> Store {
         let cluster_id = digest(&view.cluster.cluster_id);
-        Store(Arc::new(Shared { view, feed: Arc::default(), client, cluster_id }))
+        let (logins, snapshots) = (Logins::new(view.cluster.keys.token_ttl_s), Arc::new(Semaphore::new(1)));
+        let (feed, started_round, finished_round) = Default::default();
+        let shared = Shared { view, feed, client, cluster_id, logins, snapshots, started_round, finished_round };
+        Store { shared: Arc::new(shared), sender: Sender::Anonymous }
     }
 
     pub(super) fn handle(&self) -> &Handle {
         &self.view.handle
     }
 
-    /// Carries out an operation, here or at the leader. It takes effect once, also if a leader fails meanwhile.
+    pub(super) fn for_sender(&self, sender: Sender) -> Store {
+        Store { shared: Arc::clone(&self.shared), sender }
+    }
+
+    /// Returns the store for the sender of a request. Refuses an invalid token, and a request that needs a leader if there is none.
+    pub(super) fn enter<T>(&self, request: &Request<T>) -> impl Future<Output = Result<Store, Status>> {
+        // The future must not hold the request, because a stream is not `Sync`.
+        let (needs_leader, credentials) = (needs_leader(request), Credentials::of(request));
+        async move {
+            if needs_leader {
+                let mut pulse = self.handle().pulse();
+                let elected = timeout(LEADER_WAIT_MAX, pulse.wait_for(|pulse| pulse.leader.is_some()));
+                elected.await.map(drop).map_err(|_| no_leader())?;
+            }
+            let identify = || self.logins.identify(&credentials, &self.handle().key_auth());
+            if let Some(sender) = identify() {
+                return Ok(self.for_sender(sender));
+            }
+            // The user may be newer than the state of this node.
+            Box::pin(self.try_catch_up()).await;
+            let is_enabled = self.handle().key_auth().is_enabled;
+            let sender = identify().or((!is_enabled).then_some(Sender::Anonymous));
+            sender.map(|sender| self.for_sender(sender)).ok_or_else(|| refused(Refusal::InvalidToken))
+        }
+    }
+
+    /// Like [`Store::enter`], for a call that needs the role `root` and is not checked as an operation.
+    pub(super) async fn enter_as_root<T>(&self, request: &Request<T>) -> Result<Store, Status> {
+        self.try_catch_up().await;
+        let store = self.enter(request).await?;
+        store.check(|rights| rights.check_root())?;
+        Ok(store)
+    }
+
+    /// Checks the rights of the sender as this node knows them.
+    pub(super) fn check(&self, check: impl FnOnce(&Rights<'_>) -> Result<(), Refusal>) -> Result<(), Status> {
+        self.handle().key_auth().rights(&self.sender).and_then(|rights| check(&rights)).map_err(refused)
+    }
+
+    /// Records an administrative call in the audit log, unless it was refused.
+    pub(super) fn audit<T>(&self, caller: &Caller, method: &str, arguments: Vec<String>, outcome: &Result<T, Status>) {
+        if outcome.as_ref().err().is_none_or(|status| status.code() == Code::Unavailable) {
+            let call = EtcdCall {
+                method: method.into(),
+                arguments,
+                user: self.sender.name().unwrap_or_default().escape_debug().to_string(),
+            };
+            operator::record(&self.view, caller, operator_request::Request::Etcd(call), &Ok(()));
+        }
+    }
+
+    /// Carries out an operation. A read is linearizable, and a write takes effect once, also if a leader fails meanwhile.
     pub(super) async fn run(&self, op: Op) -> Result<Reply, Status> {
+        if op.only_reads() {
+            self.catch_up().await?;
+            return self.read_here(op).await;
+        }
+        let op = self.prepare(op)?;
+        let here = if self.leads() { self.run_here(op.clone()).await? } else { None };
+        accepted(match here {
+            Some(reply) => reply,
+            None => Box::pin(self.pass_on(&op)).await?.0,
+        })
+    }
+
+    /// Answers a read from the state of this node, which may be behind the leader.
+    pub(super) async fn read_here(&self, op: Op) -> Result<Reply, Status> {
+        let op = self.prepare(op)?;
+        accepted(self.look(move |keys| keys.read(&op)).await?.expect("the operation only reads"))
+    }
+
+    /// Calls a function with the keys of this node. It checks no permission.
+    pub(super) async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Keys) -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        self.handle().look(|replica, _| look(&replica.machine().service().keys)).await.map_err(|_| stopped())
+    }
+
+    fn prepare(&self, op: Op) -> Result<Op, Status> {
         op.validate().map_err(refused)?;
         if op.weight_bytes() > REQUEST_BYTES_MAX {
             return Err(Status::invalid_argument("etcdserver: request is too large"));
         }
-        let here = if self.leads() { self.run_here(op.clone()).await? } else { None };
-        let reply = match here {
-            Some(reply) => reply,
-            None => self.pass_on(&op).await?,
-        };
-        if let Err(refusal) = reply.outcome { Err(refused(refusal)) } else { Ok(reply) }
+        Ok(op.sent_by(&self.sender))
     }
 
     pub(super) fn leads(&self) -> bool {
@@ -92,16 +192,19 @@ impl Store {
         }
     }
 
-    async fn pass_on(&self, op: &Op) -> Result<Reply, Status> {
+    /// Sends an operation to the leader. Returns its reply, and the last index that the leader has applied.
+    async fn pass_on(&self, op: &Op) -> Result<(Reply, u64), Status> {
         let operation = encode(op, 64 + op.weight_bytes()).into();
         let reply = self.client.call(wire::KeysRequest { operation, session: None }, REQUEST_MAX).await;
         let reply = reply.map_err(|error| match error {
-            ClientError::NotDone(_) => Status::unavailable("etcdserver: no leader"),
+            ClientError::NotDone(_) => no_leader(),
             ClientError::Refused { code: Code::ResourceExhausted, .. } => too_many(),
             ClientError::Refused { code, message } => Status::new(code, message),
-            ClientError::Unknown(_) => Status::unavailable("etcdserver: request timed out"),
+            ClientError::Unknown(_) => timed_out(),
         })?;
-        decode(&reply.reply).map_err(|error| Status::internal(format!("the reply of the leader: {error}")))
+        let decoded =
+            decode(&reply.reply).map_err(|error| Status::internal(format!("the reply of the leader: {error}")));
+        Ok((decoded?, reply.applied))
     }
 
     pub(super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
@@ -114,21 +217,36 @@ impl Store {
         *self.handle().revision().borrow()
     }
 
-    /// Waits until watches of this node have everything that any node has answered before. Without a leader, they go on with what
-    /// this node has.
-    pub(super) async fn catch_up(&self) {
+    /// Waits until this node has applied everything that any node has acknowledged so far (Raft's read index).
+    ///
+    /// One round runs at a time, and serves all callers that came before it started.
+    pub(super) async fn catch_up(&self) -> Result<(), Status> {
+        let too_early = self.started_round.load(Ordering::SeqCst);
         let caught_up = async {
-            if let Ok(reply) = self.run(Op::Lease { lease: LeaseId::NONE }).await {
-                self.feed.reach(reply.revision).await;
+            let mut finished = self.finished_round.lock().await;
+            if *finished <= too_early {
+                let round = self.started_round.fetch_add(1, Ordering::SeqCst) + 1;
+                Box::pin(self.reach_leader()).await?;
+                *finished = round;
             }
+            Ok(())
         };
-        let _ = timeout(CATCH_UP_MAX, caught_up).await;
+        timeout(REQUEST_MAX, caught_up).await.map_err(|_| no_leader())?
     }
 
-    /// Refuses a request that needs a leader if there is none.
-    pub(super) fn check_leader<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        let has_leader = || self.handle().pulse().borrow().leader.is_some();
-        if needs_leader(request) && !has_leader() { Err(no_leader()) } else { Ok(()) }
+    async fn reach_leader(&self) -> Result<(), Status> {
+        if self.leads() && self.handle().control(Control::Read).await.is_ok() {
+            return Ok(());
+        }
+        // Any read will do, even a refused one. A leader of an older release sends only the revision.
+        let (reply, applied) = self.pass_on(&Op::Lease { lease: LeaseId::NONE }).await?;
+        self.handle().pulse().wait_for(|pulse| pulse.applied >= applied).await.map_err(|_| stopped())?;
+        self.handle().revision().wait_for(|own| *own >= reply.revision).await.map(drop).map_err(|_| stopped())
+    }
+
+    /// Like [`Store::catch_up`]. Without a leader, the caller continues with what this node has.
+    pub(super) async fn try_catch_up(&self) {
+        let _ = timeout(LEADER_WAIT_MAX, self.catch_up()).await;
     }
 
     /// Waits until there was no leader for some time.
@@ -150,27 +268,6 @@ pub(super) fn needs_leader<T>(request: &Request<T>) -> bool {
     request.metadata().get(NEEDS_LEADER).is_some_and(|value| value == "true")
 }
 
-pub(super) fn no_leader() -> Status {
-    Status::unavailable("etcdserver: no leader")
-}
-
-pub(super) fn too_many() -> Status {
-    Status::resource_exhausted("etcdserver: too many requests")
-}
-
-/// A refusal, with the code that etcd gives it.
-pub(super) fn refused(refusal: Refusal) -> Status {
-    let code = match refusal {
-        Refusal::Compacted | Refusal::FutureRevision | Refusal::LeaseTooLong => Code::OutOfRange,
-        Refusal::NoLease => Code::NotFound,
-        Refusal::LeaseExists => Code::FailedPrecondition,
-        Refusal::NoSpace => Code::ResourceExhausted,
-        Refusal::NoKey
-        | Refusal::EmptyKey
-        | Refusal::HasValue
-        | Refusal::HasLease
-        | Refusal::TooManyActions
-        | Refusal::DuplicateKey => Code::InvalidArgument,
-    };
-    Status::new(code, refusal.to_string())
+fn accepted(reply: Reply) -> Result<Reply, Status> {
+    if let Err(refusal) = reply.outcome { Err(refused(refusal)) } else { Ok(reply) }
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::StreamExt as _;
 use prost::Message as _;
-use raftdeck_keys::{Event, Events, Refusal, Span, limits::REQUEST_BYTES_MAX};
+use raftdeck_keys::{Access, Events, Interest, Keys, Refusal, Span, Taken, limits::REQUEST_BYTES_MAX};
 use raftdeck_shared::etcd::etcdserverpb::{
     self as pb, watch_create_request::FilterType, watch_request::RequestUnion, watch_server,
 };
@@ -17,17 +17,11 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     convert::event,
-    feed::{Taken, Watcher},
-    store::{Store, needs_leader, no_leader, too_many},
+    errors::no_leader,
+    feed::Watcher,
+    store::{Store, needs_leader},
 };
-use crate::{
-    access::{Caller, Permit, Resource},
-    group::Replica,
-};
-
-/// Most changes in a response, unless one revision has more, and most that are looked at in the history in one go.
-const EVENTS_MAX: usize = 1_000;
-const HISTORY_MAX: usize = 5_000;
+use crate::access::{Caller, Permit, Resource};
 
 /// Responses that wait for the client. When it cannot receive, nothing more is made.
 const RESPONSES_MAX: usize = 4;
@@ -45,8 +39,6 @@ struct Watch {
     watcher: Watcher,
     _permit: Option<Permit>,
     span: Span,
-    filters: Vec<FilterType>,
-    with_previous: bool,
     in_fragments: bool,
     /// Says how far it is now and then ...
     reports: bool,
@@ -74,11 +66,11 @@ impl watch_server::Watch for Store {
         &self,
         request: Request<Streaming<pb::WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        self.check_leader(&request)?;
+        let store = self.enter(&request).await?;
         let needs_leader = needs_leader(&request);
         let (responses, outgoing) = mpsc::channel(RESPONSES_MAX);
         let stream = Stream {
-            store: self.clone(),
+            store,
             caller: Caller::of(&request),
             watches: BTreeMap::new(),
             next_id: 0,
@@ -148,60 +140,59 @@ impl Stream {
     }
 
     async fn create(&mut self, request: pb::WatchCreateRequest) -> Result<(), Gone> {
-        let key = if request.key.is_empty() { b"\0".as_slice().into() } else { request.key };
-        let span = Span { key, end: request.range_end };
-        // Otherwise a watch from now on could send changes that were answered before.
-        self.store.catch_up().await;
-        let look = |replica: &Replica, _| {
-            let keys = &replica.machine().service().keys;
+        // Otherwise a watch from now on could send changes that were acknowledged before.
+        self.store.try_catch_up().await;
+        let feed = Arc::clone(&self.store.feed);
+        let look = move |keys: &Keys| {
+            feed.advance(keys); // A watch that is ahead of the feed cannot report its progress.
             (keys.revision(), keys.compacted())
         };
-        let (now, compacted) = self.store.handle().look(look).await.map_err(|_| Gone)?;
-        let header = self.store.header(now);
-        let next = if request.start_revision == 0 { now + 1 } else { request.start_revision };
-        let is_empty = span.single().is_none() && span.end != b"\0".as_slice() && span.key >= span.end;
-        let permit = self.caller.take(Resource::Watches, 1);
-        let refusal = match () {
-            () if request.start_revision < 0 => Some(Refusal::Compacted.to_string()),
-            () if is_empty => Some("mvcc: watcher range is empty".into()),
-            () if request.watch_id != 0 && self.watches.contains_key(&request.watch_id) => {
-                Some("mvcc: duplicate watch ID provided on the WatchStream".into())
+        let (now, compacted) = self.store.look(look).await.map_err(|_| Gone)?;
+        let created = pb::WatchResponse { header: self.store.header(now), created: true, ..Default::default() };
+        let start = if request.start_revision == 0 { now + 1 } else { request.start_revision };
+        match self.add(request, start) {
+            Ok(id) => {
+                self.send(pb::WatchResponse { watch_id: id, ..created }).await?;
+                if start < compacted { self.end_compacted(id, compacted).await } else { self.send_changes(id).await }
             }
-            () => permit.as_ref().err().map(|status| status.message().into()),
-        };
-        let watcher = match refusal {
-            Some(refusal) => Err(refusal),
-            None => self.store.feed.watch(span.clone(), next, &self.wake).ok_or_else(|| too_many().message().into()),
-        };
-        let watcher = match watcher {
-            Ok(watcher) => watcher,
             Err(cancel_reason) => {
-                let response = pb::WatchResponse {
-                    header,
-                    watch_id: NO_WATCH,
-                    created: true,
-                    canceled: true,
-                    cancel_reason,
-                    ..Default::default()
-                };
-                return self.send(response).await;
+                self.send(pb::WatchResponse { watch_id: NO_WATCH, canceled: true, cancel_reason, ..created }).await
             }
-        };
-        let id = if request.watch_id == 0 { self.free_id() } else { request.watch_id };
-        let filters = request.filters.iter().filter_map(|filter| FilterType::try_from(*filter).ok()).collect();
-        let watch = Watch {
-            watcher,
-            _permit: permit.ok().flatten(),
-            span,
-            filters,
+        }
+    }
+
+    /// Adds a watch and returns its id, or the reason to refuse it.
+    fn add(&mut self, request: pb::WatchCreateRequest, start: i64) -> Result<i64, String> {
+        let key = if request.key.is_empty() { b"\0".as_slice().into() } else { request.key };
+        let span = Span { key, end: request.range_end };
+        if start < 0 {
+            return Err(Refusal::Compacted.to_string());
+        }
+        if !span.contains(&span.key) {
+            return Err("mvcc: watcher range is empty".into());
+        }
+        if request.watch_id != 0 && self.watches.contains_key(&request.watch_id) {
+            return Err("mvcc: duplicate watch ID provided on the WatchStream".into());
+        }
+        may_read(&self.store, &span)?;
+        let interest = Interest {
+            span: span.clone(),
+            skips_puts: request.filters.contains(&FilterType::Noput.into()),
+            skips_deletes: request.filters.contains(&FilterType::Nodelete.into()),
             with_previous: request.prev_kv,
+        };
+        let reason = |status: Status| status.message().to_owned();
+        let watch = Watch {
+            _permit: self.caller.take(Resource::Watches, 1).map_err(reason)?,
+            watcher: self.store.feed.watch(interest, start, &self.wake).map_err(reason)?,
+            span,
             in_fragments: request.fragment,
             reports: request.progress_notify,
             is_quiet: true,
         };
+        let id = if request.watch_id == 0 { self.free_id() } else { request.watch_id };
         self.watches.insert(id, watch);
-        self.send(pb::WatchResponse { header, watch_id: id, created: true, ..Default::default() }).await?;
-        if next < compacted { self.end_compacted(id, compacted).await } else { self.send_changes(id).await }
+        Ok(id)
     }
 
     fn free_id(&mut self) -> i64 {
@@ -218,49 +209,40 @@ impl Stream {
         for id in ids {
             self.send_changes(id).await?;
         }
-        if std::mem::take(&mut self.reports_all) {
-            let mut revision = self.store.revision();
-            for watch in self.watches.values() {
-                match watch.watcher.take(0) {
-                    Taken::Nothing(Some(next)) => revision = revision.min(next - 1),
-                    Taken::Nothing(None) => return Ok(()), // There is nothing to say until it begins.
-                    Taken::Some(_) | Taken::TooOld(_) => {
-                        // More has happened meanwhile.
-                        self.reports_all = true;
-                        self.wake.notify_one();
-                        return Ok(());
-                    }
-                }
-            }
+        let mut progress = self.watches.values().map(|watch| watch.watcher.progress());
+        if self.reports_all
+            && let Some(revision) = progress.try_fold(self.store.revision(), |least, next| Some(least.min(next?)))
+        {
+            self.reports_all = false;
             let header = self.store.header(revision);
             self.send(pb::WatchResponse { header, watch_id: NO_WATCH, ..Default::default() }).await?;
         }
         Ok(())
     }
 
-    /// Sends what there is for a watch.
+    /// Sends one batch of events for a watch, so that a busy watch does not starve the others of its stream.
     async fn send_changes(&mut self, id: i64) -> Result<(), Gone> {
-        while let Some(watch) = self.watches.get(&id) {
-            let events = match watch.watcher.take(EVENTS_MAX) {
-                Taken::Nothing(_) => return Ok(()),
-                Taken::Some(events) => events,
-                Taken::TooOld(from) => {
-                    let span = watch.span.clone();
-                    let read =
-                        move |replica: &Replica, _| replica.machine().service().keys.events(&span, from, HISTORY_MAX);
-                    match self.store.handle().look(read).await {
-                        Ok(Ok(events)) => {
-                            watch.watcher.continue_from(events.next);
-                            events
-                        }
-                        Ok(Err(compacted)) => return self.end_compacted(id, compacted).await,
-                        Err(_) => return Err(Gone),
-                    }
-                }
-            };
-            self.send_events(id, events).await?;
+        let Some(watch) = self.watches.get(&id) else { return Ok(()) };
+        let events = match watch.watcher.take() {
+            Taken::Nothing => return Ok(()),
+            Taken::Some(events) => events,
+            Taken::TooOld => match self.store.look(watch.watcher.history_reader()).await.map_err(|_| Gone)? {
+                Ok(events) => events,
+                Err(compacted) => return self.end_compacted(id, compacted).await,
+            },
+        };
+        if let Err(cancel_reason) = may_read(&self.store, &watch.span) {
+            self.watches.remove(&id);
+            let header = self.store.header(0);
+            return self
+                .send(pb::WatchResponse { header, watch_id: id, canceled: true, cancel_reason, ..Default::default() })
+                .await;
         }
-        Ok(())
+        if watch.watcher.progress().is_none() {
+            self.wake.notify_one();
+            tokio::task::yield_now().await;
+        }
+        self.send_events(id, events).await
     }
 
     /// The next changes of a watch are gone. Its client has to read the keys again.
@@ -279,14 +261,7 @@ impl Stream {
 
     async fn send_events(&mut self, id: i64, Events { events, next }: Events) -> Result<(), Gone> {
         let Some(watch) = self.watches.get_mut(&id) else { return Ok(()) };
-        let is_wanted = |event: &Event| {
-            !watch.filters.contains(&if event.change.is_deleted() { FilterType::Nodelete } else { FilterType::Noput })
-        };
-        let events = events.into_iter().filter(is_wanted).map(|mut change| {
-            change.previous = change.previous.filter(|_| watch.with_previous);
-            event(change)
-        });
-        let events: Vec<pb::Event> = events.collect();
+        let events: Vec<pb::Event> = events.into_iter().map(event).collect();
         if events.is_empty() {
             return Ok(());
         }
@@ -305,9 +280,9 @@ impl Stream {
         let mut quiet = Vec::new();
         for (id, watch) in self.watches.iter_mut().filter(|(_, watch)| watch.reports) {
             if std::mem::replace(&mut watch.is_quiet, true)
-                && let Taken::Nothing(Some(next)) = watch.watcher.take(0)
+                && let Some(revision) = watch.watcher.progress()
             {
-                quiet.push((*id, next - 1));
+                quiet.push((*id, revision));
             }
         }
         for (watch_id, revision) in quiet {
@@ -316,6 +291,12 @@ impl Stream {
         }
         Ok(())
     }
+}
+
+/// Checks the permission for a watch. The error has the form that clients in Go compare with.
+fn may_read(store: &Store, span: &Span) -> Result<(), String> {
+    let checked = store.check(|rights| rights.check(span, Access::Read));
+    checked.map_err(|status| format!("rpc error: code = {:?} desc = {}", status.code(), status.message()))
 }
 
 /// Parts that are not larger than a request may be, unless one event is.

@@ -28,7 +28,7 @@ const KEYS: u8 = 127;
 const USERS: u8 = 126;
 
 /// The newest format of log entries that this release reads. A release that adds operations raises it, see [`Op::format`].
-pub const LOG_FORMAT: u32 = 2;
+pub const LOG_FORMAT: u32 = 3;
 
 /// Most holders and waiters of a lock among which a fence looks for its token.
 const LOCK_KEYS_MAX: usize = 10_000;
@@ -63,7 +63,8 @@ impl Op {
     pub fn format(&self) -> u32 {
         match self {
             Self::Jobs(op) => op.format(),
-            Self::Keys(_) | Self::Users(_) => 1,
+            Self::Keys(op) => op.format(),
+            Self::Users(_) => 1,
         }
     }
 

@@ -73,7 +73,7 @@ async fn serve_one(stream: TcpStream, source: Source) {
     let _ = timeout(ANSWERED_WITHIN, serving).await; // The client will ask again.
 }
 
-async fn answer(source: &Source, path: &str) -> Response<String> {
+pub(crate) async fn answer(source: &Source, path: &str) -> Response<String> {
     let (status, text) = match path {
         "/metrics" => match scrape::text(source).await {
             Ok(text) => (StatusCode::OK, text),

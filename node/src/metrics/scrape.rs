@@ -2,7 +2,7 @@
 //!
 //! Names that etcd has, too, begin with `raftdeck_server`, `raftdeck_disk` or `raftdeck_network` and mean the same.
 
-use std::{fmt, time::UNIX_EPOCH};
+use std::{fmt, sync::atomic::Ordering, time::UNIX_EPOCH};
 
 use prometheus_client::{
     collector::Collector,
@@ -25,6 +25,10 @@ const OTHER_QUEUES: &str = "(others)";
 struct Scrape {
     status: NodeStatus,
     counts: [(&'static str, &'static str, u64); 3],
+    /// The name of each gauge of the keys, its help, and its value.
+    keys: [(&'static str, &'static str, f64); 3],
+    /// Logins of etcd clients by their gRPC code.
+    logins: [(&'static str, u64); 2],
     fsync: Histogram,
     commit: Histogram,
     /// For each peer its name, whether it is connected, and its round trips.
@@ -52,12 +56,24 @@ pub(super) async fn text(Source { view, tls }: &Source) -> Result<String, Reques
         };
         ended = view.handle.look(move |replica, _| look(&replica.machine().service().jobs)).await?;
     }
+    let keys = view.handle.look(|replica, _| {
+        let keys = &replica.machine().service().keys;
+        [
+            ("raftdeck_keys", "Coordination keys", keys.len() as f64),
+            ("raftdeck_keys_revision", "The revision of the last change of a key", keys.revision() as f64),
+            ("raftdeck_keys_bytes", "The size of the keys and their history", keys.bytes() as f64),
+        ]
+    });
+    let (keys, counts) = (keys.await?, &view.observer.counts);
+    let logins = [("OK", &counts.logins), ("InvalidArgument", &counts.failed_logins)];
     let peers = status.peers.iter().map(|peer| {
         let is_up = peer.link() == LinkState::Up;
         (view.book.name_of(NodeId(peer.node)), is_up, view.links.round_trips(NodeId(peer.node)))
     });
     let scrape = Scrape {
-        counts: view.observer.counts.all(),
+        counts: counts.all(),
+        keys,
+        logins: logins.map(|(code, count)| (code, count.load(Ordering::Relaxed))),
         fsync: view.latencies.fsync.histogram(),
         commit: view.latencies.commit.histogram(),
         peers: peers.collect(),
@@ -138,6 +154,11 @@ impl Collector for Scrape {
         let mut out = Out(encoder);
         self.server(&mut out)?;
         self.disk_and_network(&mut out)?;
+        self.keys.iter().try_for_each(|(name, help, value)| out.gauge(name, help, *value))?;
+        // Tools look for logins under the name that etcd gives them.
+        let logins =
+            self.logins.map(|(code, count)| (vec![("grpc_code", code), ("grpc_method", "Authenticate")], count as f64));
+        out.family(MetricType::Counter, "grpc_server_handled", "Logins of etcd clients", logins)?;
         if self.status.role() == Role::Leader {
             self.jobs(&mut out)?;
         }

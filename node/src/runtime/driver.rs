@@ -108,6 +108,7 @@ impl Driver {
         let [tick, sleep] = [cluster.timing.tick_ms, cluster.timing.election_min_ms].map(Duration::from_millis);
         let snapshots = Snapshots::new(&disk);
         inbox.users.send_replace(replica.machine().service().users.clone());
+        inbox.key_auth.send_replace(replica.machine().service().keys.auth().clone());
         Driver {
             known_users: replica.machine().service().users.digest(),
             replica,
@@ -407,6 +408,10 @@ impl Driver {
         if users.digest() != self.known_users {
             self.known_users = users.digest();
             self.inbox.users.send_replace(users.clone());
+        }
+        let auth = self.replica.machine().service().keys.auth();
+        if auth.revision != self.inbox.key_auth.borrow().revision {
+            self.inbox.key_auth.send_replace(auth.clone());
         }
         self.snapshots.extend(snapshots);
         self.outbox.send(send);

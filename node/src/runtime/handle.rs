@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use raftdeck_access::Users;
 use raftdeck_jobs::{Op, SessionCall};
+use raftdeck_keys::Auth;
 use raftdeck_raft::{Envelope, Index, NodeId};
 use raftdeck_shared::wire::DiskSpace;
 use thiserror::Error;
@@ -140,6 +141,7 @@ pub struct Handle {
     pulse: watch::Receiver<Pulse>,
     revision: watch::Receiver<i64>,
     users: watch::Receiver<Users>,
+    key_auth: watch::Receiver<Auth>,
 }
 
 impl std::fmt::Debug for Request {
@@ -271,6 +273,12 @@ impl Handle {
         self.users.borrow()
     }
 
+    /// The users and roles of the keys as this node knows them now. Do not hold them across an await.
+    #[must_use]
+    pub fn key_auth(&self) -> watch::Ref<'_, Auth> {
+        self.key_auth.borrow()
+    }
+
     /// Watches the users.
     #[must_use]
     pub fn watch_users(&self) -> watch::Receiver<Users> {
@@ -292,6 +300,7 @@ pub struct Inbox {
     pub(crate) pulse: watch::Sender<Pulse>,
     pub(crate) revision: watch::Sender<i64>,
     pub(crate) users: watch::Sender<Users>,
+    pub(crate) key_auth: watch::Sender<Auth>,
 }
 
 /// A handle, and what the driver needs to serve it.
@@ -302,6 +311,14 @@ pub fn channel() -> (Handle, Inbox) {
     let (pulse, pulse_outbox) = watch::channel(Pulse::default());
     let (revision, revision_outbox) = watch::channel(0);
     let (users, users_outbox) = watch::channel(Users::default());
-    let handle = Handle { requests, peers, pulse: pulse_outbox, revision: revision_outbox, users: users_outbox };
-    (handle, Inbox { requests: requests_inbox, peers: peers_inbox, pulse, revision, users })
+    let (key_auth, key_auth_outbox) = watch::channel(Auth::default());
+    let handle = Handle {
+        requests,
+        peers,
+        pulse: pulse_outbox,
+        revision: revision_outbox,
+        users: users_outbox,
+        key_auth: key_auth_outbox,
+    };
+    (handle, Inbox { requests: requests_inbox, peers: peers_inbox, pulse, revision, users, key_auth })
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Runs the test suites of two etcd clients, unchanged, each against a fresh cluster of three nodes.
-# Usage: suites.sh [FOLDER OF THE BINARIES] [etcd3|etcd3gw]. Needs ports 2379, 2389 and 2399; etcd3 needs etcdctl.
+# Runs the test suites of three etcd clients, unchanged, each against a fresh cluster of three nodes.
+# Usage: suites.sh [FOLDER OF THE BINARIES] [etcd3|etcd3gw|etcd-client].
+# Needs ports 2379, 2389 and 2399, and etcdctl; etcd-client also needs protoc.
 set -euo pipefail
 
 binaries=$(realpath "${1:-target/release}")
@@ -28,7 +29,7 @@ run() {
     stop
 }
 
-for suite in ${2:-etcd3 etcd3gw}; do
+for suite in ${2:-etcd3 etcd3gw etcd-client}; do
     case $suite in
     etcd3)
         prepare etcd3 0.12.0 'protobuf<3.21' grpcio six mock tenacity==6.1.0 hypothesis==5.49.0
@@ -39,6 +40,23 @@ for suite in ${2:-etcd3 etcd3gw}; do
     etcd3gw)
         prepare etcd3gw 2.7.0 etcd3gw==2.7.0 oslotest testtools
         TOOZ_TEST_HTTP_URL=$url run etcd3gw/tests
+        ;;
+    etcd-client)
+        cd "$work"
+        cargo info --quiet etcd-client@0.21.1 >/dev/null
+        cp -a "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/etcd-client-0.21.1 .
+        cd etcd-client-0.21.1
+        cargo test --quiet --test client --no-run
+        # The suite expects tokens that expire after 2 s, a user root, and the leader on port 2379.
+        raftdeck up --bg --nodes 3 --etcd-port 2379
+        raftdeck down
+        printf '\n[keys]\ntoken_ttl_s = 2\n' >>"$work/cluster/cluster.toml"
+        raftdeck up --bg
+        raftdeck transfer n1 || true # It may lead already.
+        etcdctl user add root:rootpwd
+        etcdctl user grant-role root root
+        cargo test --quiet --test client || failed=1
+        stop
         ;;
     *)
         echo "unknown suite: $suite" >&2

@@ -98,17 +98,19 @@ impl Default for JobSettings {
     }
 }
 
-/// How long the versions of keys are kept.
+/// Settings of the coordination store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct KeySettings {
     /// So many changes can still be read and watched; when there are twice as many, the older ones are compacted.
     pub keep_changes: u64,
+    /// A token of etcd's Auth service expires when it was not used for so long.
+    pub token_ttl_s: u32,
 }
 
 impl Default for KeySettings {
     fn default() -> Self {
-        KeySettings { keep_changes: 100_000 }
+        KeySettings { keep_changes: 100_000, token_ttl_s: 300 }
     }
 }
 

@@ -810,6 +810,9 @@ pub struct KeysRequest {
 pub struct KeysReply {
     #[prost(bytes = "bytes", tag = "1")]
     pub reply: ::prost::bytes::Bytes,
+    /// the last log index that the leader had applied when it replied
+    #[prost(uint64, tag = "2")]
+    pub applied: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenSessionRequest {}
@@ -5124,7 +5127,7 @@ pub struct OperatorRequest {
     pub principal: ::prost::alloc::string::String,
     #[prost(
         oneof = "operator_request::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28"
     )]
     pub request: ::core::option::Option<operator_request::Request>,
 }
@@ -5180,7 +5183,23 @@ pub mod operator_request {
         ChangeJob(super::ChangeJobRequest),
         #[prost(message, tag = "27")]
         Quiet(super::QuietRequest),
+        #[prost(message, tag = "28")]
+        Etcd(super::EtcdCall),
     }
+}
+/// An administrative call of etcd's API.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EtcdCall {
+    #[prost(string, tag = "1")]
+    pub method: ::prost::alloc::string::String,
+    /// names of users, roles and alarms; never a password
+    #[prost(string, repeated, tag = "2")]
+    pub arguments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the user of etcd's Auth service that called, if any
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

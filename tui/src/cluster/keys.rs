@@ -1,20 +1,29 @@
 //! A client for the keys of a cluster. Every node serves them, so it asks the next one when a node does not answer.
+//!
+//! After `etcdctl auth enable`, it logs in as etcdctl does: with `ETCDCTL_USER=NAME:PASSWORD`.
 
 use std::{
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use raftdeck_shared::{
     client::{Channel, describe, never_sent},
     etcd::etcdserverpb::{
-        LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest, RangeResponse, WatchCreateRequest,
-        WatchRequest, WatchResponse, kv_client::KvClient, lease_client::LeaseClient, watch_client::WatchClient,
-        watch_request::RequestUnion,
+        AuthPasswordRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest, RangeResponse,
+        WatchCreateRequest, WatchRequest, WatchResponse, auth_client::AuthClient, kv_client::KvClient,
+        lease_client::LeaseClient, watch_client::WatchClient, watch_request::RequestUnion,
     },
 };
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Response, Status, Streaming};
+use tonic::{
+    Code, Request, Response, Status, Streaming,
+    metadata::AsciiMetadataValue,
+    service::{Interceptor, interceptor::InterceptedService},
+};
 
 use super::{CALL_WITHIN, Target};
 use crate::failure::Failure;
@@ -29,28 +38,61 @@ pub struct Keys {
     nodes: Vec<Channel>,
     /// The node that answered last.
     at: AtomicUsize,
+    login: Login,
+}
+
+/// Adds the token of the last login to each call.
+#[derive(Clone, Debug, Default)]
+pub struct Login(Arc<Mutex<Option<AsciiMetadataValue>>>);
+
+impl Interceptor for Login {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(token) = self.0.lock().expect("no holder panics").clone() {
+            request.metadata_mut().insert("token", token);
+        }
+        Ok(request)
+    }
+}
+
+impl Login {
+    async fn renew(&self, node: Channel) -> Result<(), Failure> {
+        let user = std::env::var("ETCDCTL_USER").unwrap_or_default();
+        let missing = || "the keys of this cluster need a user: set ETCDCTL_USER=NAME:PASSWORD".to_owned();
+        let (name, password) = user.split_once(':').ok_or_else(missing)?;
+        let request = AuthPasswordRequest { name: name.into(), password: password.into() };
+        let token = AuthClient::new(node).authenticate(request).await?.into_inner().token;
+        *self.0.lock().expect("no holder panics") = token.parse().ok();
+        Ok(())
+    }
 }
 
 impl Keys {
     pub fn of(target: &Target) -> Result<Keys, Failure> {
         let nodes = target.addresses().map(|address| target.credentials.channel(&address)).collect::<Result<_, _>>()?;
-        Ok(Keys { nodes, at: AtomicUsize::new(0) })
+        Ok(Keys { nodes, at: AtomicUsize::new(0), login: Login::default() })
     }
 
     /// Makes a call, and makes it again on the next node if it certainly had no effect.
-    pub async fn call<T, F>(&self, call: impl Fn(Channel) -> F) -> Result<T, Failure>
+    pub async fn call<T, F>(&self, call: impl Fn(InterceptedService<Channel, Login>) -> F) -> Result<T, Failure>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let started = Instant::now();
         loop {
             let at = self.at.load(Ordering::Relaxed) % self.nodes.len();
-            let answer = timeout(NODE_WITHIN, call(self.nodes[at].clone())).await;
+            let answer =
+                timeout(NODE_WITHIN, call(InterceptedService::new(self.nodes[at].clone(), self.login.clone()))).await;
             let status = match answer {
                 Ok(Ok(reply)) => return Ok(reply.into_inner()),
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded(format!("no reply within {} s", NODE_WITHIN.as_secs())),
             };
+            let needs_login =
+                matches!(status.message(), "etcdserver: user name is empty" | "etcdserver: invalid auth token");
+            if needs_login && started.elapsed() < CALL_WITHIN {
+                self.login.renew(self.nodes[at].clone()).await?;
+                continue;
+            }
             self.at.store(at + 1, Ordering::Relaxed);
             let had_no_effect =
                 never_sent(&status) || (status.code() == Code::Unavailable && status.message().ends_with("no leader"));
@@ -67,6 +109,14 @@ impl Keys {
 
     /// Begins to watch. The stream breaks with its node.
     pub async fn watch(&self, request: WatchCreateRequest) -> Result<Streaming<WatchResponse>, Failure> {
+        // A stream reports a missing login too late to repeat the call, so a read finds out first.
+        self.range(RangeRequest {
+            key: request.key.clone(),
+            count_only: true,
+            serializable: true,
+            ..Default::default()
+        })
+        .await?;
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(request)) };
         self.call(async |node| WatchClient::new(node).watch(tokio_stream::iter([request.clone()])).await).await
     }

@@ -9,10 +9,10 @@ use raftdeck_shared::{
     client::{Channel, channel},
     etcd::{
         etcdserverpb::{
-            Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest,
-            RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse, compare::TargetUnion,
-            kv_client::KvClient, lease_client::LeaseClient, request_op::Request, watch_client::WatchClient,
-            watch_request::RequestUnion,
+            AuthPasswordRequest, AuthRoleRequest, Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest,
+            LeaseKeepAliveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
+            WatchResponse, auth_client::AuthClient, compare::TargetUnion, kv_client::KvClient,
+            lease_client::LeaseClient, request_op::Request, watch_client::WatchClient, watch_request::RequestUnion,
         },
         v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient},
     },
@@ -187,6 +187,55 @@ async fn the_gateway_speaks_json() {
     assert_eq!(kept["result"]["ID"], "7", "{kept}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_enforces_the_roles_of_a_token() {
+    let cluster = Cluster::with_etcd(3);
+    for (call, body) in [
+        ("user/add", json!({ "name": "root", "password": "r" })),
+        ("user/grant", json!({ "user": "root", "role": "root" })),
+        ("user/add", json!({ "name": "ann", "password": "hunter2" })),
+        ("role/add", json!({ "name": "app" })),
+        ("role/grant", json!({ "name": "app", "perm": { "permType": "READWRITE", "key": "YQ==" } })),
+        ("user/grant", json!({ "user": "ann", "role": "app" })),
+        ("enable", json!({})),
+    ] {
+        let (status, reply) = http(&cluster, 0, &format!("POST /v3/auth/{call}"), &body.to_string()).await;
+        assert!(status.ends_with("200 OK"), "{call}: {reply}");
+    }
+    let log_in = async |name: &str, password: &str| {
+        let request = AuthPasswordRequest { name: name.into(), password: password.into() };
+        AuthClient::new(connect(&cluster, 1)).authenticate(request).await.map(|reply| reply.into_inner().token)
+    };
+    assert_eq!(log_in("ann", "wrong").await.unwrap_err().code(), Code::InvalidArgument);
+    let (root, ann) = (log_in("root", "r").await.unwrap(), log_in("ann", "hunter2").await.unwrap());
+    for node in 0..3 {
+        let mut keys = KvClient::new(connect(&cluster, node));
+        keys.put(with_token(&ann, put("a", "1"))).await.unwrap();
+        assert_eq!(keys.range(with_token(&ann, read("b"))).await.unwrap_err().code(), Code::PermissionDenied);
+        assert_eq!(keys.range(with_token("guess", read("a"))).await.unwrap_err().code(), Code::Unauthenticated);
+        assert_eq!(keys.range(read("a")).await.unwrap_err().message(), "etcdserver: user name is empty");
+    }
+
+    let create = RequestUnion::CreateRequest(WatchCreateRequest { key: "a".into(), ..Default::default() });
+    let requests = with_token(&ann, tokio_stream::iter([WatchRequest { request_union: Some(create) }]));
+    let mut watch = WatchClient::new(connect(&cluster, 2)).watch(requests).await.unwrap().into_inner();
+    assert!(!watch.message().await.unwrap().unwrap().canceled);
+    let role = with_token(&root, AuthRoleRequest { role: "app".into() });
+    AuthClient::new(connect(&cluster, 0)).role_delete(role).await.unwrap();
+    KvClient::new(connect(&cluster, 0)).put(with_token(&root, put("a", "secret"))).await.unwrap();
+    let last = watch.message().await.unwrap().unwrap();
+    assert!(last.canceled && last.events.is_empty(), "a watch ends with its permission: {last:?}");
+
+    assert!(cluster.call(&["keys", "get", "a"]).err.contains("set ETCDCTL_USER"));
+    assert!(!cluster.until("audit", "RoleDelete(app) as root").await.contains("hunter2"));
+}
+
+fn with_token<T>(token: &str, message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert("token", token.parse().unwrap());
+    request
+}
+
 fn etcdctl(cluster: &Cluster, arguments: &[&str]) -> CallOutput {
     let endpoints: Vec<String> = (0..cluster.file.nodes.len()).map(|node| address(cluster, node)).collect();
     let mut command = Command::new("etcdctl");
@@ -209,6 +258,11 @@ async fn etcdctl_works() {
     assert_eq!(say(&["put", "greeting", "hello"]), "OK\n");
     assert_eq!(say(&["get", "--prefix", "greet"]), "greeting\nhello\n");
     assert_eq!(say(&["lock", "l", "echo", "held"]), "held\n");
+    let snapshot = cluster.path("keys.db").display().to_string();
+    let saved =
+        Command::new("etcdctl").args(["--endpoints", &address(&cluster, 0), "snapshot", "save", &snapshot]).output();
+    assert!(saved.as_ref().unwrap().status.success(), "{saved:?}");
+    say(&["snapshot", "restore", &snapshot, "--data-dir", &cluster.path("restored").display().to_string()]);
     assert_eq!(say(&["del", "greeting"]), "1\n");
     assert_eq!(say(&["member", "list"]).lines().count(), 3);
     assert!(say(&["endpoint", "status", "--write-out", "json"]).contains("\"version\":\"3.5."));

@@ -2,6 +2,7 @@
 
 mod model;
 mod random;
+mod restrictions;
 mod rules;
 
 use raftdeck_machine::{At, Key, TableChanges};

@@ -57,7 +57,7 @@ impl Model {
                 }),
             }),
             Op::Leases => Ok(Outcome::Leases(self.leases.keys().copied().collect())),
-            Op::Lease { .. } => unreachable!("not among the random operations"),
+            _ => unreachable!("not among the random operations"),
         };
         Reply { revision: self.revision(), outcome }
     }

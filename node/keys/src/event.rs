@@ -1,0 +1,52 @@
+//! Changes of keys, as watchers receive them.
+
+use crate::{KeyValue, Span};
+
+/// A batch of events ends at the first revision after it has this size.
+const BATCH_BYTES: u64 = 1 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    pub change: KeyValue,
+    /// The key before this change, if it existed.
+    pub previous: Option<KeyValue>,
+}
+
+/// The events of consecutive revisions. A revision is never split.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Events {
+    pub events: Vec<Event>,
+    /// The first revision after them.
+    pub next: i64,
+}
+
+impl Event {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.change.bytes() + self.previous.as_ref().map_or(0, KeyValue::bytes)
+    }
+}
+
+impl Events {
+    /// Collects the events of `span` from about `limit` changes. Each change comes with a function that makes its event, and `end`
+    /// is the first revision after all changes.
+    pub(crate) fn collect<'a>(
+        changes: impl Iterator<Item = (&'a KeyValue, impl FnOnce() -> Event)>,
+        span: &Span,
+        limit: usize,
+        end: i64,
+    ) -> Events {
+        let (mut events, mut bytes, mut revision) = (Vec::new(), 0, 0);
+        for (seen, (change, make_event)) in changes.enumerate() {
+            if (seen >= limit || bytes >= BATCH_BYTES) && change.modified != revision {
+                return Events { events, next: change.modified };
+            }
+            revision = change.modified;
+            if span.contains(&change.key) {
+                let event = make_event();
+                bytes += event.bytes();
+                events.push(event);
+            }
+        }
+        Events { events, next: end }
+    }
+}

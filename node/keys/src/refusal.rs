@@ -1,0 +1,73 @@
+//! The errors of the store. New ones are added at the end, because sessions keep them by number.
+
+use serde::{Deserialize, Serialize};
+
+use crate::limits::AUTH_BYTES_MAX;
+
+/// Why an operation did nothing. Clients of etcd recognise these texts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Refusal {
+    #[error("etcdserver: mvcc: required revision has been compacted")]
+    Compacted,
+    #[error("etcdserver: mvcc: required revision is a future revision")]
+    FutureRevision,
+    /// A put keeps the value or the lease of a key that does not exist.
+    #[error("etcdserver: key not found")]
+    NoKey,
+    #[error("etcdserver: requested lease not found")]
+    NoLease,
+    #[error("etcdserver: lease already exists")]
+    LeaseExists,
+    #[error("etcdserver: key is not provided")]
+    EmptyKey,
+    /// A put keeps the value, and has one.
+    #[error("etcdserver: value is provided")]
+    HasValue,
+    #[error("etcdserver: lease is provided")]
+    HasLease,
+    #[error("etcdserver: too many operations in txn request")]
+    TooManyActions,
+    #[error("etcdserver: duplicate key given in txn request")]
+    DuplicateKey,
+    #[error("etcdserver: too large lease TTL")]
+    LeaseTooLong,
+    /// The store or a disk is full.
+    #[error("etcdserver: mvcc: database space exceeded")]
+    NoSpace,
+    #[error("etcdserver: corrupt cluster")]
+    Corrupt,
+    #[error("etcdserver: permission denied")]
+    Denied,
+    #[error("etcdserver: invalid auth token")]
+    InvalidToken,
+    #[error("etcdserver: authentication failed, invalid user ID or password")]
+    WrongPassword,
+    #[error("etcdserver: authentication is not enabled")]
+    AuthNotEnabled,
+    #[error("etcdserver: user name is empty")]
+    EmptyUser,
+    #[error("etcdserver: user name not found")]
+    NoUser,
+    #[error("etcdserver: user name already exists")]
+    UserExists,
+    #[error("etcdserver: role name is empty")]
+    EmptyRole,
+    #[error("etcdserver: role name not found")]
+    NoRole,
+    #[error("etcdserver: role name already exists")]
+    RoleExists,
+    #[error("etcdserver: role is not granted to the user")]
+    RoleNotGranted,
+    #[error("etcdserver: permission not given")]
+    NoPermissionGiven,
+    #[error("etcdserver: permission is not granted to the role")]
+    PermissionNotGranted,
+    #[error("etcdserver: root user does not exist")]
+    NoRootUser,
+    #[error("etcdserver: root user does not have root role")]
+    NoRootRole,
+    #[error("etcdserver: invalid auth management")]
+    RootIsNeeded,
+    #[error("users and roles would exceed their limit of {} KB", AUTH_BYTES_MAX >> 10)]
+    AuthTooLarge,
+}

@@ -1,0 +1,180 @@
+//! The watches of one node. They are not replicated.
+//!
+//! New changes are read from the store once for all watches, into a bounded buffer. A watch is only a position: it takes its events
+//! when its client can receive them, from the buffer or, if it is far behind, from the history. So a slow client costs no memory
+//! and loses no event.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+
+use crate::{Event, Events, Keys, Span};
+
+/// What a client wants to receive.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Interest {
+    pub span: Span,
+    pub skips_puts: bool,
+    pub skips_deletes: bool,
+    /// Each event has the previous value of its key.
+    pub with_previous: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WatchId(u64);
+
+/// The result of [`Watches::take`].
+#[derive(Debug)]
+pub enum Taken {
+    /// The watch is up to date. It is woken when that changes.
+    Nothing,
+    /// The watch has advanced, perhaps without an event.
+    Some(Events),
+    /// The buffer no longer has the next events: call [`Watches::take_from_history`].
+    TooOld,
+}
+
+/// The watches of a node. A `W` wakes the client of a watch.
+#[derive(Debug)]
+pub struct Watches<W> {
+    /// All events of the revisions `start..next`.
+    buffer: VecDeque<Event>,
+    start: i64,
+    /// 0 until the first [`Watches::advance`].
+    next: i64,
+    bytes: u64,
+    bytes_max: u64,
+    last_id: u64,
+    watches: BTreeMap<WatchId, Watch<W>>,
+    of_key: BTreeMap<Bytes, BTreeSet<WatchId>>,
+    of_range: BTreeSet<WatchId>,
+}
+
+#[derive(Debug)]
+struct Watch<W> {
+    interest: Interest,
+    /// The client needs no event before this revision.
+    next: i64,
+    /// There may be events for it.
+    is_behind: bool,
+    waker: W,
+}
+
+impl<W> Watches<W> {
+    /// Creates an empty set whose buffer holds `bytes_max`.
+    pub fn new(bytes_max: u64) -> Self {
+        let (buffer, watches, of_key, of_range) = Default::default();
+        Self { buffer, start: 0, next: 0, bytes: 0, bytes_max, last_id: 0, watches, of_key, of_range }
+    }
+
+    /// The range of each watch.
+    pub fn spans(&self) -> impl ExactSizeIterator<Item = &Span> {
+        self.watches.values().map(|watch| &watch.interest.span)
+    }
+
+    /// Adds a watch that starts at a revision. Its client must take events until there are none.
+    pub fn add(&mut self, interest: Interest, start: i64, waker: W) -> WatchId {
+        self.last_id += 1;
+        let id = WatchId(self.last_id);
+        match interest.span.single() {
+            Some(key) => self.of_key.entry(key.clone()).or_default().insert(id),
+            None => self.of_range.insert(id),
+        };
+        self.watches.insert(id, Watch { interest, next: start, is_behind: start < self.next, waker });
+        id
+    }
+
+    pub fn remove(&mut self, id: WatchId) {
+        let Some(watch) = self.watches.remove(&id) else { return };
+        self.of_range.remove(&id);
+        if let Some(key) = watch.interest.span.single()
+            && let Some(ids) = self.of_key.get_mut(key)
+        {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.of_key.remove(key);
+            }
+        }
+    }
+
+    /// Reads about `limit` new changes, and wakes the watches of their keys. Returns the first revision that is not read yet.
+    pub fn advance(&mut self, keys: &Keys, limit: usize, mut wake: impl FnMut(&W)) -> i64 {
+        let is_needed = self.next > 0 && !self.watches.is_empty();
+        match is_needed.then(|| keys.events(&Span::prefix(""), self.next, limit)) {
+            Some(Ok(Events { events, next })) => {
+                events.into_iter().for_each(|event| self.push(event, &mut wake));
+                self.next = next;
+            }
+            // The buffer starts anew. Watches that need the skipped changes go to the history, and learn there of a compaction.
+            None | Some(Err(_)) => {
+                self.buffer.clear();
+                (self.start, self.next, self.bytes) = (keys.revision() + 1, keys.revision() + 1, 0);
+                for watch in self.watches.values_mut().filter(|watch| watch.next < self.next) {
+                    watch.is_behind = true;
+                    wake(&watch.waker);
+                }
+            }
+        }
+        self.next
+    }
+
+    fn push(&mut self, event: Event, wake: &mut impl FnMut(&W)) {
+        let (key, revision) = (&event.change.key, event.change.modified);
+        for id in self.of_key.get(key).into_iter().flatten().chain(&self.of_range) {
+            let Some(watch) = self.watches.get_mut(id) else { continue };
+            if !watch.is_behind && watch.next <= revision && watch.interest.span.contains(key) {
+                (watch.is_behind, watch.next) = (true, revision);
+                wake(&watch.waker);
+            }
+        }
+        self.bytes += event.bytes();
+        self.buffer.push_back(event);
+        while self.bytes > self.bytes_max
+            && let Some(oldest) = self.buffer.pop_front()
+        {
+            self.bytes -= oldest.bytes();
+            self.start = oldest.change.modified + 1;
+        }
+    }
+
+    /// Takes the next events of a watch from about `limit` changes in the buffer.
+    pub fn take(&mut self, id: WatchId, limit: usize) -> Taken {
+        let Some(watch) = self.watches.get_mut(&id).filter(|watch| watch.is_behind) else { return Taken::Nothing };
+        if watch.next < self.start {
+            return Taken::TooOld;
+        }
+        let first = self.buffer.partition_point(|event| event.change.modified < watch.next);
+        let changes = self.buffer.range(first..).map(|event| (&event.change, || event.clone()));
+        let events = Events::collect(changes, &watch.interest.span, limit, self.next);
+        Taken::Some(watch.deliver(events, self.next))
+    }
+
+    /// Like [`Watches::take`], from the history.
+    ///
+    /// # Errors
+    /// The revision of the compaction that has removed the next events.
+    pub fn take_from_history(&mut self, id: WatchId, keys: &Keys, limit: usize) -> Result<Events, i64> {
+        let Some(watch) = self.watches.get_mut(&id) else { return Ok(Events::default()) };
+        let events = keys.events(&watch.interest.span, watch.next, limit)?;
+        Ok(watch.deliver(events, self.next))
+    }
+
+    /// Returns the revision up to which a watch has taken all its events; `None` while it is behind or ahead of the buffer.
+    pub fn progress(&self, id: WatchId) -> Option<i64> {
+        let watch = self.watches.get(&id)?;
+        (!watch.is_behind && watch.next <= self.next).then_some(self.next - 1)
+    }
+}
+
+impl<W> Watch<W> {
+    /// Moves the watch past these events, and returns what its client wants of them.
+    fn deliver(&mut self, mut batch: Events, buffer_end: i64) -> Events {
+        (self.next, self.is_behind) = (batch.next, batch.next < buffer_end);
+        let Interest { skips_puts, skips_deletes, with_previous, .. } = self.interest;
+        batch.events.retain(|event| if event.change.is_deleted() { !skips_deletes } else { !skips_puts });
+        if !with_previous {
+            batch.events.iter_mut().for_each(|event| event.previous = None);
+        }
+        batch
+    }
+}

@@ -1,0 +1,170 @@
+//! The Auth service: users and roles. The rules are in `raftdeck_keys::Auth`.
+
+use std::sync::atomic::Ordering;
+
+use raftdeck_keys::{Access, Auth, AuthChange, Op, Refusal, Span};
+use raftdeck_shared::etcd::etcdserverpb::{self as pb, auth_server, permission::Type};
+use tonic::{Request, Response, Status};
+
+use super::{errors::refused, store::Store};
+use crate::access::Caller;
+
+type Answer<T = pb::AuthResponse> = Result<Response<T>, Status>;
+
+impl Store {
+    /// Makes the change that a request asks for, and records it in the audit log.
+    async fn change<T>(&self, request: Request<T>, change: impl FnOnce(T) -> AuthChange) -> Answer {
+        let (store, caller) = (self.enter(&request).await?, Caller::of(&request));
+        let change = change(request.into_inner());
+        let (method, names) = audited(&change);
+        let reply = store.run(Op::Auth(change)).await;
+        store.audit(&caller, method, names, &reply);
+        Ok(Response::new(pb::AuthResponse { header: self.header(reply?.revision) }))
+    }
+
+    /// Returns the current users and roles to root, or to a user for whom `is_own` holds.
+    async fn read<T>(&self, request: &Request<T>, is_own: impl FnOnce(&Auth, &str) -> bool) -> Result<Auth, Status> {
+        self.catch_up().await?;
+        let store = self.enter(request).await?;
+        let auth = self.handle().key_auth().clone();
+        if !store.sender.name().is_some_and(|name| is_own(&auth, name)) {
+            store.check(|rights| rights.check_root())?;
+        }
+        Ok(auth)
+    }
+}
+
+/// Returns the call that makes a change, and the names in it.
+fn audited(change: &AuthChange) -> (&'static str, Vec<String>) {
+    let (method, names) = match change {
+        AuthChange::Enable => ("AuthEnable", vec![]),
+        AuthChange::Disable => ("AuthDisable", vec![]),
+        AuthChange::AddUser { user, .. } => ("UserAdd", vec![user]),
+        AuthChange::DeleteUser { user } => ("UserDelete", vec![user]),
+        AuthChange::SetPassword { user, .. } => ("UserChangePassword", vec![user]),
+        AuthChange::GrantRole { user, role } => ("UserGrantRole", vec![user, role]),
+        AuthChange::RevokeRole { user, role } => ("UserRevokeRole", vec![user, role]),
+        AuthChange::AddRole { role } => ("RoleAdd", vec![role]),
+        AuthChange::DeleteRole { role } => ("RoleDelete", vec![role]),
+        AuthChange::GrantPermission { role, .. } => ("RoleGrantPermission", vec![role]),
+        AuthChange::RevokePermission { role, .. } => ("RoleRevokePermission", vec![role]),
+    };
+    (method, names.into_iter().map(|name| name.escape_debug().take(200).collect()).collect())
+}
+
+#[tonic::async_trait]
+impl auth_server::Auth for Store {
+    async fn auth_enable(&self, request: Request<pb::AuthRequest>) -> Answer {
+        self.change(request, |_| AuthChange::Enable).await
+    }
+
+    async fn auth_disable(&self, request: Request<pb::AuthRequest>) -> Answer {
+        self.change(request, |_| AuthChange::Disable).await
+    }
+
+    async fn auth_status(&self, request: Request<pb::AuthRequest>) -> Answer<pb::AuthStatusResponse> {
+        let Auth { is_enabled: enabled, revision: auth_revision, .. } = self.read(&request, |_, _| true).await?;
+        Ok(Response::new(pb::AuthStatusResponse { header: self.header(self.revision()), enabled, auth_revision }))
+    }
+
+    async fn authenticate(&self, request: Request<pb::AuthPasswordRequest>) -> Answer<pb::AuthenticateResponse> {
+        let pb::AuthPasswordRequest { name, password } = request.into_inner();
+        self.catch_up().await?;
+        if !self.handle().key_auth().is_enabled {
+            return Err(refused(Refusal::AuthNotEnabled));
+        }
+        let stored = self.handle().key_auth().users.get(&name).and_then(|user| user.password);
+        let token = self.logins.log_in(&name, password, stored).await?;
+        let counts = &self.view.observer.counts;
+        let count = if token.is_some() { &counts.logins } else { &counts.failed_logins };
+        count.fetch_add(1, Ordering::Relaxed);
+        let token = token.ok_or_else(|| refused(Refusal::WrongPassword))?;
+        Ok(Response::new(pb::AuthenticateResponse { header: self.header(self.revision()), token }))
+    }
+
+    async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Answer {
+        let pb::AuthUserAddRequest { password, options, .. } = request.get_ref();
+        let has_password = !password.is_empty() && !options.is_some_and(|options| options.no_password);
+        let password = if has_password { Some(self.logins.hash(password.clone()).await?) } else { None };
+        self.change(request, |add| AuthChange::AddUser { user: add.name, password }).await
+    }
+
+    async fn user_get(&self, request: Request<pb::AuthNameRequest>) -> Answer<pb::AuthRolesResponse> {
+        let name = &request.get_ref().name;
+        let user = self.read(&request, |_, sender| sender == name).await?.users.remove(name);
+        let roles = Vec::from_iter(user.ok_or_else(|| refused(Refusal::NoUser))?.roles);
+        Ok(Response::new(pb::AuthRolesResponse { header: self.header(self.revision()), roles }))
+    }
+
+    async fn user_list(&self, request: Request<pb::AuthRequest>) -> Answer<pb::AuthUsersResponse> {
+        let users = self.read(&request, |_, _| false).await?.users.into_keys().collect();
+        Ok(Response::new(pb::AuthUsersResponse { header: self.header(self.revision()), users }))
+    }
+
+    async fn user_delete(&self, request: Request<pb::AuthNameRequest>) -> Answer {
+        self.change(request, |user| AuthChange::DeleteUser { user: user.name }).await
+    }
+
+    async fn user_change_password(&self, request: Request<pb::AuthPasswordRequest>) -> Answer {
+        if request.get_ref().password.is_empty() {
+            return Err(Status::invalid_argument("expected a password, got an empty one"));
+        }
+        let password = self.logins.hash(request.get_ref().password.clone()).await?;
+        self.change(request, |user| AuthChange::SetPassword { user: user.name, password }).await
+    }
+
+    async fn user_grant_role(&self, request: Request<pb::AuthUserGrantRoleRequest>) -> Answer {
+        self.change(request, |grant| AuthChange::GrantRole { user: grant.user, role: grant.role }).await
+    }
+
+    async fn user_revoke_role(&self, request: Request<pb::AuthUserRevokeRoleRequest>) -> Answer {
+        self.change(request, |revoke| AuthChange::RevokeRole { user: revoke.name, role: revoke.role }).await
+    }
+
+    async fn role_add(&self, request: Request<pb::AuthNameRequest>) -> Answer {
+        self.change(request, |role| AuthChange::AddRole { role: role.name }).await
+    }
+
+    async fn role_get(&self, request: Request<pb::AuthRoleRequest>) -> Answer<pb::AuthRoleGetResponse> {
+        let name = &request.get_ref().role;
+        let has_role = |auth: &Auth, sender: &str| auth.users.get(sender).is_some_and(|user| user.roles.contains(name));
+        let role = self.read(&request, has_role).await?.roles.remove(name).ok_or_else(|| refused(Refusal::NoRole))?;
+        let permissions = role.into_iter().map(|(span, access)| {
+            let kind = match access {
+                Access::Read => Type::Read,
+                Access::Write => Type::Write,
+                Access::ReadWrite => Type::Readwrite,
+            };
+            pb::Permission { perm_type: kind.into(), key: span.key, range_end: span.end }
+        });
+        Ok(Response::new(pb::AuthRoleGetResponse { header: self.header(self.revision()), perm: permissions.collect() }))
+    }
+
+    async fn role_list(&self, request: Request<pb::AuthRequest>) -> Answer<pb::AuthRolesResponse> {
+        let roles = self.read(&request, |_, _| false).await?.roles.into_keys().collect();
+        Ok(Response::new(pb::AuthRolesResponse { header: self.header(self.revision()), roles }))
+    }
+
+    async fn role_delete(&self, request: Request<pb::AuthRoleRequest>) -> Answer {
+        self.change(request, |delete| AuthChange::DeleteRole { role: delete.role }).await
+    }
+
+    async fn role_grant_permission(&self, request: Request<pb::AuthRoleGrantPermissionRequest>) -> Answer {
+        let permission = request.get_ref().perm.clone().ok_or_else(|| refused(Refusal::NoPermissionGiven))?;
+        let access = match Type::try_from(permission.perm_type).map_err(|_| refused(Refusal::NoPermissionGiven))? {
+            Type::Read => Access::Read,
+            Type::Write => Access::Write,
+            Type::Readwrite => Access::ReadWrite,
+        };
+        let span = Span { key: permission.key, end: permission.range_end };
+        self.change(request, |grant| AuthChange::GrantPermission { role: grant.name, span, access }).await
+    }
+
+    async fn role_revoke_permission(&self, request: Request<pb::AuthRoleRevokePermissionRequest>) -> Answer {
+        let revoke = |pb::AuthRoleRevokePermissionRequest { role, key, range_end }| AuthChange::RevokePermission {
+            role,
+            span: Span { key, end: range_end },
+        };
+        self.change(request, revoke).await
+    }
+}

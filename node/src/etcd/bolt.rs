@@ -1,0 +1,100 @@
+//! Writes a file in the format of bbolt, the database of etcd.
+//!
+//! The file is a sequence of pages: two copies of the metadata, a list of free pages, and B+ trees. Each bucket is a tree, and a
+//! last tree maps the names of buckets to their roots. All numbers are little-endian.
+
+const PAGE_BYTES: usize = 4096;
+
+/// The size of a file without buckets.
+pub(super) const EMPTY_BYTES: usize = 4 * PAGE_BYTES;
+
+/// The size of the header of a page, and of the header of each element.
+const HEADER_BYTES: usize = 16;
+
+/// Most elements in a node of a tree. A node takes as many pages as it needs.
+const ELEMENTS_MAX: usize = 32;
+
+const MAGIC: u32 = 0xED0C_DAED;
+const VERSION: u32 = 2;
+const FREELIST_PAGE: u64 = 2;
+
+// The kinds of pages.
+const BRANCH: u16 = 0x01;
+const LEAF: u16 = 0x02;
+const META: u16 = 0x04;
+const FREELIST: u16 = 0x10;
+
+/// A key with its value.
+pub(super) type Row = (Vec<u8>, Vec<u8>);
+
+/// Returns a file with these buckets.
+pub(super) fn file(buckets: Vec<(&str, Vec<Row>)>) -> Vec<u8> {
+    let mut file = vec![0; 2 * PAGE_BYTES];
+    add_page(&mut file, FREELIST, 0, &[]);
+    // A bucket is the page of its root, and a counter that etcd does not use.
+    let roots = buckets
+        .into_iter()
+        .map(|(name, rows)| (name.into(), [add_tree(&mut file, rows, false), 0].map(u64::to_le_bytes).concat()));
+    let roots = roots.collect();
+    let root = add_tree(&mut file, roots, true);
+    let (pages, mut metas) = ((file.len() / PAGE_BYTES) as u64, Vec::new());
+    for transaction in [0, 1] {
+        let mut meta = [MAGIC, VERSION, PAGE_BYTES as u32, 0].map(u32::to_le_bytes).concat();
+        meta.extend([root, 0, FREELIST_PAGE, pages, transaction].map(u64::to_le_bytes).concat());
+        meta.extend(fnv1a(&meta).to_le_bytes());
+        add_page(&mut metas, META, 0, &meta);
+    }
+    file[..metas.len()].copy_from_slice(&metas);
+    file
+}
+
+/// Appends a tree, level by level from its leaves, and returns the page of its root.
+fn add_tree(file: &mut Vec<u8>, mut rows: Vec<Row>, has_buckets: bool) -> u64 {
+    rows.sort();
+    let mut kind = LEAF;
+    while rows.len() > ELEMENTS_MAX {
+        // The nodes have about the same size, because a branch must not have a single child.
+        let count = rows.len().div_ceil(ELEMENTS_MAX);
+        let nodes = (0..count).map(|at| &rows[at * rows.len() / count..(at + 1) * rows.len() / count]);
+        rows = nodes
+            .map(|node| (node[0].0.clone(), add_node(file, kind, node, has_buckets).to_le_bytes().into()))
+            .collect();
+        kind = BRANCH;
+    }
+    add_node(file, kind, &rows, has_buckets)
+}
+
+/// Appends the headers of the elements, and then their data. In a branch, the value of a row is the page of a child.
+fn add_node(file: &mut Vec<u8>, kind: u16, rows: &[Row], has_buckets: bool) -> u64 {
+    let (mut headers, mut data) = (Vec::new(), Vec::new());
+    for (at, (key, value)) in rows.iter().enumerate() {
+        let offset_from_header = ((rows.len() - at) * HEADER_BYTES + data.len()) as u32;
+        data.extend(key);
+        if kind == LEAF {
+            let header = [has_buckets.into(), offset_from_header, key.len() as u32, value.len() as u32];
+            headers.extend(header.map(u32::to_le_bytes).concat());
+            data.extend(value);
+        } else {
+            headers.extend([offset_from_header, key.len() as u32].map(u32::to_le_bytes).concat());
+            headers.extend(value);
+        }
+    }
+    add_page(file, kind, rows.len() as u16, &[headers, data].concat())
+}
+
+/// Appends a page, and returns its number.
+fn add_page(file: &mut Vec<u8>, kind: u16, elements: u16, body: &[u8]) -> u64 {
+    let number = (file.len() / PAGE_BYTES) as u64;
+    let overflow_pages = (HEADER_BYTES + body.len()).div_ceil(PAGE_BYTES) as u32 - 1;
+    for part in
+        [&number.to_le_bytes()[..], &kind.to_le_bytes(), &elements.to_le_bytes(), &overflow_pages.to_le_bytes(), body]
+    {
+        file.extend(part);
+    }
+    file.resize(file.len().next_multiple_of(PAGE_BYTES), 0);
+    number
+}
+
+fn fnv1a(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+}
