@@ -355,6 +355,10 @@ impl Checks {
     pub(crate) fn committed(&self) -> Index {
         Index(self.committed.len() as u64)
     }
+
+    pub(crate) fn committed_entries(&self) -> &[Entry] {
+        &self.committed
+    }
 }
 
 /// The limit in the configuration of every node.

@@ -427,6 +427,16 @@ impl Cluster {
         self.checks.committed()
     }
 
+    /// All entries that were ever committed.
+    pub(crate) fn committed_entries(&self) -> &[raftdeck_raft::Entry] {
+        self.checks.committed_entries()
+    }
+
+    /// A number that changes with each start of a node.
+    pub(crate) fn starts(&self, id: NodeId) -> u64 {
+        self.nodes[&id].run
+    }
+
     /// The events since the last call, each with its time.
     pub fn take_events(&mut self) -> Vec<(u64, ClusterEvent)> {
         self.look();

@@ -19,6 +19,7 @@
 //! | `swarm` | runs a seed: random faults, then a healed majority, then recovery |
 //! | `parallel` | runs many seeds on all cores |
 //! | `plan`, `inject`, `workload`, `operator` | the faults of a seed; what clients and an operator do meanwhile |
+//! | `watchers` | clients that write and watch keys, and the laws of watches |
 //! | `shrink` | reduces a failing seed to the faults that it needs |
 //! | `event`, `words` | what happened, and its line in a transcript |
 //! | `cluster/watch`, `show`, `action` | runs for an observer, such as the console |
@@ -51,6 +52,7 @@ mod token;
 mod value;
 pub mod vfs;
 mod violation;
+mod watchers;
 mod words;
 mod workload;
 mod world;

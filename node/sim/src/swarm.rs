@@ -32,6 +32,7 @@ use crate::{
     operator::Operator,
     plan::{Kind, Plan},
     violation::Violation,
+    watchers::Watchers,
     words,
     workload::Workload,
 };
@@ -137,6 +138,7 @@ struct Run<'a> {
     cluster: Cluster,
     workload: Workload,
     operator: Option<Operator>,
+    watchers: Option<Watchers>,
     counts: Counts,
     transcript: Vec<String>,
 }
@@ -162,14 +164,16 @@ impl Run<'_> {
         let schedule = StdRng::seed_from_u64(rng.random());
         let (counts, transcript) = (Counts::default(), Vec::new());
         let workload = Workload::new(plan.kinds.contains(&Kind::ClockJump));
-        let operator = Operator::of(seed);
-        Ok(Run { seed, options, rng, schedule, plan, cluster, workload, operator, counts, transcript })
+        let (operator, watchers) = (Operator::of(seed), Watchers::of(seed));
+        Ok(Run { seed, options, rng, schedule, plan, cluster, workload, operator, watchers, counts, transcript })
     }
 
     fn phases(&mut self) -> Result<(), Violation> {
         self.live()?;
         let content = self.majority()?;
-        self.rest(content)
+        self.rest(content)?;
+        let members = Vec::from_iter(self.members());
+        self.watchers.as_mut().map_or(Ok(()), |watchers| watchers.finish(&self.cluster, &members))
     }
 
     fn count(&mut self) {
@@ -177,6 +181,7 @@ impl Run<'_> {
         self.counts.events = self.cluster.events();
         self.counts.jobs = self.cluster.acknowledged().len() as u64;
         self.counts.faults.extend(self.cluster.message_faults());
+        self.counts.reached.extend(self.watchers.iter().flat_map(|watchers| &watchers.reached));
         self.counts.reached.insert("snapshot-lost", self.cluster.snapshots_lost());
     }
 
@@ -191,6 +196,9 @@ impl Run<'_> {
             if self.cluster.now_us() >= next_request {
                 self.workload.ask(&mut self.cluster, &mut self.rng)?;
                 next_request = self.cluster.now_us() + self.rng.random_range(1_000..100_000);
+            }
+            if let Some(watchers) = &mut self.watchers {
+                watchers.step(&mut self.cluster)?;
             }
             if let Some(operator) = &mut self.operator {
                 operator.ask(&mut self.cluster)?;

@@ -88,6 +88,9 @@ pub enum Violation {
     /// A time of a schedule is neither in its history nor missed.
     #[error("the schedule of each second has no time {time_ms} on {node}, the next is {next_ms}")]
     TimeLost { node: NodeId, time_ms: u64, next_ms: u64 },
+    /// One of the nine laws in `watchers/laws.rs`.
+    #[error("a watch at revision {revision} broke the law \"{law}\": {evidence}")]
+    Watch { law: &'static str, revision: i64, evidence: String },
     /// A node that has no vote leads.
     #[error("{leader} leads {term}, but is not a voter in its own membership")]
     LeaderWithoutVote { leader: NodeId, term: Term },

@@ -62,3 +62,16 @@ fn seeds_that_found_a_bug_pass() {
         assert_eq!(outcome.violation, None, "raftdeck sim --seeds {seed}..{seed} --seconds {seconds}");
     }
 }
+
+#[test]
+fn watches_hold_their_laws() {
+    let options = SwarmOptions { seconds: 20, nodes: None, only: None, transcript: false };
+    let outcomes: Vec<_> = (5..100).step_by(10).map(|seed| run_seed(seed, &options)).collect();
+    for outcome in &outcomes {
+        assert_eq!(outcome.violation, None, "raftdeck sim --seed {} --seconds 20", outcome.seed);
+    }
+    for what in ["watch-from-buffer", "watch-from-history", "watch-progress", "watch-resumed", "watch-compacted"] {
+        let times: u64 = outcomes.iter().filter_map(|outcome| outcome.counts.reached.get(what)).sum();
+        assert!(times > 10, "expected more than 10 of {what}, got {times}");
+    }
+}

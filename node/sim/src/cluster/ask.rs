@@ -57,6 +57,11 @@ impl Cluster {
         self.ask(node, |ticket| Input::Wait(ticket, op.into(), call, ticks))
     }
 
+    /// Sends an operation on keys.
+    pub(crate) fn request_keys(&mut self, node: NodeId, op: raftdeck_keys::Op) -> Result<Ticket, Violation> {
+        self.ask(node, |ticket| Input::Request(ticket, op.into(), None))
+    }
+
     fn ask(&mut self, node: NodeId, input: impl FnOnce(Ticket) -> Input) -> Result<Ticket, Violation> {
         let ticket = self.next_ticket();
         match self.nodes.get_mut(&node).and_then(|n| n.up.as_mut()) {

@@ -58,10 +58,13 @@ impl Cluster {
             self.events.push((self.now_us, ClusterEvent::Observed(id, event)));
         }
         for (ticket, reply) in replies {
-            let reply = reply.map(Applied::of_jobs);
             if let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) {
                 up.tickets.remove(&ticket);
             }
+            if reply.as_ref().is_ok_and(|applied| matches!(applied.reply, raftdeck_node::group::Reply::Keys(_))) {
+                continue;
+            }
+            let reply = reply.map(Applied::of_jobs);
             self.check_reply(&reply)?;
             self.happened(ClusterEvent::Answered(ticket, Some(reply)));
         }

@@ -1,0 +1,106 @@
+//! The nine laws of watches.
+//!
+//! | law | a watcher receives |
+//! |---|---|
+//! | ordered | events in the order of their revisions |
+//! | unique | no event twice |
+//! | atomic | all events of a revision in one response |
+//! | reliable | every event, unless it is told of a compaction |
+//! | resumable | first the event at or after the revision that it starts at |
+//! | bookmarkable | a progress report only after all events up to its revision |
+//! | previous value | the value before each change, if it asked for it |
+//! | create flag | the right version and creation revision |
+//! | filter | only the keys and kinds of events that it asked for |
+
+use raftdeck_keys::{Event, Interest};
+
+use super::truth::Truth;
+use crate::violation::Violation;
+
+/// What one watcher has received, over all its streams.
+pub(super) struct Received {
+    pub(super) interest: Interest,
+    /// It has all events before this revision.
+    next: i64,
+    /// Its stream has had no event yet.
+    has_resumed: bool,
+}
+
+impl Received {
+    pub(super) fn new(interest: Interest, start: i64) -> Received {
+        Received { interest, next: start, has_resumed: true }
+    }
+
+    /// Returns the revision at which a new stream starts.
+    pub(super) fn resume(&mut self) -> i64 {
+        self.has_resumed = true;
+        self.next
+    }
+
+    /// Checks a response: it must be the next events that are due, up to the end of a revision.
+    pub(super) fn events(&mut self, events: &[Event], truth: &Truth) -> Result<(), Violation> {
+        let Some(last) = events.last().map(|event| event.change.modified) else { return Ok(()) };
+        let due: Vec<&Event> = self.due(truth).take(events.len() + 1).collect();
+        for (at, event) in events.iter().enumerate() {
+            let (change, earlier) = (&event.change, &events[..at]);
+            let is_same = |other: &Event| (other.change.modified, &other.change.key) == (change.modified, &change.key);
+            let law = match due.get(at).filter(|real| is_same(real) && real.change.value == change.value) {
+                _ if !self.wants(event) => "filter",
+                _ if earlier.iter().any(|other| other.change.modified > change.modified) => "ordered",
+                None if self.has_resumed && at == 0 => "resumable",
+                None if change.modified < self.next || earlier.iter().any(is_same) => "unique",
+                None => "reliable",
+                Some(real) if real.change != *change => "create flag",
+                Some(real) if event.previous != real.previous.clone().filter(|_| self.interest.with_previous) => {
+                    "previous value"
+                }
+                Some(_) => continue,
+            };
+            return Err(self.broke(law, &format!("expected {:?}, got {event:?}", due.get(at))));
+        }
+        if let Some(missing) = due.get(events.len()).filter(|missing| missing.change.modified == last) {
+            return Err(self.broke("atomic", &format!("the response lacks {missing:?}")));
+        }
+        (self.next, self.has_resumed) = (last + 1, false);
+        Ok(())
+    }
+
+    pub(super) fn progress(&mut self, revision: i64, truth: &Truth) -> Result<(), Violation> {
+        let missing = self.due(truth).next().filter(|missing| missing.change.modified <= revision);
+        if missing.is_some() || !(self.next - 1..=truth.revision).contains(&revision) {
+            return Err(self.broke("bookmarkable", &format!("it got progress to {revision}; missing: {missing:?}")));
+        }
+        self.next = revision + 1;
+        Ok(())
+    }
+
+    /// Checks the end of a watch by a compaction. The watcher continues at that revision.
+    pub(super) fn compacted(&mut self, revision: i64, truth: &Truth) -> Result<(), Violation> {
+        if revision <= self.next || !truth.compactions.contains(&revision) {
+            return Err(self.broke("resumable", &format!("it was cancelled for a compaction at {revision}")));
+        }
+        self.next = revision;
+        Ok(())
+    }
+
+    pub(super) fn is_complete(&self, truth: &Truth) -> Result<(), Violation> {
+        self.due(truth)
+            .next()
+            .map_or(Ok(()), |missing| Err(self.broke("reliable", &format!("it never got {missing:?}"))))
+    }
+
+    /// The events that the watcher must still receive.
+    fn due<'a>(&self, truth: &'a Truth) -> impl Iterator<Item = &'a Event> {
+        let first = truth.events.partition_point(|event| event.change.modified < self.next);
+        truth.events[first..].iter().filter(|event| self.wants(event))
+    }
+
+    fn wants(&self, event: &Event) -> bool {
+        let is_skipped = if event.change.version == 0 { self.interest.skips_deletes } else { self.interest.skips_puts };
+        !is_skipped && self.interest.span.contains(&event.change.key)
+    }
+
+    pub(super) fn broke(&self, law: &'static str, evidence: &str) -> Violation {
+        Violation::Watch { law, revision: self.next, evidence: evidence.into() }
+    }
+}

@@ -1,0 +1,184 @@
+//! Clients that write and watch keys while faults happen. Every tenth seed has them.
+//!
+//! The watchers use the [`Watches`] of the real node, with a small buffer and small batches. They read at their own pace, and
+//! resume on another node when theirs crashes. `laws` judges each response by `truth`, a model that reads the committed log.
+
+mod laws;
+mod truth;
+
+use std::collections::BTreeMap;
+
+use raftdeck_keys::{Action, Delete, Interest, Keys, LeaseId, Op, Put, Span, Taken, Txn, WatchId, Watches};
+use raftdeck_raft::NodeId;
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+
+use self::{laws::Received, truth::Truth};
+use crate::{cluster::Cluster, violation::Violation};
+
+const KEYS: [&str; 5] = ["a/1", "a/2", "a/3", "b/1", "b/2"];
+const WATCHERS: usize = 8;
+
+/// The buffer of a node holds about ten events, so that slow watchers need the history.
+const BUFFER_BYTES: u64 = 5_000;
+
+/// Leases end only when they are revoked, so the model needs no clock.
+const TTL_S: i64 = raftdeck_keys::limits::TTL_MAX_S;
+
+pub(crate) struct Watchers {
+    rng: StdRng,
+    truth: Truth,
+    /// The watches of each process. A waker is the position of its watcher.
+    processes: BTreeMap<Process, Watches<usize>>,
+    watchers: Vec<Watcher>,
+    /// How often each situation was reached.
+    pub(crate) reached: BTreeMap<&'static str, u64>,
+}
+
+/// A node, and the number of its start.
+type Process = (NodeId, u64);
+
+struct Watcher {
+    received: Received,
+    stream: Option<(Process, WatchId)>,
+    /// It was woken since it was last up to date.
+    is_awake: bool,
+    /// The probability that it reads in a step.
+    pace: f64,
+}
+
+impl Watchers {
+    pub(crate) fn of(seed: u64) -> Option<Watchers> {
+        (seed % 10 == 5).then(|| {
+            let mut rng = StdRng::seed_from_u64(!seed);
+            let watchers = (0..WATCHERS).map(|_| Watcher::draw(&mut rng)).collect();
+            Watchers { rng, watchers, truth: Truth::default(), processes: BTreeMap::new(), reached: BTreeMap::new() }
+        })
+    }
+
+    /// Sends one write, and lets some nodes and watchers make a step.
+    pub(crate) fn step(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
+        if let Some(&leader) = cluster.leaders().choose(&mut self.rng) {
+            cluster.request_keys(leader, self.draw_write())?;
+        }
+        self.watch(cluster, &cluster.ids())
+    }
+
+    /// On a recovered cluster, every watcher must reach the last revision.
+    pub(crate) fn finish(&mut self, cluster: &Cluster, members: &[NodeId]) -> Result<(), Violation> {
+        self.watchers.iter_mut().for_each(|watcher| watcher.pace = 1.0);
+        let mut complete = Ok(());
+        for _ in 0..10_000 {
+            self.watch(cluster, members)?;
+            complete = self.watchers.iter().try_for_each(|watcher| watcher.received.is_complete(&self.truth));
+            if complete.is_ok() {
+                break;
+            }
+        }
+        complete
+    }
+
+    fn draw_write(&mut self) -> Op {
+        let rng = &mut self.rng;
+        let lease = LeaseId(rng.random_range(0..3));
+        let value = rng.random::<u32>().to_string();
+        let put = |key: &&'static str| {
+            Action::Put(Put { key: (*key).into(), value: value.clone().into(), lease, ..Put::default() })
+        };
+        match rng.random_range(0..100) {
+            0..2 => Op::Compact { revision: self.truth.revision - rng.random_range(0..20) },
+            2..12 => Op::Grant { lease: LeaseId(rng.random_range(1..3)), ttl_s: TTL_S },
+            12..16 => Op::Revoke { lease },
+            16..30 => Op::Do(Action::Delete(Delete { span: draw_span(rng), ..Delete::default() })),
+            30..55 => {
+                let success = KEYS.iter().filter(|_| rng.random()).map(put).collect();
+                Op::Do(Action::Txn(Txn { success, ..Txn::default() }))
+            }
+            _ => Op::Do(put(&KEYS[rng.random_range(0..KEYS.len())])),
+        }
+    }
+
+    fn watch(&mut self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Violation> {
+        self.truth.follow(cluster.committed_entries());
+        let keys_of =
+            |node: &NodeId| Some(((*node, cluster.starts(*node)), &cluster.replica(*node)?.machine().service().keys));
+        let up: BTreeMap<Process, &Keys> = nodes.iter().filter_map(keys_of).collect();
+        self.processes.retain(|process, _| up.contains_key(process));
+        for (process, keys) in &up {
+            let watches = self.processes.entry(*process).or_insert_with(|| Watches::new(BUFFER_BYTES));
+            if self.rng.random_bool(0.7) {
+                watches.advance(keys, self.rng.random_range(1..12), |at| self.watchers[*at].is_awake = true);
+            }
+        }
+        let processes: Vec<Process> = up.keys().copied().collect();
+        for (at, watcher) in self.watchers.iter_mut().enumerate() {
+            let situation = match watcher.stream.filter(|(process, _)| up.contains_key(process)) {
+                None => {
+                    let Some(process) = processes.choose(&mut self.rng) else { continue };
+                    let watches = self.processes.get_mut(process).expect("it is up");
+                    let id = watches.add(watcher.received.interest.clone(), watcher.received.resume(), at);
+                    (watcher.stream, watcher.is_awake) = (Some((*process, id)), true);
+                    "watch-resumed"
+                }
+                Some((process, id)) if self.rng.random_bool(watcher.pace) => {
+                    let watches = self.processes.get_mut(&process).expect("it is up");
+                    let situation =
+                        watcher.read(watches, id, up[&process], &self.truth, self.rng.random_range(1..8))?;
+                    if watcher.stream.is_none() || self.rng.random_bool(0.01) {
+                        watches.remove(id);
+                        watcher.stream = None;
+                    }
+                    situation
+                }
+                Some(_) => continue,
+            };
+            *self.reached.entry(situation).or_default() += 1;
+        }
+        Ok(())
+    }
+}
+
+impl Watcher {
+    fn draw(rng: &mut StdRng) -> Watcher {
+        let filter = rng.random_range(0..5);
+        let interest = Interest {
+            span: draw_span(rng),
+            skips_puts: filter == 0,
+            skips_deletes: filter == 1,
+            with_previous: rng.random(),
+        };
+        let pace = [0.03, 0.3, 1.0][rng.random_range(0..3)];
+        Watcher { received: Received::new(interest, rng.random_range(1..30)), stream: None, is_awake: false, pace }
+    }
+
+    /// Reads one response, as a stream of the node does. Returns the name of the situation.
+    fn read(
+        &mut self,
+        watches: &mut Watches<usize>,
+        id: WatchId,
+        keys: &Keys,
+        truth: &Truth,
+        limit: usize,
+    ) -> Result<&'static str, Violation> {
+        if let Some(revision) = watches.progress(id) {
+            self.is_awake = false;
+            return self.received.progress(revision, truth).map(|()| "watch-progress");
+        }
+        match watches.take(id, limit) {
+            Taken::Nothing => Ok("watch-ahead"),
+            _ if !self.is_awake => Err(self.received.broke("reliable", "it has events and was not woken")),
+            Taken::Some(batch) => self.received.events(&batch.events, truth).map(|()| "watch-from-buffer"),
+            Taken::TooOld => match watches.take_from_history(id, keys, limit) {
+                Ok(batch) => self.received.events(&batch.events, truth).map(|()| "watch-from-history"),
+                Err(revision) => {
+                    self.stream = None;
+                    self.received.compacted(revision, truth).map(|()| "watch-compacted")
+                }
+            },
+        }
+    }
+}
+
+fn draw_span(rng: &mut StdRng) -> Span {
+    let key = KEYS[rng.random_range(0..KEYS.len())];
+    if rng.random() { Span::one(key) } else { Span::prefix(&key[..rng.random_range(0..2)]) }
+}
