@@ -43,12 +43,12 @@ class Cluster:
 
 
 @contextmanager
-def started(binaries: Path, port: int) -> Iterator[Cluster]:
+def started(binaries: Path, port: int, faults: bool = True) -> Iterator[Cluster]:
     """A running cluster. Its folder is kept after a failure."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     cluster = Cluster(binaries, port)
     try:
-        cluster.run("up", "--bg", "--nodes", "3", "--etcd-port", str(port), "--enable-faults")
+        cluster.run("up", "--bg", "--nodes", "3", "--etcd-port", str(port), *(["--enable-faults"] if faults else []))
         yield cluster
     except BaseException:
         print(f"logs and data are in {cluster.folder}", file=sys.stderr)
