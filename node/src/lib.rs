@@ -45,3 +45,5 @@ pub mod traces;
 pub mod transport;
 
 pub use runtime::handle;
+
+pub use etcd::summary::{lock_value, summarize_keys};

@@ -218,8 +218,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     if let Some(listener) = etcd_listener {
         tokio::spawn(etcd::serve(listener, keys.clone(), metrics, gate.clone(), api_stops.clone()));
     }
-    let mut api_service =
-        tokio::spawn(api::serve(api_listener, view, state_db, etcd::services(&keys), gate, api_stops));
+    let mut api_service = tokio::spawn(api::serve(api_listener, view, state_db, keys, gate, api_stops));
     let mut executor = tokio::spawn(executor::run(
         node.clone(),
         Arc::new(own_client(&cluster, node.id, own_api, credentials)?),

@@ -70,6 +70,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     let statuses =
         ["NodeStatus", "PeerStatus", "SnapshotProgress", "LogCell", "QueueStatus", "HandlerFigures", "Latency"];
     let jobs = ["ListReply", "Job", "JobEvent", "JobSummary", "JobGroup", "Progress", "Step", "Dependency"];
+    let keys = ["KeysSummary", "LockRow", "KeyRow", "LeaseRow", "WatchRow"];
     let requests = [
         "PurgeRequest",
         "ChangeScheduleRequest",
@@ -80,7 +81,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         "ChangeJobRequest",
         "QuietRequest",
     ];
-    for name in messages.chain(members).chain(job_events).chain(statuses).chain(jobs).chain(requests) {
+    for name in messages.chain(members).chain(job_events).chain(statuses).chain(jobs).chain(keys).chain(requests) {
         let path = format!(".raftdeck.v1.{name}");
         builder = builder
             .type_attribute(&path, "#[derive(serde::Serialize, serde::Deserialize)]")

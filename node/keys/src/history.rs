@@ -66,6 +66,11 @@ impl History {
         range.into_iter().flatten().filter_map(move |(_, places)| self.existing(places, revision))
     }
 
+    /// The newest change of each key, in the order of the keys.
+    pub(crate) fn newest_changes(&self) -> impl Iterator<Item = &KeyValue> {
+        self.places.values().filter_map(|places| self.changes.get(places.back()?))
+    }
+
     /// The key with these changes as of a revision, if it existed.
     fn existing(&self, places: &VecDeque<u64>, revision: i64) -> Option<&KeyValue> {
         let newest = self.change(*places.back()?);

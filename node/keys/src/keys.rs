@@ -7,7 +7,7 @@ use crate::{
     Action, Alarm, Auth, Delete, Done, Events, Found, KeyValue, LeaseId, LeaseView, Op, Outcome, Put, Range, Refusal,
     Reply, Span,
     history::History,
-    leases::Leases,
+    leases::{LeaseRef, Leases},
     limits::{BYTES_MAX, LEASES_MAX, TICK_CHANGES_MAX, TICK_LEASES_MAX},
     restrictions::Restrictions,
 };
@@ -285,6 +285,11 @@ impl Keys {
         Range::of(span).read(&self.history)
     }
 
+    /// The newest change of each key, in the order of the keys. Deletions are among them, so that a caller can limit its work.
+    pub fn newest_changes(&self) -> impl Iterator<Item = &KeyValue> {
+        self.history.newest_changes()
+    }
+
     /// Whether a revision created one of the first `most` keys of a range.
     pub fn has_created(&self, span: &Span, revision: i64, most: usize) -> bool {
         self.history.read(span, i64::MAX).take(most).any(|key| key.created == revision)
@@ -379,6 +384,14 @@ impl Keys {
 
     pub fn leases(&self) -> impl Iterator<Item = LeaseId> {
         self.leases.table.iter().map(|(lease, _)| *lease)
+    }
+
+    pub fn lease_refs(&self) -> impl Iterator<Item = LeaseRef<'_>> {
+        self.leases.all(self.numbers().leases_from_ms)
+    }
+
+    pub fn lease_count(&self) -> usize {
+        self.leases.table.len()
     }
 
     fn all_leases(&self) -> Outcome {

@@ -37,6 +37,15 @@ pub struct LeaseView {
     pub keys: Vec<Bytes>,
 }
 
+/// A [`LeaseView`] without a copy of the keys, which may be many.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaseRef<'a> {
+    pub id: LeaseId,
+    pub ttl_s: i64,
+    pub ends_ms: u64,
+    pub keys: &'a BTreeSet<Bytes>,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct LeaseTable;
 
@@ -125,6 +134,14 @@ impl Leases {
             self.set(id, Lease { renewed_ms: from_ms, ..lease });
         }
         None
+    }
+
+    pub(crate) fn all(&self, from_ms: u64) -> impl Iterator<Item = LeaseRef<'_>> {
+        static NO_KEYS: BTreeSet<Bytes> = BTreeSet::new();
+        self.table.iter().map(move |(id, lease)| {
+            let keys = self.keys.get(id).unwrap_or(&NO_KEYS);
+            LeaseRef { id: *id, ttl_s: lease.ttl_s, ends_ms: lease.ends_ms(from_ms), keys }
+        })
     }
 
     pub(crate) fn view(&self, id: LeaseId, from_ms: u64) -> Option<LeaseView> {

@@ -47,7 +47,7 @@ pub use auth::{Access, Auth, AuthChange, Password, Rights, Sender, User};
 pub use event::{Event, Events};
 pub use key_value::{KeyValue, LeaseId};
 pub use keys::Keys;
-pub use leases::{Lease, LeaseView};
+pub use leases::{Lease, LeaseRef, LeaseView};
 pub use ops::{Action, Delete, Done, Op, Outcome, Put, Reply};
 pub use range::{Bounds, Found, Range, SortBy};
 pub use refusal::Refusal;

@@ -53,7 +53,10 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Jobs/Quiet" => OPERATORS,
 
         "/raftdeck.v1.Admin/Status" | "/raftdeck.v1.Admin/Members" => EVERY_ROLE,
-        "/raftdeck.v1.Admin/Observe" | "/raftdeck.v1.Admin/Audit" | "/raftdeck.v1.Admin/LogRange" => READERS,
+        "/raftdeck.v1.Admin/Observe"
+        | "/raftdeck.v1.Admin/Audit"
+        | "/raftdeck.v1.Admin/LogRange"
+        | "/raftdeck.v1.Admin/SummarizeKeys" => READERS,
         "/raftdeck.v1.Admin/Backup"
         | "/raftdeck.v1.Admin/TransferLeadership"
         | "/raftdeck.v1.Admin/Snapshot"

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     access::{Caller, Resource},
     codec::message::entry_to_wire,
+    etcd::Store,
     faults::FaultError,
     group::{Command, Op},
     handle::RequestError,
@@ -34,14 +35,16 @@ pub(super) struct AdminService {
     view: Arc<NodeView>,
     backups: Backups,
     readers: Readers,
+    keys: Store,
 }
 
 impl AdminService {
-    pub(super) fn new(view: Arc<NodeView>, state_db: StateDb) -> AdminService {
+    pub(super) fn new(view: Arc<NodeView>, state_db: StateDb, keys: Store) -> AdminService {
         AdminService {
             backups: Backups::new(Arc::clone(&view), state_db),
             readers: Readers::new(Arc::clone(&view)),
             view,
+            keys,
         }
     }
 }
@@ -152,6 +155,13 @@ impl Admin for AdminService {
         let begun = self.backups.begin(request.get_ref().min_index);
         operator::record(&self.view, &Caller::of(&request), Asked::Backup(true), &begun);
         begun.map(Response::new)
+    }
+
+    async fn summarize_keys(
+        &self,
+        _: Request<wire::SummarizeKeysRequest>,
+    ) -> Result<Response<wire::KeysSummary>, Status> {
+        self.keys.summarize().await.map(Response::new).map_err(|e| stopping(&e))
     }
 
     async fn members(&self, _: Request<wire::MembersRequest>) -> Result<Response<wire::MembersReply>, Status> {

@@ -58,11 +58,12 @@ use raftdeck_shared::{
 };
 pub use service::StateDb;
 use tokio::{net::TcpListener, sync::watch};
-use tonic::{service::Routes, transport::Server};
+use tonic::transport::Server;
 
 use self::service::JobsService;
 use crate::{
     access::Gate,
+    etcd,
     listener::{self, Services},
     status::NodeView,
 };
@@ -76,7 +77,7 @@ pub(crate) async fn serve(
     listener: TcpListener,
     view: Arc<NodeView>,
     state_db: StateDb,
-    other_services: Routes,
+    keys: etcd::Store,
     gate: Gate,
     stop: watch::Receiver<bool>,
 ) {
@@ -89,10 +90,10 @@ pub(crate) async fn serve(
     let jobs = JobsServer::new(service)
         .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
-    let admin = AdminServer::new(admin::AdminService::new(view, state_db))
+    let admin = AdminServer::new(admin::AdminService::new(view, state_db, keys.clone()))
         .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
-    let routes = other_services
+    let routes = etcd::services(&keys)
         .add_service(health)
         .add_service(reflection)
         .add_service(jobs)

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use raftdeck_keys::{Events, Interest, Keys, Taken, WatchId, Watches};
+use raftdeck_keys::{Events, Interest, Keys, Span, Taken, WatchId, Watches};
 use tokio::sync::Notify;
 use tonic::Status;
 
@@ -52,6 +52,12 @@ impl Feed {
             )));
         }
         Ok(Watcher { feed: Arc::clone(self), id: watches.add(interest, start, Arc::clone(wake)) })
+    }
+
+    /// The ranges of the first `most` watches, and the number of all watches.
+    pub(super) fn watched(&self, most: usize) -> (Vec<Span>, usize) {
+        let watches = self.lock();
+        (watches.spans().take(most).cloned().collect(), watches.spans().len())
     }
 
     /// See [`Watches::advance`].

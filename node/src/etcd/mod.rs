@@ -14,6 +14,7 @@
 //! | `snapshot`, `bolt` | exports the keys in the file format of etcd |
 //! | `gateway` | the same services as JSON over HTTP |
 //! | `compaction` | forgets old versions of keys |
+//! | `summary` | locks, keys, leases and watches for the console |
 
 mod auth;
 mod bolt;
@@ -31,6 +32,7 @@ mod login;
 mod queue;
 mod snapshot;
 mod store;
+pub(crate) mod summary;
 mod watch;
 
 use std::sync::Arc;

@@ -5454,6 +5454,99 @@ impl MessageError {
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SummarizeKeysRequest {}
+/// Each list has at most 100 rows; its `more_` field counts what it leaves out. Keys and values are shortened and escaped.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeysSummary {
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    /// below 1 before the first compaction
+    #[prost(int64, tag = "2")]
+    pub compacted: i64,
+    #[prost(uint64, tag = "3")]
+    pub key_count: u64,
+    /// by lock, then in the order of its queue
+    #[prost(message, repeated, tag = "4")]
+    pub locks: ::prost::alloc::vec::Vec<LockRow>,
+    #[prost(uint64, tag = "5")]
+    pub more_locks: u64,
+    /// too many keys have a lease to search them for locks
+    #[prost(bool, tag = "6")]
+    pub locks_unknown: bool,
+    /// without those of locks
+    #[prost(message, repeated, tag = "7")]
+    pub keys: ::prost::alloc::vec::Vec<KeyRow>,
+    #[prost(uint64, tag = "8")]
+    pub more_keys: u64,
+    #[prost(message, repeated, tag = "9")]
+    pub leases: ::prost::alloc::vec::Vec<LeaseRow>,
+    #[prost(uint64, tag = "10")]
+    pub more_leases: u64,
+    #[prost(message, repeated, tag = "11")]
+    pub watches: ::prost::alloc::vec::Vec<WatchRow>,
+    #[prost(uint64, tag = "12")]
+    pub more_watchers: u64,
+}
+/// A client that holds a lock or waits for it. An election is a lock, too.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LockRow {
+    #[prost(string, tag = "1")]
+    pub lock: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub holds: bool,
+    #[prost(int64, tag = "3")]
+    pub token: i64,
+    /// the value of its key
+    #[prost(string, tag = "4")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(int64, tag = "5")]
+    pub lease: i64,
+    #[prost(uint64, tag = "6")]
+    pub left_s: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyRow {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub modified: i64,
+    #[prost(int64, tag = "4")]
+    pub lease: i64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseRow {
+    #[prost(int64, tag = "1")]
+    pub lease: i64,
+    #[prost(int64, tag = "2")]
+    pub ttl_s: i64,
+    #[prost(uint64, tag = "3")]
+    pub left_s: u64,
+    #[prost(uint64, tag = "4")]
+    pub key_count: u64,
+    #[prost(string, tag = "5")]
+    pub first_key: ::prost::alloc::string::String,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchRow {
+    /// `KEY`, `PREFIX*` or `FIRST..END`
+    #[prost(string, tag = "1")]
+    pub span: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub watchers: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditRequest {
     /// 1 to 1000
     #[prost(uint32, tag = "1")]
@@ -6290,6 +6383,28 @@ pub mod admin_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Admin", "Backup"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Summarizes the keys as this node has applied them, and the watches of this node.
+        pub async fn summarize_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SummarizeKeysRequest>,
+        ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Admin/SummarizeKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Admin", "SummarizeKeys"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The leader answers the requests below. Any other node refuses them with FAILED_PRECONDITION and the header
         /// `raftdeck-leader`, as the job service does. The codes mean:
         /// - FAILED_PRECONDITION: not done; another node, or this one a moment later, may do it.
@@ -6471,6 +6586,11 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::BackupRequest>,
         ) -> std::result::Result<tonic::Response<Self::BackupStream>, tonic::Status>;
+        /// Summarizes the keys as this node has applied them, and the watches of this node.
+        async fn summarize_keys(
+            &self,
+            request: tonic::Request<super::SummarizeKeysRequest>,
+        ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status>;
         /// The leader answers the requests below. Any other node refuses them with FAILED_PRECONDITION and the header
         /// `raftdeck-leader`, as the job service does. The codes mean:
         /// - FAILED_PRECONDITION: not done; another node, or this one a moment later, may do it.
@@ -6883,6 +7003,51 @@ pub mod admin_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Admin/SummarizeKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct SummarizeKeysSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::SummarizeKeysRequest>
+                    for SummarizeKeysSvc<T> {
+                        type Response = super::KeysSummary;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SummarizeKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::summarize_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SummarizeKeysSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -150,6 +150,13 @@ impl Admin for Service {
         not_measured()
     }
 
+    async fn summarize_keys(
+        &self,
+        _: Request<wire::SummarizeKeysRequest>,
+    ) -> Result<Response<wire::KeysSummary>, Status> {
+        not_measured()
+    }
+
     async fn audit(&self, _: Request<wire::AuditRequest>) -> Result<Response<wire::AuditReply>, Status> {
         not_measured()
     }

@@ -3,6 +3,7 @@
 use std::{ffi::OsString, time::Duration};
 
 use clap::Args;
+use raftdeck_node::lock_value;
 
 use super::held::{self, Hold};
 use crate::{cluster::Target, failure::Failure, text::duration};
@@ -45,7 +46,7 @@ fn own_name() -> String {
 
 pub async fn lock(target: &Target, args: &Lock) -> Result<(), Failure> {
     let Lock { name, limit, ttl, command } = args;
-    let (value, what) = (own_name(), format!("lock {name}"));
+    let (value, what) = (lock_value(&own_name(), *limit as usize), format!("lock {name}"));
     held::run(target, &Hold { key: name, limit: Some(*limit), value, ttl: *ttl, what }, command).await
 }
 

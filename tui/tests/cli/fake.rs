@@ -218,6 +218,10 @@ impl Admin for FakeNode {
         Err(if unknown { Status::unknown("connection reset") } else { Status::aborted("as scripted") })
     }
 
+    async fn summarize_keys(&self, _: Request<wire::SummarizeKeysRequest>) -> Answer<wire::KeysSummary> {
+        Ok(Response::new(wire::KeysSummary::default()))
+    }
+
     async fn audit(&self, _: Request<wire::AuditRequest>) -> Answer<wire::AuditReply> {
         Ok(Response::new(wire::AuditReply::default()))
     }

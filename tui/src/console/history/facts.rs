@@ -193,7 +193,9 @@ impl History {
             world.apply(applied_at, &record.fact);
         }
         self.records.insert(place, Kept { moment, applied_at, record, mark });
-        if self.end() >= self.checkpoints.back().map_or(0, |(at, _)| *at) + self.checkpoint_every {
+        // Large facts fill the history before a checkpoint is due, and it is cut only at checkpoints.
+        let is_filling = self.checkpoints.len() == 1 && self.bytes > self.max_bytes / 2;
+        if is_filling || self.end() >= self.checkpoints.back().map_or(0, |(at, _)| *at) + self.checkpoint_every {
             self.checkpoints.push_back((self.end(), after.clone()));
         }
         self.drop_old(now_ms);
@@ -331,6 +333,9 @@ fn weight(fact: &Fact) -> usize {
             Fact::Node(_, NodeMsg::Observed(o)) => size_of_val(&**o) + 96,
             Fact::Jobs(page) => 400 * page.jobs.len(),
             Fact::Job(job) => 1_000 + 120 * job.history.len(),
+            Fact::Keys(_, Some(Ok(of))) => {
+                200 * (1 + of.locks.len() + of.keys.len() + of.leases.len() + of.watches.len())
+            }
             _ => 60,
         }
 }

@@ -257,6 +257,7 @@ pub(crate) const TABLE: &[Binding] = &[
     row(ANY, "log", &["6"], Action::Go(View::Log), "log of the node under the cursor"),
     row(ANY, "faults", &["7"], Action::Go(View::Faults), "active faults, and the measured effect of each"),
     row(ANY, "flow", &["8"], Action::Go(View::Flow), "schedules, limits and the jobs they hold back, workers"),
+    row(ANY, "keys", &["9"], Action::Go(View::Keys), "locks with holders and waiters, keys, watches, leases"),
     row(ANY, "pause", &["p"], Action::Pause, "pause and play; the cluster keeps running, a simulation stops")
         .footer("pause"),
     row(ANY, "live", &["L"], Action::Live, "back to now; in a simulation to the newest, then to the end"),

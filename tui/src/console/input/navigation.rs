@@ -9,7 +9,7 @@ use raftdeck_shared::wire;
 
 use crate::console::{
     Cmd, Direction, Filter, Index, Loss, Model, Pane, Slot, Source, Stamp, Time, View, lists, playback,
-    state::{events::scrolled, jobs, lost::Lost, model::LogText, trace::Row},
+    state::{events::scrolled, jobs, keys, lost::Lost, model::LogText, trace::Row},
 };
 use crate::text::job_details;
 
@@ -65,6 +65,7 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
         View::Queues => model.shown().queues().len(),
         View::Faults => lists::faults(model.shown()).len() + model.shown().outages.newest().count(),
         View::Job => 4 + model.shown().job.as_ref().map_or(0, |job| job.history.len() + job_details(job).len()),
+        View::Keys => keys::lines(model.shown(), usize::MAX).len(),
         View::Flow => model.browse.flow.as_ref().map_or(0, |flow| flow.lines(None).len()),
     };
     let last = count.saturating_sub(1);
@@ -162,7 +163,7 @@ pub(crate) fn open(model: &mut Model) -> Result<Vec<Cmd>, String> {
                 return Ok(go(model, View::Cluster));
             }
         }
-        View::Election | View::Flow | View::Job | View::Log => {}
+        View::Election | View::Flow | View::Keys | View::Job | View::Log => {}
     }
     Ok(Vec::new())
 }
@@ -236,7 +237,7 @@ pub(crate) fn back(model: &mut Model) -> Vec<Cmd> {
             browse.restart_jobs();
             is_open
         }
-        View::Election | View::Queues | View::Faults | View::Flow | View::Job => false,
+        View::Election | View::Queues | View::Faults | View::Flow | View::Keys | View::Job => false,
     };
     let is_filtered = model.filters.remove(&model.view).is_some_and(|filter| !filter.is_empty());
     if is_open | is_filtered | !std::mem::take(&mut model.marked).is_empty() {

@@ -185,6 +185,9 @@ impl EventLoop {
                 }
             }
             changed |= self.simulate();
+            if let Some(rpc) = &self.rpc {
+                rpc.read_keys(self.model.keys_every());
+            }
             self.record();
             let every = if self.model.playing() { FRAME } else { NEWS_EVERY };
             if urgent || (changed && last_frame.elapsed() >= every) {

@@ -5,15 +5,16 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join;
 use raftdeck_shared::{client::Client, cluster::NodeEntry, ids::JobId};
-use tokio::task::AbortHandle;
+use tokio::{sync::watch, task::AbortHandle};
 
 use crate::{
     cluster::Target,
     commands::Command,
     console::{
         Body, Cmd, EventSender, Msg, NodeId, Slot, clean,
-        io::streams,
+        io::{keys, streams},
         state::{flow::Flow, jobs, lesson::Order, msg::ActId},
     },
     failure::Failure,
@@ -36,26 +37,40 @@ pub(crate) struct Rpc {
     jobs: Arc<Client>,
     target: Option<Target>,
     sender: EventSender,
+    keys_every: watch::Sender<Option<Duration>>,
     /// What the reader of a lesson wants next.
     pub(crate) lesson: Option<std::sync::mpsc::Sender<Order>>,
 }
 
 impl Rpc {
     pub(crate) fn new(jobs: Client, target: Option<Target>, sender: EventSender) -> Rpc {
-        Rpc { connections: Arc::default(), jobs: Arc::new(jobs), target, sender, lesson: None }
+        Rpc {
+            connections: Arc::default(),
+            jobs: Arc::new(jobs),
+            target,
+            sender,
+            keys_every: watch::Sender::default(),
+            lesson: None,
+        }
     }
 
     /// Starts to watch the node of a slot at this address, instead of the address before.
     pub(crate) fn reach(&self, slot: Slot, address: &str) {
         let credentials = self.target.as_ref().map(|target| target.credentials.clone()).unwrap_or_default();
         let Ok(channel) = credentials.channel(address) else { return };
-        let watch = tokio::spawn(streams::watch(slot, channel, self.sender.clone())).abort_handle();
+        let keys = keys::poll(slot, channel.clone(), self.keys_every.subscribe(), self.sender.clone());
+        let watch = tokio::spawn(join(streams::watch(slot, channel, self.sender.clone()), keys)).abort_handle();
         let mut connections = self.connections.lock().expect("no holder panics");
         match connections.get_mut(slot.0) {
             Some(before) => std::mem::replace(before, watch).abort(),
             // Slots are assigned in order.
             None => connections.push(watch),
         }
+    }
+
+    /// Reads the keys of all nodes at this interval from now on, or no longer.
+    pub(crate) fn read_keys(&self, every: Option<Duration>) {
+        self.keys_every.send_if_modified(|before| std::mem::replace(before, every) != every);
     }
 
     /// Starts a command. The event loop runs those for the terminal itself.

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_shared::wire::{Job, ListReply, Observation};
+use raftdeck_shared::wire::{Job, KeysSummary, ListReply, Observation};
 use raftdeck_sim::ActionKind;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +23,8 @@ pub(crate) struct Time {
 /// The place of a node in the list of nodes. Its id may not be known yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Slot(pub(crate) usize);
+
+pub(crate) type KeysRead = Result<Arc<KeysSummary>, String>;
 
 /// A fact, and when it came.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,6 +52,8 @@ pub(crate) enum Fact {
     Jobs(Arc<ListReply>),
     /// The details of one job.
     Job(Arc<Job>),
+    /// The keys of a node, or why they could not be read. `None` when the console stops reading them.
+    Keys(Slot, Option<KeysRead>),
     /// A command of the operator.
     Did {
         text: String,

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crossterm::event::{KeyCode, KeyEvent};
-use raftdeck_sim::{ActionKind, Lesson, Part};
+use raftdeck_sim::{ActionKind, Command, Lesson, Part};
 
 use super::{Cmd, Fact, Model, NodeId, Pane, Record, Tone, View};
 use crate::console::{Direction, Stop, playback};
@@ -109,6 +109,8 @@ pub(crate) struct Progress {
     acts: Option<(u64, u64)>,
     /// It was simulated to its end before the reader began.
     pub(crate) is_simulated: bool,
+    /// One of its pages points at the keys view.
+    pub(crate) shows_keys: bool,
 }
 
 impl Progress {
@@ -130,6 +132,9 @@ impl Progress {
             acts_since: None,
             acts: None,
             is_simulated: false,
+            shows_keys: lesson.steps.iter().flat_map(|step| &step.lines).any(|line| {
+                matches!(&line.command, Some(Command::Lesson(Part::Look { view, .. })) if view == View::Keys.name())
+            }),
         }
     }
 

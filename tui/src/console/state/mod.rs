@@ -12,6 +12,7 @@ pub(crate) mod fault;
 pub(crate) mod filter;
 pub(crate) mod flow;
 pub(crate) mod jobs;
+pub(crate) mod keys;
 pub(crate) mod leadership;
 pub(crate) mod lesson;
 pub(crate) mod lists;
@@ -36,7 +37,7 @@ pub(crate) use raftdeck_shared::ids::{Index, NodeId, Term};
 
 pub(crate) use self::{
     events::{Events, Stamp},
-    fact::{Fact, NEVER, NodeMsg, Record, Slot, Time},
+    fact::{Fact, KeysRead, NEVER, NodeMsg, Record, Slot, Time},
     filter::Filter,
     lost::Loss,
     model::{Button, Confirm, Dialog, Model, Source},

@@ -34,6 +34,10 @@ pub(crate) const NEWS_EVERY: Duration = Duration::from_millis(50);
 const AGES: Duration = Duration::from_millis(250);
 const AGES_SLOWLY: Duration = Duration::from_secs(1);
 
+/// Interval between two reads of the keys. A lesson needs them as they were at the moment of each text.
+const KEYS_EVERY: Duration = Duration::from_millis(500);
+const KEYS_OF_LESSON_EVERY: Duration = Duration::from_millis(50);
+
 /// The smallest terminal on which panes and dialogs are drawn.
 pub(crate) const COLUMNS_MIN: u16 = 60;
 pub(crate) const ROWS_MIN: u16 = 16;
@@ -264,6 +268,14 @@ impl Model {
     /// Whether the view shows jobs or a log, which have to be requested.
     pub(crate) fn needs_data(&self) -> bool {
         self.playback.is_none() && matches!(self.view, View::Jobs | View::Job | View::Log | View::Flow)
+    }
+
+    /// The interval at which the keys are to be read, if they are needed.
+    pub(crate) fn keys_every(&self) -> Option<Duration> {
+        match &self.lesson {
+            Some(lesson) if lesson.shows_keys => Some(KEYS_OF_LESSON_EVERY),
+            _ => (self.view == View::Keys).then_some(KEYS_EVERY),
+        }
     }
 
     /// What the simulation runs to.

@@ -8,7 +8,7 @@ use crossterm::event::KeyEvent;
 use raftdeck_shared::wire;
 
 use super::{
-    NodeId, NodeMsg, Slot, Time,
+    KeysRead, NodeId, NodeMsg, Slot, Time,
     flow::Flow,
     lesson::{News, Order},
 };
@@ -38,6 +38,7 @@ pub(crate) enum Body {
     Jobs(Result<Arc<wire::ListReply>, String>),
     Job(Result<Arc<wire::Job>, String>),
     Flow(Result<Arc<Flow>, String>),
+    Keys(Slot, Option<KeysRead>),
     /// How many jobs match a request. Nothing if they could not be counted.
     Counted(wire::ListRequest, Option<Arc<wire::JobSummary>>),
     /// The last lines of a node's log file.

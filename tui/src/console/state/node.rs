@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Index, NodeId, Status, Time, log_tail::Tail};
+use super::{Index, KeysRead, NodeId, Status, Time, log_tail::Tail};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Conn {
@@ -44,6 +44,7 @@ pub(crate) struct Node {
     pub(super) reborn: bool,
     /// Observations that never arrived.
     pub(crate) dropped: u64,
+    pub(crate) keys: Option<KeysRead>,
 }
 
 impl Node {

@@ -53,6 +53,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Cmd> {
         Body::Job(Ok(job)) if model.live.job.as_ref() == Some(&job) => {}
         Body::Job(Ok(job)) => model.add_fact(Fact::Job(job)),
         Body::Flow(Ok(flow)) => model.browse.flow = Some(flow),
+        Body::Keys(slot, read) => model.add_fact(Fact::Keys(slot, read)),
         Body::Counted(request, summary) => {
             model.browse.counted = summary.map(|summary| (request, summary)).or(model.browse.counted.take());
         }

@@ -13,14 +13,25 @@ pub(crate) enum View {
     Faults,
     /// Schedules, limits and workers.
     Flow,
+    /// Locks, keys, watches and leases.
+    Keys,
     /// One job, opened from the list.
     Job,
 }
 
 impl View {
     /// The views that have a key, in the order of the keys.
-    pub(crate) const ALL: [View; 8] =
-        [View::Cluster, View::Messages, View::Election, View::Jobs, View::Queues, View::Log, View::Faults, View::Flow];
+    pub(crate) const ALL: [View; 9] = [
+        View::Cluster,
+        View::Messages,
+        View::Election,
+        View::Jobs,
+        View::Queues,
+        View::Log,
+        View::Faults,
+        View::Flow,
+        View::Keys,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -32,6 +43,7 @@ impl View {
             View::Log => "log",
             View::Faults => "faults",
             View::Flow => "flow",
+            View::Keys => "keys",
             View::Job => "job",
         }
     }

@@ -193,6 +193,11 @@ impl World {
             }
             Fact::Jobs(page) => self.jobs = Some(Arc::clone(page)),
             Fact::Job(job) => self.job = Some(Arc::clone(job)),
+            Fact::Keys(slot, read) => {
+                if let Some(node) = self.nodes.get_mut(slot.0) {
+                    node.keys.clone_from(read);
+                }
+            }
             Fact::Did { text, action } => {
                 if action.is_fault() || *action == ActionKind::Change {
                     self.outages.begin(self.now.unix_ms, text.clone());

@@ -163,6 +163,13 @@ impl Admin for Service {
         Err(Status::unimplemented("not asked for by the console"))
     }
 
+    async fn summarize_keys(
+        &self,
+        _: Request<wire::SummarizeKeysRequest>,
+    ) -> Result<Response<wire::KeysSummary>, Status> {
+        Ok(Response::new(wire::KeysSummary::default()))
+    }
+
     async fn audit(&self, _: Request<wire::AuditRequest>) -> Result<Response<wire::AuditReply>, Status> {
         Err(Status::unimplemented("not asked for by the console"))
     }

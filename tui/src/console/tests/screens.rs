@@ -16,7 +16,7 @@ use super::fixture::{TestConsole, UNIX_MS, election, job, jobs, log, seen, set_l
 use crate::console::{
     io::screenshot,
     state::{
-        Body, Fact, Model, Slot, View,
+        Body, Fact, KeysRead, Model, Slot, View,
         flow::Flow,
         jobs::{clean_job, clean_page},
     },
@@ -273,6 +273,52 @@ fn views() {
     all_sizes("views", &states);
 }
 
+fn keys_summary() -> wire::KeysSummary {
+    let lease = 0x694d_7a1c_03b2_5e00;
+    let place = |(token, client): (i64, &str)| wire::LockRow {
+        lock: "backup".into(),
+        holds: token < 413,
+        token,
+        client: format!("{client} limit=2"),
+        lease: lease + token,
+        left_s: 8,
+    };
+    let key =
+        |key: &str, value: &str, lease| wire::KeyRow { key: key.into(), value: value.into(), modified: 97, lease };
+    wire::KeysSummary {
+        revision: 420,
+        compacted: 300,
+        key_count: 1_205,
+        locks: (411..).zip(["db1:4711", "db2:802", "db3:77"]).map(place).collect(),
+        keys: vec![key(&"config/".repeat(12), "\x1b[2Jon", 0), key("services/web/1", "10.0.0.7:8080", lease)],
+        more_keys: 1_200,
+        leases: vec![wire::LeaseRow { lease, ttl_s: 10, left_s: 7, key_count: 1, first_key: "services/web/1".into() }],
+        more_leases: 3,
+        watches: vec![wire::WatchRow { span: "services/*".into(), watchers: 2 }],
+        ..Default::default()
+    }
+}
+
+#[test]
+fn keys() {
+    let with = |mut console: TestConsole, read: Option<KeysRead>| {
+        console.press(KeyCode::Esc);
+        console.keys("9");
+        for slot in 0..5 {
+            console.tell(Body::Keys(Slot(slot), read.clone()));
+        }
+        console.model
+    };
+    let full = Some(Ok(Arc::new(keys_summary())));
+    let states = [
+        ("normal", &with(TestConsole::healthy(), full.clone())),
+        ("node down", &with(node_down(), full)),
+        ("empty", &with(TestConsole::healthy(), Some(Ok(Arc::default())))),
+        ("refused", &with(TestConsole::healthy(), Some(Err("permission denied".into())))),
+    ];
+    all_sizes("keys", &states);
+}
+
 #[test]
 fn cells_have_the_style_of_their_role() {
     let mut help = TestConsole::healthy();
@@ -290,7 +336,7 @@ fn cells_have_the_style_of_their_role() {
 fn the_ascii_skin_draws_only_ascii_characters() {
     let mut console = with_election(split());
     console.model.skin.glyphs = ASCII;
-    for keys in ["", "K", "W", "?", ":", "2", "3", "4", "5", "6", "7", "8"] {
+    for keys in ["", "K", "W", "?", ":", "2", "3", "4", "5", "6", "7", "8", "9"] {
         console.model.dialog = None;
         console.keys(keys);
         let screen = text(&console.model, 120, 40);

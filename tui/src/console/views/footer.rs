@@ -25,10 +25,14 @@ pub(super) fn toast(model: &Model, mut canvas: Canvas<'_>) {
 
 /// Draws the views, and the line of the scenario that runs.
 pub(super) fn tabs(model: &Model, mut canvas: Canvas<'_>) {
+    let spaced: usize =
+        View::ALL.iter().map(|view| width(&model.keys.label(view.name())) + view.name().len() + 3).sum();
+    let gap = if spaced > canvas.width() { "" } else { " " };
     let mut line = Line::default();
     for view in View::ALL {
+        let gap = if view == View::Cluster { " " } else { gap };
         let is_open = view == model.view || (view, model.view) == (View::Jobs, View::Job);
-        line.push_span(model.skin.span(Tone::Key, format!(" {}", model.keys.label(view.name()))));
+        line.push_span(model.skin.span(Tone::Key, format!("{gap}{}", model.keys.label(view.name()))));
         line.push_span(model.skin.span(if is_open { Tone::Cursor } else { Tone::Dim }, format!(" {} ", view.name())));
     }
     let script = &model.shown().script;
@@ -67,9 +71,14 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     };
     let marked = match model.view {
         View::Jobs | View::Job => model.browse.jobs_marked.len(),
-        View::Cluster | View::Messages | View::Election | View::Queues | View::Log | View::Faults | View::Flow => {
-            model.marked.len()
-        }
+        View::Cluster
+        | View::Messages
+        | View::Election
+        | View::Queues
+        | View::Log
+        | View::Faults
+        | View::Flow
+        | View::Keys => model.marked.len(),
     };
     let marked = match model.browse.jobs_all {
         true => " all marked ".to_owned(),
@@ -99,7 +108,7 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
 fn has_effect(action: Action, place: Place) -> bool {
     match action {
         Action::Mark => NODE.holds(place) || place.view == View::Jobs,
-        Action::Open => !matches!(place.view, View::Election | View::Log | View::Job | View::Flow),
+        Action::Open => !matches!(place.view, View::Election | View::Log | View::Job | View::Flow | View::Keys),
         Action::Filter => matches!(place.view, View::Cluster | View::Messages | View::Jobs | View::Log),
         _ => true,
     }

@@ -15,6 +15,7 @@ mod footer;
 mod form;
 mod header;
 mod jobs;
+mod keys;
 mod lesson;
 mod links;
 mod log_columns;
@@ -216,6 +217,7 @@ fn list(view: View, model: &Model, overview: &Overview, mut canvas: Canvas<'_>) 
         View::Log => log_file::draw(model, canvas),
         View::Faults => faults::draw(model, canvas),
         View::Flow => flow::draw(model, canvas),
+        View::Keys => keys::draw(model, canvas),
         View::Cluster => {}
     }
 }

@@ -1,0 +1,20 @@
+//! Draws the keys view: locks, keys, watches and leases.
+
+use super::{Canvas, Model, Tone, View};
+use crate::{console::state::keys, text::count};
+
+pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
+    let state = keys::newest(model.shown()).map(|(node, of)| {
+        let compacted =
+            if of.compacted > 0 { format!("compacted at {}", of.compacted) } else { "not compacted".into() };
+        format!("{} on {}, revision {}, {compacted}", count(of.key_count as usize, "key"), node.name, of.revision)
+    });
+    let mut canvas = canvas.frame("Keys", Tone::Dim, &state.unwrap_or_default());
+    let mut lines = keys::lines(model.shown(), canvas.width().saturating_sub(2));
+    // A lesson leaves few rows.
+    if model.lesson.is_some() && lines.len() > canvas.height() {
+        lines.retain(|(_, text)| !text.is_empty());
+    }
+    let first = model.browse.row(View::Keys).min(lines.len().saturating_sub(canvas.height()));
+    canvas.lines(lines.into_iter().skip(first).map(|(tone, text)| model.skin.span(tone, format!(" {text}")).into()));
+}
