@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `ask` | requests of clients and operators |
 //! | `process` | starts and crashes of nodes |
+//! | `programs` | requests and watches of the programs of a scenario |
 //! | `round` | a node handles inputs, and its effects are checked |
 //! | `writes` | the work of disks |
 //! | `faults` | faults of network, clocks, processes and disks |
@@ -19,6 +20,7 @@ pub(crate) mod ask;
 mod faults;
 pub(crate) mod observer;
 mod process;
+mod programs;
 mod round;
 mod watch;
 mod writes;
@@ -29,7 +31,8 @@ use std::{
 };
 
 use raftdeck_jobs::JobId;
-use raftdeck_node::group::{Change, Input, Replica, Retention, Ticket};
+use raftdeck_keys::Span;
+use raftdeck_node::group::{Change, Input, Outcome, Replica, Reply, Retention, Ticket};
 use raftdeck_raft::{Envelope, Index, NodeId, RoleKind, SnapshotTask, StorageId, Write};
 use raftdeck_shared::{cluster::Timing, wire::DiskSpace};
 use rand::{SeedableRng as _, rngs::StdRng};
@@ -197,6 +200,10 @@ pub struct Cluster {
     snapshots_lost: u64,
     /// The observer.
     watch: Option<Watch>,
+    /// The requests of programs, with their replies.
+    passed_on: BTreeMap<Ticket, Option<Outcome<Reply>>>,
+    /// What programs watch on each node.
+    pub(crate) watched: BTreeMap<NodeId, Vec<Span>>,
 }
 
 impl Cluster {
@@ -223,6 +230,8 @@ impl Cluster {
             corrupt: None,
             snapshots_lost: 0,
             watch: None,
+            passed_on: BTreeMap::new(),
+            watched: BTreeMap::new(),
             options,
         };
         for id in (1..=cluster.options.nodes).map(NodeId) {

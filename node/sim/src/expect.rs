@@ -8,6 +8,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_shared::{describe, wire};
 
 use crate::{
+    programs::Programs,
     scenario::{Expect, RequestState},
     world::{Nodes, World},
 };
@@ -26,7 +27,7 @@ fn leads(status: &wire::NodeStatus) -> bool {
 }
 
 /// Checks a condition. The error describes what was found instead.
-pub(crate) fn check(world: &mut impl World, expect: &Expect) -> Result<(), String> {
+pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect) -> Result<(), String> {
     match expect {
         Expect::Client(client, state) => {
             let found = world.answer(*client).map_or(RequestState::Waiting, |answer| answer.state);
@@ -35,6 +36,17 @@ pub(crate) fn check(world: &mut impl World, expect: &Expect) -> Result<(), Strin
         Expect::SameAnswer(client, other) => {
             let [one, two] = [client, other].map(|client| world.answer(*client));
             return holds(one.is_some() && one == two, || "they have different answers".into());
+        }
+        Expect::Holders(recipe, names) => {
+            let found = programs.holders(*recipe);
+            return holds(found == *names, || match found.is_empty() {
+                true => "there is no holder".into(),
+                false => format!("it is held by {}", found.join(" and ")),
+            });
+        }
+        Expect::Figure(figure, name, count) => {
+            let found = programs.figure(*figure, name)?;
+            return holds(count.admits(found), || format!("it is {found}"));
         }
         _ => {}
     }
@@ -87,7 +99,7 @@ pub(crate) fn check(world: &mut impl World, expect: &Expect) -> Result<(), Strin
             let found = membership(nodes, *node)?;
             holds(!found.outgoing.is_empty(), || words(&found))
         }
-        Expect::Client(..) | Expect::SameAnswer(..) => Ok(()), // Checked above.
+        Expect::Client(..) | Expect::SameAnswer(..) | Expect::Holders(..) | Expect::Figure(..) => Ok(()), // Checked above.
     }
 }
 

@@ -15,6 +15,7 @@
 //! | `scenario`, `parse`, `token` | the scenario language, which `SCENARIOS.md` describes |
 //! | `value`, `lesson`, `part` | values in the lines of a scenario; texts and questions for its reader |
 //! | `play`, `expect` | runs a scenario on a cluster, simulated or real, and checks its expectations |
+//! | `programs` | clients that run in the background of a scenario: locks, elections, a master and its workers |
 //! | `world`, `simulated` | what a scenario needs from a cluster, and the simulated one |
 //! | `swarm` | runs a seed: random faults, then a healed majority, then recovery |
 //! | `parallel` | runs many seeds on all cores |
@@ -43,6 +44,7 @@ mod parse;
 mod part;
 mod plan;
 mod play;
+mod programs;
 mod scenario;
 mod show;
 mod shrink;
@@ -69,6 +71,7 @@ pub use network::{Arrival, NetworkConditions, Traffic};
 pub use parallel::run_seeds;
 pub use part::{PANES, Part, VIEWS};
 pub use play::{Mark, PlayError, Player, play, rewrite};
+pub use programs::{Changes, Figure, Host, Program, Recipe};
 pub use scenario::{
     ClockSetting, Command, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
     Scenario, View,

@@ -10,6 +10,7 @@ use crate::{
     forgery::Forgery,
     network::{Arrival, Traffic},
     part::{self, Part},
+    programs::{Figure, Program, Recipe},
     scenario::{
         ClockSetting, Command, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
         Scenario, View,
@@ -102,6 +103,14 @@ fn command(words: &[&str]) -> Result<Command, String> {
             jobs @ 0..=LOAD_MAX => Command::Load(jobs),
             _ => return Err(format!("expected 0 to {LOAD_MAX} jobs a second, got {jobs}")),
         },
+        ["spawn", "lock", "limit", limit, programs @ ..] => match limit.parse() {
+            Ok(limit @ 1..) => spawn(Recipe::Lock(limit), programs)?,
+            _ => return Err(format!("expected a limit of 1 or more, got {limit}")),
+        },
+        ["spawn", recipe, programs @ ..] => spawn(Recipe::parse(recipe)?, programs)?,
+        [verb @ ("stop" | "kill"), names @ ..] if !names.is_empty() => {
+            Command::End { names: client_names(names)?, revoke: *verb == "stop" }
+        }
         ["let", name, "=", value @ ..] => Command::Let(value_name(name)?, value.join(" ")),
         ["submit", name] => Command::Ask(node(name)?, Request::Submit(1)),
         ["submit", name, count] => match number(count)? {
@@ -174,6 +183,19 @@ fn act(action: NodeAction, names: &[&str]) -> Result<Command, String> {
     if names.is_empty() { Err("expected a node such as n1".into()) } else { Ok(Command::Do(action, nodes(names)?)) }
 }
 
+fn spawn(recipe: Recipe, words: &[&str]) -> Result<Command, String> {
+    const EXPECTED: &str = "expected a program and its node, such as anna@n1";
+    let program = |word: &&str| {
+        let (name, at) = word.split_once('@').filter(|(name, _)| !name.is_empty()).ok_or(EXPECTED)?;
+        Ok(Program { name: client_name(name)?, node: node(at)?, recipe })
+    };
+    if words.is_empty() {
+        Err(EXPECTED.into())
+    } else {
+        words.iter().map(program).collect::<Result<_, _>>().map(Command::Spawn)
+    }
+}
+
 fn expect(words: &[&str]) -> Result<Expect, String> {
     Ok(match words {
         ["leader", name] => Expect::Leader(node(name)?),
@@ -203,6 +225,14 @@ fn expect(words: &[&str]) -> Result<Expect, String> {
         ),
         [place @ ("last" | "durable" | "commit" | "applied"), name, found @ ..] => {
             Expect::LogIndex(LogIndex::parse(place)?, node(name)?, count(found)?)
+        }
+        ["holders", recipe, names @ ..] => {
+            let mut names = client_names(names)?;
+            names.sort();
+            Expect::Holders(Recipe::parse(recipe.trim_end_matches(':'))?, names)
+        }
+        [figure, name, found @ ..] if let Some(figure) = Figure::parse(figure) => {
+            Expect::Figure(figure, client_name(name)?, count(found)?)
         }
         _ => return Err(format!("unknown expectation {:?}", words.join(" "))),
     })
@@ -295,6 +325,10 @@ fn client_name(word: &str) -> Result<String, String> {
     if is_name { Ok(word.into()) } else { Err(format!("expected a name of up to 16 lowercase letters, got {word:?}")) }
 }
 
+fn client_names(words: &[&str]) -> Result<Vec<String>, String> {
+    words.iter().map(|word| client_name(word)).collect()
+}
+
 fn percent(word: &str) -> Result<u8, String> {
     let part = word.strip_suffix('%').and_then(|n| n.parse().ok()).filter(|part| *part <= 100);
     part.ok_or_else(|| format!("expected a percentage from 0% to 100%, got {word:?}"))
@@ -380,6 +414,8 @@ mod tests {
             ("cluster 3\nexpect luck", "line 2: unknown expectation \"luck\""),
             ("cluster 3\nexpect client 1 happy", "line 2: expected done, refused, unknown or waiting, got \"happy\""),
             ("cluster 3\nexpect members n1 n1", "line 2: expected a colon after the node: n1:"),
+            ("cluster 3\nspawn lock anna", "line 2: expected a program and its node, such as anna@n1"),
+            ("cluster 3\nspawn lock limit 0 anna@n1", "line 2: expected a limit of 1 or more, got 0"),
             ("cluster 51", "line 1: expected 1 to 50 nodes, got 51"),
         ] {
             assert_eq!(Scenario::parse(text).unwrap_err().to_string(), error);

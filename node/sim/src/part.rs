@@ -5,7 +5,7 @@ use raftdeck_raft::NodeId;
 use crate::token;
 
 /// Views of the console that a lesson can point at.
-pub const VIEWS: [&str; 7] = ["cluster", "messages", "election", "jobs", "queues", "log", "faults"];
+pub const VIEWS: [&str; 8] = ["cluster", "messages", "election", "jobs", "queues", "log", "faults", "keys"];
 
 /// Panes of its cluster view.
 pub const PANES: [&str; 4] = ["nodes", "logs", "links", "events"];

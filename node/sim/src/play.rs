@@ -9,6 +9,7 @@ use crate::{
     action::ActionKind,
     cluster::observer::Observer,
     expect,
+    programs::{Host as _, Program, Programs},
     scenario::{Command, Expect, Line, NodeAction, ParseError, Request, Scenario, View},
     simulated::Simulated,
     value::{Facts, Names},
@@ -34,10 +35,14 @@ pub enum PlayError {
 const LEAD_US: u64 = 60_000_000;
 const LEAD_TRY_US: u64 = 10_000_000;
 
+/// How long `spawn` waits until a program is ready.
+const READY_US: u64 = 30_000_000;
+
 /// Runs the lines of a scenario on a cluster.
 #[derive(Debug)]
 pub struct Player<W> {
     pub world: W,
+    programs: Programs,
     names: Names,
     clients: u64,
     /// When the last command began that changed something, and how long after that the last `until` held.
@@ -48,6 +53,7 @@ pub struct Player<W> {
 /// How far a [`Player`] is, to run some lines again.
 #[derive(Clone, Debug, Default)]
 pub struct Mark {
+    programs: Vec<Program>,
     names: Names,
     clients: u64,
 }
@@ -55,18 +61,23 @@ pub struct Mark {
 impl<W: World> Player<W> {
     #[must_use]
     pub fn new(world: W) -> Player<W> {
-        Player { world, names: Names::new(), clients: 0, acted_us: 0, waited_us: 0 }
+        Player { world, programs: Programs::default(), names: Names::new(), clients: 0, acted_us: 0, waited_us: 0 }
     }
 
     #[must_use]
     pub fn mark(&self) -> Mark {
-        Mark { names: self.names.clone(), clients: self.clients }
+        Mark { programs: self.programs.all(), names: self.names.clone(), clients: self.clients }
     }
 
-    /// Gives names and requests the meaning that they had at a mark.
-    pub fn go_back(&mut self, mark: &Mark) {
+    /// Gives names and requests the meaning that they had at a mark, and starts the programs of that time again.
+    ///
+    /// # Errors
+    /// A program does not start.
+    pub fn go_back(&mut self, mark: &Mark) -> Result<(), Stop> {
         self.names.clone_from(&mark.names);
         self.clients = mark.clients;
+        self.programs.all().iter().try_for_each(|program| self.end(&program.name, true))?;
+        self.spawn(&mark.programs).map(drop)
     }
 
     /// Returns a line with its values as they are now.
@@ -76,7 +87,8 @@ impl<W: World> Player<W> {
     pub fn fill(&mut self, line: &Line) -> Result<Line, Stop> {
         let nodes = if line.text.contains('{') { self.world.nodes() } else { Nodes::new() };
         let (names, client, waited_us) = (&self.names, self.clients, self.waited_us);
-        line.fill(|words| Facts { nodes: &nodes, names, client, waited_us }.value(words)).map_err(Stop::Unexpected)
+        line.fill(|words| Facts { nodes: &nodes, names, programs: &self.programs, client, waited_us }.value(words))
+            .map_err(Stop::Unexpected)
     }
 
     /// Runs a command. Returns what it prints, and the events that it caused.
@@ -98,7 +110,7 @@ impl<W: World> Player<W> {
             }
             Command::Lesson(_) => Ok(Vec::new()),
             Command::Expect(expect) => {
-                expect::check(&mut self.world, expect).map(|()| Vec::new()).map_err(Stop::Unexpected)
+                expect::check(&mut self.world, &self.programs, expect).map(|()| Vec::new()).map_err(Stop::Unexpected)
             }
             Command::Until(expect, within_us) => {
                 let (lines, found) = self.until(expect, *within_us)?;
@@ -118,6 +130,8 @@ impl<W: World> Player<W> {
                 self.acted_us = self.world.now_us();
                 match command {
                     Command::Lead(node) => return self.lead(*node),
+                    Command::Spawn(programs) => return self.spawn(programs),
+                    Command::End { names, revoke } => names.iter().try_for_each(|name| self.end(name, *revoke))?,
                     Command::Ask(_, Request::Submit(count)) => self.clients += count,
                     Command::Ask(..) => self.clients += 1,
                     _ => {}
@@ -131,12 +145,38 @@ impl<W: World> Player<W> {
     fn until(&mut self, expect: &Expect, within_us: u64) -> Result<(Vec<String>, Result<(), String>), Stop> {
         let (until_us, mut lines) = (self.world.now_us() + within_us, Vec::new());
         loop {
-            let found = expect::check(&mut self.world, expect);
+            let found = expect::check(&mut self.world, &self.programs, expect);
             if found.is_ok() || self.world.now_us() >= until_us {
                 return Ok((lines, found));
             }
             lines.extend(self.world.pass(until_us)?);
         }
+    }
+
+    fn spawn(&mut self, programs: &[Program]) -> Result<Vec<String>, Stop> {
+        let mut lines = Vec::new();
+        for program in programs {
+            self.programs.spawn(program, &self.world.host(program.node)?).map_err(Stop::Unexpected)?;
+            let until_us = self.world.now_us() + READY_US;
+            while !self.programs.is_ready(&program.name) {
+                if self.world.now_us() >= until_us {
+                    return Err(Stop::Unexpected(format!("{} cannot write its key", program.name)));
+                }
+                lines.extend(self.world.pass(until_us)?);
+            }
+        }
+        Ok(lines)
+    }
+
+    fn end(&mut self, name: &str, revoke: bool) -> Result<(), Stop> {
+        let (node, lease) = self.programs.kill(name).map_err(Stop::Unexpected)?;
+        if let Some(lease) = lease.filter(|_| revoke) {
+            let host = self.world.host(node)?;
+            host.clone().spawn(async move {
+                host.revoke(lease).await; // If that fails, the lease expires.
+            });
+        }
+        Ok(())
     }
 
     fn lead(&mut self, node: NodeId) -> Result<Vec<String>, Stop> {
@@ -241,6 +281,7 @@ impl Command {
             Command::Cluster { .. } | Command::Show(_) | Command::Expect(_) | Command::Let(..) => None,
             Command::Lesson(_) => Some(ActionKind::Comment),
             Command::Run(_) | Command::Until(..) | Command::Ask(..) | Command::Load(_) => Some(ActionKind::Request),
+            Command::Spawn(_) | Command::End { .. } => Some(ActionKind::Request),
             Command::Lead(_) => Some(ActionKind::Change),
             Command::Cut { .. }
             | Command::Clog(..)
@@ -269,6 +310,7 @@ fn named(command: &Command) -> Vec<NodeId> {
         Command::Ask(node, Request::Transfer(other)) => vec![*node, *other],
         Command::Expect(expect) | Command::Until(expect, _) => named_in(expect),
         Command::Do(NodeAction::Join, _) => Vec::new(),
+        Command::Spawn(programs) => programs.iter().map(|program| program.node).collect(),
         Command::Do(_, nodes) => nodes.clone(),
         Command::Ask(node, _)
         | Command::Clock(node, _)
@@ -283,6 +325,7 @@ fn named(command: &Command) -> Vec<NodeId> {
         | Command::Load(_)
         | Command::Let(..)
         | Command::Lesson(_)
+        | Command::End { .. }
         | Command::Heal
         | Command::Network(_)
         | Command::Show(View::Status | View::Log | View::Members) => Vec::new(),
@@ -305,6 +348,8 @@ fn named_in(expect: &Expect) -> Vec<NodeId> {
         | Expect::NoLeader
         | Expect::Leaders(_)
         | Expect::Jobs(_)
+        | Expect::Holders(..)
+        | Expect::Figure(..)
         | Expect::Client(..)
         | Expect::SameAnswer(..) => Vec::new(),
     }

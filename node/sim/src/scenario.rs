@@ -26,6 +26,7 @@ use crate::{
     forgery::Forgery,
     network::{Arrival, Traffic},
     part::Part,
+    programs::{Figure, Program, Recipe},
 };
 
 /// One command.
@@ -47,6 +48,10 @@ pub enum Command {
     Lead(NodeId),
     /// From now on a client submits so many jobs a second to the leader.
     Load(u64),
+    /// Starts programs, each when the one before it is ready.
+    Spawn(Vec<Program>),
+    /// Ends programs. A lease that is not revoked has to expire.
+    End { names: Vec<String>, revoke: bool },
     /// Gives a name to a value: `{name}` in a later line stands for it.
     Let(String, String),
     /// Sends a request to a node. The answer comes later.
@@ -219,6 +224,10 @@ pub enum Expect {
     Client(u64, RequestState),
     /// Two clients got the same answer.
     SameAnswer(u64, u64),
+    /// Exactly these programs of a recipe believe that they hold its lock, or lead. The names are sorted.
+    Holders(Recipe, Vec<String>),
+    /// A figure of a program, or its sum for a recipe.
+    Figure(Figure, String, Count),
 }
 
 /// A number, or all above or below it.

@@ -11,6 +11,7 @@ use raftdeck_shared::cluster::Timing;
 use crate::{
     cluster::{Cluster, Options, Steer},
     event::ClusterEvent,
+    programs::simulated::{Executor, SimulatedHost},
     scenario::{ClockSetting, Command, Condition, NodeAction, Request, RequestState, View},
     vfs::{Drive, Operation},
     violation::Violation,
@@ -41,6 +42,7 @@ struct Worker {
 #[derive(Debug)]
 pub(crate) struct Simulated {
     pub(crate) cluster: Cluster,
+    programs: Executor,
     sessions: BTreeMap<String, Session>,
     workers: BTreeMap<String, Worker>,
     answers: BTreeMap<u64, Answer>,
@@ -57,6 +59,7 @@ impl Simulated {
         let timing = if slow { Timing::slow() } else { calm.timing };
         Ok(Simulated {
             cluster: Cluster::new(Options { batch_entries_max, timing, ..calm })?,
+            programs: Executor::default(),
             sessions: BTreeMap::new(),
             workers: BTreeMap::new(),
             answers: BTreeMap::new(),
@@ -65,10 +68,16 @@ impl Simulated {
         })
     }
 
-    /// Lets time pass, at most until something happens, and submits the jobs of the load that are due. Returns whether it
-    /// is as late as it was to become.
+    /// Lets time pass, at most until something happens. Runs the programs and submits the jobs of the load when they are due.
+    /// Returns whether it is as late as it was to become.
     fn advance(&mut self, until_us: u64) -> Result<bool, Violation> {
         let next_us = self.load.map_or(u64::MAX, |(_, next_us)| next_us);
+        if let Some(due_us) = self.programs.due_us.filter(|due_us| *due_us <= until_us.min(next_us)) {
+            if self.cluster.run_to_event(due_us)? {
+                self.programs.poll(&mut self.cluster)?;
+            }
+            return Ok(false);
+        }
         let is_over = self.cluster.run_to_event(until_us.min(next_us))?;
         if is_over && next_us <= until_us {
             self.load = self.load.map(|(each_us, next_us)| (each_us, next_us + each_us));
@@ -237,6 +246,12 @@ impl Simulated {
 }
 
 impl World for Simulated {
+    type Host = SimulatedHost;
+
+    fn host(&mut self, node: NodeId) -> Result<SimulatedHost, Stop> {
+        Ok(self.programs.host(node, self.cluster.now_us()))
+    }
+
     fn act(&mut self, command: &Command) -> Result<Vec<String>, Stop> {
         let mut lines = Vec::new();
         match command {
@@ -289,6 +304,8 @@ impl World for Simulated {
             Command::Cluster { .. }
             | Command::Until(..)
             | Command::Lead(_)
+            | Command::Spawn(_)
+            | Command::End { .. }
             | Command::Let(..)
             | Command::Expect(_)
             | Command::Lesson(_) => {}

@@ -5,7 +5,13 @@ use std::{collections::BTreeMap, time::Duration};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::wire;
 
-use crate::{expect::leader, scenario::LogIndex, token, world::Nodes};
+use crate::{
+    expect::leader,
+    programs::{Figure, Programs},
+    scenario::LogIndex,
+    token,
+    world::Nodes,
+};
 
 /// Replaces each `{words}` by its value.
 pub(crate) fn fill(text: &str, mut value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<String, String> {
@@ -26,6 +32,7 @@ pub(crate) type Names = BTreeMap<String, String>;
 pub(crate) struct Facts<'a> {
     pub(crate) nodes: &'a Nodes,
     pub(crate) names: &'a Names,
+    pub(crate) programs: &'a Programs,
     /// The number of the last request.
     pub(crate) client: u64,
     /// How long after the last command the last `until` held.
@@ -42,6 +49,9 @@ impl Facts<'_> {
             ["leader"] => self.leader().map(|node| node.to_string()),
             ["follower"] => self.follower(1),
             ["follower", number] => self.follower(token::number(number)?),
+            [figure, name] if let Some(figure) = Figure::parse(figure) => {
+                Ok(self.programs.figure(figure, name)?.to_string())
+            }
             [what] => self.number(what, self.leader()?),
             [what, node] => self.number(what, token::node(&known(node).unwrap_or_else(|| (*node).to_owned()))?),
             _ => Err(unknown(words)),
@@ -122,6 +132,7 @@ impl Samples {
                 Ok(self.node(&words.join(" ")))
             }
             ["client" | "waited"] => Ok("1".into()),
+            [figure, _] if Figure::parse(figure).is_some() => Ok("1".into()),
             [what] if is_number(what) => Ok("1".into()),
             [what, node] if is_number(what) => match self.0.contains_key(*node) {
                 true => Ok("1".into()),

@@ -7,6 +7,7 @@ use raftdeck_shared::wire;
 use thiserror::Error;
 
 use crate::{
+    programs::Host,
     scenario::{Command, RequestState},
     violation::Violation,
 };
@@ -39,6 +40,14 @@ impl From<Violation> for Stop {
 
 /// A cluster on which scenarios run, simulated or real. A `Player` runs the commands that are the same on both.
 pub trait World {
+    type Host: Host;
+
+    /// The machine of a node, for a program to run on.
+    ///
+    /// # Errors
+    /// The address of the node is unknown.
+    fn host(&mut self, node: NodeId) -> Result<Self::Host, Stop>;
+
     /// Runs a command that is about the cluster. Returns what it prints, and the events that it caused.
     ///
     /// # Errors

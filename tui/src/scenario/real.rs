@@ -21,7 +21,10 @@ use raftdeck_shared::{
 use raftdeck_sim::{Answer, ClockSetting, Command, Condition, NodeAction, Nodes, Request, Stop, World};
 use tokio::{runtime::Handle, task::AbortHandle};
 
-use super::clients::{self, Clients};
+use super::{
+    clients::{self, Clients},
+    host::RealHost,
+};
 use crate::{
     cluster::{CALL_WITHIN, Row, Target, View, ask},
     commands,
@@ -334,6 +337,14 @@ impl Drop for Real {
 }
 
 impl World for Real {
+    type Host = RealHost;
+
+    fn host(&mut self, node: NodeId) -> Result<RealHost, Stop> {
+        let channel =
+            self.target.credentials.channel(&self.api(node)?).map_err(|error| unexpected(error.to_string()))?;
+        Ok(RealHost { runtime: self.runtime.clone(), channel, started: self.started })
+    }
+
     fn act(&mut self, command: &Command) -> Result<Vec<String>, Stop> {
         self.sleep(Duration::ZERO)?; // Nothing begins after an interrupt.
         match command {
@@ -364,6 +375,8 @@ impl World for Real {
             Command::Cluster { .. }
             | Command::Until(..)
             | Command::Lead(_)
+            | Command::Spawn(_)
+            | Command::End { .. }
             | Command::Let(..)
             | Command::Expect(_)
             | Command::Lesson(_) => {}

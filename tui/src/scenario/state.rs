@@ -100,7 +100,7 @@ impl State {
             return Err(Stop::Unexpected("the cluster has other members; leave the lesson, and start it again".into()));
         }
         self.restore_jobs(&mut player.world)?;
-        player.go_back(&self.mark);
+        player.go_back(&self.mark)?;
         let world = &mut player.world;
         world.do_to(NodeAction::Crash, &missing(&now, self))?;
         world.inject(self.faults.clone())?;

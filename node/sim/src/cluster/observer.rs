@@ -46,6 +46,8 @@ pub enum Update {
     State(NodeView),
     /// A node is down, with the reason.
     Down(NodeId, String),
+    /// The keys or the watches of a node have changed.
+    Keys(NodeId, Arc<wire::KeysSummary>),
     /// A node observed something.
     Observed(Box<wire::Observation>),
     /// A line of the scenario, or a fault of the seed.
@@ -69,6 +71,8 @@ pub(super) struct Watch {
     with_answers: bool,
     /// The run of each node; `None` while it is down.
     pub(super) runs: BTreeMap<NodeId, Option<u64>>,
+    /// The last summary of each node's keys.
+    pub(super) keys: BTreeMap<NodeId, Arc<wire::KeysSummary>>,
     /// The number of observations of each node.
     pub(super) seqs: BTreeMap<NodeId, u64>,
     /// When each node last received a message of each other node.
@@ -98,6 +102,7 @@ impl Watch {
             observer,
             with_answers,
             runs: BTreeMap::new(),
+            keys: BTreeMap::new(),
             seqs: BTreeMap::new(),
             heard_us: BTreeMap::new(),
             down_reasons: BTreeMap::new(),

@@ -58,6 +58,10 @@ impl Cluster {
             self.events.push((self.now_us, ClusterEvent::Observed(id, event)));
         }
         for (ticket, reply) in replies {
+            if let Some(awaited) = self.passed_on.get_mut(&ticket) {
+                *awaited = Some(reply);
+                continue;
+            }
             if let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) {
                 up.tickets.remove(&ticket);
             }

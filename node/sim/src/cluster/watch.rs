@@ -10,7 +10,7 @@
 //! - observations come in causal order: those of one millisecond are numbered across all nodes;
 //! - the simulation waits for a slow observer, and ends when the observer leaves.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use raftdeck_node::status::{BusiestQueues, replica_status};
 use raftdeck_raft::NodeId;
@@ -79,6 +79,13 @@ impl Cluster {
                 watch.updates.extend(self.view(*id, watch).map(Update::Up));
             } else if run.is_some() && (is_due || changed.contains(id)) {
                 watch.updates.extend(self.view(*id, watch).map(Update::State));
+            }
+            if is_due
+                && let Some(keys) = self.keys_summary(*id).map(Arc::new)
+                && watch.keys.get(id) != Some(&keys)
+            {
+                watch.keys.insert(*id, Arc::clone(&keys));
+                watch.updates.push(Update::Keys(*id, keys));
             }
         }
         // The observer learns of the passing time even if nothing changes.

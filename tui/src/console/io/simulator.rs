@@ -135,6 +135,7 @@ impl Converter {
             Update::State(view) => of_node(&NodeId(view.status.node), NodeMsg::Status(Arc::new(status(view)))),
             Update::Down(id, why) => of_node(&id, NodeMsg::Retrying { at_run_ms: NEVER, why: clean(&why) }),
             Update::Observed(o) => of_node(&NodeId(o.node), NodeMsg::Observed(Arc::new(*o))),
+            Update::Keys(id, keys) => Some(Fact::Keys(*self.slots.get(&id)?, Some(Ok(keys)))),
             Update::Action(text, action) => Some(Fact::Script { text: clean(&text), action }),
             Update::Answer(text) => Some(Fact::Own(Tone::Plain, clean(&text))),
         }

@@ -1,0 +1,51 @@
+//! What a node does for the programs on its machine: it passes their requests on to the leader, and reports their watches.
+
+use std::task::Poll;
+
+use raftdeck_keys::{Op, Reply};
+use raftdeck_node::{
+    group::{self, Applied, Input, Ticket},
+    summarize_keys,
+};
+use raftdeck_raft::NodeId;
+use raftdeck_shared::wire::KeysSummary;
+
+use super::{Cluster, EPOCH_MS};
+use crate::{network::Traffic, violation::Violation};
+
+impl Cluster {
+    /// The nodes that the messages of a node reach, including itself.
+    pub(crate) fn reached_by(&self, node: NodeId) -> Vec<NodeId> {
+        let is_reached =
+            |to: &NodeId| self.is_up(node) && self.is_up(*to) && !self.network.is_cut(node, *to, Traffic::All);
+        self.ids().into_iter().filter(is_reached).collect()
+    }
+
+    /// Sends an operation to the leader that a node knows, if it reaches one.
+    pub(crate) fn pass_on(&mut self, node: NodeId, op: Op) -> Result<Option<Ticket>, Violation> {
+        let leader = self.replica(node).and_then(|replica| replica.raft().leader());
+        let Some(leader) = leader.filter(|leader| self.reached_by(node).contains(leader)) else { return Ok(None) };
+        let ticket = self.unnumbered(Cluster::next_ticket);
+        self.passed_on.insert(ticket, None);
+        self.handle(leader, vec![Input::Request(ticket, op.into(), None)])?;
+        Ok(Some(ticket))
+    }
+
+    /// Takes the reply to such an operation; `None` if it was refused.
+    pub(crate) fn passed_on_reply(&mut self, ticket: Ticket) -> Poll<Option<Reply>> {
+        let Some(outcome) = self.passed_on.get_mut(&ticket).and_then(Option::take) else { return Poll::Pending };
+        self.passed_on.remove(&ticket);
+        Poll::Ready(if let Ok(Applied { reply: group::Reply::Keys(reply), .. }) = outcome {
+            Some(*reply)
+        } else {
+            None
+        })
+    }
+
+    /// The summary of a node's keys; `None` while the node is down, or if no key was ever written.
+    pub(super) fn keys_summary(&self, node: NodeId) -> Option<KeysSummary> {
+        let keys = &self.replica(node)?.machine().service().keys;
+        let watched = self.watched.get(&node).map_or(&[][..], Vec::as_slice);
+        (keys.revision() > 1).then(|| summarize_keys(keys, watched, watched.len(), EPOCH_MS + self.now_us / 1000))
+    }
+}

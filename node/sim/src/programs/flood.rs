@@ -1,0 +1,34 @@
+//! Election by flooding: each program passes on the highest id that it has heard, and leads if that is its own.
+//!
+//! It uses no keys and no quorum. The ids pass through memory, but only between programs whose nodes have a working link.
+
+use std::cmp::Reverse;
+
+use super::{Host, Process, locked};
+
+const ROUND_US: u64 = 100_000;
+
+/// An id, which is the name of a program, and the number of links that it has crossed.
+pub(super) type Highest = (String, Reverse<usize>);
+
+impl<H: Host> Process<H> {
+    pub(super) async fn flood(&self) {
+        loop {
+            let mut reached = self.host.neighbours().await;
+            reached.push(self.program.node);
+            let highest = {
+                let running = &locked(&self.board).running;
+                let heard = running.iter().filter(|other| reached.contains(&other.program.node));
+                let heard = heard.filter_map(|other| other.belief.flooded.clone());
+                // An id that has crossed more links than there are programs only circles: its owner is gone.
+                let alive = heard.filter(|(_, links)| links.0 < running.len());
+                alive
+                    .map(|(id, links)| (id, Reverse(links.0 + 1)))
+                    .fold((self.program.name.clone(), Reverse(0)), Ord::max)
+            };
+            let leads = highest.0 == self.program.name;
+            self.believe(|belief| (belief.is_ready, belief.holds, belief.flooded) = (true, leads, Some(highest)));
+            self.sleep(ROUND_US).await;
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! A running program: it follows its recipe as long as it can renew its lease, and then starts over with a new one.
+
+use std::{
+    future::pending,
+    pin::pin,
+    sync::{Arc, Mutex},
+};
+
+use futures_util::future::{Either, select, select_all};
+use raftdeck_keys::{KeyValue, LeaseId, Span};
+
+use super::{Belief, Board, Changes, Host, Program, Recipe, locked};
+
+const TTL_S: i64 = 3;
+const TTL_US: u64 = TTL_S.unsigned_abs() * 1_000_000;
+
+/// The time until a failed request is sent again.
+const RETRY_US: u64 = 100_000;
+
+/// Leases are a1, a2, and so on: short, and not to be confused with tokens.
+const LEASES_AFTER: i64 = 0xa0;
+
+pub(super) struct Process<H> {
+    pub(super) host: H,
+    pub(super) program: Program,
+    pub(super) board: Arc<Mutex<Board>>,
+}
+
+impl<H: Host> Process<H> {
+    pub(super) async fn run(self) {
+        match self.program.recipe {
+            Recipe::Lock(_) | Recipe::Herd => self.with_leases(|lease| self.hold(lease)).await,
+            Recipe::Master => self.with_leases(|lease| self.master(lease)).await,
+            Recipe::Worker => self.with_leases(|lease| self.worker(lease)).await,
+            Recipe::Flood => self.flood().await,
+        }
+    }
+
+    async fn hold(&self, lease: LeaseId) {
+        self.acquire(lease).await;
+        pending().await
+    }
+
+    async fn with_leases<F: Future<Output = ()>>(&self, work: impl Fn(LeaseId) -> F) {
+        loop {
+            let (lease, granted_us) = self.retry(|| self.grant()).await;
+            self.believe(|belief| belief.lease = Some(lease));
+            select(pin!(self.keep_alive(lease, granted_us)), pin!(work(lease))).await;
+            self.believe(|belief| *belief = Belief::default());
+        }
+    }
+
+    /// Each attempt takes a new number, because another client may have the last one.
+    async fn grant(&self) -> Option<(LeaseId, u64)> {
+        let lease = {
+            let mut board = locked(&self.board);
+            board.leases += 1;
+            LeaseId(LEASES_AFTER + board.leases)
+        };
+        let asked_us = self.host.now_us();
+        self.host.grant(lease, TTL_S).await.map(|()| (lease, asked_us))
+    }
+
+    /// Returns when the lease may have ended. Its time counts from the request, so the program gives up before the cluster does.
+    async fn keep_alive(&self, lease: LeaseId, mut renewed_us: u64) {
+        loop {
+            self.host.sleep_until(renewed_us + TTL_US / 6).await;
+            let renewal = self.retry(|| async {
+                let asked_us = self.host.now_us();
+                self.host.renew(lease).await.map(|()| asked_us)
+            });
+            match select(pin!(self.host.sleep_until(renewed_us + TTL_US)), pin!(renewal)).await {
+                Either::Left(_) => return,
+                Either::Right((asked_us, _)) => renewed_us = asked_us,
+            }
+        }
+    }
+
+    pub(super) async fn retry<T, F: Future<Output = Option<T>>>(&self, request: impl Fn() -> F) -> T {
+        loop {
+            if let Some(reply) = request().await {
+                return reply;
+            }
+            self.sleep(RETRY_US).await;
+        }
+    }
+
+    pub(super) async fn sleep(&self, us: u64) {
+        self.host.sleep_until(self.host.now_us() + us).await;
+    }
+
+    pub(super) async fn list(&self, span: &Span) -> (i64, Vec<KeyValue>) {
+        self.retry(|| self.host.list(span.clone())).await
+    }
+
+    /// Waits until one of the ranges changes after a revision, or until a watch breaks.
+    pub(super) async fn wait(&self, spans: Vec<Span>, after: i64, changes: Changes) {
+        let watches = select_all(spans.into_iter().map(|span| Box::pin(self.host.watch(span, after, changes))));
+        match watches.await.0 {
+            Some(()) => self.believe(|belief| belief.wakeups += 1),
+            None => self.sleep(RETRY_US).await,
+        }
+    }
+
+    pub(super) fn believe(&self, change: impl FnOnce(&mut Belief)) {
+        if let Some(own) = locked(&self.board).running.iter_mut().find(|one| one.program == self.program) {
+            change(&mut own.belief);
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! A master and its workers. Workers register below `services/`; the elected master writes the worker of each task below `tasks/`.
+
+use bytes::Bytes;
+use raftdeck_keys::{KeyValue, LeaseId, Span};
+
+use super::{Changes, Host, Process};
+
+const WORKERS: &str = "services/worker/";
+const TASKS: &str = "tasks/";
+const TASK_COUNT: usize = 4;
+
+impl<H: Host> Process<H> {
+    pub(super) async fn master(&self, lease: LeaseId) {
+        let fence = self.acquire(lease).await;
+        loop {
+            let (revision, workers) = self.list(&Span::prefix(WORKERS)).await;
+            let (_, tasks) = self.list(&Span::prefix(TASKS)).await;
+            match next_assignment(&workers, &tasks) {
+                // Without a lease, the assignment outlives this master.
+                Some((task, worker)) => self.retry(|| self.host.put(&task, &worker, LeaseId::NONE, Some(&fence))).await,
+                None => self.wait(vec![Span::prefix(WORKERS)], revision, Changes::All).await,
+            }
+        }
+    }
+
+    pub(super) async fn worker(&self, lease: LeaseId) {
+        let (key, address) = (format!("{WORKERS}{}", self.program.name), self.program.node.to_string());
+        self.retry(|| self.host.put(&key, &address, lease, None)).await;
+        loop {
+            let (revision, tasks) = self.list(&Span::prefix(TASKS)).await;
+            let own = tasks.iter().filter(|task| task.value == self.program.name).count();
+            self.believe(|belief| (belief.is_ready, belief.tasks) = (true, own as u64));
+            self.wait(vec![Span::prefix(TASKS)], revision, Changes::All).await;
+        }
+    }
+}
+
+/// A task without a registered worker, and the worker that has the fewest tasks.
+fn next_assignment(workers: &[KeyValue], tasks: &[KeyValue]) -> Option<(String, String)> {
+    let names: Vec<Bytes> = workers.iter().map(|worker| worker.key.slice(WORKERS.len()..)).collect();
+    let is_assigned = |key: &String| tasks.iter().any(|task| task.key == *key && names.contains(&task.value));
+    let task = (1..=TASK_COUNT).map(|number| format!("{TASKS}{number}")).find(|key| !is_assigned(key))?;
+    let names = names.iter().filter_map(|name| str::from_utf8(name).ok());
+    let worker = names.min_by_key(|name| tasks.iter().filter(|task| task.value == *name).count())?;
+    Some((task, worker.to_owned()))
+}
