@@ -1,0 +1,105 @@
+//! The same nodes and groups under a hash ring, rendezvous hashing and the placement table.
+
+use raftdeck_raft::{NodeId, Term};
+
+use crate::{Observed, Refusal, Report, State, Table, Zone, goal::Placement, hashing, plan, table::check_range};
+
+const MAX_NODES: usize = 50;
+
+/// The number of replicas on each node, from n1 on.
+#[derive(Debug)]
+pub struct Load(pub Vec<usize>);
+
+impl Load {
+    fn of(table: &Table, placement: &Placement) -> Load {
+        let active = table.nodes().iter().filter(|(_, node)| node.state == State::Active);
+        Load(active.map(|(id, _)| placement.values().filter(|nodes| nodes.contains(id)).count()).collect())
+    }
+
+    /// The replicas of the fullest node, divided by the mean.
+    pub fn imbalance(&self) -> f64 {
+        (self.0.iter().max().unwrap_or(&0) * self.0.len()) as f64 / self.0.iter().sum::<usize>() as f64
+    }
+}
+
+/// The effect of a node that joins or leaves.
+#[derive(Debug)]
+pub struct Change {
+    pub moves: usize,
+    /// The sum of what nodes gain. No fewer moves can lead to `load`.
+    pub minimum: usize,
+    pub load: Load,
+}
+
+/// The figures of one scheme. Both changes begin at `load`.
+#[derive(Debug)]
+pub struct Comparison {
+    pub scheme: &'static str,
+    pub load: Load,
+    pub join: Change,
+    /// The last node leaves; `None` if there is no spare node.
+    pub leave: Option<Change>,
+}
+
+/// Measures each scheme. The nodes are assigned to the zones in turn.
+pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Result<[Comparison; 3], Refusal> {
+    check_range("nodes", nodes, MAX_NODES)?;
+    if zones > nodes {
+        return Err(Refusal::TooFewNodes { what: "zones", value: zones, nodes });
+    }
+    check_range("zones", zones, nodes)?;
+    let (last, zone) = (nodes as u64, |id| Zone(id % zones as u64));
+    let table = Table::new(&(1..=last).map(|id| (NodeId(id), zone(id))).collect(), groups, replicas)?;
+    let (mut joined, mut left) = (table.clone(), table.clone());
+    joined.add(NodeId(last + 1), zone(last + 1))?;
+    left.drain(NodeId(last))?;
+    let measure = |scheme, place: fn(&Table) -> Placement| {
+        let before = place(&table);
+        let load = Load::of(&table, &before);
+        let change = |table| {
+            let after = place(table);
+            let moves = after.iter().map(|(id, nodes)| nodes.difference(&before[id]).count()).sum();
+            let new = Load::of(table, &after);
+            let gains = new.0.iter().zip(load.0.iter().chain(&[0])).map(|(new, old)| new.saturating_sub(*old));
+            Change { moves, minimum: gains.sum(), load: new }
+        };
+        Comparison { scheme, join: change(&joined), leave: (nodes > replicas).then(|| change(&left)), load }
+    };
+    Ok([measure("ring", hashing::ring), measure("rendezvous", hashing::rendezvous), measure("table", settle)])
+}
+
+/// Runs the controller until it is done, with groups that complete each move at once. It moves no replica twice, so the
+/// result shows all moves.
+fn settle(table: &Table) -> Placement {
+    let (mut table, mut observed) = (table.clone(), Observed::default());
+    while let Some(order) = plan(&table, &observed, Term(1), u64::MAX) {
+        table.apply(order).expect("the order was planned from this table");
+        for (id, mut group) in table.groups().clone() {
+            group.complete_move();
+            observed.reports.insert(id, Report { epoch: group.epoch, voters: group.replicas });
+        }
+    }
+    table.groups.into_iter().map(|(id, group)| (id, group.replicas)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hashing_moves_only_the_replicas_of_the_node_that_joins_or_leaves() {
+        let [ring, rendezvous, table] = compare(10, 64, 3, 1).unwrap();
+        for Comparison { load, join, leave, .. } in [ring, rendezvous] {
+            assert_eq!((join.moves, leave.unwrap().moves), (join.load.0[10], load.0[9]));
+            assert!((table.load.imbalance()..2.0).contains(&load.imbalance()));
+        }
+        assert_eq!((table.join.moves, table.join.minimum), (17, 17));
+    }
+
+    #[test]
+    fn each_scheme_respects_zones() {
+        for Comparison { load, .. } in compare(5, 16, 3, 3).unwrap() {
+            assert_eq!([load.0[0] + load.0[3], load.0[1] + load.0[4], load.0[2]], [16; 3]);
+        }
+    }
+}

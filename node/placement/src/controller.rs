@@ -1,0 +1,132 @@
+//! The controller: the next few moves towards the best placement.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_raft::{GroupId, NodeId, Term};
+
+use crate::{Epoch, Group, Move, Order, State, Table, goal};
+
+const MOVES_PER_NODE: usize = 2;
+
+/// What the leader of a group reports while its membership is committed and not joint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The [`Group::epoch`] that the group follows. It must never act on an older one again, even under a new leader.
+    pub epoch: Epoch,
+    pub voters: BTreeSet<NodeId>,
+}
+
+/// What the controller has seen. A new controller asks every node once before it plans.
+#[derive(Clone, Debug, Default)]
+pub struct Observed {
+    /// The nodes that do not answer, and for how long. A new controller counts from 0.
+    pub silent_ms: BTreeMap<NodeId, u64>,
+    /// Reports may be old or missing.
+    pub reports: BTreeMap<GroupId, Report>,
+}
+
+impl Observed {
+    pub(crate) fn answers(&self, node: NodeId) -> bool {
+        !self.silent_ms.contains_key(&node)
+    }
+
+    pub(crate) fn has_quorum(&self, group: &Group) -> bool {
+        group.replicas.iter().filter(|node| self.answers(**node)).count() > group.replicas.len() / 2
+    }
+}
+
+/// Why a replica moves, the most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    Repair,
+    Drain,
+    Balance,
+}
+
+/// Returns the next order, if there is anything to do: repair, drain, balance replicas, then balance leaders.
+///
+/// `term` is the term in which the controller's node leads. The first order of a term deposes earlier controllers, so
+/// it is given even if it is empty.
+pub fn plan(table: &Table, observed: &Observed, term: Term, dead_after_ms: u64) -> Option<Order> {
+    let mut next = table.clone();
+    for (id, node) in &mut next.nodes {
+        node.state = match (node.state, observed.silent_ms.get(id)) {
+            (State::Active, Some(silent_ms)) if *silent_ms >= dead_after_ms => State::Dead,
+            (State::Dead, None) => State::Active,
+            (state, _) => state,
+        };
+    }
+    end_moves(&mut next, observed);
+    begin_moves(&mut next, observed);
+    // Moves change which nodes can lead, so leaders that were balanced earlier would have to move again.
+    if next.groups.values().all(|group| group.active_move().is_none()) {
+        balance_leaders(&mut next, observed);
+    }
+    (term > table.term || next != *table).then(|| Order {
+        term,
+        epoch: table.epoch,
+        nodes: next.nodes.into_iter().filter(|(id, node)| table.nodes[id] != *node).collect(),
+        groups: next.groups.into_iter().filter(|(id, group)| table.groups[id] != *group).collect(),
+    })
+}
+
+/// Ends the moves that groups have completed or given up, and abandons those that cannot complete.
+fn end_moves(table: &mut Table, observed: &Observed) {
+    for (id, group) in &mut table.groups {
+        let Some(moving) = group.moving else { continue };
+        let has_target = observed.answers(moving.to) && table.nodes[&moving.to].state == State::Active;
+        match observed.reports.get(id).filter(|report| report.epoch == group.epoch) {
+            Some(report) if report.voters.contains(&moving.to) => group.complete_move(),
+            Some(_) if moving.abandoned => group.moving = None,
+            _ if has_target && observed.has_quorum(group) => {}
+            _ => group.moving = Some(Move { abandoned: true, ..moving }),
+        }
+    }
+}
+
+fn begin_moves(table: &mut Table, observed: &Observed) {
+    let goal = goal::replicas(table, observed);
+    let reason = |from: NodeId| match table.nodes[&from].state {
+        _ if !observed.answers(from) => Reason::Repair,
+        State::Draining => Reason::Drain,
+        _ => Reason::Balance,
+    };
+    let mut wanted = Vec::new();
+    for (id, group) in table.groups.iter().filter(|(_, group)| group.moving.is_none()) {
+        let Some(&from) = group.replicas.difference(&goal[id]).min_by_key(|from| reason(**from)) else { continue };
+        // A group that needs several moves stays spread over the zones between them.
+        let to = goal[id].difference(&group.replicas).min_by_key(|to| {
+            let staying = group.replicas.iter().filter(|node| **node != from);
+            staying.filter(|node| table.nodes[node].zone == table.nodes[to].zone).count()
+        });
+        wanted.extend(to.map(|to| (reason(from), *id, from, *to)));
+    }
+    wanted.sort_unstable();
+    let active = table.groups.values().filter_map(Group::active_move);
+    let mut busy = active.flat_map(|moving| [moving.from, moving.to]).collect();
+    for (_, id, from, to) in wanted {
+        if reserve(&mut busy, [from, to]) {
+            table.groups.entry(id).and_modify(|group| group.moving = Some(Move { from, to, abandoned: false }));
+        }
+    }
+}
+
+/// Changes wanted leaders. A transfer ends within an election timeout, so the limit per node holds for each order.
+fn balance_leaders(table: &mut Table, observed: &Observed) {
+    let goal = goal::leaders(table, observed);
+    let mut busy = Vec::new();
+    for (id, group) in &mut table.groups {
+        if group.moving.is_none() && group.leader != goal[id] && reserve(&mut busy, [group.leader, goal[id]]) {
+            group.leader = goal[id];
+        }
+    }
+}
+
+/// Adds the nodes of a move to `busy`, unless one of them is at its limit.
+fn reserve(busy: &mut Vec<NodeId>, nodes: [NodeId; 2]) -> bool {
+    let has_room = nodes.iter().all(|node| busy.iter().filter(|other| *other == node).count() < MOVES_PER_NODE);
+    if has_room {
+        busy.extend(nodes);
+    }
+    has_room
+}

@@ -1,0 +1,89 @@
+//! Minimum-cost flow by successive shortest paths (Ahuja, Magnanti and Orlin, Network Flows, 9.7).
+
+use std::collections::VecDeque;
+
+pub(crate) type Cost = i128;
+
+/// The vertex at which all flow ends.
+pub(crate) const SINK: usize = 0;
+
+struct Edge {
+    to: usize,
+    /// The units that it can still take.
+    room: usize,
+    /// The cost of the next unit.
+    cost: Cost,
+    /// How much more each unit costs than the one before it.
+    rise: Cost,
+}
+
+/// A graph without cycles. Edge `e ^ 1` is the reverse of edge `e`: it takes a unit back and refunds its cost.
+pub(crate) struct Network {
+    edges: Vec<Edge>,
+    outgoing: Vec<Vec<usize>>,
+}
+
+impl Network {
+    pub(crate) fn new() -> Network {
+        Network { edges: Vec::new(), outgoing: vec![Vec::new()] }
+    }
+
+    pub(crate) fn add_vertex(&mut self) -> usize {
+        self.outgoing.push(Vec::new());
+        self.outgoing.len() - 1
+    }
+
+    /// Adds an edge for one unit, and returns its number.
+    pub(crate) fn add_single(&mut self, from: usize, to: usize, cost: Cost) -> usize {
+        self.add(from, Edge { to, room: 1, cost, rise: 0 })
+    }
+
+    /// Adds an edge whose cost rises with each unit. Flow spreads evenly over such edges.
+    pub(crate) fn add_rising(&mut self, from: usize, to: usize, rise: Cost) {
+        self.add(from, Edge { to, room: usize::MAX, cost: 0, rise });
+    }
+
+    fn add(&mut self, from: usize, edge: Edge) -> usize {
+        let number = self.edges.len();
+        self.outgoing[from].push(number);
+        self.outgoing[edge.to].push(number ^ 1);
+        let reverse = Edge { to: from, room: 0, cost: edge.rise - edge.cost, rise: edge.rise };
+        self.edges.extend([edge, reverse]);
+        number
+    }
+
+    pub(crate) fn is_full(&self, edge: usize) -> bool {
+        self.edges[edge].room == 0
+    }
+
+    /// Sends a unit to the sink, and reroutes earlier units so that the total cost is the lowest.
+    pub(crate) fn send(&mut self, source: usize) {
+        let mut distance = vec![Cost::MAX; self.outgoing.len()];
+        let mut reached_by = vec![None; self.outgoing.len()];
+        let mut queue = VecDeque::from([(source, 0)]);
+        distance[source] = 0;
+        while let Some((vertex, so_far)) = queue.pop_front() {
+            if vertex == SINK || so_far > distance[vertex] {
+                continue;
+            }
+            for &number in &self.outgoing[vertex] {
+                let Edge { to, room, cost, .. } = self.edges[number];
+                if room > 0 && so_far + cost < distance[to] {
+                    distance[to] = so_far + cost;
+                    reached_by[to] = Some(number);
+                    queue.push_back((to, distance[to]));
+                }
+            }
+        }
+        let mut vertex = SINK;
+        while let Some(number) = reached_by[vertex] {
+            let edge = &mut self.edges[number];
+            edge.room -= 1;
+            edge.cost += edge.rise;
+            let reverse = &mut self.edges[number ^ 1];
+            reverse.room += 1;
+            reverse.cost -= reverse.rise;
+            vertex = reverse.to;
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The best placement: spread over zones first, then even over nodes, then reached with the fewest moves.
+//!
+//! Replicas flow from their group through a zone to a node, at the lowest total cost. Moving from the fullest node to
+//! the emptiest is simpler, but it moves some replicas twice, and stops early where only a chain of moves helps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_raft::{GroupId, NodeId};
+
+use crate::{
+    Observed, State, Table,
+    flow::{Cost, Network, SINK},
+    hashing::score,
+};
+
+pub(crate) type Placement = BTreeMap<GroupId, BTreeSet<NodeId>>;
+
+// Each cost outweighs any sum of those below it.
+const UNWANTED: Cost = 1 << 100;
+const SAME_ZONE: Cost = 1 << 80;
+const SAME_NODE: Cost = 1 << 60;
+const COPY: Cost = 1 << 40;
+const TRANSFER: Cost = 1 << 20;
+/// A hash below this breaks ties. Otherwise the same nodes would share all their groups, and none of them could take
+/// replicas from another that dies.
+const TIES: u64 = 256;
+
+/// Returns the replicas of a new cluster.
+pub(crate) fn initial(table: &Table, groups: usize, replicas: usize) -> Placement {
+    assign(table, (1..=groups as u64).map(|id| (GroupId(id), replicas)), |_, _| Some(0))
+}
+
+/// Returns where the replicas should be. Active moves count as complete.
+pub(crate) fn replicas(table: &Table, observed: &Observed) -> Placement {
+    let mut groups = table.groups.clone();
+    groups.values_mut().filter(|group| group.active_move().is_some()).for_each(|group| group.complete_move());
+    assign(table, groups.iter().map(|(id, group)| (*id, group.replicas.len())), |id, node| {
+        let (group, state) = (&groups[&id], table.nodes[&node].state);
+        if !group.replicas.contains(&node) {
+            return (state == State::Active && observed.answers(node) && observed.has_quorum(group)).then_some(COPY);
+        }
+        Some(match (state, observed.answers(node)) {
+            (State::Active, true) if node == group.leader => -TRANSFER,
+            (State::Active, true) => 0,
+            // The node may only be restarting.
+            (State::Active, false) => -UNWANTED,
+            (State::Dead | State::Draining, true) => UNWANTED,
+            (State::Dead | State::Draining, false) => 2 * UNWANTED,
+        })
+    })
+}
+
+/// Returns which replica of each group should lead.
+pub(crate) fn leaders(table: &Table, observed: &Observed) -> BTreeMap<GroupId, NodeId> {
+    let leaders = assign(table, table.groups.keys().map(|id| (*id, 1)), |id, node| {
+        let group = &table.groups[&id];
+        let cost = match (table.nodes[&node].state, observed.answers(node)) {
+            (State::Active, true) => 0,
+            (_, true) => UNWANTED,
+            (_, false) => 2 * UNWANTED,
+        };
+        if node == group.leader {
+            return Some(cost);
+        }
+        (group.replicas.contains(&node) && observed.has_quorum(group)).then_some(cost + TRANSFER)
+    });
+    leaders.into_iter().filter_map(|(id, nodes)| Some((id, *nodes.first()?))).collect()
+}
+
+/// Gives each group its number of nodes. `cost` returns `None` for a node that the group cannot use.
+fn assign(
+    table: &Table,
+    groups: impl Iterator<Item = (GroupId, usize)>,
+    cost: impl Fn(GroupId, NodeId) -> Option<Cost>,
+) -> Placement {
+    let mut network = Network::new();
+    let vertices: Vec<usize> = table.nodes.keys().map(|_| network.add_vertex()).collect();
+    vertices.iter().for_each(|vertex| network.add_rising(*vertex, SINK, SAME_NODE));
+    let mut choices = Vec::new();
+    for (group, count) in groups {
+        let source = network.add_vertex();
+        let mut zones = BTreeMap::new();
+        for ((&id, node), &vertex) in table.nodes.iter().zip(&vertices) {
+            let Some(cost) = cost(group, id) else { continue };
+            let zone = *zones.entry(node.zone).or_insert_with(|| {
+                let zone = network.add_vertex();
+                network.add_rising(source, zone, SAME_ZONE);
+                zone
+            });
+            choices.push((group, id, network.add_single(zone, vertex, cost + Cost::from(score(group, id) % TIES))));
+        }
+        (0..count).for_each(|_| network.send(source));
+    }
+    let mut placement = Placement::new();
+    for (group, node, _) in choices.into_iter().filter(|(_, _, edge)| network.is_full(*edge)) {
+        placement.entry(group).or_default().insert(node);
+    }
+    placement
+}

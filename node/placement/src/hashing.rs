@@ -1,0 +1,45 @@
+//! Placement by hashing, for comparison with the table: each group ranks the nodes and takes the first ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_raft::{GroupId, NodeId};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{State, Table, goal::Placement};
+
+const VIRTUAL_NODES: u64 = 64;
+
+fn hash<const N: usize>(numbers: [u64; N]) -> u64 {
+    xxh3_64(numbers.map(u64::to_le_bytes).as_flattened())
+}
+
+pub(crate) fn score(group: GroupId, node: NodeId) -> u64 {
+    hash([group.0, node.0])
+}
+
+/// Ranks a node by a hash of the group and the node.
+pub(crate) fn rendezvous(table: &Table) -> Placement {
+    place(table, score)
+}
+
+/// Ranks a node by the distance on a ring from the group to the next of its virtual nodes.
+pub(crate) fn ring(table: &Table) -> Placement {
+    place(table, |group, node| {
+        let start = hash([group.0]);
+        (0..VIRTUAL_NODES).map(|point| hash([node.0, point]).wrapping_sub(start)).fold(u64::MAX, u64::min)
+    })
+}
+
+/// Places the groups of a table on its active nodes. A group takes the first node of each zone before any second one.
+fn place(table: &Table, rank: impl Fn(GroupId, NodeId) -> u64) -> Placement {
+    let choose = |group, count| -> BTreeSet<NodeId> {
+        let mut nodes: Vec<_> = table.nodes.iter().filter(|(_, node)| node.state == State::Active).collect();
+        nodes.sort_by_cached_key(|(id, _)| rank(group, **id));
+        let mut seen = BTreeMap::new();
+        let mut turn = |zone| *seen.entry(zone).and_modify(|count| *count += 1).or_insert(0);
+        let mut turns: Vec<_> = nodes.into_iter().map(|(id, node)| (turn(node.zone), *id)).collect();
+        turns.sort_by_key(|(turn, _)| *turn);
+        turns.into_iter().take(count).map(|(_, id)| id).collect()
+    };
+    table.groups.iter().map(|(id, group)| (*id, choose(*id, group.replicas.len()))).collect()
+}

@@ -1,0 +1,24 @@
+//! Which nodes hold the replicas of each Raft group, and the controller that moves them.
+//!
+//! Nodes do not use this crate yet: a cluster runs one group. `raftdeck placement` calculates with it.
+//!
+//! The controller, [`plan`], turns the [`Table`] and what it has [`Observed`] into an [`Order`], which changes the
+//! table. Each group carries out the [`Move`] that it finds there, and sends a [`Report`].
+//!
+//! Laws:
+//! - the controller has no state, so a new one continues from the table;
+//! - the table refuses an order from a deposed controller, or one that was planned for another epoch;
+//! - a group has one move at a time, and a node takes part in at most two that are not abandoned;
+//! - only a report of its group ends a move, so a group without a move has the voters that the table lists;
+//! - while the nodes stay as they are, each move brings the table closer to a best placement, so the moves end.
+
+mod compare;
+mod controller;
+mod flow;
+mod goal;
+mod hashing;
+mod table;
+
+pub use compare::{Change, Comparison, Load, compare};
+pub use controller::{Observed, Report, plan};
+pub use table::{Epoch, Group, Move, Node, Order, Refusal, State, Table, Zone};

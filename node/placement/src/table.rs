@@ -1,0 +1,167 @@
+//! The placement table, and the changes to it. Each is deterministic, so that a log can replicate the table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_raft::{GroupId, NodeId, Term};
+
+use crate::{Observed, goal};
+
+const MAX_GROUPS: usize = 64;
+const MAX_REPLICAS: usize = 9;
+
+/// Counts the changes of the table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Epoch(pub u64);
+
+/// Nodes that may fail together, such as a rack. In a cluster without zones, all nodes have the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Zone(pub u64);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    Active,
+    /// Silent for too long. Its replicas move to spare nodes; it becomes active when it answers again.
+    Dead,
+    /// An operator wants it empty, whether it answers or not.
+    Draining,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Node {
+    pub zone: Zone,
+    pub state: State,
+}
+
+/// The move of a replica: the group adds `to` as a learner, lets it catch up, and swaps it for `from` in a joint change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Move {
+    pub from: NodeId,
+    pub to: NodeId,
+    /// The group must remove the learner. If the joint change has begun, the move completes anyway.
+    pub abandoned: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    /// The voters; during a move, those before it.
+    pub replicas: BTreeSet<NodeId>,
+    /// The wanted leader. Any other leader transfers leadership to it when it can.
+    pub leader: NodeId,
+    pub moving: Option<Move>,
+    /// The epoch in which this group last changed.
+    pub epoch: Epoch,
+}
+
+impl Group {
+    pub(crate) fn active_move(&self) -> Option<Move> {
+        self.moving.filter(|moving| !moving.abandoned)
+    }
+
+    pub(crate) fn complete_move(&mut self) {
+        let Some(Move { from, to, .. }) = self.moving.take() else { return };
+        self.replicas.remove(&from);
+        self.replicas.insert(to);
+        if self.leader == from {
+            self.leader = to;
+        }
+    }
+}
+
+/// A decision of the controller: the rows of the table that change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Order {
+    pub(crate) term: Term,
+    /// The epoch of the table from which it was planned.
+    pub(crate) epoch: Epoch,
+    pub(crate) nodes: Vec<(NodeId, Node)>,
+    pub(crate) groups: Vec<(GroupId, Group)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("the number of {what} is {value}, expected 1 to {limit}")]
+    OutOfRange { what: &'static str, value: usize, limit: usize },
+    #[error("the number of {what} is {value}, the limit is the number of nodes, {nodes}")]
+    TooFewNodes { what: &'static str, value: usize, nodes: usize },
+    #[error("{0} is in the table already")]
+    NodeExists(NodeId),
+    #[error("there is no node {0}")]
+    NoNode(NodeId),
+    #[error("the order is from term {order}, the controller has term {table}")]
+    Deposed { order: Term, table: Term },
+    #[error("the order is for epoch {}, the table has epoch {}", order.0, table.0)]
+    Stale { order: Epoch, table: Epoch },
+}
+
+pub(crate) fn check_range(what: &'static str, value: usize, limit: usize) -> Result<(), Refusal> {
+    if (1..=limit).contains(&value) { Ok(()) } else { Err(Refusal::OutOfRange { what, value, limit }) }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Table {
+    pub(crate) nodes: BTreeMap<NodeId, Node>,
+    pub(crate) groups: BTreeMap<GroupId, Group>,
+    pub(crate) epoch: Epoch,
+    /// The term of the newest controller.
+    pub(crate) term: Term,
+}
+
+impl Table {
+    /// Places the groups of a new cluster.
+    pub fn new(nodes: &BTreeMap<NodeId, Zone>, groups: usize, replicas: usize) -> Result<Table, Refusal> {
+        check_range("groups", groups, MAX_GROUPS)?;
+        if replicas > nodes.len() {
+            return Err(Refusal::TooFewNodes { what: "replicas", value: replicas, nodes: nodes.len() });
+        }
+        check_range("replicas", replicas, MAX_REPLICAS.min(nodes.len()))?;
+        let nodes = nodes.iter().map(|(&id, &zone)| (id, Node { zone, state: State::Active })).collect();
+        let mut table = Table { nodes, groups: BTreeMap::new(), epoch: Epoch(0), term: Term(0) };
+        for (id, replicas) in goal::initial(&table, groups, replicas) {
+            let leader = *replicas.first().expect("a group has a replica");
+            table.groups.insert(id, Group { replicas, leader, moving: None, epoch: table.epoch });
+        }
+        let leaders = goal::leaders(&table, &Observed::default());
+        table.groups.iter_mut().for_each(|(id, group)| group.leader = leaders[id]);
+        Ok(table)
+    }
+
+    pub fn nodes(&self) -> &BTreeMap<NodeId, Node> {
+        &self.nodes
+    }
+
+    pub fn groups(&self) -> &BTreeMap<GroupId, Group> {
+        &self.groups
+    }
+
+    /// Adds an empty node, which the controller then fills.
+    pub fn add(&mut self, id: NodeId, zone: Zone) -> Result<(), Refusal> {
+        if self.nodes.contains_key(&id) {
+            return Err(Refusal::NodeExists(id));
+        }
+        self.nodes.insert(id, Node { zone, state: State::Active });
+        self.epoch.0 += 1;
+        Ok(())
+    }
+
+    /// Asks the controller to empty a node. Replicas for which there is no spare node stay.
+    pub fn drain(&mut self, id: NodeId) -> Result<(), Refusal> {
+        self.nodes.get_mut(&id).ok_or(Refusal::NoNode(id))?.state = State::Draining;
+        self.epoch.0 += 1;
+        Ok(())
+    }
+
+    /// Applies an order. The epoch alone would not stop a deposed controller that can still read the table.
+    pub fn apply(&mut self, order: Order) -> Result<(), Refusal> {
+        if order.term < self.term {
+            return Err(Refusal::Deposed { order: order.term, table: self.term });
+        }
+        if order.epoch != self.epoch {
+            return Err(Refusal::Stale { order: order.epoch, table: self.epoch });
+        }
+        self.term = order.term;
+        self.epoch.0 += 1;
+        self.nodes.extend(order.nodes);
+        self.groups.extend(order.groups.into_iter().map(|(id, group)| (id, Group { epoch: self.epoch, ..group })));
+        Ok(())
+    }
+}
