@@ -16,6 +16,7 @@ use super::{
     load::LoadArgs,
     lock::{Elect, Lock},
     logs::Logs,
+    placement::Placement,
     recover::Recover,
     restore::Restore,
     scenario,
@@ -109,6 +110,11 @@ pub enum Verb {
     Scenario(scenario::Run),
     /// Simulate a scenario, or many seeds of random faults
     Sim(Sim),
+    /// Calculate how Raft groups would spread over nodes (clusters still run one group)
+    ///
+    /// Compares a hash ring with 64 virtual nodes per node, rendezvous hashing and a placement table: the replicas on
+    /// each node, and the moves when a node joins or leaves. It neither reads nor changes a cluster.
+    Placement(Placement),
     /// Benchmark a temporary cluster, or a running one
     Bench(raftdeck_bench::Args),
     /// Put a light, mixed load on a running cluster, and check that every job ends as it should

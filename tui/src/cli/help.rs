@@ -35,7 +35,7 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
     ("Security", &["cert", "user", "token", "audit"]),
     ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "heal", "chaos"]),
     ("Data", &["backup", "restore", "recover", "snapshot"]),
-    ("Learning, load and simulation", &["learn", "scenario", "sim", "record", "replay", "load", "bench"]),
+    ("Learning, load and simulation", &["learn", "scenario", "sim", "placement", "record", "replay", "load", "bench"]),
     ("This program", &["bindings", "completions", "man"]),
 ];
 

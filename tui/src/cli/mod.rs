@@ -27,6 +27,7 @@ pub mod logs;
 pub mod man;
 pub mod members;
 pub mod out;
+pub mod placement;
 pub mod queues;
 pub mod recover;
 pub mod restore;
@@ -130,6 +131,7 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         Verb::Lock(args) => lock::lock(&target()?, args).await,
         Verb::Elect(args) => lock::elect(&target()?, args).await,
         Verb::Completions { shell } => completions::run(*shell, out),
+        Verb::Placement(args) => placement::run(args, out),
         Verb::Man => man::run(out),
         Verb::Load(args) => load::run(&target()?, args, out).await,
         Verb::Chaos(args) => chaos::run(cluster_args, args, out).await,

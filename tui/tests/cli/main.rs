@@ -4,6 +4,7 @@ mod backup;
 mod fake;
 mod faults;
 mod membership;
+mod placement;
 mod queues;
 mod up;
 
