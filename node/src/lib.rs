@@ -1,4 +1,4 @@
-//! A node of Raftdeck: one replica of the job queue, with its disk, its network and its api.
+//! A node of Raftdeck: a replica of each Raft group, with its disk, its network and its api.
 //!
 //! Start reading at [`group`]: its replica is the consensus core and the job machine in one plain value. Around it,
 //! from the inside out:
@@ -16,12 +16,14 @@
 //! - [`api`]: the services for clients, workers and the console;
 //! - `etcd`: the services for clients of etcd;
 //! - [`executor`]: the worker in every node, which runs jobs;
-//! - [`node`]: puts all of it together, and `planned_stop` takes it apart.
+//! - `controller`: moves the replicas of several groups between nodes;
+//! - [`node`] and `setup` put all of it together, and `planned_stop` takes it apart.
 
 pub mod access;
 pub mod address_book;
 pub mod api;
 pub mod codec;
+pub(crate) mod controller;
 pub(crate) mod counters;
 pub(crate) mod etcd;
 pub mod executor;
@@ -38,6 +40,7 @@ pub mod observe;
 pub(crate) mod planned_stop;
 pub mod runtime;
 pub(crate) mod service_manager;
+pub(crate) mod setup;
 pub mod status;
 pub mod storage;
 #[cfg(feature = "otel")]

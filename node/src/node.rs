@@ -13,13 +13,12 @@
 use std::{
     net::SocketAddr,
     path::PathBuf,
-    sync::{Arc, Mutex, atomic::AtomicU64},
+    sync::{Arc, atomic::AtomicU64},
     time::{Duration, Instant},
 };
 
-use futures_util::future::BoxFuture;
-use raftdeck_jobs::{Jobs, limits::LIVE_BYTES_MAX};
-use raftdeck_raft::{Config, GroupId, Index, Membership, NodeId, Restart, StorageId};
+use futures_util::future::{BoxFuture, join_all, select_all};
+use raftdeck_raft::{GroupId, Index, Membership, NodeId, Restart};
 use raftdeck_shared::{
     client::{Client, ClientError, Credentials},
     cluster::{Address, ClusterFile, NodeEntry},
@@ -27,26 +26,30 @@ use raftdeck_shared::{
 };
 use thiserror::Error;
 use tokio::{net::TcpListener, sync::watch};
-use tracing::{debug, info};
+use tracing::{Instrument as _, Span, debug, info, info_span};
 
 use crate::{
     access::{Gate, Tls, audit::Audit},
     address_book::{AddressBook, look_up},
-    api::{self, StateDb},
+    api::{self, Served, StateDb},
     codec::membership,
-    etcd, executor,
+    controller, etcd, executor,
     faults::Faults,
     free_space::{self, FreeSpace},
-    group::{Replica, Retention, State},
-    latency::Latencies,
-    memory,
+    group::{Replica, placement},
     metrics::{self, Source},
-    observe::{Observer, wall_ms},
+    observe::Observer,
     planned_stop,
-    runtime::{disk::Disk, driver::Driver, handle},
+    runtime::{
+        disk::Disk,
+        driver::Driver,
+        handle::{self, Handle, Inbox, SharedTable},
+        log_writer::LogWriter,
+    },
     service_manager,
+    setup::{self, Setup},
     status::NodeView,
-    storage::{self, Directory, Found, Identity, Opened, StorageError},
+    storage::{self, Directory, Files, Found, GroupFiles, Identity, OpenedGroup, OpenedNode, StorageError},
     transport::{self, Links, Me, Outbox, Receiver, UnknownStreams},
 };
 
@@ -62,9 +65,6 @@ const FILES_CHECKED_EVERY: Duration = Duration::from_secs(1);
 
 /// Shortest interval between two generations of the data directory.
 const GENERATION_EVERY: Duration = Duration::from_secs(1);
-
-/// The share of the memory that live jobs may take. The rest is for the log, messages, caches and the programs of jobs.
-const LIVE_PERCENT: u64 = 40;
 
 /// The options of a node.
 #[derive(Clone, Debug)]
@@ -89,6 +89,8 @@ pub enum NodeError {
     NewerEntry { data: PathBuf, index: Index },
     #[error("{0}")]
     Certificate(String),
+    #[error("groups: {0}")]
+    Placement(#[from] raftdeck_placement::Refusal),
     /// The executor's client.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -122,20 +124,15 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let tls = tls.transpose().map_err(NodeError::Certificate)?;
     let credentials = tls.as_ref().map(|tls| tls.credentials()).unwrap_or_default();
     let own_api = api_listener.local_addr().map_or_else(|_| node.api.to_string(), |address| address.to_string());
-    let group = GroupId::FIRST;
     let identity = Identity { cluster_id: cluster.cluster_id.clone(), node: node.id };
-    let opened = open_disk(&data, group, identity).await;
-    let (directory, Opened { log, log_store, state, mut state_store, found, mut machine }) =
-        opened.map_err(|source| NodeError::Storage { data: data.clone(), source })?;
-    let Found { storage_id, hard, start, entries, joins } = found;
-    if let Some(entry) = entries.iter().find(|entry| !Replica::can_read(entry)) {
+    let opened = open_disk(&data, cluster.groups.count, identity).await;
+    let (directory, opened) = opened.map_err(|source| NodeError::Storage { data: data.clone(), source })?;
+    if let Some(entry) =
+        opened.groups.iter().flat_map(|group| &group.found.entries).find(|entry| !Replica::can_read(entry))
+    {
         return Err(NodeError::NewerEntry { data, index: entry.index });
     }
-    let end = start.index.0 + entries.len() as u64;
-    info!("log begins after {}, ends at {end}, {}, state as of {}", start.index, hard.term, machine.applied());
-    state_store.retention = Arc::new(cluster.jobs.clone());
-    let live_bytes_max = memory::limit_bytes().map_or(LIVE_BYTES_MAX, |bytes| bytes / 100 * LIVE_PERCENT);
-    machine.take_settings(&State { jobs: Jobs::with_live_bytes_max(live_bytes_max), ..State::default() });
+    let storage_id = opened.groups[0].found.storage_id.clone();
     let audit = Audit::open(&data).map_err(|source| {
         let source = StorageError::Io { file: "audit log", source };
         NodeError::Storage { data: data.clone(), source }
@@ -144,45 +141,24 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let book = Arc::new(AddressBook::of(&cluster));
     let faults = Arc::new(Faults::new(cluster.enable_faults, node.id, Arc::clone(&book), Arc::clone(&observer)));
     let free_space = Arc::new(FreeSpace::new(&data, cluster.disk, Arc::clone(&faults), Arc::clone(&observer)));
-    let latencies = Arc::new(Latencies::default());
-    let disk = Disk {
-        log: log.into(),
-        mark: log_store.mark(),
-        log_store: Arc::new(Mutex::new(log_store)),
-        state: state.into(),
-        state_store,
-        files: Arc::new(directory.clone()),
-        free_space: Arc::clone(&free_space),
-        latencies: Arc::clone(&latencies),
-    };
     let links = Arc::new(Links::new(Arc::clone(&faults), Arc::clone(&observer), Arc::clone(&free_space)));
     tokio::spawn(Arc::clone(&free_space).watch());
-    let (handle, inbox) = handle::channel();
-    tokio::spawn(advance_generations(directory.clone(), storage_id.clone(), handle.pulse()));
+    let (handles, inboxes): (Vec<Handle>, Vec<Inbox>) = opened.groups.iter().map(|_| handle::channel()).unzip();
+    let (handle, handles) = (handles[0].clone(), Arc::<[Handle]>::from(handles));
+    tokio::spawn(advance_generations(
+        directory.clone(),
+        storage_id.clone(),
+        handles.iter().map(Handle::pulse).collect(),
+    ));
     let me = Me {
         cluster_id: cluster.cluster_id.clone(),
         node: node.id,
+        groups: handles.len() as u32,
         storage_id: storage_id.clone(),
         address: book.find(node.id).expect("it is in the cluster file"),
         credentials: credentials.clone(),
     };
-    let outbox = Outbox::new(group, me.clone(), Arc::clone(&book), Arc::clone(&links), handle.clone());
-    let persisted = Index(machine.applied());
-    let found = Restart { hard, start, entries, applied: persisted };
-    let storage = membership::storage_id(&storage_id).expect("the storage makes its own ids");
-    // A new member has no membership until the leader sends it one in the log.
-    let joins = joins || node.joins;
-    let bootstrap = if joins { Membership::default() } else { Membership::of(cluster.founders().map(|n| n.id)) };
-    let retention = Retention::new(cluster.log.keep_entries, cluster.log.keep_bytes);
-    let config = core_config(&cluster, node.id, storage, bootstrap);
-    let replica = Replica::new(group, config, found, machine, retention);
-    let state_db =
-        StateDb { thread: disk.state.clone(), store: disk.state_store.clone(), files: Arc::clone(&disk.files) };
-    let (stop_driver, driver_stops) = watch::channel(false);
-    let watched = (Arc::clone(&observer), Arc::clone(&faults));
-    let driver = Driver::new(replica, inbox, disk, outbox, watched, Arc::clone(&cluster), persisted);
-    let mut driver = tokio::spawn(driver.run(driver_stops));
-
+    let outbox = Outbox::new(me.clone(), Arc::clone(&book), Arc::clone(&links), Arc::clone(&handles));
     let executing = Arc::new(AtomicU64::new(0));
     let view = Arc::new(NodeView {
         cluster: Arc::clone(&cluster),
@@ -194,16 +170,27 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         links: Arc::clone(&links),
         faults: Arc::clone(&faults),
         free_space,
-        latencies,
-        audit,
+        latencies: Arc::default(),
+        audit: Arc::new(audit),
+        table: SharedTable::default(),
+        handles: Arc::clone(&handles),
+        group: GroupId::FIRST,
         executing: Arc::clone(&executing),
         handle: handle.clone(),
         busiest: Arc::default(),
     });
+    let client = own_client(&cluster, node.id, own_api.clone(), credentials.clone())?;
+    let (drivers, groups) = assemble_groups(&view, (&directory, opened), inboxes, &outbox, &client, node.joins)?;
+    let (stop_driver, driver_stops) = watch::channel(false);
+    let mut driver = tokio::spawn(run_drivers(drivers, driver_stops));
+    drop(outbox); // The streams to the peers end with the drivers.
+    if groups.len() > 1 {
+        tokio::spawn(controller::run(Arc::clone(&view), credentials.clone()));
+    }
     let boot_id = observer.boot_id().to_owned();
     let unknown = UnknownStreams::default();
     let report = service_manager::report(handle.pulse(), Arc::clone(&book));
-    let receiver = Receiver { me, group, boot_id, book, links, handle: handle.clone(), unknown };
+    let receiver = Receiver { me, boot_id, book, links, handles: Arc::clone(&handles), unknown };
     let mut peer_service = tokio::spawn(transport::serve(peer_listener, tls.clone(), receiver));
     if let Some(tls) = tls.clone() {
         tokio::spawn(tls.watch());
@@ -214,11 +201,10 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     }
     let (stop_api, api_stops) = watch::channel(false);
     let gate = Gate::for_clients(tls.clone(), handle.clone());
-    let keys = etcd::start(Arc::clone(&view), own_client(&cluster, node.id, own_api.clone(), credentials.clone())?);
     if let Some(listener) = etcd_listener {
-        tokio::spawn(etcd::serve(listener, keys.clone(), metrics, gate.clone(), api_stops.clone()));
+        tokio::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate.clone(), api_stops.clone()));
     }
-    let mut api_service = tokio::spawn(api::serve(api_listener, view, state_db, keys, gate, api_stops));
+    let mut api_service = tokio::spawn(api::serve(api_listener, groups.into(), gate, api_stops));
     let mut executor = tokio::spawn(executor::run(
         node.clone(),
         Arc::new(own_client(&cluster, node.id, own_api, credentials)?),
@@ -259,13 +245,86 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     if !executor.is_finished() {
         let _ = tokio::time::timeout(GIVE_BACK_MAX, &mut executor).await; // The others return when their leases end.
     }
-    planned_stop::hand_over(&handle).await;
+    join_all(handles.iter().map(planned_stop::hand_over)).await;
     stop_api.send_replace(true);
     if !api_service.is_finished() {
         let _ = tokio::time::timeout(LAST_ANSWERS_MAX, &mut api_service).await;
     }
     stop_driver.send_replace(true);
     joined(driver.await).map_err(|source| NodeError::Storage { data, source })
+}
+
+/// Makes the driver of each group, and what the api needs of it. `joins`: the cluster file says that this node is no founder.
+fn assemble_groups(
+    view: &NodeView,
+    (directory, OpenedNode { log, log_store, groups }): (&Directory, OpenedNode),
+    inboxes: Vec<Inbox>,
+    outbox: &Outbox,
+    client: &Client,
+    joins: bool,
+) -> Result<(Vec<Driver>, Vec<Served>), NodeError> {
+    let NodeView { cluster, faults, latencies, .. } = view;
+    let (count, joins) = (groups.len(), joins || groups[0].found.joins);
+    let storage = membership::storage_id(&view.storage_id).expect("the storage makes its own ids");
+    let setup =
+        Arc::new(Setup { cluster: Arc::clone(cluster), node: view.node, storage, started: view.started.into() });
+    let log = Arc::new(LogWriter::new(log.into(), log_store, count, Arc::clone(faults), Arc::clone(latencies)));
+    let directory: Arc<dyn Files> = Arc::new(directory.clone());
+    // The stored table comes first, because the cluster file changes when nodes come and go.
+    let table = match groups[0].machine.service().placement.table() {
+        None if count > 1 && !joins => Some(setup::first_table(cluster)?),
+        stored => stored.cloned(),
+    };
+    let assemble = |(group, (opened, inbox)): (GroupId, (OpenedGroup, Inbox))| {
+        let OpenedGroup { state, mut state_store, found: Found { hard, start, entries, .. }, machine } = opened;
+        let (end, applied) = (start.index.0 + entries.len() as u64, Index(machine.applied()));
+        span(group, count).in_scope(|| {
+            info!("log begins after {}, ends at {end}, {}, state as of {}", start.index, hard.term, applied.0)
+        });
+        let bootstrap = match &table {
+            // A new member has no membership until the leader sends it one in the log.
+            _ if joins => Membership::default(),
+            Some(table) => placement::bootstrap(table, group, view.node),
+            None => Membership::of(cluster.founders().map(|node| node.id)),
+        };
+        let replica = setup.replica(group, bootstrap, Restart { hard, start, entries, applied }, machine);
+        state_store.retention = Arc::new(cluster.jobs.clone());
+        let disk = Disk {
+            group,
+            log: Arc::clone(&log),
+            directory: Arc::clone(&directory),
+            state: state.into(),
+            state_store,
+            files: Arc::new(GroupFiles { files: Arc::clone(&directory), group }),
+            free_space: Arc::clone(&view.free_space),
+            latencies: Arc::clone(latencies),
+        };
+        let state_db =
+            StateDb { thread: disk.state.clone(), store: disk.state_store.clone(), files: Arc::clone(&disk.files) };
+        let watched = (Arc::clone(&view.observer), Arc::clone(faults));
+        let driver = Driver::new(replica, inbox, disk, outbox.clone(), watched, Arc::clone(&setup), view.table.clone());
+        let handle = view.handles[group.position()].clone();
+        let view = Arc::new(NodeView { group, handle, busiest: Arc::default(), ..view.clone() });
+        (driver, Served { keys: etcd::start(Arc::clone(&view), client.in_group(group)), view, state_db })
+    };
+    Ok(GroupId::all(count).zip(groups.into_iter().zip(inboxes)).map(assemble).unzip())
+}
+
+/// Runs each driver as a task, until all have stopped or one fails.
+async fn run_drivers(drivers: Vec<Driver>, stop: watch::Receiver<bool>) -> Result<(), StorageError> {
+    let (count, mut tasks) = (drivers.len(), tokio::task::JoinSet::new());
+    for (group, driver) in GroupId::all(count).zip(drivers) {
+        tasks.spawn(driver.run(stop.clone()).instrument(span(group, count)));
+    }
+    while let Some(ended) = tasks.join_next().await {
+        joined(ended)?;
+    }
+    Ok(())
+}
+
+/// Names the group in the node's own log, if there are several.
+fn span(group: GroupId, count: usize) -> Span {
+    if count > 1 { info_span!("group", id = group.0) } else { Span::none() }
 }
 
 /// The result of a task. If the task panicked, the node panics too, because it cannot work without that task.
@@ -285,20 +344,6 @@ async fn bind(
     listener.await.map_err(|source| NodeError::Bind { what, address, source })
 }
 
-fn core_config(cluster: &ClusterFile, node: NodeId, storage: StorageId, bootstrap: Membership) -> Config {
-    let timing = cluster.timing;
-    let ticks = |ms: u64| u32::try_from(ms.div_ceil(timing.tick_ms)).unwrap_or(u32::MAX);
-    // The seeds must differ between nodes and between runs of a node, or elections would tie for ever.
-    let seed = wall_ms() ^ (node.0 << 48) ^ (u64::from(std::process::id()) << 32);
-    Config {
-        heartbeat_ticks: ticks(timing.heartbeat_ms),
-        election_ticks_min: ticks(timing.election_min_ms),
-        election_ticks_max: ticks(timing.election_max_ms),
-        always_wait: timing.always_wait,
-        ..Config::new(node, storage, bootstrap, seed)
-    }
-}
-
 /// The executor's client asks this node first: it knows the leader.
 fn own_client(
     cluster: &ClusterFile,
@@ -312,13 +357,13 @@ fn own_client(
 
 async fn open_disk(
     data: &std::path::Path,
-    group: GroupId,
+    groups: usize,
     identity: Identity,
-) -> Result<(Directory, Opened), StorageError> {
+) -> Result<(Directory, OpenedNode), StorageError> {
     let (directory, data) = (Directory::open(data)?, data.to_owned());
     let opening = tokio::task::spawn_blocking(move || {
         free_space::release_reserve(&data);
-        let opened = storage::open(&directory, group, &identity)?;
+        let opened = storage::open_groups(&directory, groups, &identity)?;
         directory.know().map_err(|source| StorageError::Io { file: "data directory", source })?;
         Ok((directory, opened))
     });
@@ -337,8 +382,13 @@ async fn files_replaced(directory: Directory) -> StorageError {
 }
 
 /// Advances the generation of the data directory after its log or term has changed. Ends with the node.
-async fn advance_generations(directory: Directory, storage_id: String, mut pulse: watch::Receiver<handle::Pulse>) {
-    while pulse.changed().await.is_ok() {
+async fn advance_generations(
+    directory: Directory,
+    storage_id: String,
+    mut pulses: Vec<watch::Receiver<handle::Pulse>>,
+) {
+    while select_all(pulses.iter_mut().map(|pulse| Box::pin(pulse.changed()))).await.0.is_ok() {
+        pulses.iter_mut().for_each(watch::Receiver::mark_unchanged);
         let (directory, storage_id) = (directory.clone(), storage_id.clone());
         let advancing = tokio::task::spawn_blocking(move || storage::advance_generation(&directory, &storage_id));
         if let Ok(Err(error)) = advancing.await {

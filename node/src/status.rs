@@ -10,8 +10,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::future::try_join_all;
 use raftdeck_jobs::{HandlerFigures, Jobs, Name, QueueCounts};
-use raftdeck_raft::{Index, NodeId, PeerView, RoleKind, Sending};
+use raftdeck_placement::{State, Table, report};
+use raftdeck_raft::{GroupId, Index, NodeId, PeerView, RoleKind, Sending};
 use raftdeck_shared::{cluster::ClusterFile, wire};
 
 use crate::{
@@ -21,7 +23,7 @@ use crate::{
     faults::Faults,
     free_space::FreeSpace,
     group::Replica,
-    handle::{Handle, RequestError},
+    handle::{Handle, RequestError, SharedTable},
     latency::Latencies,
     observe::{Observer, wall_ms},
     transport::Links,
@@ -39,8 +41,8 @@ const QUEUES_LOOKED_AT: usize = 2_000;
 /// Most handlers of a queue in a status.
 pub(crate) const HANDLERS_MAX: usize = 20;
 
-/// The parts of a node that its status describes.
-#[derive(Debug)]
+/// The parts of a node that its services use, with one group selected.
+#[derive(Clone, Debug)]
 pub struct NodeView {
     pub cluster: Arc<ClusterFile>,
     pub node: NodeId,
@@ -53,9 +55,14 @@ pub struct NodeView {
     pub faults: Arc<Faults>,
     pub free_space: Arc<FreeSpace>,
     pub latencies: Arc<Latencies>,
-    pub audit: Audit,
+    pub audit: Arc<Audit>,
     /// The number of jobs that this node's executor runs.
     pub executing: Arc<AtomicU64>,
+    pub table: SharedTable,
+    /// One for each group.
+    pub handles: Arc<[Handle]>,
+    /// The selected group, to which the fields below belong.
+    pub group: GroupId,
     pub handle: Handle,
     pub busiest: Arc<Mutex<BusiestQueues>>,
 }
@@ -121,7 +128,63 @@ impl NodeView {
             peer.link = link.into();
             peer.heard_ms = heard.map(millis);
         }
+        if self.handles.len() > 1 {
+            status.groups =
+                try_join_all(self.handles.iter().map(|handle| handle.look(|replica, _| group_status(replica)))).await?;
+            status.zone = self.cluster.by_id(self.node).map(|node| node.zone.clone()).unwrap_or_default();
+            if let Some(table) = &*self.table.borrow() {
+                add_table(&mut status, table);
+            }
+        }
         Ok(status)
+    }
+
+    /// Returns the node that a client should ask instead of this one, which believes that `leader` leads.
+    pub(crate) fn redirect(&self, leader: Option<NodeId>) -> Option<NodeId> {
+        let table = self.table.borrow();
+        let row = table.as_ref().and_then(|table| table.groups().get(&self.group));
+        match row.filter(|row| !row.replicas.contains(&self.node) && !self.handle.pulse().borrow().in_touch) {
+            // This node has no replica of the group. Any node that has one knows the leader.
+            Some(row) => [&row.leader]
+                .into_iter()
+                .chain(&row.replicas)
+                .copied()
+                .find(|node| self.links.view(*node).0 == wire::LinkState::Up),
+            None => leader,
+        }
+    }
+}
+
+/// The part of a group's status that is about this node's replica.
+#[must_use]
+pub fn group_status(replica: &Replica) -> wire::GroupStatus {
+    let (raft, state) = (replica.raft(), replica.machine().service());
+    let membership = raft.membership();
+    wire::GroupStatus {
+        id: replica.group().0,
+        term: raft.term().0,
+        leader: raft.leader().map_or(0, |node| node.0),
+        in_touch: raft.in_touch(),
+        commit: raft.commit().0,
+        last: raft.log().last().0.0,
+        voters: membership.voters.union(&membership.outgoing).map(|node| node.0).collect(),
+        learners: membership.learners.keys().map(|node| node.0).collect(),
+        damaged: raft.is_damaged(),
+        live_jobs: state.jobs.live_count() as u64,
+        settled_epoch: report(raft, &state.placement).map(|report| report.epoch.0),
+        ..Default::default()
+    }
+}
+
+/// Adds the placement table to a status that has all groups.
+pub fn add_table(status: &mut wire::NodeStatus, table: &Table) {
+    let nodes = |state| table.nodes().iter().filter(|(_, node)| node.state == state).map(|(id, _)| id.0).collect();
+    (status.draining, status.dead) = (nodes(State::Draining), nodes(State::Dead));
+    for (group, row) in status.groups.iter_mut().zip(table.groups().values()) {
+        (group.epoch, group.wanted_leader) = (row.epoch.0, row.leader.0);
+        group.replicas = row.replicas.iter().map(|node| node.0).collect();
+        group.moving =
+            row.moving.map(|moving| wire::ReplicaMove { group: group.id, from: moving.from.0, to: moving.to.0 });
     }
 }
 

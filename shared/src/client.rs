@@ -51,7 +51,8 @@ pub use self::{
     token::Channel,
 };
 use crate::{
-    ids::{JobId, LeaseToken},
+    groups::GROUP_HEADER,
+    ids::{GroupId, JobId, LeaseToken},
     operations::OperationRequest,
     wire::{self, jobs_client::JobsClient},
 };
@@ -93,6 +94,13 @@ impl Client {
     #[must_use]
     pub fn interactive(self, on_wait: fn(&str)) -> Client {
         Client { requester: Requester { on_wait: Some(on_wait), ..self.requester }, ..self }
+    }
+
+    /// Returns a client that sends all its calls to one Raft group, over the connections of this one.
+    #[must_use]
+    pub fn in_group(&self, group: GroupId) -> Client {
+        let requester = Requester { routes: self.requester.routes.in_group(group), on_wait: self.requester.on_wait };
+        Client { requester, sessions: Sessions::default() }
     }
 
     /// Carries out an operation once. The client fills in the session of the request.
@@ -310,7 +318,7 @@ impl Client {
             let attempt = |route: Route, _| {
                 let call = request.clone().into_call();
                 async move {
-                    let outcome = route.calls.call(call).await?;
+                    let outcome = route.calls.call(self.requester.routes.group, call).await?;
                     O::reply(outcome).ok_or_else(|| Status::unknown("the node replied to another operation"))
                 }
             };
@@ -340,6 +348,14 @@ impl Client {
         }
     }
 
+    /// Adds the time limit and the group to a message.
+    fn request<T>(&self, message: T, limit: Duration) -> Request<T> {
+        let mut request = Request::new(message);
+        request.set_timeout(limit);
+        request.metadata_mut().insert(GROUP_HEADER, self.requester.routes.group.0.into());
+        request
+    }
+
     /// Sends a request that may be sent any number of times.
     async fn read<Req, Rep, Rpc, Fut>(&self, request: Req, deadline: Deadline, rpc: Rpc) -> Result<Rep, Failed>
     where
@@ -348,8 +364,7 @@ impl Client {
         Fut: Future<Output = Result<Response<Rep>, Status>>,
     {
         let attempt = |route: Route, limit| {
-            let mut request = Request::new(request.clone());
-            request.set_timeout(limit);
+            let request = self.request(request.clone(), limit);
             let reply = rpc(jobs(route.channel), request);
             async move { reply.await.map(Response::into_inner) }
         };

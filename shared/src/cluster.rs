@@ -60,7 +60,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::NodeId;
+use crate::{groups::GROUPS_MAX, ids::NodeId};
 
 mod address;
 mod given;
@@ -70,8 +70,8 @@ mod settings;
 pub use address::{Address, check_address};
 pub use given::{Given, SETTINGS, SWITCH};
 pub use settings::{
-    DiskSettings, ExecutorSettings, HandlerLimits, JobSettings, KeySettings, LogSettings, QueueSettings, Timing,
-    TlsSettings,
+    DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings, LogSettings, QueueSettings,
+    Timing, TlsSettings,
 };
 
 /// The handlers that every node runs without a line in the cluster file.
@@ -107,6 +107,8 @@ pub struct ClusterFile {
     /// Encrypts all connections, and accepts only callers with a certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsSettings>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub groups: GroupSettings,
     #[serde(default)]
     pub timing: Timing,
     #[serde(default)]
@@ -157,6 +159,9 @@ pub struct NodeEntry {
     /// Labels that jobs may need, each with the number of such jobs that the node runs at a time; 0 is no limit.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, u32>,
+    /// Nodes that may fail together, such as those of a rack, have the same zone. The replicas of a group are spread over zones.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub zone: String,
     /// It is not one of the first members: it waits until the log makes it a member.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub joins: bool,
@@ -177,6 +182,8 @@ struct RawNode {
     #[serde(default)]
     labels: BTreeMap<String, u32>,
     #[serde(default)]
+    zone: String,
+    #[serde(default)]
     joins: bool,
 }
 
@@ -185,9 +192,22 @@ impl NodeEntry {
     #[must_use]
     pub fn new(id: u64, api: impl Into<Address>, peer: impl Into<Address>) -> NodeEntry {
         let (name, api, peer) = (format!("n{id}"), api.into(), peer.into());
-        let (etcd, listen_api, listen_peer, listen_etcd, metrics, labels) = Default::default();
+        let (etcd, listen_api, listen_peer, listen_etcd, metrics, labels, zone) = Default::default();
         let id = NodeId(id);
-        NodeEntry { id, name, api, peer, etcd, listen_api, listen_peer, listen_etcd, metrics, labels, joins: false }
+        NodeEntry {
+            id,
+            name,
+            api,
+            peer,
+            etcd,
+            listen_api,
+            listen_peer,
+            listen_etcd,
+            metrics,
+            labels,
+            zone,
+            joins: false,
+        }
     }
 
     /// Where it is reached.
@@ -203,12 +223,13 @@ impl TryFrom<RawNode> for NodeEntry {
         if raw.id == 0 {
             return Err("node id 0: ids start at 1".into());
         }
-        let RawNode { id, name, api, peer, etcd, listen_api, listen_peer, listen_etcd, metrics, labels, joins } = raw;
+        let RawNode { id, name, api, peer, etcd, listen_api, listen_peer, listen_etcd, metrics, labels, zone, joins } =
+            raw;
         let node = NodeEntry::new(id, api, peer);
         let name = name.unwrap_or_else(|| node.name.clone());
         check_name("node name", &name)?;
         labels.keys().try_for_each(|label| check_name("label", label))?;
-        Ok(NodeEntry { name, etcd, listen_api, listen_peer, listen_etcd, metrics, labels, joins, ..node })
+        Ok(NodeEntry { name, etcd, listen_api, listen_peer, listen_etcd, metrics, labels, zone, joins, ..node })
     }
 }
 
@@ -477,6 +498,16 @@ impl ClusterFile {
                 at(name, invalid.to_string());
             } else if queue.keep_finished == Some(0) || queue.keep_finished_days == Some(0) {
                 at(&header, format!("queue {name}: expected keep_finished and keep_finished_days of 1 or more, got 0"));
+            }
+        }
+        let GroupSettings { count, replicas, replace_after_s } = self.groups;
+        for (name, value, most) in [
+            ("count", count, GROUPS_MAX),
+            ("replicas", replicas, 9),
+            ("replace_after_s", replace_after_s as usize, 31_536_000),
+        ] {
+            if !(1..=most).contains(&value) {
+                at(name, format!("groups: expected {name} from 1 to {most}, got {value}"));
             }
         }
         if self.keys.token_ttl_s == 0 {

@@ -12,7 +12,7 @@ use crate::{
     wire::{
         Cause, ChangeScheduleRequest, ChangeUserRequest, Fault, FaultEnd, Membership, MessageError, MessageRefused,
         Observation, Reason, Replication, Role, Topic, VoteRefusal, change_schedule_request::Change, observation::What,
-        operator_request::Request,
+        operator_request::Request, place_request::Change as Place,
     },
 };
 
@@ -237,6 +237,15 @@ fn request(request: &Request, names: Names<'_>) -> String {
             let user = if call.user.is_empty() { String::new() } else { format!(" as {}", call.user) };
             format!("call {}({}){user}", call.method, call.arguments.join(", "))
         }
+        Request::Place(place) => match place.change {
+            Some(Place::Drain(node)) => format!("drain {}", name(node)),
+            Some(Place::Undrain(node)) => format!("use {} again", name(node)),
+            Some(Place::Replica(moved)) => {
+                format!("move group {} from {} to {}", moved.group, name(moved.from), name(moved.to))
+            }
+            Some(Place::Leader(moved)) => format!("let {} lead group {}", name(moved.to), moved.group),
+            None => "change the placement".into(),
+        },
         Request::SetLimits(queue) => format!("set the limits of queue {queue}"),
         Request::Backup(_) => "make a backup".into(),
         Request::ChangeUser(request) => user_change(request),

@@ -23,6 +23,7 @@ pub mod cluster;
 pub mod describe;
 pub mod etcd;
 pub mod faults;
+pub mod groups;
 pub mod identity;
 pub mod ids;
 pub mod job_events;

@@ -12,10 +12,10 @@ use raftdeck_shared::{
         FaultEnd, FaultSpec, FounderMissing, JobIds, JobsChanged, JobsClaimed, JobsPurged, LeaderFound, Learner,
         LinkFault, LogCompacted, MemberAddress, Membership, MembershipChanged, MessageError, MessageRefused,
         NodeStarted, NodeStopping, Observation, OneWayCutFault, OperatorRequest, PauseFault, PeerConnected,
-        PeerDisconnected, PurgeRequest, QuietRequest, Reason, Replication, ReplicationChanged, Role, RoleChanged,
-        SnapshotInstalled, StateDiffers, TermChanged, TimeRange, TransferEnded, TransferStarted, VoteCast,
+        PeerDisconnected, PlaceRequest, PurgeRequest, QuietRequest, Reason, Replication, ReplicationChanged, Role,
+        RoleChanged, SnapshotInstalled, StateDiffers, TermChanged, TimeRange, TransferEnded, TransferStarted, VoteCast,
         VoteReceived, VoteRefusal, change_schedule_request::Change, fault_spec, jobs_changed::Event, observation::What,
-        operator_request::Request,
+        operator_request::Request, place_request,
     },
 };
 
@@ -216,6 +216,10 @@ fn examples() -> Vec<(What, &'static str)> {
                 user: "root".into(),
             })),
             "10.0.0.9:5000 asked n1 to call UserAdd(ann) as root",
+        ),
+        (
+            operator(Request::Place(PlaceRequest { change: Some(place_request::Change::Drain(2)) })),
+            "10.0.0.9:5000 asked n1 to drain n2",
         ),
         (operator(Request::SetLimits("mail".into())), "10.0.0.9:5000 asked n1 to set the limits of queue mail"),
         (operator(Request::SetSchedule("daily".into())), "10.0.0.9:5000 asked n1 to set schedule daily"),

@@ -63,7 +63,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     ] {
         builder = builder.field_attribute(format!(".raftdeck.v1.{field}"), format!("#[serde(with = \"{names}\")]"));
     }
-    let of = |file: &&FileDescriptorProto| matches!(file.name(), "faults.proto" | "observe.proto");
+    let of = |file: &&FileDescriptorProto| matches!(file.name(), "faults.proto" | "groups.proto" | "observe.proto");
     let messages = set.file.iter().filter(of).flat_map(|file| &file.message_type).map(DescriptorProto::name);
     let members = ["Membership", "Learner", "Binding", "MemberAddress", "DiskSpace"];
     let job_events = ["JobsChanged", "JobIds", "JobsClaimed", "JobsPurged"];

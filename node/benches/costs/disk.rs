@@ -6,7 +6,7 @@ use raftdeck_node::{
     group::Machine,
     storage::{self, Directory, Identity, Opened},
 };
-use raftdeck_raft::{Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
+use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
 use tempfile::TempDir;
 
 use crate::{
@@ -27,7 +27,7 @@ impl Disk {
         let dir = dir.expect("a temporary folder can be created");
         let files = Directory::open(&dir.path().join("n1")).expect("an empty folder can be opened");
         let identity = Identity { cluster_id: "bench".into(), node: NodeId(1) };
-        let opened = storage::open(&files, GroupId::FIRST, &identity).expect("an empty directory can be opened");
+        let opened = storage::open(&files, &identity).expect("an empty directory can be opened");
         Disk { opened, _dir: dir }
     }
 }

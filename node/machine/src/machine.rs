@@ -60,6 +60,13 @@ impl<S: Service> Machine<S> {
         Self::default()
     }
 
+    /// As [`Machine::new`]. The ids of its service begin after `offset`.
+    pub fn with_id_offset(offset: u64) -> Self {
+        let mut machine = Self::default();
+        machine.service.skip_ids(offset);
+        machine
+    }
+
     /// As [`Machine::new`], with the service and the limits of a test.
     pub fn with_limits(service: S, limits: SessionLimits) -> Self {
         Self { service, sessions: Sessions::new(limits), ..Self::default() }

@@ -17,7 +17,7 @@ pub struct Report {
 }
 
 /// What the controller has seen. A new controller asks every node once before it plans.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
     /// The nodes that do not answer, and for how long. A new controller counts from 0.
     pub silent_ms: BTreeMap<NodeId, u64>,

@@ -19,6 +19,7 @@ pub(crate) type Placement = BTreeMap<GroupId, BTreeSet<NodeId>>;
 const UNWANTED: Cost = 1 << 100;
 const SAME_ZONE: Cost = 1 << 80;
 const SAME_NODE: Cost = 1 << 60;
+const PINNED: Cost = 1 << 50;
 const COPY: Cost = 1 << 40;
 const TRANSFER: Cost = 1 << 20;
 /// A hash below this breaks ties. Otherwise the same nodes would share all their groups, and none of them could take
@@ -40,6 +41,7 @@ pub(crate) fn replicas(table: &Table, observed: &Observed) -> Placement {
             return (state == State::Active && observed.answers(node) && observed.has_quorum(group)).then_some(COPY);
         }
         Some(match (state, observed.answers(node)) {
+            (State::Active, true) if group.is_pinned => -PINNED,
             (State::Active, true) if node == group.leader => -TRANSFER,
             (State::Active, true) => 0,
             // The node may only be restarting.
@@ -60,7 +62,7 @@ pub(crate) fn leaders(table: &Table, observed: &Observed) -> BTreeMap<GroupId, N
             (_, false) => 2 * UNWANTED,
         };
         if node == group.leader {
-            return Some(cost);
+            return Some(if group.is_pinned { cost - PINNED } else { cost });
         }
         (group.replicas.contains(&node) && observed.has_quorum(group)).then_some(cost + TRANSFER)
     });

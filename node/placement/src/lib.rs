@@ -1,9 +1,7 @@
 //! Which nodes hold the replicas of each Raft group, and the controller that moves them.
 //!
-//! Nodes do not use this crate yet: a cluster runs one group. `raftdeck placement` calculates with it.
-//!
 //! The controller, [`plan`], turns the [`Table`] and what it has [`Observed`] into an [`Order`], which changes the
-//! table. Each group carries out the [`Move`] that it finds there, and sends a [`Report`].
+//! table. The [`Steward`] on the leader of each group carries out the [`Move`] that it finds there, and makes a [`Report`].
 //!
 //! Laws:
 //! - the controller has no state, so a new one continues from the table;
@@ -17,8 +15,14 @@ mod controller;
 mod flow;
 mod goal;
 mod hashing;
+mod service;
+mod steward;
+mod survey;
 mod table;
 
 pub use compare::{Change, Comparison, Load, compare};
 pub use controller::{Observed, Report, plan};
+pub use service::{Op, Placement};
+pub use steward::{Step, Steward, report};
+pub use survey::{Patience, Survey};
 pub use table::{Epoch, Group, Move, Node, Order, Refusal, State, Table, Zone};

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_raft::{GroupId, NodeId, Term};
+use serde::{Deserialize, Serialize};
 
 use crate::{Observed, goal};
 
@@ -10,14 +11,14 @@ const MAX_GROUPS: usize = 64;
 const MAX_REPLICAS: usize = 9;
 
 /// Counts the changes of the table.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Epoch(pub u64);
 
 /// Nodes that may fail together, such as a rack. In a cluster without zones, all nodes have the same.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Zone(pub u64);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum State {
     Active,
     /// Silent for too long. Its replicas move to spare nodes; it becomes active when it answers again.
@@ -26,14 +27,14 @@ pub enum State {
     Draining,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     pub zone: Zone,
     pub state: State,
 }
 
 /// The move of a replica: the group adds `to` as a learner, lets it catch up, and swaps it for `from` in a joint change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     pub from: NodeId,
     pub to: NodeId,
@@ -41,18 +42,25 @@ pub struct Move {
     pub abandoned: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     /// The voters; during a move, those before it.
     pub replicas: BTreeSet<NodeId>,
     /// The wanted leader. Any other leader transfers leadership to it when it can.
     pub leader: NodeId,
     pub moving: Option<Move>,
+    /// An operator has moved a replica or the leader of this group, so the controller prefers to balance with other groups.
+    pub is_pinned: bool,
     /// The epoch in which this group last changed.
     pub epoch: Epoch,
 }
 
 impl Group {
+    /// Whether a node has a replica of this group, or is getting one.
+    pub fn uses(&self, node: NodeId) -> bool {
+        self.replicas.contains(&node) || self.moving.is_some_and(|moving| moving.to == node)
+    }
+
     pub(crate) fn active_move(&self) -> Option<Move> {
         self.moving.filter(|moving| !moving.abandoned)
     }
@@ -68,7 +76,7 @@ impl Group {
 }
 
 /// A decision of the controller: the rows of the table that change.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     pub(crate) term: Term,
     /// The epoch of the table from which it was planned.
@@ -87,6 +95,18 @@ pub enum Refusal {
     NodeExists(NodeId),
     #[error("there is no node {0}")]
     NoNode(NodeId),
+    #[error("there is no group {}", .0.0)]
+    NoGroup(GroupId),
+    #[error("{node} has no replica of group {}", group.0)]
+    NoReplica { node: NodeId, group: GroupId },
+    #[error("{node} has a replica of group {}", group.0)]
+    HasReplica { node: NodeId, group: GroupId },
+    #[error("{0} is draining or dead")]
+    NotActive(NodeId),
+    #[error("a replica of group {} is moving already", .0.0)]
+    Moving(GroupId),
+    #[error("the cluster has no placement table")]
+    NoTable,
     #[error("the order is from term {order}, the controller has term {table}")]
     Deposed { order: Term, table: Term },
     #[error("the order is for epoch {}, the table has epoch {}", order.0, table.0)]
@@ -97,7 +117,7 @@ pub(crate) fn check_range(what: &'static str, value: usize, limit: usize) -> Res
     if (1..=limit).contains(&value) { Ok(()) } else { Err(Refusal::OutOfRange { what, value, limit }) }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) groups: BTreeMap<GroupId, Group>,
@@ -118,7 +138,7 @@ impl Table {
         let mut table = Table { nodes, groups: BTreeMap::new(), epoch: Epoch(0), term: Term(0) };
         for (id, replicas) in goal::initial(&table, groups, replicas) {
             let leader = *replicas.first().expect("a group has a replica");
-            table.groups.insert(id, Group { replicas, leader, moving: None, epoch: table.epoch });
+            table.groups.insert(id, Group { replicas, leader, moving: None, is_pinned: false, epoch: table.epoch });
         }
         let leaders = goal::leaders(&table, &Observed::default());
         table.groups.iter_mut().for_each(|(id, group)| group.leader = leaders[id]);
@@ -145,8 +165,47 @@ impl Table {
 
     /// Asks the controller to empty a node. Replicas for which there is no spare node stay.
     pub fn drain(&mut self, id: NodeId) -> Result<(), Refusal> {
-        self.nodes.get_mut(&id).ok_or(Refusal::NoNode(id))?.state = State::Draining;
+        self.set_state(id, State::Draining)
+    }
+
+    pub(crate) fn set_state(&mut self, id: NodeId, state: State) -> Result<(), Refusal> {
+        self.nodes.get_mut(&id).ok_or(Refusal::NoNode(id))?.state = state;
         self.epoch.0 += 1;
+        Ok(())
+    }
+
+    pub fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    /// Checks that a node has no replica, and is not getting one.
+    pub fn check_empty(&self, node: NodeId) -> Result<(), Refusal> {
+        let found = self.groups.iter().find(|(_, group)| group.uses(node));
+        found.map_or(Ok(()), |(&group, _)| Err(Refusal::HasReplica { node, group }))
+    }
+
+    /// Removes an empty node.
+    pub(crate) fn remove(&mut self, id: NodeId) -> Result<(), Refusal> {
+        self.check_empty(id)?;
+        self.nodes.remove(&id);
+        self.epoch.0 += 1;
+        Ok(())
+    }
+
+    /// Moves the replica on `from` to a node; without `from`, moves the leadership.
+    pub(crate) fn move_by_hand(&mut self, id: GroupId, from: Option<NodeId>, to: NodeId) -> Result<(), Refusal> {
+        let group = self.groups.get_mut(&id).ok_or(Refusal::NoGroup(id))?;
+        let (state, holder) = (self.nodes.get(&to).ok_or(Refusal::NoNode(to))?.state, from.unwrap_or(to));
+        match from {
+            _ if state != State::Active => return Err(Refusal::NotActive(to)),
+            _ if group.moving.is_some() => return Err(Refusal::Moving(id)),
+            _ if !group.replicas.contains(&holder) => return Err(Refusal::NoReplica { node: holder, group: id }),
+            Some(_) if group.replicas.contains(&to) => return Err(Refusal::HasReplica { node: to, group: id }),
+            Some(from) => group.moving = Some(Move { from, to, abandoned: false }),
+            None => group.leader = to,
+        }
+        self.epoch.0 += 1;
+        (group.is_pinned, group.epoch) = (true, self.epoch);
         Ok(())
     }
 

@@ -9,14 +9,25 @@ use serde::{Deserialize, Serialize};
 #[serde(transparent)]
 pub struct NodeId(pub u64);
 
-/// A Raft group. There is one today; logs, messages and observations already carry its id.
+/// A Raft group. The groups of a cluster are numbered from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct GroupId(pub u64);
 
 impl GroupId {
-    /// The only group of today.
+    /// The group that holds what concerns the whole cluster.
     pub const FIRST: GroupId = GroupId(1);
+
+    /// The groups of a cluster that has `count` of them.
+    pub fn all(count: usize) -> impl Iterator<Item = GroupId> + Clone {
+        (1..=count as u64).map(GroupId)
+    }
+
+    /// The position in a list of all groups. The invalid id 0 is beyond the end of any list.
+    #[must_use]
+    pub fn position(self) -> usize {
+        usize::try_from(self.0.wrapping_sub(1)).unwrap_or(usize::MAX)
+    }
 }
 
 /// A data directory. A new one is drawn at random whenever a node starts on an empty disk, so that a node which lost

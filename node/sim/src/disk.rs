@@ -14,7 +14,7 @@ use raftdeck_node::{
         snapshot::{self, Sealed},
     },
 };
-use raftdeck_raft::{GroupId, Index, LogStart, NodeId, Restart, SnapshotTask, StorageId, Term, Write, WriteSeq};
+use raftdeck_raft::{Index, LogStart, NodeId, Restart, SnapshotTask, StorageId, Term, Write, WriteSeq};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
 
@@ -98,7 +98,7 @@ impl Disk {
         self.open = None;
         self.drive.reopen();
         let (copy, id, generation) = (self.drive.save(), self.drive.storage_id(), self.drive.last_generation());
-        let opened = storage::open(&self.drive, GroupId::FIRST, &self.identity)?;
+        let opened = storage::open(&self.drive, &self.identity)?;
         // A node can recognize only a copy that has its storage id and an intact generation, which it has advanced since.
         let is_recognizable = id.ok().flatten().as_ref() == Some(&opened.found.storage_id)
             && copy.get(GENERATION) == generation.as_ref().ok()

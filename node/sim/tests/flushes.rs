@@ -10,7 +10,7 @@ use raftdeck_node::{
     group::Applied,
     storage::{self, Identity, MARK, Opened},
 };
-use raftdeck_raft::{Entry, EntryKind, GroupId, HardState, Index, NodeId, Term, Write, WriteSeq};
+use raftdeck_raft::{Entry, EntryKind, HardState, Index, NodeId, Term, Write, WriteSeq};
 use raftdeck_sim::{
     Cluster, ClusterEvent, Options,
     vfs::{Drive, Operation, Survivors},
@@ -40,7 +40,7 @@ fn write(seq: u64, index: u64, term: u64) -> Write {
 }
 
 fn open(drive: &Drive, cluster_id: &str, node: NodeId) -> Opened {
-    storage::open(drive, GroupId::FIRST, &Identity { cluster_id: cluster_id.into(), node }).unwrap()
+    storage::open(drive, &Identity { cluster_id: cluster_id.into(), node }).unwrap()
 }
 
 #[test]

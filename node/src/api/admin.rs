@@ -159,9 +159,9 @@ impl Admin for AdminService {
 
     async fn summarize_keys(
         &self,
-        _: Request<wire::SummarizeKeysRequest>,
+        request: Request<wire::SummarizeKeysRequest>,
     ) -> Result<Response<wire::KeysSummary>, Status> {
-        self.keys.summarize().await.map(Response::new).map_err(|e| stopping(&e))
+        self.keys.summarize(&request).await.map(Response::new)
     }
 
     async fn members(&self, _: Request<wire::MembersRequest>) -> Result<Response<wire::MembersReply>, Status> {

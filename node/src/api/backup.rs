@@ -51,6 +51,9 @@ impl Backups {
 
     /// Begins a backup that has everything up to `min_index`.
     pub(super) fn begin(&self, min_index: u64) -> Result<Parts, Status> {
+        if self.view.handles.len() > 1 {
+            return Err(Status::unimplemented("a cluster with several groups cannot make backups yet"));
+        }
         let turn = Arc::clone(&self.turn).try_acquire_owned();
         let turn = turn.map_err(|_| Status::resource_exhausted("another backup of this node is under way"))?;
         let (parts, outgoing) = mpsc::channel(WAITING_MAX);

@@ -9,12 +9,14 @@
 
 use std::{
     collections::BTreeMap,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use raftdeck_jobs::Op;
 use raftdeck_machine::Operation as _;
+use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
     wire::{self, answer::Outcome, call, operator_request::Request},
@@ -52,6 +54,7 @@ type Convert = fn(Terms, Applied) -> Result<Outcome, Status>;
 
 /// A call without an answer.
 struct Pending {
+    service: Arc<JobsService>,
     terms: Terms,
     convert: Convert,
     deadline: Instant,
@@ -140,19 +143,34 @@ impl CallStream {
         Ok(())
     }
 
-    /// Hands the calls of a frame to the replica.
-    fn take(&mut self, calls: Vec<wire::Call>) -> Result<(), Status> {
+    /// Hands the calls of a frame to the replicas of their groups.
+    fn take(&mut self, mut calls: Vec<wire::Call>) -> Result<(), Status> {
         if calls.len() > CALLS_MAX {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
             return Err(Status::invalid_argument(message));
         }
+        while let Some(&wire::Call { group, .. }) = calls.first() {
+            let others = calls.extract_if(.., |call| call.group != group).collect();
+            let own = std::mem::replace(&mut calls, others);
+            match JobsService::of(
+                &self.service.groups,
+                if group == 0 { self.service.view.group } else { GroupId(group) },
+            ) {
+                Ok(service) => self.take_for(&Arc::new(service), own),
+                Err(status) => own.into_iter().for_each(|call| self.answer(call.number, Err(status.clone()))),
+            }
+        }
+        Ok(())
+    }
+
+    fn take_for(&mut self, service: &Arc<JobsService>, calls: Vec<wire::Call>) {
         let is_limited = self.caller.principal.queues().is_some();
         let now = Instant::now();
         let mut asks = Vec::with_capacity(calls.len());
-        for wire::Call { number, request } in calls {
+        for wire::Call { number, request, .. } in calls {
             let request = match request {
                 Some(call::Request::Keys(request)) => {
-                    self.pass_to_keys(number, request);
+                    self.pass_to_keys(Arc::clone(service), number, request);
                     continue;
                 }
                 request => request,
@@ -161,7 +179,7 @@ impl CallStream {
                 Err(status) => self.answer(number, Err(status)),
                 // It may have to read the job first.
                 Ok((terms, ask, convert)) if matches!(ask.op, Op::Retry(_)) || (is_limited && terms.job.is_some()) => {
-                    let (service, caller) = (self.service.clone(), self.caller.clone());
+                    let (service, caller) = (Arc::clone(service), self.caller.clone());
                     self.lookups.push(Box::pin(async move {
                         let applied = service.carry_out(terms, ask, &caller).await;
                         (number, applied.and_then(|applied| convert(terms, applied)))
@@ -172,25 +190,35 @@ impl CallStream {
                     Ok(bytes) => {
                         let within = OPERATION_MAX + terms.wait.unwrap_or_default();
                         let (asked, deadline) = (request_of(&ask.op), now + within);
-                        self.pending.insert(number, Pending { terms, convert, deadline, within, asked, _bytes: bytes });
+                        self.pending.insert(
+                            number,
+                            Pending {
+                                service: Arc::clone(service),
+                                terms,
+                                convert,
+                                deadline,
+                                within,
+                                asked,
+                                _bytes: bytes,
+                            },
+                        );
                         asks.push((number, ask));
                     }
                 },
             }
         }
         let numbers: Vec<u64> = asks.iter().map(|(number, _)| *number).collect();
-        if let Err(error) = self.service.handle().request_all(asks, &self.replies) {
+        if let Err(error) = service.handle().request_all(asks, &self.replies) {
             for number in numbers {
                 self.pending.remove(&number);
-                self.answer(number, Err(self.service.status(&error)));
+                self.answer(number, Err(service.status(&error)));
             }
         }
-        Ok(())
     }
 
     /// Begins an operation on keys, which another node passes on.
-    fn pass_to_keys(&mut self, number: u64, request: wire::KeysRequest) {
-        let (service, is_allowed) = (self.service.clone(), self.caller.check("/raftdeck.v1.Jobs/Keys"));
+    fn pass_to_keys(&mut self, service: Arc<JobsService>, number: u64, request: wire::KeysRequest) {
+        let is_allowed = self.caller.check("/raftdeck.v1.Jobs/Keys");
         self.lookups.push(Box::pin(async move {
             let outcome = async {
                 is_allowed?;
@@ -210,8 +238,8 @@ impl CallStream {
 
     /// Answers a call that the replica has decided, unless it was answered at its deadline.
     fn decided(&mut self, number: u64, outcome: handle::Outcome) {
-        let Some(Pending { terms, convert, asked, .. }) = self.pending.remove(&number) else { return };
-        let outcome = outcome.map_err(|refused| self.service.status(&refused.into()));
+        let Some(Pending { service, terms, convert, asked, .. }) = self.pending.remove(&number) else { return };
+        let outcome = outcome.map_err(|refused| service.status(&refused.into()));
         operator::record(&self.service.view, &self.caller, asked, &outcome);
         let mut applied = match outcome {
             Ok(applied) => applied,
@@ -220,7 +248,6 @@ impl CallStream {
         if operations::missing_state(&mut applied.reply).is_none() {
             return self.answer(number, convert(terms, applied));
         }
-        let service = self.service.clone();
         self.lookups.push(Box::pin(async move {
             let applied = service.complete(terms, applied).await;
             (number, applied.and_then(|applied| convert(terms, applied)))

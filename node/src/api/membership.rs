@@ -5,7 +5,7 @@
 
 use std::{future::Future, time::Duration};
 
-use raftdeck_raft::{Index, Membership, NodeId, PeerView, RoleKind};
+use raftdeck_raft::{GroupId, Index, Membership, NodeId, PeerView, RoleKind};
 use raftdeck_shared::{
     cluster::{Address, check_name},
     wire::{self, MemberRole},
@@ -26,16 +26,16 @@ use crate::{
 };
 
 /// Time limit of a change, after which its outcome is unknown.
-const CHANGE_MAX: Duration = Duration::from_secs(5);
+pub(super) const CHANGE_MAX: Duration = Duration::from_secs(5);
 
 /// Waits for an answer of the replica until the time limit.
-async fn within<T>(
+pub(super) async fn within<T>(
     view: &NodeView,
     limit: Duration,
     answer: impl Future<Output = Result<T, RequestError>>,
 ) -> Result<T, Status> {
     match timeout(limit, answer).await {
-        Ok(answered) => answered.map_err(|error| refused(&view.book, view.node, &error)),
+        Ok(answered) => answered.map_err(|error| refused(view, &error)),
         Err(_) => Err(unconfirmed(limit)),
     }
 }
@@ -75,15 +75,28 @@ pub(super) async fn add(view: &NodeView, request: wire::AddMemberRequest) -> Res
         }
     }
     let address = address_bytes(&wire::MemberAddress { node, name, peer, api });
-    change(view, Change::Add { node: NodeId(node), address, promote: !learner_only }).await
+    // With several groups, the controller decides which nodes vote.
+    let promote = !learner_only && view.handles.len() == 1;
+    change(view, Change::Add { node: NodeId(node), address, promote }).await
 }
 
 /// Removes a member.
 pub(super) async fn remove(view: &NodeView, request: wire::RemoveMemberRequest) -> Result<wire::ChangeReply, Status> {
+    if let Some(table) = view.table.borrow().as_ref().filter(|_| view.handle.pulse().borrow().leads) {
+        table
+            .check_empty(NodeId(request.node))
+            .map_err(|refusal| Status::aborted(format!("{refusal}; drain it first")))?;
+    }
     change(view, Change::Remove { node: NodeId(request.node) }).await
 }
 
 async fn change(view: &NodeView, change: Change) -> Result<wire::ChangeReply, Status> {
+    if view.group != GroupId::FIRST {
+        return Err(Status::invalid_argument(format!(
+            "nodes join and leave through group 1, not group {}",
+            view.group.0
+        )));
+    }
     let index = within(view, CHANGE_MAX, view.handle.control(Control::Change(change))).await?;
     Ok(wire::ChangeReply { index: index.0 })
 }

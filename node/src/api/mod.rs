@@ -20,6 +20,7 @@
 //! | `observe` | streams of statuses and observations |
 //! | `operator` | records the requests of operators |
 //! | `membership` | members, leadership, compaction |
+//! | `groups` | changes of the placement table |
 //! | `backup` | a copy of the state, as a stream |
 //! | `convert` | conversions between the values of the machine and those of the wire |
 //! | `refusal` | the errors of all services |
@@ -32,6 +33,7 @@ mod backup;
 mod calls;
 mod convert;
 mod dependencies;
+mod groups;
 mod jobs;
 mod keys;
 mod limits;
@@ -52,10 +54,15 @@ mod workers;
 use std::{sync::Arc, time::Duration};
 
 pub(crate) use keys::carry_out;
+use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     client::API_MESSAGE_BYTES_MAX,
-    wire::{DESCRIPTORS, access_server::AccessServer, admin_server::AdminServer, jobs_server::JobsServer},
+    wire::{
+        DESCRIPTORS, access_server::AccessServer, admin_server::AdminServer, groups_server::GroupsServer,
+        jobs_server::JobsServer,
+    },
 };
+pub(crate) use service::Served;
 pub use service::StateDb;
 use tokio::{net::TcpListener, sync::watch};
 use tonic::transport::Server;
@@ -73,35 +80,31 @@ use crate::{
 const STREAMS_MAX: u32 = 1024;
 
 /// Serves the api listener. When `stop` is true, it accepts no more calls, and ends with the last one.
-pub(crate) async fn serve(
-    listener: TcpListener,
-    view: Arc<NodeView>,
-    state_db: StateDb,
-    keys: etcd::Store,
-    gate: Gate,
-    stop: watch::Receiver<bool>,
-) {
+pub(crate) async fn serve(listener: TcpListener, groups: Arc<[Served]>, gate: Gate, stop: watch::Receiver<bool>) {
     let reflection = tonic_reflection::server::Builder::configure().register_encoded_file_descriptor_set(&DESCRIPTORS);
     let reflection = reflection.build_v1().expect("the descriptors of proto/ are valid");
     let (health_reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(report_health(health_reporter, Arc::clone(&view)));
-    let service = JobsService { view: Arc::clone(&view), state_db: state_db.clone() };
-    let access = AccessServer::new(service.clone());
-    let jobs = JobsServer::new(service)
-        .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
-    let admin = AdminServer::new(admin::AdminService::new(view, state_db, keys.clone()))
-        .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
-    let routes = etcd::services(&keys)
-        .add_service(health)
-        .add_service(reflection)
-        .add_service(jobs)
-        .add_service(admin)
-        .add_service(access);
+    tokio::spawn(report_health(health_reporter, Arc::clone(&groups[0].view)));
+    let service = |group| JobsService::of(&groups, group).expect("the group exists");
+    let routes = groups.iter().map(|Served { view, state_db, keys }| {
+        let jobs = JobsServer::new(service(view.group))
+            .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
+        let admin = AdminServer::new(admin::AdminService::new(Arc::clone(view), state_db.clone(), keys.clone()))
+            .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
+        etcd::services(keys)
+            .add_service(health.clone())
+            .add_service(reflection.clone())
+            .add_service(jobs)
+            .add_service(admin)
+            .add_service(AccessServer::new(service(GroupId::FIRST)))
+            .add_service(GroupsServer::new(service(GroupId::FIRST)))
+            .prepare()
+    });
     let services = Services {
         server: server(),
-        routes: routes.prepare(),
+        routes: routes.collect(),
         reserved_for: "/raftdeck.v1.Admin/",
         gate,
         takes_http1: false,

@@ -218,7 +218,9 @@ impl Reader {
             *next += observations.len() as u64;
             let topics = &self.request.topics;
             let is_wanted = |o: &wire::Observation| {
-                topics.is_empty() || o.what.as_ref().is_some_and(|what| topics.contains(&kind(what).1.into()))
+                // Observations of the process have no group.
+                [0, self.view.group.0].contains(&o.group)
+                    && (topics.is_empty() || o.what.as_ref().is_some_and(|what| topics.contains(&kind(what).1.into())))
             };
             let list: Vec<_> = observations.into_iter().filter(is_wanted).collect();
             if !list.is_empty() && !self.send(Event::Observations(wire::Observations { list })).await {

@@ -24,12 +24,14 @@ use crate::{
     address_book::AddressBook,
     group::{Refused, low_disks},
     handle::RequestError,
+    status::NodeView,
 };
 
-/// The status of a request that has no reply; `here` is the node that sends it.
-pub(super) fn refused(book: &AddressBook, here: NodeId, error: &RequestError) -> Status {
+/// The status of a request that has no reply.
+pub(super) fn refused(view: &NodeView, error: &RequestError) -> Status {
+    let book = &view.book;
     match error {
-        RequestError::Refused(Refused::NotLeader { leader }) => not_leader(book, here, *leader),
+        RequestError::Refused(Refused::NotLeader { leader }) => not_leader(book, view.node, view.redirect(*leader)),
         RequestError::Refused(Refused::NoMajority | Refused::Transferring { .. } | Refused::AskAgain(_)) => {
             Status::failed_precondition(error.to_string())
         }

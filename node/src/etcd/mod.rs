@@ -92,7 +92,7 @@ pub(crate) async fn serve(
 ) {
     let services = Services {
         server: api::server(),
-        routes: gateway::add_routes(services(&store), store, metrics).prepare(),
+        routes: vec![gateway::add_routes(services(&store), store, metrics).prepare()],
         reserved_for: "/etcdserverpb.Maintenance/",
         gate,
         takes_http1: true,

@@ -11,9 +11,10 @@ use raftdeck_shared::{
     plain::escaped,
     wire::{KeyRow, KeysSummary, LeaseRow, LockRow, WatchRow},
 };
+use tonic::{Request, Status};
 
 use super::Store;
-use crate::{handle::RequestError, observe::wall_ms};
+use crate::observe::wall_ms;
 
 /// Most rows of each list.
 const ROWS_MAX: usize = 100;
@@ -28,10 +29,18 @@ const VALUE_BYTES_MAX: usize = 40;
 const LIMIT: &str = " limit=";
 
 impl Store {
-    pub(crate) async fn summarize(&self) -> Result<KeysSummary, RequestError> {
+    /// While authentication is enabled, only root gets rows. Other callers get the counts.
+    pub(crate) async fn summarize<T>(&self, request: &Request<T>) -> Result<KeysSummary, Status> {
+        let store = self.enter(request).await?;
         let (watched, watchers) = self.feed.watched(LOOKED_AT_MAX);
-        let summarize = move |keys: &Keys| summarize_keys(keys, &watched, watchers, wall_ms());
-        self.handle().look(move |replica, _| summarize(&replica.machine().service().keys)).await
+        let mut all = self.look(move |keys| summarize_keys(keys, &watched, watchers, wall_ms())).await?;
+        if store.check(|rights| rights.check_root()).is_err() {
+            all.more_locks += all.locks.drain(..).len() as u64;
+            all.more_keys += all.keys.drain(..).len() as u64;
+            all.more_leases += all.leases.drain(..).len() as u64;
+            (all.watches, all.more_watchers) = (Vec::new(), watchers as u64);
+        }
+        Ok(all)
     }
 }
 

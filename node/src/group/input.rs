@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use raftdeck_machine::{Machine, Service, SessionCall};
-use raftdeck_raft::{Chunk, Envelope, Index, NodeId, SnapshotId, SnapshotMeta, WriteSeq};
+use raftdeck_raft::{Chunk, Envelope, Index, Membership, NodeId, SnapshotId, SnapshotMeta, WriteSeq};
 use raftdeck_shared::wire::DiskSpace;
 
 /// Identifies a request until it is answered. Later requests have greater tickets.
@@ -74,6 +74,8 @@ pub enum Change {
     },
     /// These members are to be the voters.
     Voters(Vec<NodeId>),
+    /// This is to be the membership.
+    To(Box<Membership>),
 }
 
 /// A request that has no answer yet.

@@ -148,6 +148,7 @@ fn next_membership(raft: &Raft, change: Change) -> Result<Membership, Refused> {
             next.voters.remove(&node);
             next.learners.remove(&node);
         }
+        Change::To(membership) => next = *membership,
         Change::Voters(voters) => {
             for node in &voters {
                 match next.learners.remove(node) {

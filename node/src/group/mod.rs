@@ -11,9 +11,10 @@
 //! | `membership` | membership changes and transfers of leadership |
 //! | `comparison` | whether this replica has the same state as the others |
 //! | `compaction` | how much of the log is kept, and snapshots |
-//! | `state` | the service that the nodes run: jobs and keys |
+//! | `state` | the service that the nodes run: jobs, keys, users and placement |
+//! | `placement` | what the placement table means for a replica, in a cluster with several groups |
 //!
-//! The other files work for any [`Service`](raftdeck_machine::Service).
+//! All files but the last two work for any [`Service`](raftdeck_machine::Service).
 
 mod compaction;
 mod comparison;
@@ -23,6 +24,7 @@ mod input;
 mod log_time;
 mod long_poll;
 mod membership;
+pub mod placement;
 mod reads;
 mod replica;
 mod state;

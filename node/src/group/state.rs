@@ -1,4 +1,4 @@
-//! The service behind the log: jobs, keys for coordination, and users. All share the log, its time, its sessions and a snapshot.
+//! The service behind the log: jobs, keys for coordination, users, and placement. All share the log, its time, its sessions and a snapshot.
 //!
 //! An operation on jobs has the bytes in the log that it had before there were keys, and a cluster that uses no keys has the same
 //! state hash. So older data can be read, and an older release can read what a cluster without keys writes.
@@ -11,6 +11,7 @@ use raftdeck_keys::{Keys, Span};
 use raftdeck_machine::{
     Admission, At, DecodeError, Operation, Persisted, Service, SessionOwner, SessionReply, decode, encode,
 };
+use raftdeck_placement::Placement;
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{
@@ -27,6 +28,9 @@ const KEYS: u8 = 127;
 /// The number of operations on users in the log.
 const USERS: u8 = 126;
 
+/// The number of operations on placement in the log.
+const PLACEMENT: u8 = 125;
+
 /// The newest format of log entries that this release reads. A release that adds operations raises it, see [`Op::format`].
 pub const LOG_FORMAT: u32 = 3;
 
@@ -39,6 +43,7 @@ pub struct State {
     pub jobs: Jobs,
     pub keys: Keys,
     pub users: Users,
+    pub placement: Placement,
 }
 
 /// An operation. Boxed, so that operations on jobs do not become larger.
@@ -47,6 +52,7 @@ pub enum Op {
     Jobs(raftdeck_jobs::Op),
     Keys(Box<raftdeck_keys::Op>),
     Users(Box<raftdeck_access::Op>),
+    Placement(Box<raftdeck_placement::Op>),
 }
 
 /// The reply to an operation. What the machine itself replies is in `Jobs`.
@@ -55,6 +61,7 @@ pub enum Reply {
     Jobs(raftdeck_jobs::Reply),
     Keys(Box<raftdeck_keys::Reply>),
     Users(Box<raftdeck_access::Reply>),
+    Placement(Box<Result<(), raftdeck_placement::Refusal>>),
 }
 
 impl Op {
@@ -65,6 +72,7 @@ impl Op {
             Self::Jobs(op) => op.format(),
             Self::Keys(op) => op.format(),
             Self::Users(_) => 1,
+            Self::Placement(_) => 3,
         }
     }
 
@@ -85,12 +93,19 @@ impl From<raftdeck_keys::Op> for Op {
     }
 }
 
+impl From<raftdeck_placement::Op> for Op {
+    fn from(op: raftdeck_placement::Op) -> Self {
+        Self::Placement(Box::new(op))
+    }
+}
+
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Jobs(op) => op.fmt(f),
             Self::Keys(op) => op.fmt(f),
             Self::Users(op) => op.fmt(f),
+            Self::Placement(op) => op.fmt(f),
         }
     }
 }
@@ -107,6 +122,7 @@ impl Operation for Op {
             Self::Jobs(op) => op.request_digest(),
             Self::Keys(op) => raftdeck_machine::digest(op),
             Self::Users(op) => raftdeck_machine::digest(op),
+            Self::Placement(op) => raftdeck_machine::digest(op),
         }
     }
 
@@ -115,6 +131,7 @@ impl Operation for Op {
             Self::Jobs(op) => op.weight_bytes(),
             Self::Keys(op) => op.weight_bytes(),
             Self::Users(op) => encode(op, 64).len(),
+            Self::Placement(op) => encode(op, 64).len(),
         }
     }
 
@@ -122,7 +139,7 @@ impl Operation for Op {
         match self {
             Self::Jobs(op) => op.free_space_percent(),
             Self::Keys(op) if op.adds() => 100,
-            Self::Keys(_) | Self::Users(_) => 0,
+            Self::Keys(_) | Self::Users(_) | Self::Placement(_) => 0,
         }
     }
 
@@ -140,6 +157,7 @@ impl Serialize for Op {
             Self::Jobs(op) => op.serialize(serializer),
             Self::Keys(op) => serializer.serialize_newtype_variant("Op", KEYS.into(), "Keys", op),
             Self::Users(op) => serializer.serialize_newtype_variant("Op", USERS.into(), "Users", op),
+            Self::Placement(op) => serializer.serialize_newtype_variant("Op", PLACEMENT.into(), "Placement", op),
         }
     }
 }
@@ -166,6 +184,9 @@ impl<'de> Visitor<'de> for AnyOp {
         }
         if number == u32::from(USERS) {
             return Ok(Op::Users(content.newtype_variant()?));
+        }
+        if number == u32::from(PLACEMENT) {
+            return Ok(Op::Placement(content.newtype_variant()?));
         }
         raftdeck_jobs::Op::deserialize(EnumAccessDeserializer::new(Numbered { number, content })).map(Op::Jobs)
     }
@@ -238,6 +259,7 @@ impl Service for State {
             }
             Op::Keys(op) => Reply::Keys(Box::new(self.keys.apply(op, at))),
             Op::Users(op) => Reply::Users(Box::new(self.users.apply(op, at))),
+            Op::Placement(op) => Reply::Placement(Box::new(self.placement.apply(op))),
         }
     }
 
@@ -249,7 +271,7 @@ impl Service for State {
         match reply {
             Reply::Jobs(reply) => Jobs::keep_reply(reply),
             Reply::Keys(reply) => Some([&[KEYS], &encode(reply, 64)[..]].concat()),
-            Reply::Users(_) => None, // These calls have no session.
+            Reply::Users(_) | Reply::Placement(_) => None, // These calls have no session.
         }
     }
 
@@ -264,7 +286,7 @@ impl Service for State {
         match op {
             Op::Jobs(op) => self.jobs.admit(op, under_way.filter_map(Op::as_jobs)),
             Op::Keys(op) => self.keys.admit(op),
-            Op::Users(_) => Admission::Propose,
+            Op::Users(_) | Op::Placement(_) => Admission::Propose,
         }
     }
 
@@ -292,7 +314,7 @@ impl Service for State {
     fn tables(&mut self) -> Vec<&mut dyn Persisted> {
         let mut tables = Service::tables(&mut self.jobs);
         tables.extend(self.keys.tables());
-        tables.push(self.users.table());
+        tables.extend([self.users.table(), self.placement.persisted()]);
         tables
     }
 
@@ -327,7 +349,8 @@ impl Service for State {
     }
 
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {
-        self.jobs.state_hash(now_ms, sessions_digest.wrapping_add(self.keys.digest()).wrapping_add(self.users.digest()))
+        let others = [self.keys.digest(), self.users.digest(), self.placement.digest()];
+        self.jobs.state_hash(now_ms, others.into_iter().fold(sessions_digest, u64::wrapping_add))
     }
 }
 

@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use raftdeck_shared::{groups::GROUP_HEADER, ids::GroupId};
 use tonic::{
     Status,
     body::Body,
@@ -29,7 +30,7 @@ const CHANGE_USER: &str = "/raftdeck.v1.Access/ChangeUser";
 /// The services, as one connection calls them.
 #[derive(Clone, Debug)]
 pub(super) struct Counted {
-    pub(super) routes: Routes,
+    pub(super) routes: Vec<Routes>,
     pub(super) place: Arc<Place>,
     pub(super) caller: Caller,
     /// See [`super::Services::reserved_for`].
@@ -41,14 +42,19 @@ impl Service<Request<Body>> for Counted {
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Service::<Request<Body>>::poll_ready(&mut self.routes, cx)
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(())) // Routes are always ready.
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let entered = match self.caller.enter(&mut request) {
             Ok(entered) => entered,
             Err(status) => return refuse(status),
+        };
+        let (header, groups) = (request.headers().get(GROUP_HEADER), self.routes.len());
+        let group = header.map_or("1", |header| header.to_str().unwrap_or_default());
+        let Some(routes) = group.parse().ok().and_then(|id| self.routes.get_mut(GroupId(id).position())) else {
+            return refuse(no_group(group, groups));
         };
         let path = request.uri().path();
         let call = match self.place.begin_call(path.starts_with(self.reserved_for)) {
@@ -63,7 +69,7 @@ impl Service<Request<Body>> for Counted {
         }
         #[cfg(feature = "otel")]
         let span = crate::traces::begin(&request);
-        let reply = self.routes.call(request);
+        let reply = routes.call(request);
         Box::pin(async move {
             let reply = tokio::select! {
                 biased;
@@ -81,4 +87,8 @@ impl Service<Request<Body>> for Counted {
 fn refuse(status: Status) -> <Counted as Service<Request<Body>>>::Future {
     let response = status.into_http::<Body>().map(|body| ReplyBody { body, call: None });
     Box::pin(async { Ok(response) })
+}
+
+pub(crate) fn no_group(group: impl std::fmt::Display, groups: usize) -> Status {
+    Status::not_found(format!("there is no group {group:.20}; expected 1 to {groups}"))
 }

@@ -35,6 +35,7 @@ use tokio::{
 use tonic::{service::Routes, transport::Server};
 use tracing::debug;
 
+pub(crate) use self::calls::no_group;
 use self::{
     calls::Counted,
     connection::Connection,
@@ -56,7 +57,8 @@ const CLOSED_WITHIN: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 pub(crate) struct Services {
     pub(crate) server: Server,
-    pub(crate) routes: Routes,
+    /// For each group. A header of the call selects one.
+    pub(crate) routes: Vec<Routes>,
     /// The paths of the calls that may use the reserved places begin with this.
     pub(crate) reserved_for: &'static str,
     /// Authenticates the callers of connections.
@@ -173,7 +175,7 @@ mod tests {
             let address = listener.local_addr().unwrap().to_string();
             let (reporter, health) = tonic_health::server::health_reporter();
             let reserved_for = "/grpc.health.v1.Health/Watch";
-            let (server, routes, gate) = (Server::builder(), Routes::new(health), Gate::default());
+            let (server, routes, gate) = (Server::builder(), vec![Routes::new(health)], Gate::default());
             let services = Services { server, routes, reserved_for, gate, takes_http1: false };
             let (stop, stops) = watch::channel(false);
             tokio::spawn(serve_in(places, listener, services, stops));

@@ -1,31 +1,25 @@
 //! The disk as the driver uses it: writes to the log and to the state database, each on a thread of its own.
 
-use std::{
-    future::Future,
-    pin::Pin,
-    sync::{Arc, Mutex},
-    time::Instant,
-};
+use std::{future::Future, pin::Pin, sync::Arc};
 
-use raftdeck_raft::{LogStart, Write, WriteSeq};
+use raftdeck_raft::{GroupId, HardState, LogStart, Write, WriteSeq};
 use tokio_rusqlite::Connection;
 
+use super::log_writer::LogWriter;
 use crate::{
-    faults::Faults,
     free_space::FreeSpace,
     group::Changes,
     latency::Latencies,
-    storage::{Files, LogStore, Mark, StateStore, StorageError},
+    storage::{Files, StateStore, StorageError, snapshot},
 };
 
-/// A node's disk as the driver uses it: two connections, each with its thread.
+/// The disk of one group: the log, which all groups share, and its own state database.
 #[derive(Debug)]
 pub struct Disk {
-    pub log: Connection,
-    /// Used by the thread of the log alone.
-    pub log_store: Arc<Mutex<LogStore>>,
-    /// The mark of the log. It is synced on a thread of its own, beside the next writes.
-    pub mark: Arc<Mark>,
+    pub group: GroupId,
+    pub(crate) log: Arc<LogWriter>,
+    /// The whole data directory; `files` are those of this group.
+    pub directory: Arc<dyn Files>,
     pub state: Connection,
     pub state_store: StateStore,
     pub files: Arc<dyn Files>,
@@ -39,24 +33,22 @@ pub(super) type Persisting = Pin<Box<dyn Future<Output = Result<Option<Box<Chang
 
 impl Disk {
     /// Writes to the log. Durable when it is done.
-    pub(super) fn write(&self, writes: Vec<Write>, faults: &Arc<Faults>) -> Writing {
-        let (log, store, faults) = (self.log.clone(), Arc::clone(&self.log_store), Arc::clone(faults));
-        let (latencies, begun) = (Arc::clone(&self.latencies), Instant::now());
-        latencies.fsync.record([], Some(begun));
-        Box::pin(async move {
-            faults.before_log_write().await?;
-            let writing = log.call(move |conn| {
-                let written = store.lock().expect("no holder panics").append(conn, &writes);
-                latencies.fsync.record([begun.elapsed()], None);
-                written
-            });
-            writing.await.map_err(flatten)
-        })
+    pub(super) fn write(&self, writes: Vec<Write>) -> Writing {
+        let last = writes[writes.len() - 1].seq;
+        let written = Arc::clone(&self.log).write(self.group, writes);
+        Box::pin(async move { written.await.map(|()| last) })
     }
 
-    /// Syncs the mark, if it is behind the log.
+    /// Deletes the log and the state of this group. Returns term and vote, which stay.
+    pub(super) async fn delete_all(&self) -> Result<HardState, StorageError> {
+        let (hard, files) = (self.log.delete_group(self.group).await?, Arc::clone(&self.files));
+        self.state.call(move |conn| snapshot::install_empty(conn, &*files)).await.map_err(flatten)?;
+        Ok(hard)
+    }
+
+    /// Syncs the mark, if it is behind the log. Group 1 does that for all groups.
     pub(super) fn sync_mark(&self) -> Option<Syncing> {
-        let mark = self.mark.is_behind().then(|| Arc::clone(&self.mark))?;
+        let mark = (self.group == GroupId::FIRST && self.log.mark.is_behind()).then(|| Arc::clone(&self.log.mark))?;
         let syncing = tokio::task::spawn_blocking(move || mark.sync());
         Some(Box::pin(async { syncing.await.expect("a sync of the mark does not panic") }))
     }

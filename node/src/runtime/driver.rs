@@ -10,28 +10,28 @@
 
 use std::{collections::HashMap, future::Future, pin::Pin, sync::Arc, time::Duration};
 
-use raftdeck_raft::{Index, RoleKind, Term, Write};
-use raftdeck_shared::{
-    cluster::ClusterFile,
-    wire::{ClockCompared, observation::What},
-};
+use raftdeck_placement::{Steward, Table};
+use raftdeck_raft::{GroupId, Index, Membership, Restart, RoleKind, Term, Write};
+use raftdeck_shared::wire::{ClockCompared, observation::What};
 use tokio::{
     sync::{oneshot, watch},
-    time::{Instant, MissedTickBehavior, interval, timeout},
+    time::{Instant, timeout},
 };
 use tracing::{info, warn};
 
 use super::{
     disk::{Disk, Persisting, Syncing, Writing},
     guard::Guard,
-    handle::{Ask, Caller, Control, FromPeer, Inbox, Pulse, Request},
+    handle::{Ask, Caller, Control, FromPeer, Inbox, Pulse, Request, SharedTable},
     snapshots::Snapshots,
+    ticks::Ticks,
 };
 use crate::{
     faults::Faults,
-    group::{Effects, Input, Op, Refused, Replica, Ticket},
+    group::{Effects, Input, Op, Refused, Replica, Ticket, placement},
     latency::Commits,
     observe::{Observer, wall_ms},
+    setup::Setup,
     storage::{self, StorageError},
     transport::Outbox,
 };
@@ -52,7 +52,13 @@ const PERSIST_EVERY: Duration = Duration::from_millis(250);
 /// Time for a node that stops to end its work on the state database. To copy a large one takes seconds.
 const STATE_WRITTEN_WITHIN: Duration = Duration::from_millis(300);
 
-/// Runs the replica of one node.
+/// With several groups: the pause between two steps towards the placement table, ...
+const PLACE_EVERY: Duration = Duration::from_millis(100);
+
+/// ... and between two looks of an idle group for finished jobs to delete.
+const IDLE_PERSIST_EVERY: Duration = Duration::from_secs(3);
+
+/// Runs the replica of one group.
 #[derive(Debug)]
 pub struct Driver {
     replica: Replica,
@@ -61,6 +67,10 @@ pub struct Driver {
     outbox: Outbox,
     observer: Arc<Observer>,
     faults: Arc<Faults>,
+    setup: Arc<Setup>,
+    table: SharedTable,
+    steward: Steward,
+    placed_at: Instant,
     tick: Duration,
     /// The callers that wait for an operation on jobs.
     callers: HashMap<Ticket, Caller>,
@@ -94,22 +104,26 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// A driver for a replica whose state database has everything up to `persisted`.
-    #[must_use]
-    pub fn new(
+    /// A driver for a replica that was just read from the disk.
+    pub(crate) fn new(
         replica: Replica,
         inbox: Inbox,
         disk: Disk,
         outbox: Outbox,
         (observer, faults): (Arc<Observer>, Arc<Faults>),
-        cluster: Arc<ClusterFile>,
-        persisted: Index,
+        setup: Arc<Setup>,
+        table: SharedTable,
     ) -> Driver {
+        let (cluster, persisted) = (Arc::clone(&setup.cluster), Index(replica.machine().applied()));
         let [tick, sleep] = [cluster.timing.tick_ms, cluster.timing.election_min_ms].map(Duration::from_millis);
         let snapshots = Snapshots::new(&disk);
         inbox.users.send_replace(replica.machine().service().users.clone());
         inbox.key_auth.send_replace(replica.machine().service().keys.auth().clone());
         Driver {
+            steward: setup.steward(disk.group),
+            placed_at: Instant::now(),
+            setup,
+            table,
             known_users: replica.machine().service().users.digest(),
             replica,
             inbox,
@@ -144,18 +158,17 @@ impl Driver {
     /// # Errors
     /// The disk failed, or the state on it is wrong. It is then unknown what is on the disk, so the process must end.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) -> Result<(), StorageError> {
-        let mut ticks = interval(self.tick);
-        // A node that was stopped for a while must hear its peers before it believes that they are silent.
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut ticks = Ticks::new(self.setup.started, self.setup.cluster.timing.tick_ms);
         let (mut writing, mut persisting): (Option<Writing>, Option<Persisting>) = (None, None);
         let mut snapshotting = None;
         let mut syncing: Option<Syncing> = None;
         let mut inputs = Vec::with_capacity(ROUND_MAX);
         inputs.push(Input::StatePersisted(self.persisted));
         loop {
-            if self.faults.holds_replica() && self.wait_while_paused(&mut stop).await {
-                self.tick(&mut inputs);
+            if self.faults.holds_replica() {
+                self.wait_while_paused(&mut stop).await;
             }
+            let stride = self.stride();
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => break,
@@ -177,14 +190,15 @@ impl Driver {
                     inputs.extend(done);
                 }
                 synced = finished(&mut syncing) => synced?,
-                _ = ticks.tick() => {
-                    self.tick(&mut inputs);
-                    syncing = syncing.or_else(|| self.disk.sync_mark());
-                }
+                () = ticks.wait(stride) => {}
                 Some(message) = self.inbox.peers.recv() => self.hear(message, &mut inputs),
                 Some(request) = self.inbox.requests.recv() => self.take(request, &mut inputs),
                 // The requests that waited for a leader can be answered now.
                 () = std::future::ready(()), if !self.deferred.is_empty() && !self.awaits_leader() => {}
+            }
+            if let count @ 1.. = ticks.take() {
+                self.tick(count, &mut inputs);
+                syncing = syncing.or_else(|| self.disk.sync_mark());
             }
             self.drain(&mut inputs);
             if !inputs.is_empty() {
@@ -195,7 +209,7 @@ impl Driver {
                         inputs.insert(0, Input::Gone(gone));
                     }
                 }
-                let now_ms = u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+                let now_ms = self.now_ms();
                 let effects = self.replica.handle(now_ms, inputs.drain(..));
                 self.carry_out(effects);
                 if self.replica.can_wake() {
@@ -205,16 +219,20 @@ impl Driver {
                 }
             }
             if let Some(index) = self.diverged {
-                return Err(storage::give_up(&*self.disk.files, index));
+                return Err(storage::give_up(&*self.disk.directory, index));
+            }
+            if self.has_several_groups() && self.ticked_at >= self.placed_at + PLACE_EVERY {
+                self.follow_table(writing.is_none() && persisting.is_none() && snapshotting.is_none()).await?;
             }
             if writing.is_none() && !self.collected.is_empty() {
-                writing = Some(self.disk.write(std::mem::take(&mut self.collected), &self.faults));
+                writing = Some(self.disk.write(std::mem::take(&mut self.collected)));
             }
             if snapshotting.is_none() {
                 snapshotting = self.snapshots.begin(persisting.is_some(), &self.replica);
             }
             let may_persist = persisting.is_none() && !self.snapshots.is_installing();
-            if may_persist && self.persisted_at.elapsed() >= PERSIST_EVERY {
+            let pause = if self.is_idle() { IDLE_PERSIST_EVERY } else { PERSIST_EVERY };
+            if may_persist && self.persisted_at.elapsed() >= pause {
                 persisting = Some(self.disk.persist(self.replica.take_changes(self.persisted)));
                 self.persisted_at = Instant::now();
             }
@@ -239,14 +257,66 @@ impl Driver {
         timeout(STATE_WRITTEN_WITHIN, rest).await.unwrap_or(Ok(()))
     }
 
+    fn now_ms(&self) -> u64 {
+        u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn has_several_groups(&self) -> bool {
+        self.setup.cluster.groups.count > 1
+    }
+
+    /// Whether this group only exchanges heartbeats, or has no replica here. Group 1 is never idle, because it syncs the mark.
+    fn is_idle(&self) -> bool {
+        let raft = self.replica.raft();
+        let is_calm = || raft.role() == RoleKind::Leader || raft.in_touch() || !raft.membership().contains(raft.id());
+        self.disk.group != GroupId::FIRST && raft.log().last().0 == self.persisted && is_calm()
+    }
+
+    /// The number of ticks for which the driver may sleep.
+    fn stride(&self) -> u64 {
+        let timing = self.setup.cluster.timing;
+        let ticks = |ms: u64| ms.div_ceil(timing.tick_ms);
+        match self.replica.raft().election_clock() {
+            _ if !self.is_idle() => 1,
+            None => ticks(timing.heartbeat_ms),
+            // Each heartbeat wakes a follower. Its election must not be late, or elections would tie more often.
+            Some((left, _)) if self.replica.raft().in_touch() && left < 4 * ticks(timing.heartbeat_ms) => 1,
+            Some(_) => 4 * ticks(timing.heartbeat_ms),
+        }
+    }
+
+    /// Takes a step towards the placement table, or deletes the data of a replica that has moved away.
+    async fn follow_table(&mut self, is_disk_idle: bool) -> Result<(), StorageError> {
+        self.placed_at = self.ticked_at;
+        let (now_ms, ticket) = (self.now_ms(), self.next_ticket());
+        let (input, has_moved) = match &*self.table.borrow() {
+            Some(table) => (
+                placement::next_input(&mut self.steward, &self.replica, table, now_ms, ticket),
+                placement::has_moved_away(&self.replica, table),
+            ),
+            None => return Ok(()),
+        };
+        if has_moved && is_disk_idle && self.collected.is_empty() {
+            let (group, hard) = (self.disk.group, self.disk.delete_all().await?);
+            let found = Restart { hard, start: Default::default(), entries: Vec::new(), applied: Index(0) };
+            self.replica = self.setup.replica(group, Membership::default(), found, storage::new_machine(group));
+            (self.snapshots, self.persisted, self.started_at) = (Snapshots::new(&self.disk), Index(0), Instant::now());
+            self.steward = self.setup.steward(group);
+            info!("this replica has moved away; its data is deleted");
+        } else if let Some(input) = input {
+            let effects = self.replica.handle(now_ms, [input]);
+            self.carry_out(effects);
+        }
+        Ok(())
+    }
+
     /// Waits while a fault pauses the replica. Requests wait too, but the state of the replica can still be read.
-    /// Returns false if the node is to stop.
-    async fn wait_while_paused(&mut self, stop: &mut watch::Receiver<bool>) -> bool {
+    async fn wait_while_paused(&mut self, stop: &mut watch::Receiver<bool>) {
         let mut changed = self.faults.changed();
         while self.faults.holds_replica() {
             tokio::select! {
                 biased;
-                _ = stop.wait_for(|stop| *stop) => return false,
+                _ = stop.wait_for(|stop| *stop) => return,
                 _ = changed.changed() => {}
                 Some(request) = self.inbox.requests.recv() => match request {
                     Request::Look(look) => look(&self.replica, self.persisted),
@@ -254,7 +324,6 @@ impl Driver {
                 },
             }
         }
-        true
     }
 
     /// Whether this node will probably know a new leader in a moment. Requests wait for that: a client that is told the
@@ -280,24 +349,39 @@ impl Driver {
         }
     }
 
-    fn tick(&mut self, inputs: &mut Vec<Input>) {
-        let now = Instant::now();
-        if now - std::mem::replace(&mut self.ticked_at, now) >= self.sleep {
+    /// Adds ticks. They have passed before the other inputs arrived, so they come first.
+    fn tick(&mut self, count: u64, inputs: &mut Vec<Input>) {
+        let (now, others) = (Instant::now(), inputs.len());
+        if now - std::mem::replace(&mut self.ticked_at, now) >= self.sleep + self.tick * (count as u32 - 1) {
             inputs.push(Input::Slept);
         }
         inputs.push(Input::Clock(self.replica.raft().id(), self.faults.clock(wall_ms())));
         inputs.push(Input::DiskSpace(self.replica.raft().id(), self.disk.free_space.low()));
-        inputs.push(Input::Tick);
-        if self.faults.expires_election_timeout() {
+        inputs.extend((0..count).map(|_| Input::Tick));
+        let is_first = self.disk.group == GroupId::FIRST;
+        if is_first && self.faults.expires_election_timeout() {
             let left = self.replica.raft().election_clock().map_or(0, |(left, _)| left);
             inputs.extend((1..left).map(|_| Input::Tick));
         }
-        self.outbox.close_idle();
+        inputs.rotate_left(others);
+        if is_first {
+            self.outbox.close_idle();
+        }
     }
 
-    /// Gives the outbox the members when they have changed. The term is compared too, because a truncation may have put
-    /// another entry at the same index.
-    fn follow_membership(&mut self) {
+    /// Passes on what group 1 knows about the whole cluster, when it has changed: users, placement and members.
+    fn publish_cluster(&mut self) {
+        let state = self.replica.machine().service();
+        if state.users.digest() != self.known_users {
+            self.known_users = state.users.digest();
+            self.inbox.users.send_replace(state.users.clone());
+        }
+        if let Some(table) = state.placement.table()
+            && self.table.borrow().as_ref().map(Table::epoch) != Some(table.epoch())
+        {
+            self.table.send_replace(Some(table.clone()));
+        }
+        // The term is compared too, because a truncation may have put another entry at the same index.
         let log = self.replica.raft().log();
         let index = log.membership_index();
         let entry = Some((index, log.term_at(index)));
@@ -376,9 +460,10 @@ impl Driver {
     fn hear(&mut self, message: FromPeer, inputs: &mut Vec<Input>) {
         match message {
             FromPeer::Format(peer, format) => _ = self.guard.formats.insert(peer, format),
-            FromPeer::Clock(peer, unix_ms) => inputs.push(Input::Clock(peer, unix_ms)),
             FromPeer::DiskSpace(peer, low) => inputs.push(Input::DiskSpace(peer, low)),
-            FromPeer::Message(envelope) => inputs.push(Input::Message(envelope)),
+            FromPeer::Message(envelope, unix_ms) => {
+                inputs.extend([Input::Clock(envelope.from, unix_ms), Input::Message(envelope)])
+            }
             FromPeer::LinkLost(peer) => inputs.push(Input::LinkLost(peer)),
             FromPeer::Gone(peer) => inputs.push(Input::PeerGone(peer)),
         }
@@ -403,18 +488,15 @@ impl Driver {
         let Effects { write, send, replies, answers, snapshots, events, diverged } = effects;
         self.diverged = self.diverged.or(diverged);
         self.collected.extend(write);
-        self.follow_membership();
-        let users = &self.replica.machine().service().users;
-        if users.digest() != self.known_users {
-            self.known_users = users.digest();
-            self.inbox.users.send_replace(users.clone());
+        if self.disk.group == GroupId::FIRST {
+            self.publish_cluster();
         }
         let auth = self.replica.machine().service().keys.auth();
         if auth.revision != self.inbox.key_auth.borrow().revision {
             self.inbox.key_auth.send_replace(auth.clone());
         }
         self.snapshots.extend(snapshots);
-        self.outbox.send(send);
+        self.outbox.send(self.disk.group, send);
         for (ticket, reply) in replies {
             self.observer.counts.ended(&reply);
             if let Some(caller) = self.callers.remove(&ticket) {

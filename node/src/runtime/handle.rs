@@ -9,6 +9,7 @@ use std::{sync::Arc, time::Duration};
 use raftdeck_access::Users;
 use raftdeck_jobs::{Op, SessionCall};
 use raftdeck_keys::Auth;
+use raftdeck_placement::Table;
 use raftdeck_raft::{Envelope, Index, NodeId};
 use raftdeck_shared::wire::DiskSpace;
 use thiserror::Error;
@@ -25,6 +26,9 @@ const MESSAGES_MAX: usize = 1024;
 
 /// A function that reads the replica. It also gets the index up to which the state database is written.
 pub(crate) type Look = Box<dyn FnOnce(&Replica, Index) + Send>;
+
+/// The placement table as this node knows it; `None` with one group. The driver of group 1 publishes it.
+pub type SharedTable = watch::Sender<Option<Table>>;
 
 /// A request to the task that owns the replica.
 pub(crate) enum Request {
@@ -92,9 +96,8 @@ pub enum Control {
 /// An event of the transport.
 #[derive(Debug)]
 pub(crate) enum FromPeer {
-    Message(Envelope),
-    /// The unix time in milliseconds that the peer's clock showed.
-    Clock(NodeId, u64),
+    /// A message, with the unix time in milliseconds that the peer's clock showed when it was sent.
+    Message(Envelope, u64),
     /// Whether the peer is low on disk space.
     DiskSpace(NodeId, Option<DiskSpace>),
     /// The newest format of log entries that the peer reads.
@@ -231,14 +234,9 @@ impl Handle {
         answered.await.map_err(|_| RequestError::Stopping)
     }
 
-    /// Delivers a message of a peer. Waits while the queue is full.
-    pub async fn deliver(&self, message: Envelope) {
-        let _ = self.peers.send(FromPeer::Message(message)).await; // Fails only when the node stops.
-    }
-
-    /// Reports what the clock of a peer showed when it sent its messages.
-    pub async fn clock_read(&self, peer: NodeId, unix_ms: u64) {
-        let _ = self.peers.send(FromPeer::Clock(peer, unix_ms)).await; // As above.
+    /// Delivers a message of a peer, with the time that its clock showed. Waits while the queue is full.
+    pub async fn deliver(&self, message: Envelope, unix_ms: u64) {
+        let _ = self.peers.send(FromPeer::Message(message, unix_ms)).await; // Fails only when the node stops.
     }
 
     /// Reports whether a peer is low on disk space.

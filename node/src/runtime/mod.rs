@@ -2,14 +2,18 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `driver` | the task that owns the replica |
+//! | `driver` | the task that owns the replica of one group |
 //! | `guard` | refuses operations that must not enter the log |
 //! | `handle` | sends requests from the rest of the process to that task |
-//! | `disk` | writes to the log and to the state database |
+//! | `disk` | the disk as one group uses it |
+//! | `log_writer` | writes the logs of all groups with one flush |
+//! | `ticks` | the timer of a driver |
 //! | `snapshots` | makes, sends, receives and installs snapshots |
 
 pub mod disk;
 pub mod driver;
 mod guard;
 pub mod handle;
+pub(crate) mod log_writer;
 pub(crate) mod snapshots;
+pub(crate) mod ticks;

@@ -25,6 +25,8 @@ pub enum StorageError {
     Replaced(String),
     #[error("this data directory belongs to {found}, not to {wanted}")]
     OtherNode { found: Identity, wanted: Identity },
+    #[error("this data directory has {found} groups, expected {wanted}; the number of groups of a cluster is fixed")]
+    Groups { found: usize, wanted: usize },
     /// A newer release wrote the file.
     #[error("{file} has format {found}, this program reads formats up to {newest}")]
     Format { file: &'static str, found: i64, newest: i64 },
@@ -75,6 +77,7 @@ impl StorageError {
             | StorageError::Replaced(_)
             | StorageError::OtherNode { .. }
             | StorageError::Format { .. }
+            | StorageError::Groups { .. }
             | StorageError::Diverged(_)
             | StorageError::InUse(_) => false,
         }

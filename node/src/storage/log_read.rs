@@ -172,32 +172,45 @@ impl LogRead {
     }
 }
 
-/// Reads the log, and makes its tables if there are none.
+/// Reads the log of each group, and makes the tables if there are none.
 ///
 /// # Errors
-/// The file is in use or belongs to another node, or the disk fails. Damage is not an error.
-pub(super) fn read_log(conn: &mut Connection, group: GroupId, wanted: &Identity) -> Result<LogRead, StorageError> {
-    let mut read = LogRead::default();
-    if let Err(error) = read_all(conn, group, wanted, &mut read) {
-        read.note_damage(error)?;
+/// The file is in use, belongs to another node or has another number of groups, or the disk fails. Damage is not an error.
+pub(super) fn read_logs(conn: &mut Connection, groups: usize, wanted: &Identity) -> Result<Vec<LogRead>, StorageError> {
+    let mut common = LogRead::default();
+    if let Err(error) = prepare(conn, LOG, "FULL") {
+        common.note_damage(error)?;
+        return Ok(vec![common; groups]);
     }
-    Ok(read)
+    read_owner(conn, wanted, &mut common).or_else(|error| common.note_damage(error))?;
+    let mut reads = vec![common; groups];
+    for (group, read) in GroupId::all(groups).zip(&mut reads) {
+        read_group(conn, group, read).or_else(|error| read.note_damage(error))?;
+    }
+    if reads.iter().all(|read| read.trouble.is_none()) {
+        check_file(conn, groups).or_else(|error| reads[0].note_damage(error))?;
+    }
+    Ok(reads)
 }
 
-fn read_all(conn: &mut Connection, group: GroupId, wanted: &Identity, read: &mut LogRead) -> Result<(), StorageError> {
-    prepare(conn, LOG, "FULL")?;
-    if let Err(error) = read_owner(conn, wanted, read) {
-        read.note_damage(error)?;
-    }
+fn read_group(conn: &Connection, group: GroupId, read: &mut LogRead) -> Result<(), StorageError> {
     match read_hard(conn, group) {
         Ok(hard) => read.hard = hard,
         Err(error) => read.note_damage(error)?,
     }
     read.beginning = read_beginning(conn, group)?.unwrap_or_default();
-    read_entries(conn, group, read)?;
-    // All rows were checked. The other pages must be sound too before anything is written to the file.
-    let check: String = conn.query_row("pragma quick_check(1)", [], |r| r.get(0)).map_err(StorageError::sqlite(LOG))?;
-    if check == "ok" { Ok(()) } else { Err(StorageError::Damaged(format!("{LOG}: {check}"))) }
+    read_entries(conn, group, read)
+}
+
+/// Checks the pages that hold no rows, and the number of groups. Both must be right before anything is written to the file.
+fn check_file(conn: &Connection, wanted: usize) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(LOG);
+    let check: String = conn.query_row("pragma quick_check(1)", [], |r| r.get(0)).map_err(&error)?;
+    if check != "ok" {
+        return Err(StorageError::Damaged(format!("{LOG}: {check}")));
+    }
+    let found = conn.query_row("select count(*) from hard", [], |r| r.get::<_, u32>(0)).map_err(&error)? as usize;
+    if found == 0 || found == wanted { Ok(()) } else { Err(StorageError::Groups { found, wanted }) }
 }
 
 /// Reads the owner, if there is one. Makes or migrates the tables, unless the log belongs to another node.

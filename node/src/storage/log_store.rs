@@ -1,8 +1,8 @@
-//! Writes the log, term and vote to `log.db`.
+//! Writes the log, term and vote of each group to `log.db`.
 //!
 //! Laws:
 //! - [`LogStore::append`] returns when everything it was given is on disk; it is one transaction, whatever the number of
-//!   writes. The mark is written too, and durable if term, vote or damage changed;
+//!   writes and groups. The mark is written too, and durable if term, vote or damage changed;
 //! - the stored log is a start and the entries after it, without a gap. The transaction that stores a new start also
 //!   deletes the entries up to it.
 //!
@@ -48,29 +48,30 @@ struct Stored {
     end: LogEnd,
 }
 
-/// The log of one group, open.
+/// The logs of all groups, open.
 #[derive(Debug)]
 pub struct LogStore {
-    group: GroupId,
     mark: Arc<Mark>,
-    /// As of the last transaction.
-    stored: Stored,
+    /// For each group, as of the last transaction.
+    stored: Vec<Stored>,
 }
 
 impl LogStore {
-    /// Continues a log that was read.
-    pub(super) fn resume(group: GroupId, mark: Mark, read: &LogRead) -> LogStore {
-        let end = LogEnd { hard: read.hard.unwrap_or_default(), ..read.end() };
-        LogStore { group, mark: Arc::new(mark), stored: Stored { beginning: read.beginning.clone(), end } }
+    /// Continues logs that were read.
+    pub(super) fn resume(mark: Mark, reads: &[LogRead]) -> LogStore {
+        let stored = reads.iter().map(|read| {
+            let end = LogEnd { hard: read.hard.unwrap_or_default(), ..read.end() };
+            Stored { beginning: read.beginning.clone(), end }
+        });
+        LogStore { mark: Arc::new(mark), stored: stored.collect() }
     }
 
-    /// Begins a log in a file with empty tables. Writes everything in one transaction, then the mark.
-    pub(super) fn begin(
+    /// Begins the log of each group in a file with empty tables. Writes everything in one transaction, then the mark.
+    pub(super) fn begin<'a>(
         conn: &mut Connection,
         mark: Mark,
-        group: GroupId,
         owner: &Owner,
-        (beginning, entries, hard): (Beginning, &[Entry], HardState),
+        logs: impl Iterator<Item = (Beginning, &'a [Entry], HardState)>,
     ) -> Result<LogStore, StorageError> {
         let error = StorageError::sqlite(LOG);
         let tx = conn.transaction().map_err(&error)?;
@@ -89,24 +90,28 @@ impl LogStore {
             ],
         )
         .map_err(&error)?;
-        if beginning.start.index > Index(0) {
-            write_beginning(&tx, group, &beginning)?;
+        let mut stored = Vec::new();
+        for (group, (beginning, entries, hard)) in (1..).map(GroupId).zip(logs) {
+            if beginning.start.index > Index(0) {
+                write_beginning(&tx, group, &beginning)?;
+            }
+            let end = entries.iter().try_fold(beginning.end(), |end, entry| insert(&tx, group, end, entry))?;
+            write_hard(&tx, group, hard)?;
+            stored.push(Stored { beginning, end: LogEnd { hard, ..end } });
         }
-        let mut end = beginning.end();
-        for entry in entries {
-            end = insert(&tx, group, end, entry)?;
-        }
-        write_hard(&tx, group, hard)?;
         tx.commit().map_err(&error)?;
-        let end = LogEnd { hard, ..end };
-        let store = LogStore { group, mark: Arc::new(mark), stored: Stored { beginning, end } };
+        let store = LogStore { mark: Arc::new(mark), stored };
         store.set_mark()?;
         Ok(store)
     }
 
+    fn ends(&self) -> Vec<LogEnd> {
+        self.stored.iter().map(|stored| stored.end).collect()
+    }
+
     /// Writes the mark for what is stored. Durable when it returns.
     pub(super) fn set_mark(&self) -> Result<(), StorageError> {
-        self.mark.set(&self.stored.end)?;
+        self.mark.set(&self.ends())?;
         self.mark.sync()
     }
 
@@ -116,38 +121,75 @@ impl LogStore {
         Arc::clone(&self.mark)
     }
 
-    /// Makes writes durable in one transaction, in their order. Returns the number of the last one.
+    /// Like [`LogStore::append_groups`], for the first group alone. Returns the number of the last write.
+    ///
+    /// # Errors
+    /// See [`LogStore::append_groups`].
+    pub fn append(&mut self, conn: &mut Connection, writes: &[Write]) -> Result<WriteSeq, StorageError> {
+        self.append_groups(conn, &[(GroupId::FIRST, writes)]).map(|()| writes[writes.len() - 1].seq)
+    }
+
+    /// Makes the writes of different groups durable in one transaction, in their order.
     ///
     /// # Errors
     /// The disk failed. It is then unknown what is on the disk, so the process must end.
-    pub fn append(&mut self, conn: &mut Connection, writes: &[Write]) -> Result<WriteSeq, StorageError> {
+    pub fn append_groups(
+        &mut self,
+        conn: &mut Connection,
+        batch: &[(GroupId, impl AsRef<[Write]>)],
+    ) -> Result<(), StorageError> {
         let error = StorageError::sqlite(LOG);
-        let lowest = writes.iter().map(|w| w.from).min().expect("an append of no writes");
-        if lowest <= self.stored.end.last {
-            // Entries are removed, so the mark is lowered first: to the last entry that stays, or to the old start if a
-            // snapshot may replace all of them.
-            let moves = writes.iter().any(|w| w.start.is_some());
-            let kept = if moves {
-                self.stored.beginning.end()
-            } else {
-                end_at(conn, self.group, &self.stored, lowest.prev())?
-            };
-            self.mark.set(&LogEnd { hard: self.stored.end.hard, ..kept })?;
-            self.mark.sync()?;
-        }
+        self.lower_mark(conn, batch)?;
         let tx = conn.transaction().map_err(&error)?;
-        let mut now = self.stored.clone();
-        for write in writes {
-            apply_write(&tx, self.group, &mut now, write)?;
+        let mut is_voted = false;
+        for (group, writes) in batch {
+            let now = &mut self.stored[group.position()];
+            let before = now.end.hard;
+            writes.as_ref().iter().try_for_each(|write| apply_write(&tx, *group, now, write))?;
+            is_voted |= now.end.hard != before;
         }
         tx.commit().map_err(&error)?;
-        let is_voted = now.end.hard != self.stored.end.hard;
-        self.stored = now;
-        self.mark.set(&self.stored.end)?;
-        if is_voted {
-            self.mark.sync()?;
+        self.mark.set(&self.ends())?;
+        if is_voted { self.mark.sync() } else { Ok(()) }
+    }
+
+    /// Lowers the mark of each group whose entries a batch removes: to the last entry that stays, or to the old start if a
+    /// snapshot may replace all of them.
+    fn lower_mark(&self, conn: &Connection, batch: &[(GroupId, impl AsRef<[Write]>)]) -> Result<(), StorageError> {
+        let mut lowered = None;
+        for (group, writes) in batch {
+            let (stored, writes) = (&self.stored[group.position()], writes.as_ref());
+            let lowest = writes.iter().map(|w| w.from).min().expect("an append of no writes");
+            if lowest <= stored.end.last {
+                let moves = writes.iter().any(|w| w.start.is_some());
+                let kept = if moves { stored.beginning.end() } else { end_at(conn, *group, stored, lowest.prev())? };
+                lowered.get_or_insert_with(|| self.ends())[group.position()] = LogEnd { hard: stored.end.hard, ..kept };
+            }
         }
-        Ok(writes[writes.len() - 1].seq)
+        lowered.map_or(Ok(()), |ends| self.mark.set(&ends).and_then(|()| self.mark.sync()))
+    }
+
+    /// Deletes the log of a group whose replica has moved away, and returns its term and vote, which stay.
+    ///
+    /// The replica counts as damaged from now on: it does not vote until a leader has refilled it. So a deletion can never lose
+    /// a committed entry, even if this node is wrong about the move.
+    ///
+    /// # Errors
+    /// The disk failed: the process must end.
+    pub fn delete_group(&mut self, conn: &mut Connection, group: GroupId) -> Result<HardState, StorageError> {
+        let error = StorageError::sqlite(LOG);
+        let LogEnd { last, hard, .. } = self.stored[group.position()].end;
+        let until = hard.damage.map_or(last, |damage| damage.until.max(last));
+        let hard = HardState { damage: (until > Index(0)).then_some(Damage { until, term: hard.term }), ..hard };
+        self.stored[group.position()] =
+            Stored { beginning: Beginning::default(), end: LogEnd { hard, ..LogEnd::default() } };
+        self.set_mark()?;
+        let tx = conn.transaction().map_err(&error)?;
+        delete(&tx, key(group, Index(0)), key(GroupId(group.0 + 1), Index(0)))?;
+        write_beginning(&tx, group, &Beginning::default())?;
+        write_hard(&tx, group, hard)?;
+        tx.commit().map_err(&error)?;
+        Ok(hard)
     }
 }
 

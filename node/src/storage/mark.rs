@@ -11,7 +11,7 @@
 //! mark was synced. If only the process ends, the operating system still has the mark.
 //!
 //! The file has three slots, each with a counter and a checksum: one is on disk, one is being synced, and one is being
-//! written. A crash can tear the last two, never the first.
+//! written. A crash can tear the last two, never the first. A slot has one record for each Raft group.
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -26,9 +26,11 @@ use raftdeck_raft::{Damage, HardState, Index, NodeId, Term};
 use super::{checksum::Chain, error::StorageError};
 
 const MAGIC: [u8; 8] = *b"RDMARK\0\x02";
-const SLOT_BYTES: usize = 4096;
+const PAGE_BYTES: usize = 4096;
 const SLOTS: usize = 3;
 const BODY_BYTES: usize = 8 + 8 + 8 + 8 + 8 + 16 + 8 + 8 + 8 + 8;
+/// A body with its checksum.
+const RECORD_BYTES: usize = BODY_BYTES + 4;
 
 /// The format of version 0.1.0. It has no damage, because a damaged node did not start.
 const MAGIC_1: [u8; 8] = *b"RDMARK\0\x01";
@@ -118,7 +120,6 @@ impl MarkFile for FileMark {
 #[derive(Debug)]
 pub struct Mark {
     file: Box<dyn MarkFile>,
-    group: u64,
     slots: Mutex<Slots>,
     /// Held during a sync. One that is asked for meanwhile comes after it.
     syncing: Mutex<()>,
@@ -138,44 +139,44 @@ struct Slots {
 }
 
 /// The content of a mark when it was opened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Reading {
     /// The mark did not exist.
     Absent,
     /// Neither slot can be read.
     Unreadable,
-    /// The newest slot that can be read.
-    Found(LogEnd),
+    /// The newest slot that can be read: the end of each group's log.
+    Found(Vec<LogEnd>),
 }
 
 impl Mark {
-    pub(super) fn open(file: Box<dyn MarkFile>, group: u64) -> Result<(Mark, Reading), StorageError> {
+    pub(super) fn open(file: Box<dyn MarkFile>, groups: usize) -> Result<(Mark, Reading), StorageError> {
         let error = StorageError::io("mark");
         let bytes = file.read().map_err(&error)?;
         let newest = (0..SLOTS)
-            .filter_map(|slot| Some((slot, decode(bytes.get(slot * SLOT_BYTES..)?, group)?)))
+            .filter_map(|slot| Some((slot, decode_slot(bytes.get(offset(slot, groups)..)?, groups)?)))
             .max_by_key(|(_, (counter, _))| *counter);
         let (synced, counter, reading) = match newest {
-            Some((slot, (counter, end))) => {
+            Some((slot, (counter, ends))) => {
                 // It may exist only in the page cache.
-                file.write(slot * SLOT_BYTES, &encode(counter, group, &end)).map_err(&error)?;
+                file.write(offset(slot, groups), &encode_slot(counter, &ends)).map_err(&error)?;
                 file.sync().map_err(&error)?;
-                (slot, counter, Reading::Found(end))
+                (slot, counter, Reading::Found(ends))
             }
             None if bytes.is_empty() => (0, 0, Reading::Absent),
             None => (0, 0, Reading::Unreadable),
         };
         let slots = Slots { counter, synced, writing: (synced + 1) % SLOTS, is_dirty: false, has_failed: false };
-        Ok((Mark { file, group, slots: Mutex::new(slots), syncing: Mutex::new(()) }, reading))
+        Ok((Mark { file, slots: Mutex::new(slots), syncing: Mutex::new(()) }, reading))
     }
 
     /// Writes the mark. It survives the end of the process; [`Mark::sync`] makes it survive a power failure.
-    pub(super) fn set(&self, end: &LogEnd) -> Result<(), StorageError> {
+    pub(super) fn set(&self, ends: &[LogEnd]) -> Result<(), StorageError> {
         let mut slots = self.slots();
         slots.counter += 1;
         slots.is_dirty = true;
-        let bytes = encode(slots.counter, self.group, end);
-        self.file.write(slots.writing * SLOT_BYTES, &bytes).map_err(StorageError::io("mark"))
+        let bytes = encode_slot(slots.counter, ends);
+        self.file.write(offset(slots.writing, ends.len()), &bytes).map_err(StorageError::io("mark"))
     }
 
     /// Makes the mark durable. Other threads can write it meanwhile.
@@ -215,9 +216,25 @@ impl Mark {
     }
 }
 
+/// Slots share no page, so that a torn write damages only one.
+fn offset(slot: usize, groups: usize) -> usize {
+    slot * (groups * RECORD_BYTES).next_multiple_of(PAGE_BYTES)
+}
+
+fn encode_slot(counter: u64, ends: &[LogEnd]) -> Vec<u8> {
+    (1..).zip(ends).map(|(group, end)| encode(counter, group, end)).collect::<Vec<_>>().concat()
+}
+
+/// Reads a slot; `None` unless all its records are sound and from the same write.
+fn decode_slot(slot: &[u8], groups: usize) -> Option<(u64, Vec<LogEnd>)> {
+    let records = (0..groups).map(|at| decode(slot.get(at * RECORD_BYTES..)?, at as u64 + 1));
+    let (counters, ends): (Vec<u64>, _) = records.collect::<Option<_>>()?;
+    counters.iter().all(|counter| *counter == counters[0]).then(|| (counters[0], ends))
+}
+
 fn encode(counter: u64, group: u64, end: &LogEnd) -> Vec<u8> {
     let LogEnd { last, last_term, chain, hard } = end;
-    let mut bytes = Vec::with_capacity(BODY_BYTES + 4);
+    let mut bytes = Vec::with_capacity(RECORD_BYTES);
     bytes.extend_from_slice(&MAGIC);
     for number in [counter, group, last.0, last_term.0] {
         bytes.extend_from_slice(&number.to_le_bytes());
@@ -231,7 +248,7 @@ fn encode(counter: u64, group: u64, end: &LogEnd) -> Vec<u8> {
     bytes
 }
 
-/// Reads the counter and the content of a slot; `None` if it is torn, corrupt or of another group.
+/// Reads the counter and the content of a record; `None` if it is torn, corrupt or of another group.
 fn decode(slot: &[u8], group: u64) -> Option<(u64, LogEnd)> {
     let length = if slot.starts_with(&MAGIC) {
         BODY_BYTES
@@ -292,25 +309,27 @@ mod tests {
         for last in 1..=4 {
             let (mark, _) = open();
             assert!(matches!(FileMark::open(&path), Err(StorageError::InUse(_))));
-            mark.set(&end(last)).unwrap();
+            mark.set(&[end(last)]).unwrap();
             drop(mark);
-            assert_eq!(open().1, Reading::Found(end(last)));
+            assert_eq!(open().1, Reading::Found(vec![end(last)]));
         }
     }
 
     /// Flips every single bit of the newest slot, then also of the one before it, and so on.
     #[test]
     fn a_torn_or_corrupt_slot_leaves_the_others() {
-        let mut bytes = vec![0; SLOTS * SLOT_BYTES];
+        let mut bytes = vec![0; SLOTS * PAGE_BYTES];
         for (slot, last) in [(2, 1), (0, 2), (1, 3)] {
             let content = encode(last, 1, &end(last));
-            bytes[slot * SLOT_BYTES..][..content.len()].copy_from_slice(&content);
+            bytes[slot * PAGE_BYTES..][..content.len()].copy_from_slice(&content);
         }
         let reading = |bytes: &[u8]| Mark::open(Box::new(Mutex::new(bytes.to_vec())), 1).unwrap().1;
         for bit in 0..(BODY_BYTES + 4) * 8 {
             let mut bytes = bytes.clone();
-            for (slot, left) in [(1, Reading::Found(end(2))), (0, Reading::Found(end(1))), (2, Reading::Unreadable)] {
-                bytes[slot * SLOT_BYTES + bit / 8] ^= 1 << (bit % 8);
+            for (slot, left) in
+                [(1, Reading::Found(vec![end(2)])), (0, Reading::Found(vec![end(1)])), (2, Reading::Unreadable)]
+            {
+                bytes[slot * PAGE_BYTES + bit / 8] ^= 1 << (bit % 8);
                 assert_eq!(reading(&bytes), left, "bit {bit}");
             }
         }
@@ -321,7 +340,7 @@ mod tests {
     fn the_synced_slot_is_never_written() {
         let (mark, _) = Mark::open(Box::new(Mutex::new(Vec::new())), 1).unwrap();
         for last in 1..=9 {
-            mark.set(&end(last)).unwrap();
+            mark.set(&[end(last)]).unwrap();
             let places = || {
                 let slots = mark.slots();
                 (slots.synced, slots.writing)
@@ -331,6 +350,13 @@ mod tests {
             mark.sync().unwrap();
             assert_eq!(places(), (writing, SLOTS - synced - writing), "the next write touches neither");
         }
+    }
+
+    #[test]
+    fn a_slot_with_records_of_two_writes_is_not_read() {
+        let torn = [encode(2, 1, &end(2)), encode(1, 2, &end(1))].concat();
+        assert_eq!(decode_slot(&torn, 2), None);
+        assert_eq!(decode_slot(&encode_slot(2, &[end(2), end(1)]), 2), Some((2, vec![end(2), end(1)])));
     }
 
     /// A slot as version 0.1.0 wrote it.

@@ -7,6 +7,7 @@
 //! DATA/snapshot.db   a copy of state.db          sent to followers that lag; removed at the next start
 //! DATA/backup.db     a copy of state.db          being sent as a backup
 //! DATA/incoming.db   a snapshot being received   the file `incoming` says which one
+//! DATA/g7.state.db   state.db of group 7         each group has its own snapshots too; all share log.db and the mark
 //! DATA/generation    a counter                   advances while the node runs
 //! DATA/reserve       disk space for a start on a full disk: see `free_space`
 //! DATA/*.damaged     files that were replaced    the newest of each name, for inspection
@@ -26,7 +27,7 @@
 //! | `backup` | copies of the state database as files of an operator |
 //! | `restore` | begins a new cluster with the state of a backup, or of the last node of another cluster |
 //! | `checksum` | checksums of rows, and the hash chain of the log |
-//! | `directory` | the file operations that storage needs |
+//! | `directory`, `group_files` | the file operations that storage needs; the files of one group |
 //! | `sqlite` | connections to SQLite |
 //! | `error` | how storage fails |
 //!
@@ -47,6 +48,7 @@ mod deletion;
 mod directory;
 mod error;
 mod generation;
+mod group_files;
 mod job_store;
 mod log_read;
 mod log_store;
@@ -63,10 +65,11 @@ use std::fmt;
 pub use directory::{Directory, Files};
 pub use error::StorageError;
 pub use generation::advance_generation;
+pub use group_files::GroupFiles;
 pub use job_store::{JobFilter, JobPart};
 pub use log_store::{Found, LogStore};
 pub use mark::{FileMark, Mark, MarkFile};
-pub use opening::{Opened, give_up, open};
+pub use opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups};
 use raftdeck_raft::NodeId;
 pub use state_store::StateStore;
 

@@ -18,6 +18,8 @@
 //! is sent, and soon after each acknowledgement. So without a readable mark, the node cannot know what it has sent.
 //! It then starts under a new storage id, and the group adds it again as a learner.
 //!
+//! All groups share the log file, the mark and the storage id, so the last two rows concern them all. The others are decided for each group.
+//!
 //! A file that is replaced is kept as `NAME.damaged`, the newest of each name.
 //!
 //! Before the node answers any request, it writes the files that it found once more and syncs them. They may exist only
@@ -27,7 +29,8 @@
 
 use std::io;
 
-use raftdeck_raft::{Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, Term, Write, WriteSeq};
+use raftdeck_raft::{Damage, Entry, EntryKind, GroupId, HardState, Index, Membership, Write, WriteSeq};
+use raftdeck_shared::groups::job_id_offset;
 use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
 use tracing::warn;
 
@@ -36,7 +39,8 @@ use super::{
     directory::{Directory, Files, put_aside},
     error::StorageError,
     generation::{advance_generation, is_old_copy},
-    log_read::{Beginning, LogRead, Owner, read_log},
+    group_files::GroupFiles,
+    log_read::{Beginning, LogRead, Owner, read_logs},
     log_store::{Found, LogStore},
     mark::{LogEnd, Mark, Reading},
     snapshot,
@@ -59,6 +63,24 @@ const KEEP_OLD_COPY: &str = "delete the files *.id and *.generation beside it";
 
 /// The open files of a node.
 #[derive(Debug)]
+pub struct OpenedNode {
+    /// The connection to `log.db`.
+    pub log: Connection,
+    pub log_store: LogStore,
+    pub groups: Vec<OpenedGroup>,
+}
+
+/// What a node has of one group. See [`Opened`] for the fields.
+#[derive(Debug)]
+pub struct OpenedGroup {
+    pub state: Connection,
+    pub state_store: StateStore,
+    pub found: Found,
+    pub machine: Machine,
+}
+
+/// The open files of a node with one group.
+#[derive(Debug)]
 pub struct Opened {
     /// The connection to `log.db`.
     pub log: Connection,
@@ -79,6 +101,7 @@ pub(super) enum State {
 }
 
 /// What is to be done with the files.
+#[derive(Default)]
 pub(super) struct Plan {
     pub(super) beginning: Beginning,
     pub(super) entries: Vec<Entry>,
@@ -95,20 +118,31 @@ pub(super) struct Plan {
 ///
 /// # Errors
 /// The files belong to another node or are in use, or the disk fails. Damage is not an error.
-pub fn open(files: &dyn Files, group: GroupId, identity: &Identity) -> Result<Opened, StorageError> {
-    let opened = open_files(files, group, identity)?;
-    if let Err(error) = advance_generation(files, &opened.found.storage_id) {
+pub fn open_groups(files: &dyn Files, groups: usize, identity: &Identity) -> Result<OpenedNode, StorageError> {
+    let opened = open_files(files, groups, identity)?;
+    if let Err(error) = advance_generation(files, &opened.groups[0].found.storage_id) {
         warn!("cannot advance the generation of the data directory: {error}");
     }
     Ok(opened)
 }
 
-fn open_files(files: &dyn Files, group: GroupId, identity: &Identity) -> Result<Opened, StorageError> {
+/// Opens the files of a node with one group.
+///
+/// # Errors
+/// See [`open_groups`].
+pub fn open(files: &dyn Files, identity: &Identity) -> Result<Opened, StorageError> {
+    let OpenedNode { log, log_store, mut groups } = open_groups(files, 1, identity)?;
+    let OpenedGroup { state, state_store, found, machine } = groups.remove(0);
+    Ok(Opened { log, log_store, state, state_store, found, machine })
+}
+
+fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<OpenedNode, StorageError> {
     let is_new = is_new(files)?;
     let mark = files.mark()?; // Locks the directory.
-    write_again(files)?;
-    let (log, read) = open_log(files, group, identity, is_new)?;
-    let (mark, reading) = Mark::open(mark, group.0)?;
+    write_again(files, groups)?;
+    let (log, reads) = open_log(files, groups, identity, is_new)?;
+    let (mark, reading) = Mark::open(mark, groups)?;
+    let read = &reads[0];
     let known_id = files.storage_id().map_err(StorageError::io(ID_FILE))?;
     if let (Some(owner), Some(known_id)) = (&read.owner, &known_id) {
         if owner.instead_of == *known_id {
@@ -121,32 +155,33 @@ fn open_files(files: &dyn Files, group: GroupId, identity: &Identity) -> Result<
             )));
         }
     }
-    snapshot::sweep(files)?;
+    GroupFiles::all(files, groups).try_for_each(|files| snapshot::sweep(&files))?;
     let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).or(known_id.clone());
     let (marked, is_first_start) = match reading {
-        Reading::Found(end) => (end, false),
+        Reading::Found(ends) => (ends, false),
         Reading::Absent | Reading::Unreadable => {
             // A node whose log is empty and has no mark has never acknowledged anything.
-            let is_empty = read.is_untouched() && reading == Reading::Absent;
+            let is_empty = reads.iter().all(LogRead::is_untouched) && reading == Reading::Absent;
             let was_used = replaced_names().any(|name| matches!(files.size(&name), Ok(Some(_))));
             let may_be_new = (known_id.is_none() && !was_used) || read.owner.as_ref().is_some_and(|o| o.joins);
             if is_new || (is_empty && may_be_new) {
-                (LogEnd::default(), true)
+                (vec![LogEnd::default(); groups], true)
             } else {
                 drop(log);
                 let why = if reading == Reading::Absent { "the mark is missing" } else { "the mark cannot be read" };
-                return start_anew(files, group, identity, id, why);
+                return start_anew(files, groups, identity, id, why);
             }
         }
     };
     let Some(id) = id.or_else(|| is_first_start.then(new_id)) else {
         drop(log);
-        return start_anew(files, group, identity, None, "no file has the storage id of this directory");
+        return start_anew(files, groups, identity, None, "no file has the storage id of this directory");
     };
-    let state = open_state(files, &id)?;
-    let plan = plan(&read, &marked, &state);
+    let states: Vec<State> =
+        GroupFiles::all(files, groups).map(|files| open_state(&files, &id)).collect::<Result<_, _>>()?;
+    let plans: Vec<Plan> = (0..groups).map(|at| plan(&reads[at], &marked[at], &states[at])).collect();
     if is_old_copy(files, &id).map_err(StorageError::io(GENERATION))? {
-        if plan.membership().voters.iter().eq([&identity.node]) {
+        if plans.iter().any(|plan| plan.membership().voters.iter().eq([&identity.node])) {
             return Err(StorageError::Replaced(format!(
                 "it is an old copy, and no other node can refill it; to use it, {KEEP_OLD_COPY}"
             )));
@@ -154,11 +189,16 @@ fn open_files(files: &dyn Files, group: GroupId, identity: &Identity) -> Result<
         warn!(
             "the data directory is an old copy; if all nodes are to go back in time, restore it again and {KEEP_OLD_COPY}"
         );
-        drop((log, state));
-        return start_anew(files, group, identity, Some(id), "the data directory is an old copy");
+        drop((log, states));
+        return start_anew(files, groups, identity, Some(id), "the data directory is an old copy");
     }
-    if let Some(why) = &plan.why {
-        warn!("{why}");
+    for (group, plan) in GroupId::all(groups).zip(&plans) {
+        match &plan.why {
+            Some(why) if groups == 1 => warn!("{why}"),
+            // An empty log needs no warning: the replica has moved away.
+            Some(why) if marked[group.position()].last > Index(0) => warn!("group {}: {why}", group.0),
+            _ => {}
+        }
     }
     let owner = read.owner.clone().unwrap_or_else(|| Owner {
         identity: identity.clone(),
@@ -166,21 +206,41 @@ fn open_files(files: &dyn Files, group: GroupId, identity: &Identity) -> Result<
         joins: false,
         instead_of: String::new(),
     });
-    let (log, log_store) = carry_out_log(files, group, (log, mark, &read), &owner, &plan)?;
+    let (log, log_store) = carry_out_log(files, (log, mark, &reads), &owner, &plans)?;
     write_id_file(files, &id)?;
+    let parts = GroupFiles::all(files, groups).zip(plans).zip(states);
+    let groups = parts.map(|((files, plan), state)| carry_out_state(&files, &owner, plan, Some(state)));
+    Ok(OpenedNode { log, log_store, groups: groups.collect::<Result<_, _>>()? })
+}
+
+/// Keeps the state database of a group, or makes a new one, as the plan says.
+fn carry_out_state(
+    files: &GroupFiles<&dyn Files>,
+    owner: &Owner,
+    plan: Plan,
+    state: Option<State>,
+) -> Result<OpenedGroup, StorageError> {
     let (state, machine) = match state {
-        State::Sound(conn, read) if plan.keeps_state => (conn, read.machine),
+        Some(State::Sound(conn, read)) if plan.keeps_state => (conn, read.machine),
         state => {
-            drop(state);
-            put_aside(files, STATE)?;
+            if state.map(drop).is_some() {
+                put_aside(files, STATE)?;
+            }
             let mut conn = files.connect(STATE)?;
             let machine = state_store::read(&mut conn)?.machine;
             (conn, machine)
         }
     };
+    let machine = if machine.applied() == 0 { new_machine(files.group) } else { machine };
     let Plan { beginning: Beginning { start, .. }, entries, hard, .. } = plan;
-    let found = Found { storage_id: id.clone(), hard, start, entries, joins: owner.joins };
-    Ok(Opened { log, log_store, state, state_store: StateStore::new(&id), found, machine })
+    let found = Found { storage_id: owner.storage_id.clone(), hard, start, entries, joins: owner.joins };
+    Ok(OpenedGroup { state, state_store: StateStore::new(&owner.storage_id), found, machine })
+}
+
+/// Returns the state machine of a group before its first entry.
+#[must_use]
+pub fn new_machine(group: GroupId) -> Machine {
+    Machine::with_id_offset(job_id_offset(group))
 }
 
 fn new_id() -> String {
@@ -226,23 +286,23 @@ pub(super) fn is_new(files: &dyn Files) -> Result<bool, StorageError> {
 /// to.
 pub(super) fn open_log(
     files: &dyn Files,
-    group: GroupId,
+    groups: usize,
     identity: &Identity,
     is_new: bool,
-) -> Result<(Option<Connection>, LogRead), StorageError> {
+) -> Result<(Option<Connection>, Vec<LogRead>), StorageError> {
     if !is_new && files.size(LOG).map_err(StorageError::io(LOG))?.is_none() {
-        return Ok((None, LogRead { trouble: Some("log.db is missing".into()), ..LogRead::default() }));
+        return Ok((None, vec![LogRead { trouble: Some("log.db is missing".into()), ..LogRead::default() }; groups]));
     }
     let mut conn = files.connect(LOG)?;
     // Closing the file would make a checkpoint. A damaged file is put aside as it is, so there must be none.
     let keep = |conn: &Connection, on| conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, on);
     keep(&conn, true).map_err(StorageError::sqlite(LOG))?;
-    let read = read_log(&mut conn, group, identity)?;
-    if read.trouble.is_some() {
-        return Ok((None, read));
+    let reads = read_logs(&mut conn, groups, identity)?;
+    if reads.iter().any(|read| read.trouble.is_some()) {
+        return Ok((None, reads));
     }
     keep(&conn, false).map_err(StorageError::sqlite(LOG))?;
-    Ok((Some(conn), read))
+    Ok((Some(conn), reads))
 }
 
 pub(super) fn open_state(files: &dyn Files, id: &str) -> Result<State, StorageError> {
@@ -371,37 +431,41 @@ impl Plan {
     }
 }
 
-/// Makes `log.db` and the mark what the plan says.
+/// Makes `log.db` and the mark what the plans say.
 fn carry_out_log(
     files: &dyn Files,
-    group: GroupId,
-    (log, mark, read): (Option<Connection>, Mark, &LogRead),
+    (log, mark, reads): (Option<Connection>, Mark, &[LogRead]),
     owner: &Owner,
-    plan: &Plan,
+    plans: &[Plan],
 ) -> Result<(Connection, LogStore), StorageError> {
-    let Plan { beginning, entries, hard, .. } = plan;
-    let mut conn = match log {
-        Some(conn) if !plan.replaces_log => conn,
+    let (mut conn, is_empty) = match log {
+        Some(conn) if !plans.iter().any(|plan| plan.replaces_log) => (conn, reads[0].owner.is_none()),
         log => {
             drop(log);
             put_aside(files, LOG)?;
             let mut conn = files.connect(LOG)?;
-            read_log(&mut conn, group, &owner.identity)?; // Makes the tables.
-            let store = LogStore::begin(&mut conn, mark, group, owner, (beginning.clone(), entries, *hard))?;
-            return Ok((conn, store));
+            read_logs(&mut conn, 1, &owner.identity)?; // Makes the tables.
+            (conn, true)
         }
     };
-    if read.owner.is_none() {
-        let store = LogStore::begin(&mut conn, mark, group, owner, (beginning.clone(), entries, *hard))?;
+    if is_empty {
+        let logs = plans.iter().map(|plan| (plan.beginning.clone(), &plan.entries[..], plan.hard));
+        let store = LogStore::begin(&mut conn, mark, owner, logs)?;
         return Ok((conn, store));
     }
-    let mut store = LogStore::resume(group, mark, read);
-    let moved = *beginning != read.beginning;
-    if moved || read.hard.unwrap_or_default() != *hard {
-        let end = entries.last().map_or(beginning.start.index, |e| e.index);
-        let start = moved.then(|| beginning.start.clone());
-        let write = Write { seq: WriteSeq(0), hard: *hard, start, from: end.next(), entries: Vec::new() };
-        store.append(&mut conn, &[write])?;
+    let (mut store, mut writes) = (LogStore::resume(mark, reads), Vec::new());
+    for (group, (read, Plan { beginning, entries, hard, .. })) in GroupId::all(plans.len()).zip(reads.iter().zip(plans))
+    {
+        let moved = *beginning != read.beginning;
+        if moved || read.hard.unwrap_or_default() != *hard {
+            let end = entries.last().map_or(beginning.start.index, |e| e.index);
+            let start = moved.then(|| beginning.start.clone());
+            writes
+                .push((group, [Write { seq: WriteSeq(0), hard: *hard, start, from: end.next(), entries: Vec::new() }]));
+        }
+    }
+    if !writes.is_empty() {
+        store.append_groups(&mut conn, &writes)?;
     }
     store.set_mark()?;
     Ok((conn, store))
@@ -411,8 +475,10 @@ fn carry_out_log(
 ///
 /// This is needed for write-ahead logs and for new database files. In an older database file, every page that a
 /// checkpoint wrote was synced, or is still in the write-ahead log.
-fn write_again(files: &dyn Files) -> Result<(), StorageError> {
-    for database in [LOG, STATE] {
+fn write_again(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
+    let states = GroupId::all(groups).map(|group| (group, STATE));
+    for (group, database) in [(GroupId::FIRST, LOG)].into_iter().chain(states) {
+        let files = &GroupFiles { files, group };
         for (name, bytes_max) in [(database.to_owned(), NEW_DATABASE_BYTES_MAX), (format!("{database}-wal"), u64::MAX)]
         {
             let size = files.size(&name).map_err(StorageError::io("data directory"))?.unwrap_or(0);
@@ -446,34 +512,25 @@ pub fn give_up(files: &dyn Files, index: Index) -> StorageError {
 /// Puts all files aside and starts as a new member, because the votes and acknowledgements of this node are unknown.
 fn start_anew(
     files: &dyn Files,
-    group: GroupId,
+    groups: usize,
     identity: &Identity,
     before: Option<String>,
     why: &str,
-) -> Result<Opened, StorageError> {
+) -> Result<OpenedNode, StorageError> {
     let owner =
         Owner { identity: identity.clone(), storage_id: new_id(), joins: true, instead_of: before.unwrap_or_default() };
     warn!(
         "damaged: {why}: the earlier votes of this node are unknown; it starts as a new member with storage id {}",
         owner.storage_id
     );
-    for name in [STATE, MARK, LOG] {
-        put_aside(files, name)?;
-    }
-    let (mark, _) = Mark::open(files.mark()?, group.0)?;
+    GroupFiles::all(files, groups).try_for_each(|files| put_aside(&files, STATE))?;
+    put_aside(files, MARK)?;
+    put_aside(files, LOG)?;
+    let (mark, _) = Mark::open(files.mark()?, groups)?;
     let mut log = files.connect(LOG)?;
-    read_log(&mut log, group, identity)?; // Makes the tables.
-    let log_store = LogStore::begin(&mut log, mark, group, &owner, (Beginning::default(), &[], HardState::default()))?;
+    read_logs(&mut log, 1, identity)?; // Makes the tables.
+    let log_store = LogStore::begin(&mut log, mark, &owner, std::iter::repeat_n(Default::default(), groups))?;
     write_id_file(files, &owner.storage_id)?;
-    let mut state = files.connect(STATE)?;
-    let machine = state_store::read(&mut state)?.machine;
-    let id = owner.storage_id;
-    let found = Found {
-        storage_id: id.clone(),
-        hard: HardState { term: Term(0), voted_for: None, damage: None },
-        start: LogStart::default(),
-        entries: Vec::new(),
-        joins: true,
-    };
-    Ok(Opened { log, log_store, state, state_store: StateStore::new(&id), found, machine })
+    let groups = GroupFiles::all(files, groups).map(|files| carry_out_state(&files, &owner, Plan::default(), None));
+    Ok(OpenedNode { log, log_store, groups: groups.collect::<Result<_, _>>()? })
 }

@@ -12,9 +12,7 @@ use std::{
     io::Read,
 };
 
-use raftdeck_raft::{
-    Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq,
-};
+use raftdeck_raft::{Damage, Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
 use raftdeck_shared::cluster::JobSettings;
 
 use super::{
@@ -64,7 +62,7 @@ pub fn restore(
     if !directory.is_new()? {
         return Err(BackupError::NotNew);
     }
-    let mut opened = open(directory, GroupId::FIRST, identity)?;
+    let mut opened = open(directory, identity)?;
     let restored = take_state(directory, &mut opened, file).and_then(|term| Ok(begin(&mut opened, term, founders)?));
     if restored.is_err() {
         drop(opened);
@@ -105,15 +103,16 @@ fn begin(opened: &mut Opened, term: Term, members: Membership) -> Result<(), Sto
 /// # Errors
 /// The directory is in use, or nothing can be recovered from it.
 pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
-    let (_lock, reading) = Mark::open(files.mark()?, GroupId::FIRST.0)?;
+    let (_lock, reading) = Mark::open(files.mark()?, 1)?;
     let Reading::Found(marked) = reading else {
         return Err(StorageError::Damaged("the mark cannot be read".into()));
     };
     let identity = owner(files)?;
-    let (_log, read) = open_log(files, GroupId::FIRST, &identity, false)?;
+    let (_log, reads) = open_log(files, 1, &identity, false)?;
+    let read = &reads[0];
     let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).unwrap_or_default();
     let state = open_state(files, &id)?;
-    let plan = plan(&read, &marked, &state);
+    let plan = plan(read, &marked[0], &state);
     let (last, last_term) =
         plan.entries.last().map_or((plan.beginning.start.index, plan.beginning.start.term), |e| (e.index, e.term));
     if last == Index(0) {
@@ -131,10 +130,10 @@ pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
 /// The node that a directory belongs to.
 fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
     let unknown = Identity { cluster_id: String::new(), node: NodeId(0) };
-    match open_log(files, GroupId::FIRST, &unknown, false) {
+    match open_log(files, 1, &unknown, false) {
         Err(StorageError::OtherNode { found, .. }) => Ok(found),
-        Ok((_, read)) => {
-            Err(StorageError::Damaged(read.trouble.unwrap_or_else(|| format!("{LOG} belongs to no node"))))
+        Ok((_, mut reads)) => {
+            Err(StorageError::Damaged(reads.remove(0).trouble.unwrap_or_else(|| format!("{LOG} belongs to no node"))))
         }
         Err(error) => Err(error),
     }
@@ -147,7 +146,7 @@ fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
 pub fn recover(files: &dyn Files, survivor: &Survivor, cluster_id: &str) -> Result<(), StorageError> {
     // The operator has accepted that data may be lost, so an old copy is good enough.
     files.set_last_generation(&[]).map_err(StorageError::io("data directory"))?;
-    let mut opened = open(files, GroupId::FIRST, &survivor.identity)?;
+    let mut opened = open(files, &survivor.identity)?;
     // From now on, no node of the old cluster can reach this one.
     move_to_cluster(&opened.log, cluster_id)?;
     for entry in &opened.found.entries {

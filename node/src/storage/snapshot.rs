@@ -250,6 +250,20 @@ pub fn put_in_place(conn: &mut Connection, files: &dyn Files) -> Result<(), Stor
     prepare(conn, STATE, "FULL")
 }
 
+/// Replaces the state database with an empty one, and removes its snapshots. Runs on the thread of the database.
+///
+/// # Errors
+/// A file operation failed: the process must end.
+pub fn install_empty(conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
+    sweep(files)?;
+    remove_incoming(files)?;
+    let mut empty = files.connect(INSTALLING)?;
+    state_store::read(&mut empty)?; // Makes the tables.
+    checkpoint(&empty)?;
+    close(empty)?;
+    put_in_place(conn, files)
+}
+
 fn remove_incoming(files: &dyn Files) -> Result<(), StorageError> {
     [INCOMING, INCOMING_OF].into_iter().try_for_each(|name| files.remove(name)).map_err(io)
 }

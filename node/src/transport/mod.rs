@@ -1,4 +1,4 @@
-//! Messages between nodes: one stream for each ordered pair, on the peer listener.
+//! Messages between nodes: one stream for each ordered pair, shared by all groups, on the peer listener.
 //!
 //! Raft tolerates lost, late and duplicate messages; those on one stream arrive in order, unless a link fault reorders them.
 //! So nothing is retried here. Each peer has a bounded queue. Messages that do not fit, or that find the link down or cut,
@@ -38,6 +38,8 @@ const FRAME_BYTES_MAX: usize = 16 << 20;
 pub struct Me {
     pub cluster_id: String,
     pub node: NodeId,
+    /// The number of Raft groups.
+    pub groups: u32,
     /// Of the data directory.
     pub storage_id: String,
     pub address: wire::MemberAddress,

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    sync::Arc,
+    sync::{Arc, Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
@@ -22,8 +22,8 @@ const QUEUE_MAX: usize = 4096;
 /// Streams to nodes that are not members are closed when unused for this long.
 const IDLE_MAX: Duration = Duration::from_secs(5);
 
-/// Most queued chunks for a peer, which requests one at a time.
-const CHUNKS_MAX: usize = 2;
+/// Most queued chunks for a peer, which requests one at a time for each group.
+const CHUNKS_MAX: usize = 8;
 
 /// The queues for one peer. Its senders end when this is dropped.
 #[derive(Debug)]
@@ -33,14 +33,17 @@ struct Lanes {
     chunks: mpsc::Sender<wire::RaftMessage>,
 }
 
-/// Sends messages to peers.
+/// Sends messages to peers. Clones share the streams.
+#[derive(Clone, Debug)]
+pub struct Outbox(Arc<Mutex<Streams>>);
+
 #[derive(Debug)]
-pub struct Outbox {
-    group: GroupId,
+struct Streams {
     me: Me,
     book: Arc<AddressBook>,
     links: Arc<Links>,
-    handle: Handle,
+    /// One for each group.
+    handles: Arc<[Handle]>,
     peers: BTreeMap<NodeId, Lanes>,
     members: BTreeSet<NodeId>,
 }
@@ -48,29 +51,41 @@ pub struct Outbox {
 impl Outbox {
     /// Starts without streams.
     #[must_use]
-    pub fn new(group: GroupId, me: Me, book: Arc<AddressBook>, links: Arc<Links>, handle: Handle) -> Outbox {
-        Outbox { group, me, book, links, handle, peers: BTreeMap::new(), members: BTreeSet::new() }
+    pub fn new(me: Me, book: Arc<AddressBook>, links: Arc<Links>, handles: Arc<[Handle]>) -> Outbox {
+        Outbox(Arc::new(Mutex::new(Streams {
+            me,
+            book,
+            links,
+            handles,
+            peers: BTreeMap::new(),
+            members: BTreeSet::new(),
+        })))
     }
 
-    /// Opens a stream to every member of a new membership.
-    pub fn follow(&mut self, membership: &Membership) {
-        self.book.follow(membership);
-        self.members = membership.members();
-        for node in self.members.clone() {
-            self.lanes(node);
+    fn lock(&self) -> MutexGuard<'_, Streams> {
+        self.0.lock().expect("no holder panics")
+    }
+
+    /// Opens a stream to every member of a new membership of group 1, which has all nodes.
+    pub fn follow(&self, membership: &Membership) {
+        let mut streams = self.lock();
+        streams.book.follow(membership);
+        streams.members = membership.members();
+        for node in membership.members() {
+            streams.lanes(node);
         }
     }
 
     /// Closes unused streams to nodes that are not members.
-    pub fn close_idle(&mut self) {
-        self.peers.retain(|node, lanes| self.members.contains(node) || lanes.used_at.elapsed() < IDLE_MAX);
+    pub fn close_idle(&self) {
+        let Streams { peers, members, .. } = &mut *self.lock();
+        peers.retain(|node, lanes| members.contains(node) || lanes.used_at.elapsed() < IDLE_MAX);
     }
 
     /// Queues messages for sending. Never waits: messages for a full queue are dropped.
-    pub fn send(&mut self, messages: Vec<Envelope>) {
+    pub fn send(&self, group: GroupId, messages: Vec<Envelope>) {
         for message in messages {
-            let group = self.group;
-            if let Some(lanes) = self.lanes(message.to) {
+            if let Some(lanes) = self.lock().lanes(message.to) {
                 lanes.used_at = Instant::now();
                 let is_chunk = matches!(message.body, Body::SnapshotChunk(_));
                 let queue = if is_chunk { &lanes.chunks } else { &lanes.messages };
@@ -79,10 +94,12 @@ impl Outbox {
             }
         }
     }
+}
 
+impl Streams {
     /// The queues for a peer; none if its address is unknown.
     fn lanes(&mut self, to: NodeId) -> Option<&mut Lanes> {
-        let Outbox { me, book, links, handle, peers, .. } = self;
+        let Streams { me, book, links, handles, peers, .. } = self;
         match peers.entry(to) {
             Entry::Occupied(lanes) => Some(lanes.into_mut()),
             Entry::Vacant(place) => {
@@ -91,7 +108,7 @@ impl Outbox {
                 }
                 let peer = || (to, Arc::clone(book));
                 let (messages, waiting) = mpsc::channel(QUEUE_MAX);
-                tokio::spawn(sender::run(me.clone(), peer(), Arc::clone(links), handle.clone(), waiting));
+                tokio::spawn(sender::run(me.clone(), peer(), Arc::clone(links), Arc::clone(handles), waiting));
                 let (chunks, waiting) = mpsc::channel(CHUNKS_MAX);
                 tokio::spawn(sender::run_chunks(me.clone(), peer(), Arc::clone(links), waiting));
                 Some(place.insert(Lanes { used_at: Instant::now(), messages, chunks }))

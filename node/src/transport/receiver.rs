@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt as _, stream};
-use raftdeck_raft::{GroupId, NodeId, StorageId};
+use raftdeck_raft::{NodeId, StorageId};
 use raftdeck_shared::{
     cluster::{check_address, check_name},
     wire::{
@@ -50,13 +50,13 @@ const UNKNOWN_STREAMS_MAX: usize = 64;
 #[derive(Debug)]
 pub struct Receiver {
     pub me: Me,
-    pub group: GroupId,
     /// Identifies this run of the process.
     pub boot_id: String,
     /// Learns the addresses of nodes that connect.
     pub book: Arc<AddressBook>,
     pub links: Arc<Links>,
-    pub handle: Handle,
+    /// One for each group.
+    pub handles: Arc<[Handle]>,
     pub unknown: UnknownStreams,
 }
 
@@ -80,7 +80,7 @@ impl UnknownStreams {
 
 /// Serves the peer listener until the process ends.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Receiver) {
-    let gate = Gate::for_nodes(tls, receiver.handle.clone());
+    let gate = Gate::for_nodes(tls, receiver.handles[0].clone());
     let service =
         PeerServer::new(receiver).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
     let server = Server::builder()
@@ -90,7 +90,7 @@ pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Recei
         .initial_connection_window_size(8 << 20)
         .max_concurrent_streams(16);
     let (_never, stop) = watch::channel(false);
-    let routes = Routes::new(service).prepare();
+    let routes = vec![Routes::new(service).prepare()];
     let services = Services { server, routes, reserved_for: "/raftdeck.v1.Peer/", gate, takes_http1: false };
     listener::serve(listener, services, stop).await;
 }
@@ -115,7 +115,9 @@ impl Peer for Receiver {
             return Err(Status::invalid_argument("expected a hello in the first frame"));
         };
         let from = self.check(&hello, &caller)?;
-        self.handle.format_read(from, hello.log_format).await;
+        for handle in &*self.handles {
+            handle.format_read(from, hello.log_format).await;
+        }
         let storage = membership::storage_id(&hello.storage_id).map_err(Status::invalid_argument)?;
         let reply = wire::HelloReply {
             node: self.me.node.0,
@@ -124,9 +126,9 @@ impl Peer for Receiver {
         };
         // The answer stream lives as long as the reader: its end tells the peer that this node is gone.
         let (alive, gone) = tokio::sync::mpsc::channel(1);
-        let (links, handle, group, me) = (Arc::clone(&self.links), self.handle.clone(), self.group, self.me.node);
+        let (links, handles, me) = (Arc::clone(&self.links), Arc::clone(&self.handles), self.me.node);
         tokio::spawn(async move {
-            if let Err(why) = read(frames, (from, storage, me), group, &links, &handle).await {
+            if let Err(why) = read(frames, (from, storage, me), &links, &handles).await {
                 debug!("stream of {from} ended: {why}");
             }
             drop(alive);
@@ -143,6 +145,8 @@ impl Receiver {
             format!("expected protocol {PROTOCOL}, got {}", hello.protocol)
         } else if hello.cluster_id != self.me.cluster_id {
             format!("this is cluster {}, not {}", self.me.cluster_id, hello.cluster_id)
+        } else if hello.groups.max(1) != self.me.groups {
+            format!("this cluster has {} groups, not {}", self.me.groups, hello.groups.max(1))
         } else if NodeId(hello.to) != self.me.node {
             format!("this is {}, not {}", self.me.node, NodeId(hello.to))
         } else if from == NodeId(0) || from == self.me.node {
@@ -168,13 +172,12 @@ fn is_address(says: &wire::MemberAddress) -> bool {
     check_name("node name", &says.name).is_ok() && check_address(&says.peer).is_ok() && check_address(&says.api).is_ok()
 }
 
-/// Passes one peer's messages to the replica. If the replica is slow, the stream waits, and with it the peer's queue.
+/// Passes one peer's messages to the replicas. If a replica is slow, the stream waits, and with it the peer's queue.
 async fn read(
     mut frames: Streaming<wire::PeerFrame>,
     (from, storage, me): (NodeId, StorageId, NodeId),
-    group: GroupId,
     links: &Links,
-    handle: &Handle,
+    handles: &[Handle],
 ) -> Result<(), Status> {
     // The other stream of this peer may have said something else.
     let mut low_disk = Some(DiskSpace::default());
@@ -189,17 +192,20 @@ async fn read(
         links.observer.merge(Moment { at_ms: batch.at_ms, logical: batch.logical });
         // Release 0.1 sends only its hybrid clock.
         let clock_ms = if batch.clock_ms == 0 { batch.at_ms } else { batch.clock_ms };
-        handle.clock_read(from, clock_ms).await;
         if std::mem::replace(&mut low_disk, batch.low_disk) != batch.low_disk {
-            handle.disk_space_read(from, batch.low_disk).await;
+            for handle in handles {
+                handle.disk_space_read(from, batch.low_disk).await;
+            }
         }
         if batch.messages.iter().any(|message| matches!(message.body, Some(Body::HeartbeatReply(_)))) {
             links.answered(from);
         }
         for message in batch.messages {
             match decode(message, storage) {
-                Ok((to, envelope)) if (to, envelope.from, envelope.to) == (group, from, me) => {
-                    handle.deliver(envelope).await;
+                Ok((group, envelope))
+                    if (envelope.from, envelope.to) == (from, me) && group.position() < handles.len() =>
+                {
+                    handles[group.position()].deliver(envelope, clock_ms).await;
                 }
                 Ok(_) => links.refused(from, "it is for another group or node, or from another node"),
                 Err(why) => links.refused(from, why),

@@ -50,7 +50,7 @@ pub(super) async fn run(
     me: Me,
     (peer, book): (NodeId, Arc<AddressBook>),
     links: Arc<Links>,
-    handle: Handle,
+    handles: Arc<[Handle]>,
     mut waiting: Messages,
 ) {
     let mut retry = RETRY_MIN;
@@ -60,9 +60,13 @@ pub(super) async fn run(
                 retry = RETRY_MIN;
                 links.connected(peer);
                 // Messages sent without a link are lost; the peer may have restarted.
-                handle.link_lost(peer).await;
+                for handle in &*handles {
+                    handle.link_lost(peer).await;
+                }
                 let why = send_until_broken(peer, &links, None, &mut waiting, frames, answers).await;
-                handle.peer_gone(peer).await;
+                for handle in &*handles {
+                    handle.peer_gone(peer).await;
+                }
                 why
             }
             Err(why) => why,
@@ -115,6 +119,7 @@ async fn connect(me: &Me, peer: &MemberAddress) -> Result<Open, String> {
     let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
     let hello = wire::Hello {
         log_format: LOG_FORMAT,
+        groups: me.groups,
         cluster_id: me.cluster_id.clone(),
         from: me.node.0,
         to: peer.node,

@@ -196,7 +196,7 @@ async fn answer_calls<F: FakeJobs>(
     }
 }
 
-async fn answer<F: FakeJobs>(fake: Arc<F>, wire::Call { number, request }: wire::Call) -> wire::Answer {
+async fn answer<F: FakeJobs>(fake: Arc<F>, wire::Call { number, request, .. }: wire::Call) -> wire::Answer {
     let answered = match request {
         Some(request) => fake.call(request).await,
         None => Err(Status::invalid_argument("the call has no request")),

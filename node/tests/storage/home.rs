@@ -9,9 +9,7 @@ use raftdeck_node::{
     group::Command,
     storage::{Directory, Identity, Opened, StorageError},
 };
-use raftdeck_raft::{
-    Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq,
-};
+use raftdeck_raft::{Damage, Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
 use tempfile::TempDir;
 
 pub(crate) fn identity(node: u64) -> Identity {
@@ -37,7 +35,7 @@ impl Home {
     }
 
     pub(crate) fn open_as(&self, node: u64) -> Result<Opened, StorageError> {
-        raftdeck_node::storage::open(&Directory::open(&self.data())?, GroupId::FIRST, &identity(node))
+        raftdeck_node::storage::open(&Directory::open(&self.data())?, &identity(node))
     }
 
     pub(crate) fn open(&self) -> Opened {

@@ -14,6 +14,7 @@ use super::jobs;
 use super::token::Channel;
 use crate::{
     calls::{self, CALLS_MAX},
+    ids::GroupId,
     wire::{self, answer::Outcome, call},
 };
 
@@ -28,6 +29,7 @@ const FRAMES_WAITING_MAX: usize = 2;
 
 /// A call, and where its outcome goes.
 struct Asked {
+    group: GroupId,
     request: call::Request,
     answer: oneshot::Sender<Result<Outcome, Status>>,
 }
@@ -46,10 +48,10 @@ impl CallStream {
     }
 
     /// Sends a call and waits for its outcome.
-    pub(super) async fn call(&self, request: call::Request) -> Result<Outcome, Status> {
+    pub(super) async fn call(&self, group: GroupId, request: call::Request) -> Result<Outcome, Status> {
         let (answer, answered) = oneshot::channel();
         let ended = || Status::unavailable("the stream of calls ended");
-        self.asked.send(Asked { request, answer }).await.map_err(|_| ended())?;
+        self.asked.send(Asked { group, request, answer }).await.map_err(|_| ended())?;
         answered.await.map_err(|_| ended())?
     }
 }
@@ -62,10 +64,10 @@ struct Pending {
 }
 
 impl Pending {
-    fn add(&mut self, Asked { request, answer }: Asked) -> wire::Call {
+    fn add(&mut self, Asked { group, request, answer }: Asked) -> wire::Call {
         self.last += 1;
         self.callers.insert(self.last, answer);
-        wire::Call { number: self.last, request: Some(request) }
+        wire::Call { number: self.last, group: group.0, request: Some(request) }
     }
 
     fn answered(&mut self, frame: wire::AnswerFrame) {

@@ -12,7 +12,7 @@ use super::{
     routes::Route,
     token::Channel,
 };
-use crate::wire::{self, access_client::AccessClient};
+use crate::wire::{self, access_client::AccessClient, groups_client::GroupsClient};
 
 /// Longest attempt at one node: a little more than a node itself takes before it gives up.
 const ATTEMPT_MAX: Duration = Duration::from_secs(6);
@@ -63,6 +63,19 @@ impl Client {
         self.ask(within, Repeat::Forbidden, request, |c, r| async move { admin(c).transfer_leadership(r).await }).await
     }
 
+    /// Changes the placement table of a cluster with several groups.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn place(
+        &self,
+        change: wire::place_request::Change,
+        within: Duration,
+    ) -> Result<wire::PlaceReply, ClientError> {
+        let request = wire::PlaceRequest { change: Some(change) };
+        self.ask(within, Repeat::Forbidden, request, |c, r| async move { GroupsClient::new(c).place(r).await }).await
+    }
+
     /// Lists the users.
     ///
     /// # Errors
@@ -100,8 +113,7 @@ impl Client {
         Fut: Future<Output = Result<Response<Rep>, Status>>,
     {
         let attempt = |route: Route, limit| {
-            let mut request = Request::new(request.clone());
-            request.set_timeout(limit);
+            let request = self.request(request.clone(), limit);
             let reply = self.requester.routes.connect(&route.address).map(|channel| rpc(channel, request));
             async move {
                 let reply = reply.map_err(|error| Status::invalid_argument(error.to_string()))?;

@@ -14,6 +14,8 @@ use super::{
     token::Channel,
 };
 
+use crate::ids::GroupId;
+
 /// Most addresses that a client keeps.
 const ADDRESSES_MAX: usize = 128;
 
@@ -26,13 +28,23 @@ pub(super) struct Route {
 }
 
 #[derive(Debug)]
-pub(super) struct Routes(Mutex<Known>);
+pub(super) struct Routes {
+    pub(super) group: GroupId,
+    /// The routes of all groups share their connections.
+    known: Arc<Mutex<Known>>,
+}
 
 #[derive(Debug)]
 struct Known {
     credentials: Credentials,
     addresses: Vec<String>,
     open: BTreeMap<String, Route>,
+    guesses: BTreeMap<GroupId, Guess>,
+}
+
+/// The node to ask for one group.
+#[derive(Debug, Default)]
+struct Guess {
     leader: Option<String>,
     /// Counts the changes to another node while no leader is known.
     turn: usize,
@@ -43,14 +55,20 @@ impl Routes {
         if addresses.is_empty() {
             return Err(ClientError::NotDone("no address was given".into()));
         }
-        Ok(Routes(Mutex::new(Known { credentials, addresses, open: BTreeMap::new(), leader: None, turn: 0 })))
+        let known = Known { credentials, addresses, open: BTreeMap::new(), guesses: BTreeMap::new() };
+        Ok(Routes { group: GroupId::FIRST, known: Arc::new(Mutex::new(known)) })
+    }
+
+    pub(super) fn in_group(&self, group: GroupId) -> Routes {
+        Routes { group, known: Arc::clone(&self.known) }
     }
 
     /// The route for the next attempt: to the leader as last known, else to the next node in turn.
     pub(super) fn next(&self) -> Result<Route, ClientError> {
         let mut known = self.lock();
         let known = &mut *known;
-        let address = known.leader.as_ref().unwrap_or(&known.addresses[known.turn % known.addresses.len()]);
+        let guess = known.guesses.entry(self.group).or_default();
+        let address = guess.leader.as_ref().unwrap_or(&known.addresses[guess.turn % known.addresses.len()]);
         if let Some(route) = known.open.get(address) {
             return Ok(route.clone());
         }
@@ -73,8 +91,9 @@ impl Routes {
     /// Records that a node decided a request: it is the leader.
     pub(super) fn leads(&self, address: &str) {
         let mut known = self.lock();
-        if known.leader.as_deref() != Some(address) {
-            known.leader = Some(address.to_owned());
+        let guess = known.guesses.entry(self.group).or_default();
+        if guess.leader.as_deref() != Some(address) {
+            guess.leader = Some(address.to_owned());
         }
     }
 
@@ -84,14 +103,15 @@ impl Routes {
         let members = status.metadata().get(MEMBERS_HEADER).and_then(|v| v.to_str().ok()).unwrap_or_default();
         let mut known = self.lock();
         known.learn(members.split(',').chain(named.as_deref()));
+        let guess = known.guesses.entry(self.group).or_default();
         match named {
             Some(leader) if leader != asked => {
-                known.leader = Some(leader);
+                guess.leader = Some(leader);
                 true
             }
             Some(_) | None => {
-                known.leader = None;
-                known.turn += 1;
+                guess.leader = None;
+                guess.turn += 1;
                 false
             }
         }
@@ -100,10 +120,11 @@ impl Routes {
     /// Records that a node did not answer: the next attempt goes to another one.
     pub(super) fn leave(&self, asked: &str) {
         let mut known = self.lock();
-        if known.leader.as_deref() == Some(asked) {
-            known.leader = None;
+        let guess = known.guesses.entry(self.group).or_default();
+        if guess.leader.as_deref() == Some(asked) {
+            guess.leader = None;
         }
-        known.turn += 1;
+        guess.turn += 1;
     }
 
     /// Adds the addresses of members, so that the cluster is found when all nodes that were known at first have left.
@@ -112,7 +133,7 @@ impl Routes {
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().expect("no holder panics")
+        self.known.lock().expect("no holder panics")
     }
 }
 

@@ -98,6 +98,23 @@ impl Default for JobSettings {
     }
 }
 
+/// The Raft groups of a cluster. `count` and `replicas` are fixed when the cluster is created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct GroupSettings {
+    pub count: usize,
+    /// The voters of each group, if there are several groups. A single group has all nodes as voters.
+    pub replicas: usize,
+    /// The replicas of a node that is silent for so long move to other nodes.
+    pub replace_after_s: u32,
+}
+
+impl Default for GroupSettings {
+    fn default() -> Self {
+        GroupSettings { count: 1, replicas: 3, replace_after_s: 300 }
+    }
+}
+
 /// Settings of the coordination store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]

@@ -655,6 +655,394 @@ impl FaultEnd {
         }
     }
 }
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlaceRequest {
+    #[prost(oneof = "place_request::Change", tags = "1, 2, 3, 4")]
+    pub change: ::core::option::Option<place_request::Change>,
+}
+/// Nested message and enum types in `PlaceRequest`.
+pub mod place_request {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        /// moves all replicas off this node
+        #[prost(uint64, tag = "1")]
+        Drain(u64),
+        /// uses this node again
+        #[prost(uint64, tag = "2")]
+        Undrain(u64),
+        #[prost(message, tag = "3")]
+        Replica(super::ReplicaMove),
+        #[prost(message, tag = "4")]
+        Leader(super::LeaderMove),
+    }
+}
+/// After a move by hand, the controller restores the balance with other groups if it can.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicaMove {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+    #[prost(uint64, tag = "3")]
+    pub to: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaderMove {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub to: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlaceReply {
+    /// in the log of group 1
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+}
+/// One group as one node sees it.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupStatus {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The node's own replica. These fields may be old or empty if the node is not a member.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// 0: none known
+    #[prost(uint64, tag = "3")]
+    pub leader: u64,
+    /// it hears its leader or, as the leader, a majority
+    #[prost(bool, tag = "4")]
+    pub in_touch: bool,
+    #[prost(uint64, tag = "5")]
+    pub commit: u64,
+    #[prost(uint64, tag = "6")]
+    pub last: u64,
+    /// in a joint membership, of both sets
+    #[prost(uint64, repeated, tag = "7")]
+    pub voters: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "8")]
+    pub learners: ::prost::alloc::vec::Vec<u64>,
+    #[prost(bool, tag = "9")]
+    pub damaged: bool,
+    #[prost(uint64, tag = "10")]
+    pub live_jobs: u64,
+    /// only a leader whose membership is committed: the epoch that the group follows
+    #[prost(uint64, optional, tag = "11")]
+    pub settled_epoch: ::core::option::Option<u64>,
+    /// The node's copy of the placement table; empty until group 1 has had a leader.
+    #[prost(uint64, tag = "20")]
+    pub epoch: u64,
+    #[prost(uint64, repeated, tag = "21")]
+    pub replicas: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "22")]
+    pub wanted_leader: u64,
+    #[prost(message, optional, tag = "23")]
+    pub moving: ::core::option::Option<ReplicaMove>,
+}
+/// Generated client implementations.
+pub mod groups_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct GroupsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl GroupsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> GroupsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> GroupsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            GroupsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Changes the placement table, and answers when that is committed. The groups then follow it; `Admin.Status` shows their
+        /// progress. The leader of group 1 answers, with the codes of `Admin`.
+        pub async fn place(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PlaceRequest>,
+        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Groups/Place");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Groups", "Place"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod groups_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
+    #[async_trait]
+    pub trait Groups: std::marker::Send + std::marker::Sync + 'static {
+        /// Changes the placement table, and answers when that is committed. The groups then follow it; `Admin.Status` shows their
+        /// progress. The leader of group 1 answers, with the codes of `Admin`.
+        async fn place(
+            &self,
+            request: tonic::Request<super::PlaceRequest>,
+        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct GroupsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> GroupsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for GroupsServer<T>
+    where
+        T: Groups,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/raftdeck.v1.Groups/Place" => {
+                    #[allow(non_camel_case_types)]
+                    struct PlaceSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::PlaceRequest>
+                    for PlaceSvc<T> {
+                        type Response = super::PlaceReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PlaceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::place(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PlaceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for GroupsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "raftdeck.v1.Groups";
+    impl<T> tonic::server::NamedService for GroupsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallFrame {
     #[prost(message, repeated, tag = "1")]
@@ -669,6 +1057,9 @@ pub struct AnswerFrame {
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub number: u64,
+    /// its Raft group; 0 for that of the stream
+    #[prost(uint64, tag = "14")]
+    pub group: u64,
     #[prost(
         oneof = "call::Request",
         tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 30"
@@ -4094,6 +4485,9 @@ pub struct Hello {
     /// addresses of `from`, so that a new node can be answered
     #[prost(message, optional, tag = "6")]
     pub sender: ::core::option::Option<MemberAddress>,
+    /// of the cluster, as the sender knows it; 0 means 1
+    #[prost(uint32, tag = "11")]
+    pub groups: u32,
     /// the newest format of log entries that the sender reads; release 0.1 reads format 0
     #[prost(uint32, tag = "10")]
     pub log_format: u32,
@@ -5127,7 +5521,7 @@ pub struct OperatorRequest {
     pub principal: ::prost::alloc::string::String,
     #[prost(
         oneof = "operator_request::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 29"
     )]
     pub request: ::core::option::Option<operator_request::Request>,
 }
@@ -5185,6 +5579,8 @@ pub mod operator_request {
         Quiet(super::QuietRequest),
         #[prost(message, tag = "28")]
         Etcd(super::EtcdCall),
+        #[prost(message, tag = "29")]
+        Place(super::PlaceRequest),
     }
 }
 /// An administrative call of etcd's API.
@@ -5682,6 +6078,19 @@ pub struct NodeStatus {
     /// every node with a known address, including this one
     #[prost(message, repeated, tag = "58")]
     pub known: ::prost::alloc::vec::Vec<MemberAddress>,
+    /// The fields above are about the group that the call has selected. These are empty in a cluster with one group.
+    ///
+    /// all groups, by id
+    #[prost(message, repeated, tag = "80")]
+    pub groups: ::prost::alloc::vec::Vec<GroupStatus>,
+    /// nodes that an operator wants empty
+    #[prost(uint64, repeated, tag = "81")]
+    pub draining: ::prost::alloc::vec::Vec<u64>,
+    /// nodes that were silent for so long that they are replaced
+    #[prost(uint64, repeated, tag = "82")]
+    pub dead: ::prost::alloc::vec::Vec<u64>,
+    #[prost(string, tag = "83")]
+    pub zone: ::prost::alloc::string::String,
 }
 /// Of the last 5 to 10 seconds. What is under way counts as if it ended now. Absent if there was nothing to measure.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_shared::cluster::{Address, ClusterFile, NODES_MAX, NodeEntry, Timing, TlsSettings};
+use raftdeck_shared::groups::GROUPS_MAX;
 use serde_json::{Value, json};
 
 use super::{Out, cert, status};
@@ -51,6 +52,12 @@ pub struct NewCluster {
     /// Number of nodes of a new cluster [default: 5, or as many as the backed-up cluster had]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     pub nodes: Option<u8>,
+    /// Number of Raft groups of a new cluster; queues are spread over them [default: 1]
+    #[arg(long, value_name = "G", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
+    groups: Option<u8>,
+    /// Number of nodes that hold each group [default: 3]
+    #[arg(long, value_name = "R", requires = "groups", value_parser = clap::value_parser!(u8).range(1..=9))]
+    replicas: Option<u8>,
     /// TOML file with a `[handlers.NAME]` table for each handler
     #[arg(long, value_name = "FILE")]
     handlers: Option<PathBuf>,
@@ -139,6 +146,9 @@ impl NewCluster {
             None => ports::free(usize::from(nodes))?,
         };
         let mut file = new_file(addresses);
+        if let Some(groups @ 2..) = self.groups {
+            (file.groups.count, file.groups.replicas) = (groups.into(), self.replicas.unwrap_or(nodes.min(3)).into());
+        }
         file.enable_faults = self.enable_faults;
         if self.slow {
             file.timing = Timing::slow();

@@ -125,6 +125,7 @@ fn says_full(error: &StorageError) -> bool {
         | StorageError::Replaced(_)
         | StorageError::OtherNode { .. }
         | StorageError::Format { .. }
+        | StorageError::Groups { .. }
         | StorageError::Diverged(_)
         | StorageError::InUse(_) => false,
     }

@@ -7,7 +7,7 @@ use raftdeck_node::{
     group::{Changes, Command, Machine},
     storage::{self, Directory, Identity, Opened, StorageError},
 };
-use raftdeck_raft::{Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
+use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
 use raftdeck_sim::vfs::Drive;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
@@ -104,8 +104,8 @@ impl Location<'_> {
     pub(crate) fn open(self) -> Result<Opened, StorageError> {
         let identity = Identity { cluster_id: "test".into(), node: NodeId(1) };
         match self {
-            Location::Drive(drive) => storage::open(drive, GroupId::FIRST, &identity),
-            Location::Dir(path) => storage::open(&Directory::open(path)?, GroupId::FIRST, &identity),
+            Location::Drive(drive) => storage::open(drive, &identity),
+            Location::Dir(path) => storage::open(&Directory::open(path)?, &identity),
         }
     }
 }

@@ -1,0 +1,128 @@
+//! Brings one group to its row of the placement table, one step at a time.
+//!
+//! A move is: add the new node as a learner, wait until it has caught up, and swap it for the old one in a joint change. Each step
+//! follows from the row and the membership alone, so a new leader continues where the old one stopped.
+//!
+//! Every node is a member of group 1, so that it has the table. A node that loses its vote there stays as a learner.
+
+use std::collections::BTreeSet;
+
+use raftdeck_raft::{GroupId, Index, Learner, Membership, NodeId, Raft, RoleKind, Term};
+
+use crate::{Group, Placement, Report};
+
+/// A new leader keeps its leadership for so long: the wanted leader may just have handed over because it stops.
+const LEADS_AT_LEAST_MS: u64 = 2_000;
+
+/// Pause after a transfer. The group takes no writes during one, and its target may be unable to lead.
+const TRANSFER_EVERY_MS: u64 = 5_000;
+
+/// What the leader of a group is to do now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Propose [`crate::Op::Follow`].
+    Follow(Group),
+    Change(Membership),
+    Transfer(NodeId),
+}
+
+/// Runs beside each replica, and acts while that leads.
+#[derive(Clone, Debug)]
+pub struct Steward {
+    group: GroupId,
+    /// A follower that was silent for longer is not ready for a vote or the leadership.
+    silent_ticks: u64,
+    term: Term,
+    transfer_after_ms: u64,
+    /// The commit index at the last step. A follower that has reached it keeps up.
+    commit: Index,
+}
+
+impl Steward {
+    pub fn new(group: GroupId, silent_ticks: u64) -> Steward {
+        Steward { group, silent_ticks, term: Term(0), transfer_after_ms: 0, commit: Index(0) }
+    }
+
+    /// Returns the next step, which must be taken before the replica handles anything else. Call it a few times a second.
+    ///
+    /// `own` is the state of this group, and `row` is from this node's copy of the table, which may be old.
+    pub fn step(&mut self, raft: &Raft, own: &Placement, row: &Group, now_ms: u64) -> Option<Step> {
+        let keeps_up = std::mem::replace(&mut self.commit, raft.commit());
+        if !is_settled(raft) || raft.hands_over() {
+            return None;
+        }
+        if std::mem::replace(&mut self.term, raft.term()) != raft.term() {
+            self.transfer_after_ms = self.transfer_after_ms.max(now_ms + LEADS_AT_LEAST_MS);
+        }
+        let Some(row) = own.followed().filter(|followed| followed.epoch >= row.epoch) else {
+            return Some(Step::Follow(row.clone()));
+        };
+        let ready = raft.followers().filter(|(_, view)| {
+            let is_heard = view.heard_ticks_ago.is_some_and(|ticks| ticks <= self.silent_ticks);
+            is_heard && !view.damaged && view.matched >= keeps_up.max(raft.log().membership_index())
+        });
+        let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect();
+        let now = raft.membership();
+        let wanted = wanted_voters(row, now);
+        let next = self.next_membership(now, &wanted, &ready);
+        // A leader that is about to lose its vote hands over first, so that its clients get their answers.
+        let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
+        let is_able = |node: &&NodeId| [&wanted, &ready, &now.voters].iter().all(|set| set.contains(node));
+        let successor = [&row.leader].into_iter().chain(others).find(is_able).filter(|node| **node != raft.id());
+        match successor {
+            Some(&node) if now_ms >= self.transfer_after_ms => {
+                self.transfer_after_ms = now_ms + TRANSFER_EVERY_MS;
+                Some(Step::Transfer(node))
+            }
+            _ => (next != *now).then_some(Step::Change(next)),
+        }
+    }
+
+    fn next_membership(&self, now: &Membership, wanted: &BTreeSet<NodeId>, ready: &BTreeSet<NodeId>) -> Membership {
+        let (mut next, keeps_all) = (now.clone(), self.group == GroupId::FIRST);
+        next.learners.retain(|node, _| keeps_all || wanted.contains(node));
+        // The core promotes a voter again after the loss of its disk, unless it is no longer wanted.
+        next.learners.iter_mut().for_each(|(node, learner)| learner.promote &= wanted.contains(node));
+        let missing = wanted.iter().filter(|node| !now.contains(**node) && !keeps_all);
+        next.learners.extend(missing.map(|node| (*node, Learner::default())));
+
+        let may_vote = |node: &NodeId| {
+            now.voters.contains(node)
+                || (ready.contains(node) && now.learners.get(node).is_some_and(|l| l.storage.is_some()))
+        };
+        let voters: BTreeSet<NodeId> = wanted.iter().copied().filter(may_vote).collect();
+        let has_quorum = voters.intersection(ready).count() > voters.len() / 2;
+        if has_quorum && voters.len() >= now.voters.len().min(wanted.len()) {
+            for node in voters.difference(&now.voters) {
+                next.storages.extend(next.learners.remove(node).and_then(|learner| Some((*node, learner.storage?))));
+            }
+            for node in now.voters.difference(&voters).filter(|_| keeps_all) {
+                next.learners.insert(*node, Learner { promote: false, storage: now.storages.get(node).copied() });
+            }
+            next.voters = voters;
+        }
+        next
+    }
+}
+
+/// A move that was abandoned too late completes anyway.
+fn wanted_voters(row: &Group, now: &Membership) -> BTreeSet<NodeId> {
+    let mut row = row.clone();
+    if row.moving.is_some_and(|moving| !moving.abandoned || now.voters.contains(&moving.to)) {
+        row.complete_move();
+    }
+    row.replicas
+}
+
+/// Whether this replica leads, knows all that earlier leaders have committed, and has no membership change under way.
+fn is_settled(raft: &Raft) -> bool {
+    let (log, commit) = (raft.log(), raft.commit());
+    let is_committed = log.term_at(commit) == Some(raft.term()) && log.membership_index() <= commit;
+    raft.role() == RoleKind::Leader && is_committed && !raft.membership().is_joint()
+}
+
+/// Returns what a replica can tell the controller. `own` is the state of its group.
+pub fn report(raft: &Raft, own: &Placement) -> Option<Report> {
+    let followed = own.followed().filter(|_| is_settled(raft))?;
+    Some(Report { epoch: followed.epoch, voters: raft.membership().voters.clone() })
+}

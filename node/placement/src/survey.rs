@@ -1,0 +1,86 @@
+//! Collects the input of the controller from the leader of group 1, which hears every node.
+
+use std::collections::BTreeMap;
+
+use raftdeck_raft::{GroupId, NodeId, Raft, RoleKind, Term};
+
+use crate::{Observed, Op, Report, Table, Zone, plan};
+
+/// What the leader of group 1 knows at one moment. Equal surveys lead to the same operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Survey {
+    term: Term,
+    table: Table,
+    members: Vec<NodeId>,
+    observed: Observed,
+    dead_after_ms: u64,
+    zones: BTreeMap<NodeId, Zone>,
+}
+
+/// The times by which the controller judges nodes.
+#[derive(Clone, Copy, Debug)]
+pub struct Patience {
+    pub tick_ms: u64,
+    /// A node that was silent for so long gets no replicas and no leadership ...
+    pub silent_after_ms: u64,
+    /// ... and after so long it is replaced.
+    pub dead_after_ms: u64,
+}
+
+impl Survey {
+    /// Begins a survey on the replica of group 1, which has led for `led_ms`. Returns `None` unless it has led for long enough
+    /// to know which nodes are silent.
+    pub fn of(raft: &Raft, table: &Table, led_ms: u64, patience: Patience) -> Option<Survey> {
+        let Patience { tick_ms, silent_after_ms, dead_after_ms } = patience;
+        if raft.role() != RoleKind::Leader || !raft.in_touch() || led_ms <= silent_after_ms {
+            return None;
+        }
+        let heard: BTreeMap<_, _> = raft.followers().map(|(node, view)| (node, view.heard_ticks_ago)).collect();
+        let members = raft.membership().members();
+        let others = members.iter().chain(table.nodes.keys()).filter(|node| **node != raft.id());
+        let silent = others.filter_map(|node| {
+            let ms = heard.get(node).copied().flatten().map_or(led_ms, |ticks| ticks * tick_ms);
+            // The time is rounded, so that the survey stays the same while nothing happens.
+            (ms >= silent_after_ms).then_some((*node, if ms >= dead_after_ms { dead_after_ms } else { 0 }))
+        });
+        let observed = Observed { silent_ms: silent.collect(), reports: BTreeMap::new() };
+        let members = members.into_iter().collect();
+        Some(Survey {
+            term: raft.term(),
+            table: table.clone(),
+            members,
+            observed,
+            dead_after_ms,
+            zones: BTreeMap::new(),
+        })
+    }
+
+    /// The nodes whose answers are needed: new ones, and those that may lead a moving group.
+    pub fn to_ask(&self) -> Vec<NodeId> {
+        let moves = |node| self.table.groups.values().any(|group| group.moving.is_some() && group.uses(node));
+        let is_needed =
+            |node: &NodeId| self.observed.answers(*node) && (moves(*node) || !self.table.nodes.contains_key(node));
+        self.members.iter().copied().filter(is_needed).collect()
+    }
+
+    /// Adds the answer of a node.
+    pub fn add(&mut self, node: NodeId, zone: Zone, reports: impl IntoIterator<Item = (GroupId, Report)>) {
+        self.zones.insert(node, zone);
+        let is_current =
+            |(id, report): &(GroupId, Report)| self.table.groups.get(id).is_some_and(|row| row.epoch == report.epoch);
+        self.observed.reports.extend(reports.into_iter().filter(is_current));
+    }
+
+    /// Returns the next operation for group 1. The nodes of the table follow the members of that group.
+    pub fn decide(&self) -> Option<Op> {
+        let Survey { table, members, .. } = self;
+        if let Some((node, zone)) = self.zones.iter().find(|(node, _)| !table.nodes.contains_key(node)) {
+            return Some(Op::AddNode(*node, *zone));
+        }
+        if let Some(node) = table.nodes.keys().find(|node| !members.contains(node) && table.check_empty(**node).is_ok())
+        {
+            return Some(Op::RemoveNode(*node));
+        }
+        plan(table, &self.observed, self.term, self.dead_after_ms).map(Op::Order)
+    }
+}

@@ -1,0 +1,39 @@
+//! Changes of the placement table by an operator.
+
+use raftdeck_placement::Op;
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_shared::wire::{self, groups_server::Groups, operator_request::Request as Asked, place_request::Change};
+use tonic::{Request, Response, Status};
+
+use super::{
+    membership::{CHANGE_MAX, within},
+    operator,
+    service::JobsService,
+};
+use crate::{access::Caller, group::Reply};
+
+#[tonic::async_trait]
+impl Groups for JobsService {
+    async fn place(&self, request: Request<wire::PlaceRequest>) -> Result<Response<wire::PlaceReply>, Status> {
+        if self.groups.len() == 1 {
+            return Err(Status::aborted("this cluster has one group, and every node has a replica of it"));
+        }
+        let op = match request.get_ref().change.ok_or_else(|| Status::invalid_argument("the request has no change"))? {
+            Change::Drain(node) => Op::Drain(NodeId(node)),
+            Change::Undrain(node) => Op::Undrain(NodeId(node)),
+            Change::Replica(wire::ReplicaMove { group, from, to }) => {
+                Op::MoveReplica { group: GroupId(group), from: NodeId(from), to: NodeId(to) }
+            }
+            Change::Leader(wire::LeaderMove { group, to }) => Op::MoveLeader { group: GroupId(group), to: NodeId(to) },
+        };
+        let applied = within(&self.view, CHANGE_MAX, self.handle().request_other(op.into(), None)).await;
+        let placed = applied.and_then(|applied| match applied.reply {
+            Reply::Placement(outcome) => {
+                outcome.map(|()| applied.index.0).map_err(|refusal| Status::aborted(refusal.to_string()))
+            }
+            other => Err(Status::internal(format!("not the reply to a change of the placement: {other:?}"))),
+        });
+        operator::record(&self.view, &Caller::of(&request), Asked::Place(*request.get_ref()), &placed);
+        Ok(Response::new(wire::PlaceReply { index: placed? }))
+    }
+}

@@ -1,0 +1,97 @@
+//! Runs the controller of `raftdeck_placement` while this node leads group 1. It brings the inputs, and decides nothing.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use raftdeck_placement::{Epoch, Op, Patience, Report, Survey};
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_shared::{
+    client::{Credentials, admin},
+    wire::{GroupStatus, NodeStatus, StatusRequest},
+};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep, timeout},
+};
+use tracing::info;
+
+use crate::{setup, status::NodeView};
+
+const SURVEY_EVERY: Duration = Duration::from_millis(200);
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+/// Ends with the node. `view` is that of group 1.
+pub(crate) async fn run(view: Arc<NodeView>, credentials: Credentials) {
+    let mut pulse = view.handle.pulse();
+    while let Ok(term) = pulse.wait_for(|pulse| pulse.leads).await.map(|pulse| pulse.term) {
+        tokio::select! {
+            _ = pulse.wait_for(|pulse| !pulse.leads || pulse.term != term) => {}
+            () = lead(&view, &credentials) => return,
+        }
+    }
+}
+
+async fn lead(view: &NodeView, credentials: &Credentials) {
+    let timing = view.cluster.timing;
+    let dead_after_ms = u64::from(view.cluster.groups.replace_after_s) * 1000;
+    let patience = Patience { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
+    let mut since = Instant::now();
+    // The last survey that showed nothing to do. Planning takes too long to repeat it for nothing.
+    let mut settled = None;
+    loop {
+        let (started, led_ms) = (Instant::now(), u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX));
+        let look = view.handle.look(move |replica, _| {
+            replica
+                .machine()
+                .service()
+                .placement
+                .table()
+                .map(|table| Survey::of(replica.raft(), table, led_ms, patience))
+        });
+        let op = match look.await {
+            Err(_) => return,
+            Ok(None) => setup::first_table(&view.cluster).ok().map(Op::Create),
+            Ok(Some(None)) => None,
+            Ok(Some(Some(mut survey))) => {
+                ask_nodes(view, credentials, &mut survey).await;
+                decide(survey, &mut settled).await
+            }
+        };
+        if let Some(op) = op {
+            info!("controller: {op}");
+            let _ = view.handle.request_other(op.into(), None).await; // After a refusal, the next survey tries again.
+        }
+        sleep(SURVEY_EVERY).await;
+        if started.elapsed() > 2 * ANSWER_WITHIN {
+            since = Instant::now(); // This process was stopped, so the silence of the others means nothing.
+        }
+    }
+}
+
+async fn decide(survey: Survey, settled: &mut Option<Survey>) -> Option<Op> {
+    if settled.as_ref() == Some(&survey) {
+        return None;
+    }
+    let (op, survey) = spawn_blocking(move || (survey.decide(), survey)).await.ok()?;
+    *settled = op.is_none().then_some(survey);
+    op
+}
+
+async fn ask_nodes(view: &NodeView, credentials: &Credentials, survey: &mut Survey) {
+    let answers = join_all(survey.to_ask().into_iter().map(|node| status_of(view, credentials, node))).await;
+    for status in answers.into_iter().flatten() {
+        survey.add(NodeId(status.node), setup::zone(&status.zone), status.groups.into_iter().filter_map(report));
+    }
+}
+
+async fn status_of(view: &NodeView, credentials: &Credentials, node: NodeId) -> Option<NodeStatus> {
+    let mut admin = admin(credentials.channel_to_node(&view.book.find(node)?.api, node).ok()?);
+    let status = timeout(ANSWER_WITHIN, admin.status(StatusRequest::default())).await.ok()?.ok()?.into_inner();
+    (status.node == node.0 && status.cluster_id == view.cluster.cluster_id).then_some(status)
+}
+
+fn report(status: GroupStatus) -> Option<(GroupId, Report)> {
+    let report =
+        Report { epoch: Epoch(status.settled_epoch?), voters: status.voters.into_iter().map(NodeId).collect() };
+    Some((GroupId(status.id), report))
+}

@@ -1,0 +1,47 @@
+//! What the placement table means for a replica.
+//!
+//! Every node has a replica of every group. Most are empty and no members of their group; such a replica does nothing until a
+//! leader adds it. So replicas are never created or destroyed, and a late message cannot revive one.
+
+use raftdeck_placement::{Op, Step, Steward, Table};
+use raftdeck_raft::{GroupId, Index, Learner, Membership, NodeId};
+
+use super::{Change, Input, Replica, Ticket};
+
+/// Returns the membership that a founder of the cluster assumes while the log of a group has none.
+#[must_use]
+pub fn bootstrap(table: &Table, group: GroupId, node: NodeId) -> Membership {
+    let voters = &table.groups()[&group].replicas;
+    let mut membership = Membership::of(voters.iter().copied());
+    if group == GroupId::FIRST {
+        let others = table.nodes().keys().filter(|node| !voters.contains(node));
+        membership.learners = others.map(|node| (*node, Learner::default())).collect();
+    }
+    if membership.contains(node) { membership } else { Membership::default() }
+}
+
+/// Returns the input that brings a group closer to the table. The replica must handle it before any other.
+pub fn next_input(
+    steward: &mut Steward,
+    replica: &Replica,
+    table: &Table,
+    now_ms: u64,
+    ticket: Ticket,
+) -> Option<Input> {
+    let (own, row) = (&replica.machine().service().placement, table.groups().get(&replica.group())?);
+    Some(match steward.step(replica.raft(), own, row, now_ms)? {
+        Step::Follow(row) => Input::Request(ticket, Op::Follow(row).into(), None),
+        Step::Change(membership) => Input::Change(ticket, Change::To(Box::new(membership))),
+        Step::Transfer(node) => Input::Transfer(ticket, node),
+    })
+}
+
+/// Whether a replica has data that its group no longer needs.
+#[must_use]
+pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
+    let (raft, followed) = (replica.raft(), replica.machine().service().placement.followed());
+    // A copy of the table that is older than the row which brought the replica here says nothing about it.
+    let row = table.groups().get(&replica.group()).filter(|row| followed.is_some_and(|own| own.epoch < row.epoch));
+    let is_unused = replica.group() != GroupId::FIRST && row.is_some_and(|row| !row.uses(raft.id()));
+    is_unused && raft.log().last().0 > Index(0) && !raft.in_touch() && replica.unanswered() == 0
+}
