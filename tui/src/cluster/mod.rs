@@ -3,6 +3,7 @@
 //! - [`target`]: the cluster that a command line names;
 //! - [`view`]: what its nodes say of it, asked at the same time;
 //! - [`ask`]: requests to one node, with a time limit;
+//! - [`groups`]: leader, replicas and state of each Raft group;
 //! - [`keys`]: coordination keys;
 //! - [`members`]: the members as the leader lists them, and changes of them;
 //! - [`quorum`]: whether the cluster has a quorum, now and after a fault;
@@ -10,6 +11,7 @@
 
 pub mod ask;
 pub mod find;
+pub mod groups;
 pub mod keys;
 pub mod members;
 pub mod quorum;
