@@ -185,6 +185,9 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let mut driver = tokio::spawn(run_drivers(drivers, driver_stops));
     drop(outbox); // The streams to the peers end with the drivers.
     if groups.len() > 1 {
+        for Served { view, .. } in &groups[1..] {
+            tokio::spawn(api::outbox::send_forever(view.handle.clone(), client.in_group(view.group), groups.len()));
+        }
         tokio::spawn(controller::run(Arc::clone(&view), credentials.clone()));
     }
     let boot_id = observer.boot_id().to_owned();

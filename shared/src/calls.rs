@@ -11,6 +11,7 @@ use tonic::{
 
 use crate::{
     client::error::{LEADER_HEADER, MEMBERS_HEADER, SESSION_HEADER},
+    groups::{EPOCH_HEADER, GROUP_HEADER, GROUPS_HEADER},
     wire,
 };
 
@@ -33,14 +34,24 @@ pub fn failure(status: &Status) -> wire::CallFailure {
         leader: header(LEADER_HEADER),
         members: header(MEMBERS_HEADER),
         session: header(SESSION_HEADER),
+        group: header(GROUP_HEADER),
+        groups: header(GROUPS_HEADER),
+        epoch: header(EPOCH_HEADER),
     }
 }
 
 /// Reads the status that a request of its own would have got.
 pub(crate) fn status(failure: wire::CallFailure) -> Status {
-    let wire::CallFailure { code, message, leader, members, session } = failure;
+    let wire::CallFailure { code, message, leader, members, session, group, groups, epoch } = failure;
     let mut headers = MetadataMap::new();
-    for (name, value) in [(LEADER_HEADER, leader), (MEMBERS_HEADER, members), (SESSION_HEADER, session)] {
+    for (name, value) in [
+        (LEADER_HEADER, leader),
+        (MEMBERS_HEADER, members),
+        (SESSION_HEADER, session),
+        (GROUP_HEADER, group),
+        (GROUPS_HEADER, groups),
+        (EPOCH_HEADER, epoch),
+    ] {
         if !value.is_empty()
             && let Ok(value) = value.parse::<AsciiMetadataValue>()
         {

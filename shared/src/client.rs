@@ -13,6 +13,11 @@
 //! | `attempts` | attempts at a request until a node decides it |
 //! | `sessions` | which session a call belongs to |
 //! | `call_stream` | the stream that carries all calls to one node |
+//! | `groups` | sends a request to the Raft groups that it concerns |
+//! | `parts` | splits a request by group, and merges the replies |
+//! | `claims` | claims, also over several groups |
+//! | `reads` | reads, merged over groups |
+//! | `pages` | lists of jobs over several groups |
 //! | `operator` | members and leadership |
 //!
 //! Laws:
@@ -29,18 +34,24 @@ use tonic::{Request, Response, Status};
 
 mod attempts;
 mod call_stream;
+mod claims;
 mod connection;
 mod credentials;
 pub(crate) mod error;
+mod groups;
 mod operator;
+mod pages;
+mod parts;
+mod reads;
 mod routes;
 mod sessions;
 mod token;
 
 use self::{
     attempts::{ATTEMPT_MAX, Deadline, Failed, PAUSE, Repeat, Requester},
+    groups::Router,
     routes::{Route, Routes},
-    sessions::{Session, Sessions},
+    sessions::Sessions,
 };
 pub use self::{
     connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
@@ -65,6 +76,8 @@ pub const CLAIM_WAIT_MAX: Duration = Duration::from_secs(30);
 pub struct Client {
     requester: Requester,
     sessions: Sessions,
+    /// `None` if the client sends all its calls to one group.
+    router: Option<Router>,
 }
 
 impl Client {
@@ -86,7 +99,11 @@ impl Client {
         addresses: impl IntoIterator<Item = String>,
     ) -> Result<Client, ClientError> {
         let routes = Routes::new(addresses.into_iter().collect(), credentials)?;
-        Ok(Client { requester: Requester { routes, on_wait: None }, sessions: Sessions::default() })
+        Ok(Client {
+            requester: Requester { routes, on_wait: None },
+            sessions: Sessions::default(),
+            router: Some(Router::default()),
+        })
     }
 
     /// For a caller at a terminal: a call fails at once if every node refuses the connection. A worker would wait for
@@ -100,15 +117,22 @@ impl Client {
     #[must_use]
     pub fn in_group(&self, group: GroupId) -> Client {
         let requester = Requester { routes: self.requester.routes.in_group(group), on_wait: self.requester.on_wait };
-        Client { requester, sessions: Sessions::default() }
+        Client { requester, sessions: Sessions::default(), router: None }
     }
 
     /// Carries out an operation once. The client fills in the session of the request.
     ///
+    /// An operation on several groups is not atomic. If only some of them carry it out, the error is
+    /// [`ClientError::Unknown`]. Its reply has the index 0, because each group has its own log.
+    ///
     /// # Errors
     /// See [`ClientError`].
     pub async fn call<O: OperationRequest>(&self, request: O, within: Duration) -> Result<O::Reply, ClientError> {
-        self.call_with(request, within, ATTEMPT_MAX).await
+        if self.has_one_group() {
+            return self.call_with(request, within, ATTEMPT_MAX).await;
+        }
+        let outcome = self.route(request.into_call(), Deadline::after(within)).await?;
+        O::reply(outcome).ok_or_else(|| ClientError::Unknown("the node replied to another operation".into()))
     }
 
     /// Submits one job.
@@ -120,7 +144,7 @@ impl Client {
         reply.job.ok_or_else(|| ClientError::Unknown("the node replied without a job".into()))
     }
 
-    /// Submits many jobs: all or none.
+    /// Submits many jobs: all or none. They must belong to one group.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -130,18 +154,6 @@ impl Client {
         within: Duration,
     ) -> Result<Vec<wire::Submitted>, ClientError> {
         Ok(self.call(wire::SubmitBulkRequest { jobs, session: None }, within).await?.jobs)
-    }
-
-    /// Leases jobs to a worker. Waits up to `wait_ms` of the request until there is one.
-    ///
-    /// If no reply comes, there is time for a second attempt. It gets the jobs that the first one leased: no other worker
-    /// gets them until their leases end.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn claim(&self, request: wire::ClaimRequest) -> Result<wire::ClaimReply, ClientError> {
-        let attempt_max = Duration::from_millis(request.wait_ms).min(CLAIM_WAIT_MAX) + ATTEMPT_MAX;
-        self.call_with(request, 2 * attempt_max, attempt_max).await
     }
 
     /// Renews leases.
@@ -232,74 +244,6 @@ impl Client {
         self.call(wire::PauseQueueRequest { queue: queue.to_owned(), paused: false, session: None }, within).await
     }
 
-    /// Reads one job, from a state that includes at least the log up to `min_index`.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn get(&self, id: JobId, min_index: u64, within: Duration) -> Result<wire::GetReply, ClientError> {
-        let request = wire::GetRequest { id: id.0, min_index };
-        Ok(self.read(request, Deadline::after(within), |mut c, r| async move { c.get(r).await }).await?)
-    }
-
-    /// Lists jobs, newest first. A page may be incomplete: see `next_before` of the reply.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn list(&self, request: wire::ListRequest, within: Duration) -> Result<wire::ListReply, ClientError> {
-        Ok(self.read(request, Deadline::after(within), |mut c, r| async move { c.list(r).await }).await?)
-    }
-
-    /// Reads one schedule with its history, or all schedules if the name is empty.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn schedules(&self, name: &str, within: Duration) -> Result<wire::SchedulesReply, ClientError> {
-        let request = wire::SchedulesRequest { name: name.to_owned(), min_index: 0 };
-        Ok(self.read(request, Deadline::after(within), |mut c, r| async move { c.schedules(r).await }).await?)
-    }
-
-    /// Counts the jobs that a list would contain. Counts less than all if the time is up.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn summarize(
-        &self,
-        request: wire::ListRequest,
-        within: Duration,
-    ) -> Result<wire::JobSummary, ClientError> {
-        let deadline = Deadline::after(within);
-        let mut request = wire::ListRequest { summary: true, ..request };
-        let mut summary = wire::JobSummary::default();
-        loop {
-            let part = self.list(request.clone(), within).await?;
-            summary.append(part.summary.unwrap_or_default());
-            if !part.more || deadline.left().is_zero() {
-                summary.incomplete = part.more;
-                summary.sort();
-                return Ok(summary);
-            }
-            request.before_id = part.next_before;
-        }
-    }
-
-    /// Lists the queues with limits.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn limits(&self, within: Duration) -> Result<wire::LimitsReply, ClientError> {
-        let request = wire::LimitsRequest { min_index: 0 };
-        Ok(self.read(request, Deadline::after(within), |mut c, r| async move { c.limits(r).await }).await?)
-    }
-
-    /// Lists the registered workers.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn workers(&self, within: Duration) -> Result<wire::WorkersReply, ClientError> {
-        let request = wire::WorkersRequest { min_index: 0 };
-        Ok(self.read(request, Deadline::after(within), |mut c, r| async move { c.workers(r).await }).await?)
-    }
-
     /// Makes all attempts at an operation as the same call of one session. If the session has expired, another one is
     /// used, but only if no earlier attempt can have been done.
     async fn call_with<O: OperationRequest>(
@@ -312,7 +256,7 @@ impl Client {
         loop {
             let session = match self.sessions.take() {
                 Some(session) => session,
-                None => self.open_session(deadline).await?,
+                None => self.sessions.opened(self.open_session(deadline).await?),
             };
             *request.session() = Some(session.call());
             let attempt = |route: Route, _| {
@@ -339,10 +283,15 @@ impl Client {
     }
 
     /// Opens a session. If that fails, the call that needs it was not sent.
-    async fn open_session(&self, deadline: Deadline) -> Result<Session<'_>, ClientError> {
+    async fn open_session(&self, deadline: Deadline) -> Result<u64, ClientError> {
         let request = wire::OpenSessionRequest {};
         match self.read(request, deadline, |mut c, r| async move { c.open_session(r).await }).await {
-            Ok(reply) => Ok(self.sessions.opened(reply.session)),
+            Ok(reply) => {
+                if self.router.is_some() {
+                    self.requester.routes.set_group_count(1); // With more, a session needs a group.
+                }
+                Ok(reply.session)
+            }
             Err(Failed::Final(ClientError::Unknown(reason))) => Err(ClientError::NotDone(reason)),
             Err(failed) => Err(failed.into()),
         }
@@ -352,7 +301,9 @@ impl Client {
     fn request<T>(&self, message: T, limit: Duration) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(limit);
-        request.metadata_mut().insert(GROUP_HEADER, self.requester.routes.group.0.into());
+        if self.router.is_none() {
+            request.metadata_mut().insert(GROUP_HEADER, self.requester.routes.group.0.into());
+        }
         request
     }
 

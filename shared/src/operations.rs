@@ -81,3 +81,32 @@ operations!(implement);
 
 // Only on the stream, and only between nodes.
 implement! { keys: Keys(KeysRequest) -> KeysReply; }
+
+macro_rules! implement_for_any {
+    ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
+        impl OperationRequest for call::Request {
+            type Reply = Outcome;
+
+            fn session(&mut self) -> &mut Option<wire::SessionCall> {
+                match self {
+                    $(Self::$variant(request) => &mut request.session,)*
+                    Self::Keys(request) => &mut request.session,
+                }
+            }
+
+            fn into_call(self) -> call::Request {
+                self
+            }
+
+            fn into_outcome(reply: Outcome) -> Outcome {
+                reply
+            }
+
+            fn reply(outcome: Outcome) -> Option<Outcome> {
+                Some(outcome)
+            }
+        }
+    };
+}
+
+operations!(implement_for_any);

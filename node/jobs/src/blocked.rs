@@ -4,7 +4,7 @@
 //! number of jobs in the same log entry and the others with the next ticks, because a million may wait for one. A job that
 //! is cancelled because of a signal may give a signal itself.
 //!
-//! Nothing here asks which queue a job is in: a signal from another group of queues will arrive as an operation.
+//! Nothing here asks which queue a job is in: a signal from another Raft group arrives as an operation (`outbox.rs`).
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::{Job, JobEvent, JobId, JobSpan, JobState, Jobs, Name, options::Condit
 /// A condition that has come true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Signal {
-    /// How the job finished; `None` for an event.
+    /// How the job finished; `None` for an event, and for a job that its group does not know.
     state: Option<JobState>,
     /// Only for jobs before this one: a later job waits for the next event.
     before: JobId,
@@ -68,7 +68,11 @@ impl Blocked {
 
     pub(crate) fn signal(&mut self, condition: &Condition, state: Option<JobState>, before: JobId) {
         if self.waiting_for(condition, before).next().is_some() {
-            self.signals.insert(condition.to_string().into(), Signal { state, before });
+            let key = Name::from(condition.to_string());
+            // A late signal of another group must not replace one for more jobs.
+            if self.signals.get(&key).is_none_or(|pending| pending.before <= before) {
+                self.signals.insert(key, Signal { state, before });
+            }
         }
     }
 

@@ -19,6 +19,16 @@ pub(crate) fn scoped(outer: &str, inner: &str) -> Name {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct JobId(pub u64);
 
+impl JobId {
+    /// The ids of each group. A power of ten lets people read the group in an id, and all ids stay below 2^53, which JSON can hold.
+    pub const PER_GROUP: u64 = 100_000_000_000_000;
+
+    /// The Raft group that has the job.
+    pub fn group(self) -> u64 {
+        (self.0 / Self::PER_GROUP).max(1)
+    }
+}
+
 /// The fencing token of an attempt: the log index of the claim that gave the lease. A later claim has a greater token,
 /// so a worker whose lease expired can be distinguished from the one that has the job now.
 ///

@@ -29,6 +29,7 @@ use crate::{
     keys::Keys,
     limits::{Bounds, JOB_BYTES, KEY_BYTES, LIVE_BYTES_MAX},
     lines::{Line, Lines},
+    outbox::Outbox,
     paused::Paused,
     queue_limits::Limited,
     ready::Ready,
@@ -77,6 +78,7 @@ pub struct Jobs {
     pub(crate) batches: Batches,
     pub(crate) turns: Tracked<TurnTable>,
     pub(crate) workers: Workers,
+    pub(crate) outbox: Outbox,
     /// Jobs that changed since the last [`Jobs::take_changed`].
     pub(crate) changed: BTreeSet<JobId>,
     /// See [`Jobs::deleted`].
@@ -127,6 +129,7 @@ impl Jobs {
             batches: Batches::default(),
             turns: Tracked::default(),
             workers: Workers::default(),
+            outbox: Outbox::default(),
             changed: BTreeSet::new(),
             deleted: Vec::new(),
         }
@@ -182,6 +185,7 @@ impl Jobs {
             }
             self.finished.insert(job.id, job.clone());
             self.blocked.finished(&job, self.next_id);
+            self.outbox.finished(job.id, job.state);
             self.leave_batch(&job);
             self.counts.job_finished(&job.queue, at.now_ms, &self.bounds);
         } else {

@@ -80,6 +80,7 @@ impl Jobs {
             batches,
             turns,
             workers,
+            outbox,
             ..
         } = self;
         vec![
@@ -100,6 +101,8 @@ impl Jobs {
             turns,
             &mut workers.table,
             &mut workers.handlers,
+            &mut outbox.messages,
+            &mut outbox.watched,
         ]
     }
 
@@ -176,6 +179,8 @@ impl Jobs {
             self.turns.digest(),
             self.workers.table.digest(),
             self.workers.handlers.digest(),
+            self.outbox.messages.digest(),
+            self.outbox.watched.digest(),
         ];
         let tables_digest = tables.into_iter().fold(sessions_digest, u64::wrapping_add);
         digest(&(jobs_digest, tables_digest, self.next_id, now_ms, self.finish_seq))

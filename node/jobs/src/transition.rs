@@ -64,6 +64,12 @@ impl Job {
             self.note(at, HistoryKind::Cancelled, &format!("{condition} is {state}"));
             return;
         }
+        let is_unknown = state.is_none() && matches!(condition, Condition::Finished(_));
+        if is_unknown && self.options.iter().filter_map(if_failed).any(|policy| policy != crate::IfFailed::Run) {
+            self.state = JobState::Cancelled;
+            self.note(at, HistoryKind::Cancelled, &format!("there is no {condition}"));
+            return;
+        }
         self.options.remove(|option| if_failed(option).is_some());
         if self.conditions().next().is_none() {
             self.enqueue(self.run_at_ms, at);

@@ -18,11 +18,6 @@ pub(crate) fn lease(lease_ms: u64) -> Result<(), Invalid> {
     between("lease", lease_ms, LEASE_MS_MIN, LEASE_MS_MAX, " ms")
 }
 
-/// Checks the name of a queue.
-pub fn check_queue_name(queue: &str) -> Result<(), Invalid> {
-    name("queue", queue)
-}
-
 pub(crate) fn name(what: &'static str, value: &str) -> Result<(), Invalid> {
     if value.is_empty() {
         return Err(Invalid { what, value: "empty".into(), limit: "at least one character is needed".into() });

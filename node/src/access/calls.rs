@@ -30,6 +30,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/raftdeck.v1.Jobs/Calls" | "/raftdeck.v1.Jobs/OpenSession" => USERS_OF_JOBS, // Each call on the stream is checked, too.
         "/raftdeck.v1.Jobs/Submit" | "/raftdeck.v1.Jobs/SubmitBulk" | "/raftdeck.v1.Jobs/Event" => SUBMITTERS,
         "/raftdeck.v1.Jobs/Claim"
+        | "/raftdeck.v1.Jobs/AwaitJobs"
         | "/raftdeck.v1.Jobs/Heartbeat"
         | "/raftdeck.v1.Jobs/Ack"
         | "/raftdeck.v1.Jobs/Fail"
@@ -66,7 +67,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
 
         "/raftdeck.v1.Access/Users" | "/raftdeck.v1.Access/ChangeUser" => ADMINS,
 
-        "/raftdeck.v1.Peer/Exchange" | "/raftdeck.v1.Jobs/Keys" => Callers::Nodes,
+        "/raftdeck.v1.Peer/Exchange" | "/raftdeck.v1.Jobs/Keys" | "/raftdeck.v1.Groups/Deliver" => Callers::Nodes,
 
         "/etcdserverpb.KV/Range"
         | "/etcdserverpb.Watch/Watch"
@@ -113,7 +114,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
 pub(super) fn respects_queues(path: &str) -> bool {
     match path.rsplit_once('/') {
         Some(("/raftdeck.v1.Jobs", call)) => {
-            matches!(call, "Calls" | "OpenSession" | "Submit" | "SubmitBulk" | "Get" | "List")
+            matches!(call, "Calls" | "OpenSession" | "Submit" | "SubmitBulk" | "Get" | "List" | "AwaitJobs")
                 || matches!(call, "Claim" | "Heartbeat" | "Ack" | "Fail" | "Release" | "Report" | "Register")
                 || matches!(call, "Cancel" | "Retry" | "PauseQueue" | "Purge" | "SetLimits" | "ChangeJob")
         }

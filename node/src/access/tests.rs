@@ -20,7 +20,7 @@ fn table() -> String {
                 let (service, method) = (service.name(), method.name());
                 let path = format!("/{}.{service}/{method}", file.package());
                 assert!(calls::callers(&path).is_some(), "{path} has no row: who may call it?");
-                if service == "Peer" {
+                if calls::callers(&path) == Some(calls::Callers::Nodes) {
                     continue; // For nodes only.
                 }
                 write!(table, "| {service}.{method} |").unwrap();

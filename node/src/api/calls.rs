@@ -64,14 +64,19 @@ struct Pending {
     _bytes: Option<Permit>,
 }
 
-/// Serves a stream until its end.
-pub(super) fn serve(service: JobsService, caller: Caller, calls: Streaming<wire::CallFrame>) -> Answers {
+/// Serves a stream until its end. `named` is the group in its header.
+pub(super) fn serve(
+    service: JobsService,
+    named: Option<GroupId>,
+    caller: Caller,
+    calls: Streaming<wire::CallFrame>,
+) -> Answers {
     let (frames, answers) = mpsc::channel(FRAMES_WAITING_MAX);
     tokio::spawn(async move {
         let ended = tokio::select! {
             biased;
             status = caller.changed() => Err(status),
-            ended = CallStream::new(service, caller.clone()).run(calls, &frames) => ended,
+            ended = CallStream::new(service, named, caller.clone()).run(calls, &frames) => ended,
         };
         if let Err(status) = ended {
             let _ = frames.send(Err(status)).await; // Fails if the client has gone.
@@ -83,6 +88,7 @@ pub(super) fn serve(service: JobsService, caller: Caller, calls: Streaming<wire:
 /// The server's end of one stream.
 struct CallStream {
     service: JobsService,
+    named: Option<GroupId>,
     caller: Caller,
     pending: BTreeMap<u64, Pending>,
     /// Both ends of the queue over which the replica answers.
@@ -95,10 +101,10 @@ struct CallStream {
 }
 
 impl CallStream {
-    fn new(service: JobsService, caller: Caller) -> CallStream {
+    fn new(service: JobsService, named: Option<GroupId>, caller: Caller) -> CallStream {
         let (replies, outcomes) = mpsc::channel(OUTCOMES_MAX);
         let (pending, lookups, ready) = (BTreeMap::new(), FuturesUnordered::new(), Vec::new());
-        CallStream { service, caller, pending, replies, outcomes, lookups, ready }
+        CallStream { service, named, caller, pending, replies, outcomes, lookups, ready }
     }
 
     fn pending_count(&self) -> usize {
@@ -149,13 +155,16 @@ impl CallStream {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
             return Err(Status::invalid_argument(message));
         }
+        calls.retain_mut(|call| {
+            let named = if call.group == 0 { self.named } else { Some(GroupId(call.group)) };
+            let group =
+                call.request.as_mut().map_or(Ok(GroupId::FIRST), |request| self.service.group_for(named, request));
+            group.map(|group| call.group = group.0).map_err(|status| self.answer(call.number, Err(status))).is_ok()
+        });
         while let Some(&wire::Call { group, .. }) = calls.first() {
             let others = calls.extract_if(.., |call| call.group != group).collect();
             let own = std::mem::replace(&mut calls, others);
-            match JobsService::of(
-                &self.service.groups,
-                if group == 0 { self.service.view.group } else { GroupId(group) },
-            ) {
+            match JobsService::of(&self.service.groups, GroupId(group)) {
                 Ok(service) => self.take_for(&Arc::new(service), own),
                 Err(status) => own.into_iter().for_each(|call| self.answer(call.number, Err(status.clone()))),
             }
@@ -175,7 +184,7 @@ impl CallStream {
                 }
                 request => request,
             };
-            match self.prepare(number, request) {
+            match self.prepare(service, number, request) {
                 Err(status) => self.answer(number, Err(status)),
                 // It may have to read the job first.
                 Ok((terms, ask, convert)) if matches!(ask.op, Op::Retry(_)) || (is_limited && terms.job.is_some()) => {
@@ -228,12 +237,17 @@ impl CallStream {
         }));
     }
 
-    fn prepare(&self, number: u64, request: Option<call::Request>) -> Result<(Terms, Ask, Convert), Status> {
+    fn prepare(
+        &self,
+        service: &JobsService,
+        number: u64,
+        request: Option<call::Request>,
+    ) -> Result<(Terms, Ask, Convert), Status> {
         let request = request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
         if self.pending.contains_key(&number) {
             return Err(Status::invalid_argument(format!("call {number} is already pending")));
         }
-        prepare(request, &self.caller)
+        prepare(service, request, &self.caller)
     }
 
     /// Answers a call that the replica has decided, unless it was answered at its deadline.
@@ -274,11 +288,15 @@ impl CallStream {
 macro_rules! prepare {
     ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
         /// Checks and converts a call of any operation.
-        fn prepare(request: call::Request, caller: &Caller) -> Result<(Terms, Ask, Convert), Status> {
+        fn prepare(
+            service: &JobsService,
+            request: call::Request,
+            caller: &Caller,
+        ) -> Result<(Terms, Ask, Convert), Status> {
             match request {
                 $(call::Request::$variant(request) => {
                     caller.check(concat!("/raftdeck.v1.Jobs/", stringify!($variant)))?;
-                    prepare_as(request, caller)
+                    prepare_as(service, request, caller)
                 })*
                 call::Request::Keys(_) => Err(Status::internal("expected an operation on jobs, got one on keys")),
             }
@@ -288,7 +306,7 @@ macro_rules! prepare {
 
 raftdeck_shared::operations!(prepare);
 
-fn prepare_as<O: Serve>(request: O, caller: &Caller) -> Result<(Terms, Ask, Convert), Status> {
-    let (terms, ask) = operations::prepare(request, caller)?;
+fn prepare_as<O: Serve>(service: &JobsService, request: O, caller: &Caller) -> Result<(Terms, Ask, Convert), Status> {
+    let (terms, ask) = operations::prepare(service, request, caller)?;
     Ok((terms, ask, |terms, applied| operations::answer::<O>(terms, applied).map(O::into_outcome)))
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use raftdeck_jobs::{
     Ack, Backoff, ClaimedJob, Failure, Invalid, Job, JobId, JobState, Lease, LeaseRefusal, LeaseToken, NewJob,
-    Progress, Renewed, SessionCall, SessionId, Settled, Submitted,
+    Progress, Renewed, Settled, Submitted,
 };
 use raftdeck_shared::{states, wire};
 use tonic::Status;
@@ -43,10 +43,6 @@ pub(super) fn choice<T: Default + FromStr<Err = Invalid>>(word: &str) -> Result<
         return Ok(T::default());
     }
     word.parse().map_err(|invalid: Invalid| Status::invalid_argument(invalid.to_string()))
-}
-
-pub(super) fn session(call: Option<wire::SessionCall>) -> Option<SessionCall> {
-    call.map(|wire::SessionCall { id, seq }| SessionCall { session: SessionId(id), seq })
 }
 
 pub(super) fn lease(lease: Option<wire::LeaseRef>) -> Result<Lease, Status> {
@@ -93,6 +89,7 @@ pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJo
         handler: job.handler.into(),
         payload: job.payload,
         lease_ms,
+        needs: job.needs.into_iter().map(Into::into).collect(),
         steps: job.steps.into_iter().map(|(name, value)| wire::Step { name: name.into(), value }).collect(),
     }
 }

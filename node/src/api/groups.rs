@@ -1,4 +1,4 @@
-//! Changes of the placement table by an operator.
+//! Changes of the placement table by an operator, and deliveries between groups.
 
 use raftdeck_placement::Op;
 use raftdeck_raft::{GroupId, NodeId};
@@ -14,6 +14,10 @@ use crate::{access::Caller, group::Reply};
 
 #[tonic::async_trait]
 impl Groups for JobsService {
+    async fn deliver(&self, request: Request<wire::DeliverRequest>) -> Result<Response<wire::DeliverReply>, Status> {
+        self.receive(&request.get_ref().messages).await.map(|()| Response::new(wire::DeliverReply {}))
+    }
+
     async fn place(&self, request: Request<wire::PlaceRequest>) -> Result<Response<wire::PlaceReply>, Status> {
         if self.groups.len() == 1 {
             return Err(Status::aborted("this cluster has one group, and every node has a replica of it"));

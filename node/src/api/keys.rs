@@ -8,7 +8,6 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::{
-    convert::session,
     refusal::{session_refused, unconfirmed},
     service::{JobsService, OPERATION_MAX},
 };
@@ -21,7 +20,7 @@ impl JobsService {
     /// Carries out an operation that another node passes on.
     pub(super) async fn keys(&self, request: wire::KeysRequest) -> Result<Outcome, Status> {
         let op = decode(&request.operation).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let done = timeout(OPERATION_MAX, carry_out(self.handle(), op, session(request.session))).await;
+        let done = timeout(OPERATION_MAX, carry_out(self.handle(), op, self.session(request.session, None)?)).await;
         let done = done.map_err(|_| unconfirmed(OPERATION_MAX))?.map_err(|error| self.status(&error))?;
         let reply = done.map_err(session_refused)?;
         let applied = self.handle().pulse().borrow().applied;

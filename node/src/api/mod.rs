@@ -6,6 +6,9 @@
 //! | `service` | what the requests to the job service share |
 //! | `jobs` | the job service: operations that come as requests of their own |
 //! | `calls` | operations that come as calls on a stream |
+//! | `routing` | the group of a call |
+//! | `awaiting` | waits until a claim would get a job |
+//! | `outbox` | sends and receives commands between groups |
 //! | `reads` | one job, lists of jobs |
 //! | `schedules` | operations on schedules, and their list |
 //! | `keys` | operations on keys, from any node |
@@ -29,6 +32,7 @@
 //! converted. Every limit that gRPC leaves open by default is set in `serve`.
 
 mod admin;
+mod awaiting;
 mod backup;
 mod calls;
 mod convert;
@@ -42,9 +46,11 @@ mod observe;
 mod operations;
 pub(crate) mod operator;
 mod options;
+pub(crate) mod outbox;
 mod reads;
 mod refusal;
 mod retry;
+mod routing;
 mod schedules;
 mod scope;
 mod service;

@@ -11,18 +11,18 @@ use raftdeck_jobs::{
     LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
     Settled, Snooze,
 };
-use raftdeck_raft::Index;
+use raftdeck_raft::{GroupId, Index};
 use raftdeck_shared::{client::CLAIM_WAIT_MAX, operations::OperationRequest, wire};
 use tonic::Status;
 
 use super::{
     convert::{
-        ack, choice, claimed_to_wire, failure, known_state, lease, renewal_to_wire, session, settled_to_wire,
-        submitted_to_wire,
+        ack, choice, claimed_to_wire, failure, known_state, lease, renewal_to_wire, settled_to_wire, submitted_to_wire,
     },
     options,
     refusal::session_refused,
     scope,
+    service::JobsService,
 };
 use crate::{access::Caller, group::Applied, handle::Ask};
 
@@ -49,17 +49,25 @@ pub(super) struct Terms {
     pub(super) lease_ms: u64,
     /// The job that the operation is about, if the reply states how that job ended.
     pub(super) job: Option<JobId>,
+    /// The group, if the cluster has several.
+    pub(super) group: Option<GroupId>,
 }
 
 /// Checks a request and converts it.
 ///
 /// # Errors
 /// A limit is exceeded, or the request is beyond what the caller may use.
-pub(super) fn prepare<O: Serve>(mut request: O, caller: &Caller) -> Result<(Terms, Ask), Status> {
-    let terms = request.terms();
-    let session = session(request.session().take());
+pub(super) fn prepare<O: Serve>(
+    service: &JobsService,
+    mut request: O,
+    caller: &Caller,
+) -> Result<(Terms, Ask), Status> {
+    let terms = Terms { group: (service.groups.len() > 1).then_some(service.view.group), ..request.terms() };
+    let session =
+        caller.logged(service.session(request.session().take(), caller.principal.user().map(|user| &**user)))?;
     let op = request.into_op()?;
     op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+    options::check_parents(&op, service.groups.len())?;
     let mut ask = Ask { op, session, wait: terms.wait, user: None };
     caller.logged(scope::confine(&mut ask, &caller.principal))?;
     Ok((terms, ask))
@@ -96,9 +104,9 @@ impl Serve for wire::SubmitRequest {
         options::submit(vec![job])
     }
 
-    fn to_reply(_: Terms, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
+    fn to_reply(terms: Terms, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
         let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
-        let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
+        let jobs = outcome.map_err(|refusal| options::refused(&refusal, terms.group))?;
         Ok(wire::SubmitReply { job: jobs.first().map(submitted_to_wire) })
     }
 }
@@ -108,9 +116,9 @@ impl Serve for wire::SubmitBulkRequest {
         options::submit(self.jobs)
     }
 
-    fn to_reply(_: Terms, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
+    fn to_reply(terms: Terms, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
         let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
-        let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
+        let jobs = outcome.map_err(|refusal| options::refused(&refusal, terms.group))?;
         Ok(wire::SubmitBulkReply { jobs: jobs.iter().map(submitted_to_wire).collect() })
     }
 }
@@ -118,7 +126,7 @@ impl Serve for wire::SubmitBulkRequest {
 impl Serve for wire::ClaimRequest {
     fn terms(&self) -> Terms {
         let wait = Duration::from_millis(self.wait_ms).min(CLAIM_WAIT_MAX);
-        Terms { wait: Some(wait), lease_ms: self.lease_ms, job: None }
+        Terms { wait: Some(wait), lease_ms: self.lease_ms, ..Terms::default() }
     }
 
     fn into_op(self) -> Result<Op, Status> {

@@ -79,6 +79,8 @@ pub(super) fn request_of(op: &Op) -> Option<Request> {
         | Op::Release(_)
         | Op::Tick
         | Op::OpenSession
+        | Op::Deliver(_)
+        | Op::Delivered(_)
         | Op::OpenSessionFor(_) => None,
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_jobs::{IfExists, IfFailed, JobId, JobOption, Op, Submit, SubmitRefusal, SubmitWith, Unique, Until};
-use raftdeck_shared::wire;
+use raftdeck_shared::{ids::GroupId, wire};
 use tonic::Status;
 
 use super::convert::{choice, new_job};
@@ -71,9 +71,26 @@ fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> {
     Ok(options)
 }
 
-/// The status of a refused submit.
-pub(super) fn refused(refusal: &SubmitRefusal) -> Status {
-    let text = refusal.to_string();
+/// Refuses a job that waits for a job of none of the cluster's groups: no group would ever answer.
+pub(super) fn check_parents(op: &Op, groups: usize) -> Result<(), Status> {
+    let Op::SubmitWith(submit) = op else { return Ok(()) };
+    submit.jobs.iter().flat_map(|(_, options)| options).try_for_each(|option| match option {
+        JobOption::After { job, .. } if groups > 1 && !(2..=groups as u64).contains(&job.group()) => {
+            Err(refused(&SubmitRefusal::UnknownParent { job: *job }, None))
+        }
+        _ => Ok(()),
+    })
+}
+
+/// The status of a refused submit. `group` is that of the queue, if the cluster has several.
+pub(super) fn refused(refusal: &SubmitRefusal, group: Option<GroupId>) -> Status {
+    let text = match (refusal, group) {
+        (SubmitRefusal::Fenced { .. }, Some(GroupId(group))) => format!(
+            "{refusal} in group {group}, which has the queue and sees no locks of group 1; take the lock on the api port \
+             with the header `raftdeck-group: {group}`, or submit with an idempotency key instead"
+        ),
+        _ => refusal.to_string(),
+    };
     match refusal {
         SubmitRefusal::KeyConflict { .. } | SubmitRefusal::NotUnique { .. } | SubmitRefusal::NotReplaceable { .. } => {
             Status::already_exists(text)

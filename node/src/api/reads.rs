@@ -132,7 +132,7 @@ impl JobsService {
     }
 
     /// Finds a job and the index up to which it was read.
-    async fn find_existing(&self, id: JobId) -> Result<(Job, u64), Status> {
+    pub(super) async fn find_existing(&self, id: JobId) -> Result<(Job, u64), Status> {
         let look = self.handle().look(move |replica, _| {
             let machine = replica.machine();
             let jobs = &machine.service().jobs;

@@ -14,7 +14,10 @@ use std::time::Duration;
 
 use raftdeck_jobs::SessionRefusal;
 use raftdeck_raft::NodeId;
-use raftdeck_shared::client::{LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER};
+use raftdeck_shared::{
+    client::{LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER},
+    groups::{EPOCH_HEADER, GROUP_HEADER, GROUPS_HEADER},
+};
 use tonic::{
     Code, Status,
     metadata::{MetadataMap, MetadataValue},
@@ -29,6 +32,18 @@ use crate::{
 
 /// The status of a request that has no reply.
 pub(super) fn refused(view: &NodeView, error: &RequestError) -> Status {
+    let mut status = status(view, error);
+    if view.handles.len() > 1 {
+        let epoch = view.table.borrow().as_ref().and_then(|table| Some(table.groups().get(&view.group)?.epoch.0));
+        let headers = status.metadata_mut();
+        headers.insert(GROUP_HEADER, view.group.0.into());
+        headers.insert(GROUPS_HEADER, view.handles.len().into());
+        headers.insert(EPOCH_HEADER, epoch.unwrap_or(0).into());
+    }
+    status
+}
+
+fn status(view: &NodeView, error: &RequestError) -> Status {
     let book = &view.book;
     match error {
         RequestError::Refused(Refused::NotLeader { leader }) => not_leader(book, view.node, view.redirect(*leader)),

@@ -136,6 +136,13 @@ macro_rules! serve_and_forward {
                 Err(not_scripted())
             }
 
+            async fn await_jobs(
+                &self,
+                _: Request<wire::AwaitJobsRequest>,
+            ) -> Result<Response<wire::AwaitJobsReply>, Status> {
+                Err(not_scripted())
+            }
+
             type CallsStream = ReceiverStream<Result<wire::AnswerFrame, Status>>;
 
             async fn calls(

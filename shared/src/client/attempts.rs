@@ -29,7 +29,7 @@ const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
     start: Instant,
-    within: Duration,
+    pub(super) within: Duration,
 }
 
 impl Deadline {
@@ -190,6 +190,7 @@ impl Attempts<'_> {
             return Err(self.refused_by_session(reason == SESSION_EXPIRED, status));
         }
         let routes = &self.requester.routes;
+        routes.learn_group_count(status);
         match Verdict::of(status, self.repeat) {
             Verdict::NotLeader if routes.follow(address, status) => Ok(Duration::ZERO),
             Verdict::NotLeader => Ok(PAUSE),

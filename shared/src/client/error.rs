@@ -39,6 +39,11 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// For a read that precedes an operation: whatever became of the read, the operation was not sent.
+    pub(super) fn before_sending(self) -> ClientError {
+        if let ClientError::Unknown(reason) = self { ClientError::NotDone(reason) } else { self }
+    }
+
     pub(super) fn refused(status: &Status) -> ClientError {
         ClientError::Refused { code: status.code(), message: status.message().to_owned() }
     }

@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use tonic::Status;
@@ -14,7 +17,10 @@ use super::{
     token::Channel,
 };
 
-use crate::ids::GroupId;
+use crate::{
+    groups::{GROUPS_HEADER, GROUPS_MAX},
+    ids::GroupId,
+};
 
 /// Most addresses that a client keeps.
 const ADDRESSES_MAX: usize = 128;
@@ -32,6 +38,8 @@ pub(super) struct Routes {
     pub(super) group: GroupId,
     /// The routes of all groups share their connections.
     known: Arc<Mutex<Known>>,
+    /// The number of groups; 0 until a node has shown it.
+    count: Arc<AtomicUsize>,
 }
 
 #[derive(Debug)]
@@ -56,11 +64,26 @@ impl Routes {
             return Err(ClientError::NotDone("no address was given".into()));
         }
         let known = Known { credentials, addresses, open: BTreeMap::new(), guesses: BTreeMap::new() };
-        Ok(Routes { group: GroupId::FIRST, known: Arc::new(Mutex::new(known)) })
+        Ok(Routes { group: GroupId::FIRST, known: Arc::new(Mutex::new(known)), count: Arc::default() })
     }
 
     pub(super) fn in_group(&self, group: GroupId) -> Routes {
-        Routes { group, known: Arc::clone(&self.known) }
+        Routes { group, known: Arc::clone(&self.known), count: Arc::clone(&self.count) }
+    }
+
+    pub(super) fn group_count(&self) -> Option<usize> {
+        Some(self.count.load(Ordering::Relaxed)).filter(|count| *count > 0)
+    }
+
+    pub(super) fn set_group_count(&self, count: usize) {
+        self.count.store(count.min(GROUPS_MAX), Ordering::Relaxed);
+    }
+
+    /// Records the number of groups, if a refusal names it.
+    pub(super) fn learn_group_count(&self, status: &Status) {
+        if let Some(count) = status.metadata().get(GROUPS_HEADER).and_then(|v| v.to_str().ok()?.parse().ok()) {
+            self.set_group_count(count);
+        }
     }
 
     /// The route for the next attempt: to the leader as last known, else to the next node in turn.

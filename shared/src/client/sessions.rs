@@ -42,6 +42,11 @@ impl Sessions {
         Session { sessions: self, call: SessionCall { id, seq: 1 }, is_new: true, has_expired: false }
     }
 
+    /// Adds a session that has had no call.
+    pub(super) fn keep(&self, id: u64) {
+        self.lock().push(SessionCall { id, seq: 0 });
+    }
+
     fn lock(&self) -> MutexGuard<'_, Vec<SessionCall>> {
         self.free.lock().expect("no holder panics")
     }

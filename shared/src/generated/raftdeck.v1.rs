@@ -657,6 +657,18 @@ impl FaultEnd {
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeliverRequest {
+    /// as in the log
+    #[prost(bytes = "bytes", tag = "1")]
+    pub messages: ::prost::bytes::Bytes,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeliverReply {}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlaceRequest {
     #[prost(oneof = "place_request::Change", tags = "1, 2, 3, 4")]
@@ -862,6 +874,28 @@ pub mod groups_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Groups", "Place"));
             self.inner.unary(req, path, codec).await
         }
+        /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
+        pub async fn deliver(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeliverRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Groups/Deliver",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Deliver"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -883,6 +917,11 @@ pub mod groups_server {
             &self,
             request: tonic::Request<super::PlaceRequest>,
         ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
+        /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
+        async fn deliver(
+            &self,
+            request: tonic::Request<super::DeliverRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct GroupsServer<T> {
@@ -1003,6 +1042,49 @@ pub mod groups_server {
                     };
                     Box::pin(fut)
                 }
+                "/raftdeck.v1.Groups/Deliver" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeliverSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::DeliverRequest>
+                    for DeliverSvc<T> {
+                        type Response = super::DeliverReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeliverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::deliver(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeliverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -1057,7 +1139,7 @@ pub struct AnswerFrame {
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// its Raft group; 0 for that of the stream
+    /// its Raft group; 0 for that of the stream or, if the stream names none, that of its queue or job
     #[prost(uint64, tag = "14")]
     pub group: u64,
     #[prost(
@@ -1174,7 +1256,7 @@ pub mod answer {
         Failure(super::CallFailure),
     }
 }
-/// The status of a failed call; the last three fields are the headers `raftdeck-leader`, `-members` and `-session`.
+/// The status of a failed call; the fields after the message are the headers `raftdeck-leader`, `-members` and so on.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CallFailure {
     #[prost(int32, tag = "1")]
@@ -1187,6 +1269,12 @@ pub struct CallFailure {
     pub members: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
     pub session: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub groups: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub epoch: ::prost::alloc::string::String,
 }
 /// An operation on keys that a node passes on to the leader. Clients use the services in `etcd/`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1391,6 +1479,20 @@ pub struct ClaimReply {
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitJobsRequest {
+    /// waits up to its wait_ms
+    #[prost(message, optional, tag = "1")]
+    pub claim: ::core::option::Option<ClaimRequest>,
+    /// the index of a claim that has just got nothing: only a later state counts
+    #[prost(uint64, tag = "2")]
+    pub after_index: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitJobsReply {
+    #[prost(bool, tag = "1")]
+    pub available: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClaimedJob {
     #[prost(uint64, tag = "1")]
@@ -1420,6 +1522,9 @@ pub struct ClaimedJob {
     /// that earlier attempts have finished
     #[prost(message, repeated, tag = "11")]
     pub steps: ::prost::alloc::vec::Vec<Step>,
+    /// its labels. Each group counts only its own jobs against their capacities
+    #[prost(string, repeated, tag = "12")]
+    pub needs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRef {
@@ -2547,6 +2652,28 @@ pub mod jobs_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Claim"));
             self.inner.unary(req, path, codec).await
         }
+        /// Waits until a claim would get a job, and leases none. A worker waits so in several groups, then claims in one.
+        pub async fn await_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AwaitJobsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AwaitJobsReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Jobs/AwaitJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "AwaitJobs"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Extends leases; the reply for each says whether the job is to be cancelled.
         pub async fn heartbeat(
             &mut self,
@@ -3049,6 +3176,11 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::ClaimRequest>,
         ) -> std::result::Result<tonic::Response<super::ClaimReply>, tonic::Status>;
+        /// Waits until a claim would get a job, and leases none. A worker waits so in several groups, then claims in one.
+        async fn await_jobs(
+            &self,
+            request: tonic::Request<super::AwaitJobsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AwaitJobsReply>, tonic::Status>;
         /// Extends leases; the reply for each says whether the job is to be cancelled.
         async fn heartbeat(
             &self,
@@ -3402,6 +3534,49 @@ pub mod jobs_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ClaimSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Jobs/AwaitJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitJobsSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::AwaitJobsRequest>
+                    for AwaitJobsSvc<T> {
+                        type Response = super::AwaitJobsReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AwaitJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::await_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitJobsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

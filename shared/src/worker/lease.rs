@@ -8,7 +8,7 @@
 //! - A lease ends at the moment its claim or renewal was sent, plus the length that was granted. The cluster counts
 //!   from when it *received* that request, so a lease never lasts longer here than it does for the cluster.
 //! - A job whose lease cannot be renewed stops before the deadline, early enough to kill its program.
-//! - All leases are renewed together, as soon as one of them has used a third of its length.
+//! - All leases of a group are renewed together, as soon as one of them has used a third of its length.
 
 use std::{
     collections::BTreeMap,
@@ -78,14 +78,14 @@ impl LeaseState {
     }
 }
 
-/// All leases that this worker holds.
+/// All leases that this worker holds in one group.
 pub(super) struct Leases {
     /// The length that renewals ask for.
     length: Duration,
     held: Mutex<BTreeMap<LeaseId, watch::Sender<LeaseState>>>,
     /// Wakes the renewing loop for a new lease.
     added: Notify,
-    /// The number of leases, for the status of the node.
+    /// The number of leases in all groups, for the status of the node.
     count: Arc<AtomicU64>,
 }
 
@@ -170,8 +170,9 @@ impl Leases {
 
     fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<LeaseId, watch::Sender<LeaseState>>) -> T) {
         let mut held = self.lock();
+        let before = held.len() as u64;
         change(&mut held);
-        self.count.store(held.len() as u64, Ordering::Relaxed);
+        self.count.fetch_add((held.len() as u64).wrapping_sub(before), Ordering::Relaxed);
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<LeaseId, watch::Sender<LeaseState>>> {

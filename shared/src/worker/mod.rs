@@ -3,7 +3,8 @@
 //! `shared/examples/worker.rs` is a complete one. The executor of a node is such a worker, too.
 //!
 //! One loop claims jobs whenever there is room, another renews their leases, and each job is a task of its own. All calls share
-//! one stream to the leader, and each claim asks for one job per free slot.
+//! one stream to the leader, and each claim asks for one job per free slot. With several Raft groups, each group has both loops,
+//! so that one without a quorum does not stop the others. They share the `slots`.
 //!
 //! ```text
 //! claim --> hold lease --> run the handler --> stop renewing the lease --> ack | fail | release | nothing
@@ -13,7 +14,8 @@
 //!
 //! # Laws
 //!
-//! - At most `concurrency` jobs are held, counted from before their claim until they are settled.
+//! - At most `concurrency` jobs are held, counted from before their claim until they are settled (but see
+//!   `Slot::free_after`).
 //! - A handler runs only while the cluster cannot have leased its job to another worker (`lease`).
 //! - A job whose lease was lost is never settled. Other jobs are settled (acked, failed or released) with their token,
 //!   with retries until the lease ends.
@@ -23,19 +25,20 @@ mod job;
 mod lease;
 mod outcome;
 mod settle;
+mod slots;
 
 use std::{
     collections::BTreeMap,
     convert::Infallible,
     panic::AssertUnwindSafe,
+    pin::pin,
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, future::BoxFuture};
+use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use raftdeck_jobs::limits::CLAIM_JOBS_MAX;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
@@ -46,6 +49,7 @@ use self::{
     backoff::Backoff,
     lease::{GRACE, Leases},
     settle::{SETTLE_AT_STOP_MAX, settle},
+    slots::{Slot, Slots},
 };
 pub use self::{
     job::Job,
@@ -53,7 +57,8 @@ pub use self::{
     outcome::{JobError, Outcome},
 };
 use crate::{
-    client::{Client, ClientError},
+    client::{CLAIM_WAIT_MAX as AWAIT_MAX, Client, ClientError},
+    groups::GroupSet,
     wire,
 };
 
@@ -151,98 +156,159 @@ impl Worker {
     /// # Errors
     /// The cluster has refused the registration, for example because a name is invalid.
     pub async fn run(self, shutdown: impl Future) -> Result<(), ClientError> {
+        let mut shutdown = pin!(shutdown);
+        let count = tokio::select! {
+            count = self.group_count() => count?,
+            () = shutdown.as_mut().map(drop) => return Ok(()),
+        };
         let length = Duration::from_millis(self.options.lease_ms);
-        let leases = Arc::new(Leases::new(length, Arc::clone(&self.options.running)));
+        let groups = GroupSet::of_queues(&self.options.queues, count);
+        let slots = Slots::new(&self.options, groups.only().is_none());
+        let (mut renewals, mut leases, mut jobs) = (FuturesUnordered::new(), Vec::new(), Vec::new());
+        for group in groups.iter() {
+            let own = Arc::new(Leases::new(length, Arc::clone(&self.options.running)));
+            let client = self.client.of(group);
+            leases.push((client, Arc::clone(&own)));
+            jobs.push(JoinSet::new());
+            renewals.push(async move { own.renew_forever(client).await });
+        }
         let work = async {
-            let mut jobs = JoinSet::new();
+            let mut claims = FuturesUnordered::new();
+            for ((client, leases), jobs) in leases.iter().zip(&mut jobs) {
+                claims.push(self.claim_forever(client, &slots, leases, jobs));
+            }
             let registered = tokio::select! {
                 biased;
-                never = self.claim_forever(&leases, &mut jobs) => match never {},
-                registered = self.stay_registered(shutdown) => registered,
+                Some(never) = claims.next() => match never {},
+                registered = self.stay_registered(count, shutdown) => registered,
             };
+            drop(claims);
             if !finish(&mut jobs, self.options.drain).await {
-                leases.stop_all(Stop::Shutdown);
+                leases.iter().for_each(|(_, leases)| leases.stop_all(Stop::Shutdown));
             }
             if !finish(&mut jobs, GRACE + SETTLE_AT_STOP_MAX).await {
-                warn!(jobs = jobs.len(), "jobs not returned: they wait until their leases end");
-                jobs.shutdown().await;
+                let left: usize = jobs.iter().map(JoinSet::len).sum();
+                warn!(jobs = left, "jobs not returned: they wait until their leases end");
+                for jobs in &mut jobs {
+                    jobs.shutdown().await;
+                }
             }
             registered
         };
         tokio::select! {
-            never = leases.renew_forever(&self.client) => match never {},
+            Some(never) = renewals.next() => match never {},
             registered = work => registered,
         }
     }
 
+    async fn group_count(&self) -> Result<usize, ClientError> {
+        if self.options.concurrency == 0 && !self.options.registers {
+            return Ok(1); // It makes no calls.
+        }
+        let mut backoff = Backoff::new("claiming jobs");
+        loop {
+            match self.client.group_count(2 * CLAIM_WAIT_MAX).await {
+                Ok(count) => {
+                    backoff.succeeded();
+                    return Ok(count);
+                }
+                Err(error) if self.options.registers && is_final(&error) => return Err(error),
+                Err(error) => backoff.failed(&error).await,
+            }
+        }
+    }
+
     /// Registers periodically until `shutdown`, then registers as stopping, so that the pending claim gets no jobs.
-    async fn stay_registered(&self, shutdown: impl Future) -> Result<(), ClientError> {
-        let refused = async {
+    async fn stay_registered(&self, groups: usize, shutdown: impl Future) -> Result<(), ClientError> {
+        let until_refused = |group| async move {
             let mut backoff = Backoff::new("registering");
             loop {
-                match self.register(false).await {
+                match self.register(self.client.of(group), false).await {
                     Ok(()) => {
                         backoff.succeeded();
                         sleep(REGISTER_EVERY).await;
                     }
-                    Err(
-                        error @ ClientError::Refused {
-                            code: Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated,
-                            ..
-                        },
-                    ) => return error,
+                    Err(error) if is_final(&error) => return error,
                     Err(error) => backoff.failed(&error).await,
                 }
             }
         };
+        let mut refused: FuturesUnordered<_> = GroupSet::all(groups).iter().map(until_refused).collect();
         tokio::select! {
-            error = refused => return Err(error),
-            () = shutdown.map(drop) => {}
+            Some(error) = refused.next() => return Err(error),
+            () = shutdown.map(drop) => drop(refused),
         }
         // A worker that does not drain closes its connection at once, which ends the claim, too.
         if !self.options.drain.is_zero() {
-            let _ = self.register(true).await; // If a job is leased after all, it returns when the lease ends.
+            let _ = self.register(&self.client, true).await; // If a job is leased after all, it returns when the lease ends.
         }
         Ok(())
     }
 
-    async fn register(&self, stopping: bool) -> Result<(), ClientError> {
+    async fn register(&self, client: &Client, stopping: bool) -> Result<(), ClientError> {
         if !self.options.registers {
             return Ok(());
         }
         let labels = self.options.labels.clone().into_iter().map(|(name, capacity)| wire::Label { name, capacity });
         let (worker, handlers) = (self.name.clone(), self.handlers.keys().cloned().collect());
         let request = wire::RegisterRequest { worker, handlers, labels: labels.collect(), stopping, session: None };
-        self.client.call(request, REGISTER_WITHIN).await.map(drop)
+        client.call(request, REGISTER_WITHIN).await.map(drop)
     }
 
-    /// Claims as many jobs as there is room for, again and again, and starts a task for each.
-    async fn claim_forever(&self, leases: &Arc<Leases>, jobs: &mut JoinSet<()>) -> Infallible {
-        let room = Arc::new(Semaphore::new(self.options.concurrency as usize));
+    /// Claims as many jobs of one group as there is room for, again and again, and starts a task for each.
+    async fn claim_forever(
+        &self,
+        client: &Client,
+        slots: &Slots,
+        leases: &Arc<Leases>,
+        jobs: &mut JoinSet<()>,
+    ) -> Infallible {
         let mut backoff = Backoff::new("claiming jobs");
+        // The index at which the group had no more jobs; `None` while it may have some.
+        let mut empty_at = Some(0);
         loop {
-            let mut slots = take_all(&room).await;
+            if let Some(index) = empty_at.filter(|_| slots.are_shared) {
+                self.await_jobs(client, index, &mut backoff).await;
+            }
+            let mut free = slots.take().await;
             while jobs.try_join_next().is_some() {}
-            let request = self.claim_request(slots.num_permits());
+            let mut request = self.claim_request(free.num_permits());
+            if slots.are_shared {
+                request.wait_ms = 0;
+            }
             let wait = Duration::from_millis(request.wait_ms);
             let sent = Instant::now();
-            match self.client.claim(request).await {
+            match client.claim(request).await {
                 Ok(reply) => {
                     backoff.succeeded();
+                    empty_at = reply.jobs.is_empty().then_some(reply.index);
                     if reply.jobs.is_empty() && sent.elapsed() < wait {
                         sleep(CLAIM_PAUSE).await;
                     }
                     for job in reply.jobs {
                         // There is a slot for each job, unless the cluster sent more than were claimed; those return when their leases end.
-                        if let Some(slot) = slots.split(1) {
+                        if let Some(slot) = slots.assign(&mut free, &job) {
                             jobs.spawn(self.run_job(leases, job, sent, slot));
                         }
                     }
                 }
                 Err(error) => {
-                    drop(slots);
+                    drop(free);
+                    empty_at = Some(0);
                     backoff.failed(&error).await;
                 }
+            }
+        }
+    }
+
+    /// Waits, without a slot, until a group has a job for this worker.
+    async fn await_jobs(&self, client: &Client, mut after_index: u64, backoff: &mut Backoff) {
+        let claim = wire::ClaimRequest { wait_ms: AWAIT_MAX.as_millis() as u64, ..self.claim_request(1) };
+        loop {
+            match client.await_jobs(claim.clone(), std::mem::take(&mut after_index), AWAIT_MAX + CLAIM_WAIT_MAX).await {
+                Ok(true) => return,
+                Ok(false) => backoff.succeeded(),
+                Err(error) => backoff.failed(&error).await,
             }
         }
     }
@@ -266,7 +332,7 @@ impl Worker {
         leases: &Arc<Leases>,
         job: wire::ClaimedJob,
         claim_sent: Instant,
-        slot: OwnedSemaphorePermit,
+        slot: Slot,
     ) -> impl Future<Output = ()> + use<> {
         debug!(job = job.id, attempt = job.attempt, handler = job.handler, "starting");
         let unknown = || format!("handler {:?} is not known to {}", job.handler, self.name);
@@ -275,6 +341,11 @@ impl Worker {
         let job = Job::new(job, lease, Arc::clone(&client));
         async move {
             let work = AssertUnwindSafe(async {
+                let _labels = tokio::select! {
+                    biased;
+                    labels = slot.labels() => labels,
+                    stop = job.lease().stopped() => return Err(JobError::Stopped(stop)),
+                };
                 match job.lease().stop_reason() {
                     Some(stop) => Err(JobError::Stopped(stop)),
                     None => handler?(job.clone()).await,
@@ -285,25 +356,31 @@ impl Worker {
                 outcome = work.catch_unwind() => outcome.unwrap_or_else(|_| Err("the handler panicked".into())),
                 never = job.report_forever() => match never {},
             };
-            job.report().await;
-            // Without renewals, a cluster that does not answer cannot keep the slot busy forever.
-            drop(renewal);
-            settle(&client, &job, outcome, job.lease().deadline()).await;
-            drop(slot);
+            let end = async {
+                job.report().await;
+                // Without renewals, a cluster that does not answer cannot keep the slot busy forever.
+                drop(renewal);
+                settle(&client, &job, outcome, job.lease().deadline()).await;
+            };
+            slot.free_after(end).await;
         }
     }
 }
 
 /// Waits for all jobs. Returns false if the time is up before.
-async fn finish(jobs: &mut JoinSet<()>, within: Duration) -> bool {
-    timeout(within, async { while jobs.join_next().await.is_some() {} }).await.is_ok()
+async fn finish(jobs: &mut [JoinSet<()>], within: Duration) -> bool {
+    let all = async {
+        for jobs in jobs {
+            while jobs.join_next().await.is_some() {}
+        }
+    };
+    timeout(within, all).await.is_ok()
 }
 
-/// Waits until a slot is free, then takes all free slots.
-async fn take_all(room: &Arc<Semaphore>) -> OwnedSemaphorePermit {
-    let mut slots = Arc::clone(room).acquire_owned().await.expect("the semaphore is never closed");
-    while let Ok(slot) = Arc::clone(room).try_acquire_owned() {
-        slots.merge(slot);
-    }
-    slots
+/// Whether the cluster would refuse the worker again.
+fn is_final(error: &ClientError) -> bool {
+    matches!(
+        error,
+        ClientError::Refused { code: Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated, .. }
+    )
 }

@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 
 use raftdeck_jobs::JobState;
-use raftdeck_shared::wire::{HandlerFigures, QueueStatus};
+use raftdeck_shared::{
+    groups::GroupSet,
+    ids::GroupId,
+    wire::{HandlerFigures, QueueStatus},
+};
 use serde_json::{Value, json};
 
 use super::Out;
 use crate::{
-    cluster::{Target, View, ask},
+    cluster::{Row, Target, View, ask},
     failure::Failure,
     plain::plain,
     text::{Table, span_ms},
@@ -105,15 +109,33 @@ pub fn table(queues: &[Value], columns: Option<usize>) -> String {
     text
 }
 
+/// Reads the queues of a group from its leader, or else from the replica that is furthest.
+async fn of_group(target: &Target, view: &View, group: GroupId) -> Result<BTreeMap<String, QueueStatus>, Failure> {
+    let rank = |row: &Row| {
+        let status = row.status.as_ref()?;
+        match status.groups.get(group.position()) {
+            Some(own) => own.voters.contains(&status.node).then_some((own.term, own.leader == status.node, own.commit)),
+            None => (status.node == view.most_applied()?.node).then(Default::default),
+        }
+    };
+    let row = view.rows.iter().filter(|row| rank(row).is_some()).max_by_key(|row| rank(row));
+    let row = row.ok_or_else(|| format!("no replica of group {} answers", group.0))?;
+    let queues = ask::queues(&target.credentials, &row.member.api, group).await.map_err(|error| ask::why(&error))?;
+    Ok(queues.into_iter().map(|queue| (queue.name.clone(), queue)).collect())
+}
+
 pub async fn list(target: &Target, out: Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
-    let named = |queue: QueueStatus| (queue.name.clone(), queue);
-    let mut queues: BTreeMap<String, QueueStatus> = view.queues().iter().cloned().map(named).collect();
-    if let Some(status) = view.most_applied().filter(|status| status.other_queue_count > 0)
-        && let Some(row) = view.rows.iter().find(|row| row.id() == Some(status.node))
-    {
-        let all = ask::queues(&target.credentials, &row.member.api).await.map_err(|error| ask::why(&error))?;
-        queues.extend(all.into_iter().map(named));
+    let mut queues: BTreeMap<String, QueueStatus> = BTreeMap::new();
+    for group in GroupSet::all(view.statuses().map(|status| status.groups.len()).fold(1, usize::max)).iter() {
+        for (name, part) in of_group(target, &view, group).await? {
+            // The counts of partitions add up. Their percentiles do not, so each keeps its rows of handlers.
+            let known = queues.remove(&name).unwrap_or_default();
+            let sum = QueueStatus::new(name.clone(), known.paused || part.paused, |state| {
+                known.count(state) + part.count(state)
+            });
+            queues.insert(name, QueueStatus { handlers: [known.handlers, part.handlers].concat(), ..sum });
+        }
     }
     let now_ms = view.most_applied().map_or(0, |status| status.at_ms);
     let with_handlers = |queue: &QueueStatus| {

@@ -8,6 +8,8 @@ use std::time::Duration;
 pub use raftdeck_shared::client::describe as why;
 use raftdeck_shared::{
     client::{self, Channel, Credentials},
+    groups::GROUP_HEADER,
+    ids::GroupId,
     wire::{self, admin_client::AdminClient},
 };
 use tonic::{Code, Request, Response, Status};
@@ -31,18 +33,21 @@ pub async fn status(credentials: &Credentials, api: &str, within: Duration) -> R
     answer(within, async { admin(credentials, api)?.status(request).await }).await
 }
 
-/// Reads all queues of a node, a page at a time.
-pub async fn queues(credentials: &Credentials, api: &str) -> Result<Vec<wire::QueueStatus>, Status> {
-    let mut queues: Vec<wire::QueueStatus> = Vec::new();
-    loop {
-        let queues_after = Some(queues.last().map_or_else(String::new, |queue| queue.name.clone()));
-        let request = limited(wire::StatusRequest { queues_after }, STATUS_WITHIN);
-        let page = answer(STATUS_WITHIN, async { admin(credentials, api)?.status(request).await }).await?.queues;
-        if page.is_empty() {
-            return Ok(queues);
-        }
+/// Reads all queues that a node has in a group. A queue may be listed twice.
+pub async fn queues(credentials: &Credentials, api: &str, group: GroupId) -> Result<Vec<wire::QueueStatus>, Status> {
+    let status = |queues_after| {
+        let request = for_group(limited(wire::StatusRequest { queues_after }, STATUS_WITHIN), Some(group));
+        answer(STATUS_WITHIN, async { admin(credentials, api)?.status(request).await })
+    };
+    // Only a plain status has the paused queues that never had a job.
+    let wire::NodeStatus { mut queues, other_queue_count, .. } = status(None).await?;
+    let mut after = (other_queue_count > 0).then(String::new);
+    while after.is_some() {
+        let page = status(after).await?.queues;
+        after = page.last().map(|queue| queue.name.clone());
         queues.extend(page);
     }
+    Ok(queues)
 }
 
 pub async fn inject(
@@ -88,6 +93,14 @@ pub fn refused(status: &Status) -> bool {
             | Code::Aborted
             | Code::Unauthenticated
     )
+}
+
+/// Selects the group of a request.
+pub fn for_group<T>(mut request: Request<T>, group: Option<GroupId>) -> Request<T> {
+    if let Some(group) = group {
+        request.metadata_mut().insert(GROUP_HEADER, group.0.into());
+    }
+    request
 }
 
 /// A request that the node gives up after this time.

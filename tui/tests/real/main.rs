@@ -18,6 +18,7 @@ mod members;
 mod metrics;
 mod names;
 mod operator;
+mod routing;
 mod security;
 mod users;
 mod workers;

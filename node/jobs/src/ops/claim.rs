@@ -16,6 +16,7 @@ use super::job_op::JobOp;
 use crate::{
     Invalid, Job, JobEvent, JobId, JobSpan, Jobs, LeaseToken, Name, NewJob, Progress,
     limits::{CLAIM_JOBS_MAX, NAMES_MAX},
+    queue_name::queue_name,
     validation::{at_least_one, at_most, between, lease, name},
 };
 
@@ -49,6 +50,8 @@ pub struct ClaimedJob {
     pub payload: Bytes,
     /// The steps that earlier attempts have finished.
     pub steps: BTreeMap<Name, Bytes>,
+    /// The labels that it needs.
+    pub needs: Vec<Name>,
 }
 
 impl JobOp for Claim {
@@ -64,7 +67,7 @@ impl JobOp for Claim {
         at_most("list of handlers", self.handlers.len(), NAMES_MAX, " names")?;
         at_most("list of queues", self.queues.len(), NAMES_MAX, " names")?;
         self.handlers.iter().try_for_each(|handler| name("handler name", handler))?;
-        self.queues.iter().try_for_each(|queue| name("queue name", queue))?;
+        self.queues.iter().try_for_each(|queue| queue_name("queue name", queue))?;
         between("number of jobs to claim", self.max_jobs, 1, CLAIM_JOBS_MAX, "")?;
         lease(self.lease_ms)
     }
@@ -160,6 +163,7 @@ fn claimed(job: &Job, token: LeaseToken) -> Option<ClaimedJob> {
         handler: job.handler.clone(),
         payload: job.payload.clone(),
         steps: job.options.progress().map(|progress| progress.steps.clone()).unwrap_or_default(),
+        needs: job.options.needs().cloned().collect(),
     })
 }
 

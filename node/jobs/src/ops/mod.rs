@@ -8,6 +8,7 @@ mod change_job;
 mod change_schedule;
 pub(crate) mod claim;
 mod delete;
+mod deliver;
 mod fail;
 mod happen;
 mod heartbeat;
@@ -27,9 +28,9 @@ mod submit_with;
 mod tick;
 
 pub use self::{
-    ack::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, fail::*, happen::*, heartbeat::*,
-    pause::*, purge::*, quiet::*, register::*, release::*, report::*, requeue::*, retry::*, set_limits::*,
-    set_schedule::*, submit::*, submit_with::*,
+    ack::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, fail::*, happen::*,
+    heartbeat::*, pause::*, purge::*, quiet::*, register::*, release::*, report::*, requeue::*, retry::*,
+    set_limits::*, set_schedule::*, submit::*, submit_with::*,
 };
 
 use std::fmt;
@@ -72,6 +73,8 @@ pub enum Op {
     Report(Report),
     Register(Register),
     Quiet(Quiet),
+    Deliver(Deliver),
+    Delivered(Delivered),
 }
 
 /// The reply to an operation. New replies are added at the end: the place of a reply is its number in the sessions.
@@ -125,6 +128,7 @@ pub enum Reply {
     Worker(Result<bool, WorkerRefusal>),
     /// As `Heartbeats`, for a worker that is quiet.
     QuietHeartbeats(Vec<Result<Renewed, LeaseRefusal>>),
+    Delivered,
 }
 
 impl Reply {
@@ -150,6 +154,7 @@ impl Reply {
             | Self::Ticked { .. }
             | Self::SessionOpened { .. }
             | Self::Reserved
+            | Self::Delivered
             | Self::Purged { .. }
             | Self::Deleted { .. }
             | Self::Happened { .. } => None,
@@ -187,6 +192,8 @@ macro_rules! for_request {
             Op::Report($request) => $do,
             Op::Register($request) => $do,
             Op::Quiet($request) => $do,
+            Op::Deliver($request) => $do,
+            Op::Delivered($request) => $do,
         }
     };
 }
@@ -219,6 +226,7 @@ impl Op {
             | SetLimits(_) | OpenSessionFor(_) => 1,
             SubmitWith(submit) => submit.options().map(crate::JobOption::format).max().unwrap_or(1),
             ChangeJob(_) | Snooze(_) | Report(_) | Register(_) | Quiet(_) => 2,
+            Deliver(_) | Delivered(_) => 3,
         }
     }
 
@@ -262,6 +270,14 @@ impl Op {
             Op::Snooze(request) => Reply::Released(request.apply(jobs, at, events)),
             Op::Report(request) => Reply::Reported(request.apply(jobs, at, events)),
             Op::Register(request) => Reply::Worker(request.apply(jobs, at, events)),
+            Op::Deliver(request) => {
+                request.apply(jobs, at, events);
+                Reply::Delivered
+            }
+            Op::Delivered(request) => {
+                request.apply(jobs, at, events);
+                Reply::Delivered
+            }
             Op::Quiet(request) => Reply::Worker(request.apply(jobs, at, events)),
         }
     }

@@ -4,7 +4,7 @@ use raftdeck_machine::At;
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{FinishedJobs, Invalid, JobEvent, JobState, Jobs, Name, validation::name};
+use crate::{FinishedJobs, Invalid, JobEvent, JobState, Jobs, Name, queue_name::queue_name};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Purge {
@@ -29,7 +29,7 @@ impl JobOp for Purge {
             let limit = "only completed, cancelled and discarded jobs can be purged".into();
             return Err(Invalid { what: "job state", value: state.to_string(), limit });
         }
-        self.queue.as_ref().map_or(Ok(()), |queue| name("queue name", queue))
+        self.queue.as_ref().map_or(Ok(()), |queue| queue_name("queue name", queue))
     }
 
     fn weight_bytes(&self) -> usize {

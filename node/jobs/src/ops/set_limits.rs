@@ -4,7 +4,7 @@ use raftdeck_machine::At;
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{Invalid, JobEvent, Jobs, Name, QueueLimits, validation::name};
+use crate::{Invalid, JobEvent, Jobs, Name, QueueLimits, queue_name::queue_name};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetLimits {
@@ -35,7 +35,7 @@ impl JobOp for SetLimits {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        name("queue name", &self.queue)?;
+        queue_name("queue name", &self.queue)?;
         self.limits.validate()
     }
 

@@ -13,6 +13,7 @@ use crate::{
         ATTEMPTS_MAX, BULK_BYTES_MAX, BULK_JOBS_MAX, DELAY_MS_MAX, KEY_BYTES_MAX, LIVE_JOBS_MAX, PAYLOAD_BYTES_MAX,
         PRIORITY_MAX, RETRY_MS_MAX, RUN_AT_MS_MAX, TIMEOUT_MS_MAX,
     },
+    queue_name::queue_name,
     validation::{at_least_one, at_most, between, name},
 };
 
@@ -257,7 +258,7 @@ impl Default for NewJob {
 impl NewJob {
     /// Checks the job against the limits.
     pub fn validate(&self) -> Result<(), Invalid> {
-        name("queue name", &self.queue)?;
+        queue_name("queue name", &self.queue)?;
         name("handler name", &self.handler)?;
         at_most("priority", self.priority, PRIORITY_MAX, "")?;
         at_most("payload", self.payload.len(), PAYLOAD_BYTES_MAX, " bytes")?;

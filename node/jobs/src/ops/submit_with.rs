@@ -94,6 +94,7 @@ impl Jobs {
                     }
                 }
             }
+            JobOption::After { job, .. } if self.is_remote(*job) => Ok(None),
             JobOption::After { job, .. } if !self.was_made(*job) => Err(SubmitRefusal::UnknownParent { job: *job }),
             JobOption::After { job, if_failed } if *if_failed != IfFailed::Run && !self.live.contains_key(job) => {
                 match self.recents.get(*job).map(|recent| recent.state) {
@@ -138,11 +139,14 @@ impl Jobs {
             return self.join(holder, new, options, unique.if_exists, at);
         }
         let mut open = JobOptions::new(options.to_vec());
-        open.remove(|option| matches!(option, JobOption::After { job, .. } if !self.live.contains_key(job)));
+        let has_finished = |job: &JobId| !self.live.contains_key(job) && !self.is_remote(*job);
+        open.remove(|option| matches!(option, JobOption::After { job, .. } if has_finished(job)));
         let submitted = self.add(new, open, at);
         for option in options {
-            if let JobOption::AfterBatch { batch, .. } = option {
-                self.signal_batch(scoped(&new.queue, batch));
+            match option {
+                JobOption::AfterBatch { batch, .. } => self.signal_batch(scoped(&new.queue, batch)),
+                JobOption::After { job, .. } if self.is_remote(*job) => self.outbox.watch(*job, submitted.id),
+                _ => {}
             }
         }
         if let Some(unique) = unique {

@@ -234,6 +234,7 @@ impl Model {
             Op::ChangeJob(ChangeJob { job, change }) => Reply::JobChanged(self.change_job(*job, *change)),
             Op::Report(report) => Reply::Reported(self.report(report)),
             Op::Register(register) => Reply::Worker(Ok(self.register(register))),
+            Op::Deliver(_) | Op::Delivered(_) => unreachable!("the model has one group"),
             Op::Quiet(quiet) => Reply::Worker(self.quiet(quiet)),
             Op::Ack(AckBatch { acks }) => Reply::Acked(
                 acks.iter().map(|ack| self.settle(ack.job, ack.token, Ending::Ack(ack.result.clone()))).collect(),
@@ -449,6 +450,7 @@ impl Model {
                 handler: row.new.handler.clone(),
                 payload: row.new.payload.clone(),
                 steps: row.progress().steps,
+                needs: crate::JobOptions::new(row.options.clone()).needs().cloned().collect(),
             });
             self.count_start(next);
             self.state_changed(next);

@@ -1,0 +1,108 @@
+//! Deliver: a group carries out commands of another one. Delivered: that one removes them from its outbox (`outbox.rs`).
+
+use raftdeck_machine::At;
+use serde::{Deserialize, Serialize};
+
+use super::job_op::JobOp;
+use crate::{Invalid, JobEvent, Jobs, Message, validation::at_most};
+
+/// Most commands of one delivery.
+pub const MESSAGES_MAX: usize = 256;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deliver(pub Vec<Message>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivered(pub Vec<Message>);
+
+impl JobOp for Deliver {
+    type Reply = ();
+
+    fn describe(&self) -> String {
+        format!("receive {} commands of another group", self.0.len())
+    }
+
+    fn validate(&self) -> Result<(), Invalid> {
+        at_most("number of commands", self.0.len(), MESSAGES_MAX, "")
+    }
+
+    fn weight_bytes(&self) -> usize {
+        size_of_val(&self.0[..])
+    }
+
+    fn apply(&self, jobs: &mut Jobs, _: At, _: &mut Vec<JobEvent>) {
+        self.0.iter().for_each(|message| jobs.receive(*message));
+    }
+}
+
+impl JobOp for Delivered {
+    type Reply = ();
+
+    fn describe(&self) -> String {
+        format!("confirm {} commands to another group", self.0.len())
+    }
+
+    fn validate(&self) -> Result<(), Invalid> {
+        at_most("number of commands", self.0.len(), MESSAGES_MAX, "")
+    }
+
+    fn weight_bytes(&self) -> usize {
+        size_of_val(&self.0[..])
+    }
+
+    fn apply(&self, jobs: &mut Jobs, _: At, _: &mut Vec<JobEvent>) {
+        self.0.iter().for_each(|message| jobs.outbox.delivered(message));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Cancel, Command, IfFailed, JobId, JobOption, JobState, Machine, NewJob, Op, SubmitWith};
+
+    fn apply(group: &mut Machine, op: Op) {
+        group.apply(group.applied() + 1, &Command::of(1, op, None));
+    }
+
+    fn submit(group: &mut Machine, after: Option<(JobId, IfFailed)>) -> JobId {
+        let id = group.service().next_id;
+        let options = Vec::from_iter(after.map(|(job, if_failed)| JobOption::After { job, if_failed }));
+        apply(group, Op::SubmitWith(SubmitWith { jobs: vec![(NewJob::default(), options)] }));
+        id
+    }
+
+    fn deliver(from: &Machine, to: &mut Machine) -> Vec<Message> {
+        let messages = Vec::from_iter(from.service().outbox(to.service().next_id.group()));
+        apply(to, Op::Deliver(Deliver(messages.clone())));
+        messages
+    }
+
+    #[test]
+    fn late_and_repeated_commands_reach_only_the_jobs_that_they_are_for() {
+        let [parents, children] = &mut [2, 20].map(|group| Machine::with_id_offset(group * JobId::PER_GROUP));
+        let state = |group: &Machine, id| group.service().job(id).unwrap().state;
+        let parent = submit(parents, None);
+        let first = submit(children, Some((parent, IfFailed::Only)));
+        let watch = deliver(children, parents);
+        assert!(parents.service().is_outbox_empty());
+        apply(parents, Op::Cancel(Cancel { job: parent }));
+        let second = submit(children, Some((parent, IfFailed::Cancel)));
+        let orphan = submit(children, Some((JobId(parent.0 + 1), IfFailed::Only)));
+        apply(children, Op::Delivered(Delivered(watch.clone())));
+        deliver(parents, children);
+        assert_eq!([first, second].map(|id| state(children, id)), [JobState::Available, JobState::Blocked]);
+
+        let watches = deliver(children, parents);
+        apply(parents, Op::Deliver(Deliver(watch)));
+        let answers = deliver(parents, children);
+        assert_eq!([second, orphan].map(|id| state(children, id)), [JobState::Cancelled; 2]);
+        let hash = children.state_hash();
+        deliver(parents, children);
+        assert_eq!(children.state_hash(), hash);
+
+        for (group, sent) in [(children, watches), (parents, answers)] {
+            apply(group, Op::Delivered(Delivered(sent)));
+            assert!(group.service().is_outbox_empty() && group.service().outbox.watched.is_empty());
+        }
+    }
+}

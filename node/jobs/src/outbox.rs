@@ -1,0 +1,135 @@
+//! Commands between Raft groups. They let a job wait for a job of another group.
+//!
+//! The log entry that causes a command also puts it into the outbox. Each leader sends what it finds there, until the receiver
+//! has committed it and the sender has recorded that (`ops/deliver.rs`). So a command may arrive twice, or late. It takes effect
+//! once, because it names the last job that it is for, and a job stops waiting for a parent only once.
+
+use raftdeck_machine::{Table, Tracked};
+use serde::{Deserialize, Serialize};
+
+use crate::{Condition, JobId, JobState, Jobs, Name};
+
+/// A command for another group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Message {
+    pub kind: MessageKind,
+    pub parent: JobId,
+    /// Stands for all jobs of its group, up to this one, that wait for the parent.
+    pub child: JobId,
+    /// How the parent has finished, if that is known. For a watch, the receiving leader looks into its state database.
+    pub state: Option<JobState>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MessageKind {
+    /// Asks the parent's group to answer when the parent has finished.
+    Watch,
+    /// That answer.
+    Finished,
+}
+
+impl Message {
+    /// The group that receives it.
+    pub fn to(&self) -> u64 {
+        match self.kind {
+            MessageKind::Watch => self.parent.group(),
+            MessageKind::Finished => self.child.group(),
+        }
+    }
+
+    fn key(&self) -> Name {
+        format!("{} {}", self.to(), self.parent).into()
+    }
+}
+
+/// The commands to send, by receiver and parent.
+#[derive(Clone, Debug)]
+pub(crate) struct OutboxTable;
+
+impl Table for OutboxTable {
+    const NAME: &'static str = "outbox";
+    type Key = Name;
+    type Value = Message;
+}
+
+/// For each live job that other groups watch, the last child in each of them.
+#[derive(Clone, Debug)]
+pub(crate) struct WatchedTable;
+
+impl Table for WatchedTable {
+    const NAME: &'static str = "watched_jobs";
+    type Key = u64;
+    type Value = Vec<JobId>;
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Outbox {
+    pub(crate) messages: Tracked<OutboxTable>,
+    pub(crate) watched: Tracked<WatchedTable>,
+}
+
+impl Outbox {
+    pub(crate) fn watch(&mut self, parent: JobId, child: JobId) {
+        self.send(Message { kind: MessageKind::Watch, parent, child, state: None });
+    }
+
+    /// Answers the groups that watch a job.
+    pub(crate) fn finished(&mut self, parent: JobId, state: JobState) {
+        let Some(children) = self.watched.get(&parent.0).cloned() else { return };
+        self.watched.remove(&parent.0);
+        for child in children {
+            self.send(Message { kind: MessageKind::Finished, parent, child, state: Some(state) });
+        }
+    }
+
+    fn send(&mut self, message: Message) {
+        if self.messages.get(&message.key()).is_none_or(|unsent| unsent.child < message.child) {
+            self.messages.insert(message.key(), message);
+        }
+    }
+
+    /// Removes a command, unless one for more jobs has replaced it.
+    pub(crate) fn delivered(&mut self, message: &Message) {
+        if self.messages.get(&message.key()) == Some(message) {
+            self.messages.remove(&message.key());
+        }
+    }
+}
+
+impl Jobs {
+    pub fn is_outbox_empty(&self) -> bool {
+        self.outbox.messages.is_empty()
+    }
+
+    /// The commands that wait to be sent to a group.
+    pub fn outbox(&self, group: u64) -> impl Iterator<Item = Message> {
+        let from = self.outbox.messages.after(format!("{group} ").as_str());
+        from.map(|(_, message)| *message).take_while(move |message| message.to() == group)
+    }
+
+    /// Whether a job belongs to another group. Group 1 has jobs only if it is the only group.
+    pub(crate) fn is_remote(&self, job: JobId) -> bool {
+        self.next_id.group() != 1 && job.group() != self.next_id.group()
+    }
+
+    pub(crate) fn receive(&mut self, message: Message) {
+        let Message { kind, parent, child, state } = message;
+        match kind {
+            MessageKind::Watch if self.live.contains_key(&parent) => {
+                let mut children = self.outbox.watched.get(&parent.0).cloned().unwrap_or_default();
+                match children.iter_mut().find(|known| known.group() == child.group()) {
+                    Some(known) => *known = child.max(*known),
+                    None => children.push(child),
+                }
+                self.outbox.watched.insert(parent.0, children);
+            }
+            MessageKind::Watch => {
+                let state = self.recents.get(parent).map(|recent| recent.state).or(state);
+                self.outbox.send(Message { kind: MessageKind::Finished, state, ..message });
+            }
+            MessageKind::Finished => {
+                self.blocked.signal(&Condition::Finished(parent), state, JobId(child.0.saturating_add(1)));
+            }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Claims. One that waited in several groups could get jobs from all of them. So the client waits in each group without
+//! claiming, and then claims in one at a time.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use tonic::Response;
+
+use super::{
+    CLAIM_WAIT_MAX, Client, ClientError,
+    attempts::{ATTEMPT_MAX, Deadline, Repeat},
+    jobs,
+    routes::Route,
+};
+use crate::{
+    groups::GroupSet,
+    wire::{AwaitJobsRequest, ClaimReply, ClaimRequest},
+};
+
+impl Client {
+    /// Leases jobs of one group to a worker. Waits up to `wait_ms` of the request until there is one.
+    ///
+    /// If no reply comes, there is time for a second attempt. It gets the jobs that the first one leased: no other worker
+    /// gets them until their leases end.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn claim(&self, request: ClaimRequest) -> Result<ClaimReply, ClientError> {
+        let attempt_max = wait(&request) + ATTEMPT_MAX;
+        if self.has_one_group() {
+            return self.call_with(request, 2 * attempt_max, attempt_max).await;
+        }
+        Box::pin(self.claim_by(&request, Deadline::after(2 * attempt_max))).await
+    }
+
+    pub(super) async fn claim_by(&self, claim: &ClaimRequest, deadline: Deadline) -> Result<ClaimReply, ClientError> {
+        let groups = GroupSet::of_queues(&claim.queues, self.group_count(deadline.within).await?);
+        if let Some(group) = groups.only() {
+            return self.of(group).call_with(claim.clone(), deadline.left(), wait(claim) + ATTEMPT_MAX).await;
+        }
+        let end = Deadline::after(wait(claim));
+        let watch = |group, after_index| async move {
+            let claim = ClaimRequest { wait_ms: end.left().as_millis() as u64, ..claim.clone() };
+            let within = deadline.left().min(end.left() + ATTEMPT_MAX);
+            (group, self.of(group).await_jobs(claim, after_index, within).await)
+        };
+        let mut waiting: FuturesUnordered<_> = self.in_turn(groups).map(|group| watch(group, 0)).collect();
+        let mut nothing = Ok(ClaimReply::default());
+        while let Some((group, available)) = waiting.next().await {
+            match available {
+                Ok(true) => {
+                    let now = ClaimRequest { wait_ms: 0, ..claim.clone() };
+                    let within = deadline.left().min(2 * ATTEMPT_MAX);
+                    let reply = self.of(group).call_with(now, within, ATTEMPT_MAX).await?;
+                    if !reply.jobs.is_empty() {
+                        return Ok(reply);
+                    }
+                    waiting.push(watch(group, reply.index));
+                }
+                Ok(false) => {}
+                Err(error) => nothing = Err(error),
+            }
+        }
+        nothing
+    }
+
+    /// Waits until a claim would get a job in a state after `after_index`. Returns false if its wait ends first.
+    pub(crate) async fn await_jobs(
+        &self,
+        claim: ClaimRequest,
+        after_index: u64,
+        within: Duration,
+    ) -> Result<bool, ClientError> {
+        let end = Deadline::after(wait(&claim));
+        let attempt = |route: Route, limit| {
+            let claim = Some(ClaimRequest { wait_ms: end.left().as_millis() as u64, ..claim.clone() });
+            let request = self.request(AwaitJobsRequest { claim, after_index }, limit);
+            async move { jobs(route.channel).await_jobs(request).await.map(Response::into_inner) }
+        };
+        let reply = self.requester.attempt(Deadline::after(within), within, Repeat::Allowed, attempt).await;
+        reply.map(|reply| reply.available).map_err(|failed| ClientError::from(failed).before_sending())
+    }
+}
+
+fn wait(claim: &ClaimRequest) -> Duration {
+    Duration::from_millis(claim.wait_ms).min(CLAIM_WAIT_MAX)
+}

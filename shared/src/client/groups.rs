@@ -1,0 +1,157 @@
+//! Sends a request to the Raft groups that it concerns, through a client for each group.
+//!
+//! A new client names no group. A cluster with one group serves it. A node of a cluster with several refuses what it cannot
+//! dispatch, such as a new session, and names the number of groups: that is all a client needs to route by itself.
+
+use std::{
+    sync::{
+        Mutex, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::{Duration, UNIX_EPOCH},
+};
+
+use futures_util::future::{BoxFuture, join_all};
+use tonic::Code;
+
+use super::{
+    Client, ClientError,
+    attempts::{ATTEMPT_MAX, Deadline, Repeat},
+    pages::Cursor,
+    parts,
+    routes::Route,
+};
+use crate::{
+    groups::{GROUPS_MAX, GroupSet, Scope},
+    ids::GroupId,
+    wire::{DeliverRequest, answer::Outcome, call::Request, groups_client::GroupsClient},
+};
+
+#[derive(Debug)]
+pub(super) struct Router {
+    clients: OnceLock<Vec<Client>>,
+    turn: AtomicUsize,
+    /// Where the last page of jobs ended.
+    pub(super) cursor: Mutex<Option<Cursor>>,
+}
+
+impl Default for Router {
+    fn default() -> Router {
+        // Clients that submit one job each must not all choose the same partition.
+        let turn = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros() as usize;
+        Router { clients: OnceLock::new(), turn: turn.into(), cursor: Mutex::default() }
+    }
+}
+
+impl Client {
+    /// Returns the number of groups among which this client routes. It may open a session to learn that.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn group_count(&self, within: Duration) -> Result<usize, ClientError> {
+        if self.has_one_group() {
+            return Ok(1);
+        }
+        let one = async {
+            self.sessions.keep(self.open_session(Deadline::after(within)).await?);
+            Ok(1)
+        };
+        self.one_or_several(one, |count| async move { Ok(count) }).await
+    }
+
+    /// Delivers commands of another group to the group of this client. Only nodes may do that.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn deliver(&self, request: DeliverRequest, within: Duration) -> Result<(), ClientError> {
+        let attempt = |route: Route, limit| {
+            let request = self.request(request.clone(), limit);
+            async move { GroupsClient::new(route.channel).deliver(request).await.map(drop) }
+        };
+        Ok(self.requester.attempt(Deadline::after(within), ATTEMPT_MAX, Repeat::Allowed, attempt).await?)
+    }
+
+    /// Whether it is known that there is nothing to route.
+    pub(crate) fn has_one_group(&self) -> bool {
+        self.router.is_none() || self.requester.routes.group_count() == Some(1)
+    }
+
+    /// Returns the client that has the sessions of a group.
+    pub(crate) fn of(&self, group: GroupId) -> &Client {
+        let Some(router) = self.router.as_ref().filter(|_| !self.has_one_group()) else { return self };
+        let all = || GroupId::all(GROUPS_MAX).map(|group| self.in_group(group)).collect();
+        &router.clients.get_or_init(all)[group.position()]
+    }
+
+    /// Returns the groups, and begins with another one each time.
+    pub(super) fn in_turn(&self, groups: GroupSet) -> impl Iterator<Item = GroupId> + use<> {
+        let router = self.router.as_ref().filter(|_| groups.only().is_none());
+        groups.in_turn(router.map_or(0, |router| router.turn.fetch_add(1, Ordering::Relaxed)))
+    }
+
+    /// Runs `one`, or `several` with the number of groups if the cluster has several or turns out to.
+    pub(super) async fn one_or_several<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        one: impl Future<Output = Result<T, ClientError>>,
+        several: impl FnOnce(usize) -> F,
+    ) -> Result<T, ClientError> {
+        let known = || self.requester.routes.group_count().filter(|_| !self.has_one_group());
+        let count = match known() {
+            Some(count) => count,
+            None => match (one.await, known()) {
+                (Err(ClientError::Refused { code: Code::InvalidArgument, .. }), Some(count)) => count,
+                (outcome, _) => return outcome,
+            },
+        };
+        several(count).await
+    }
+
+    /// Carries out an operation in its groups. Boxed, so that calls to a cluster with one group stay small.
+    pub(super) fn route(&self, request: Request, deadline: Deadline) -> BoxFuture<'_, Result<Outcome, ClientError>> {
+        Box::pin(async move {
+            let one = async { self.call_with(request.clone(), deadline.within, ATTEMPT_MAX).await };
+            self.one_or_several(one, |count| self.call_groups(&request, count, deadline)).await
+        })
+    }
+
+    async fn call_groups(&self, request: &Request, count: usize, deadline: Deadline) -> Result<Outcome, ClientError> {
+        let scope = Scope::of(request, count);
+        let scope = scope.map_err(|message| ClientError::Refused { code: Code::InvalidArgument, message })?;
+        let groups = match (request, scope) {
+            (Request::Claim(claim), _) => return self.claim_by(claim, deadline).await.map(Outcome::Claim),
+            (Request::ChangeSchedule(change), Scope::Each(all)) => {
+                self.find_schedule(&change.name, all, deadline).await?.0.into()
+            }
+            (Request::SetSchedule(set), Scope::Any(own)) => {
+                let others = GroupSet::all(count).iter().filter(|group| !own.contains(*group)).collect();
+                let name = set.schedule.as_ref().map_or("", |schedule| &schedule.name);
+                self.refuse_second_schedule(name, others, deadline).await?;
+                own
+            }
+            (_, Scope::Any(groups)) => self.in_turn(groups).take(1).collect(),
+            (_, Scope::Each(groups) | Scope::Split(groups)) => groups,
+        };
+        let call = |group| self.of(group).call_with(parts::part(request, group, count), deadline.left(), ATTEMPT_MAX);
+        match groups.only() {
+            Some(group) => call(group).await,
+            None => parts::merge(request, count, groups.iter().zip(join_all(groups.iter().map(call)).await).collect()),
+        }
+    }
+
+    /// A schedule lives with its queue, so its own group does not know whether another one has the name.
+    async fn refuse_second_schedule(
+        &self,
+        name: &str,
+        others: GroupSet,
+        deadline: Deadline,
+    ) -> Result<(), ClientError> {
+        match self.find_schedule(name, others, deadline).await {
+            Ok(_) => Err(ClientError::Refused {
+                code: Code::AlreadyExists,
+                message: format!("schedule {name} exists for a queue of another group; remove it first"),
+            }),
+            Err(ClientError::Refused { code: Code::NotFound, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Splits an operation by group, and merges the replies of the groups.
+
+use super::ClientError;
+use crate::{
+    groups::GroupSet,
+    ids::GroupId,
+    wire::{self, answer::Outcome, call::Request},
+};
+
+/// Returns the request without the jobs of other groups.
+pub(super) fn part(request: &Request, group: GroupId, count: usize) -> Request {
+    let mut part = request.clone();
+    retain_jobs(&mut part, |job| GroupSet::of_job(job, count).contains(group));
+    part
+}
+
+fn retain_jobs(request: &mut Request, mut keeps: impl FnMut(u64) -> bool) {
+    match request {
+        Request::Heartbeat(wire::HeartbeatLeasesRequest { leases, .. })
+        | Request::Release(wire::ReleaseRequest { leases, .. }) => leases.retain(|lease| keeps(lease.job)),
+        Request::Ack(all) => all.acks.retain(|ack| keeps(ack.lease.unwrap_or_default().job)),
+        Request::Fail(all) => all.failures.retain(|failure| keeps(failure.lease.unwrap_or_default().job)),
+        Request::Delete(delete) => delete.ids.retain(|id| keeps(*id)),
+        _ => {}
+    }
+}
+
+/// Merges the outcomes of the parts of a request, which are in the order of their groups.
+pub(super) fn merge(
+    request: &Request,
+    count: usize,
+    outcomes: Vec<(GroupId, Result<Outcome, ClientError>)>,
+) -> Result<Outcome, ClientError> {
+    let done: GroupSet = outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).map(|(group, _)| *group).collect();
+    let errors = outcomes.iter().filter_map(|(group, outcome)| Some((group.0, outcome.as_ref().err()?)));
+    if let Some((group, error)) = errors.max_by_key(|(_, error)| matches!(error, ClientError::Unknown(_))) {
+        return Err(match done.iter().next() {
+            Some(_) => ClientError::Unknown(format!("done in {done}; in group {group}: {error}")),
+            None => error.clone(),
+        });
+    }
+    let mut sum = outcomes.into_iter().flat_map(|(_, outcome)| outcome).reduce(add).expect("no scope is empty");
+    // The replies list the jobs by group. These are their places in the request.
+    let mut places = Vec::new();
+    retain_jobs(&mut request.clone(), |job| {
+        places.push((GroupSet::of_job(job, count).only(), places.len()));
+        true
+    });
+    places.sort_unstable();
+    let places = places.into_iter().map(|(_, place)| place);
+    match &mut sum {
+        Outcome::Heartbeat(reply) => arrange(&mut reply.renewals, places),
+        Outcome::Ack(reply) | Outcome::Fail(reply) | Outcome::Release(reply) => arrange(&mut reply.settled, places),
+        _ => {}
+    }
+    Ok(sum)
+}
+
+fn arrange<T>(items: &mut Vec<T>, places: impl Iterator<Item = usize>) {
+    let mut placed = Vec::from_iter(places.zip(items.drain(..)));
+    placed.sort_by_key(|(place, _)| *place);
+    items.extend(placed.into_iter().map(|(_, item)| item));
+}
+
+fn add(mut sum: Outcome, next: Outcome) -> Outcome {
+    use Outcome::*;
+    match (&mut sum, next) {
+        (Heartbeat(sum), Heartbeat(next)) => {
+            sum.renewals.extend(next.renewals);
+            (sum.quiet, sum.index) = (sum.quiet || next.quiet, 0);
+        }
+        (Ack(sum), Ack(next)) | (Fail(sum), Fail(next)) | (Release(sum), Release(next)) => {
+            sum.settled.extend(next.settled);
+            sum.index = 0;
+        }
+        (Delete(sum), Delete(next)) => {
+            sum.unfinished.extend(next.unfinished);
+            sum.index = 0;
+        }
+        (PauseQueue(sum), PauseQueue(next)) => (sum.changed, sum.index) = (sum.changed || next.changed, 0),
+        (SetLimits(sum), SetLimits(next)) => (sum.changed, sum.index) = (sum.changed || next.changed, 0),
+        (Purge(sum), Purge(next)) => (sum.before_ms, sum.index) = (sum.before_ms.min(next.before_ms), 0),
+        (Event(sum), Event(next)) => (sum.waiting, sum.index) = (sum.waiting + next.waiting, 0),
+        (Register(sum), Register(next)) | (Quiet(sum), Quiet(next)) => {
+            (sum.quiet, sum.index) = (sum.quiet || next.quiet, 0)
+        }
+        _ => {} // The other operations go to one group.
+    }
+    sum
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_operation_is_not_done_only_if_no_group_may_have_done_it() {
+        let merged = |outcomes: [&Result<Outcome, ClientError>; 2]| {
+            let outcomes = GroupSet::all(3).iter().zip(outcomes.map(Clone::clone)).collect();
+            merge(&Request::Event(wire::EventRequest::default()), 3, outcomes)
+        };
+        let done = Ok(Outcome::Event(wire::EventReply::default()));
+        let (not_done, unknown) = (Err(ClientError::NotDone("a".into())), Err(ClientError::Unknown("b".into())));
+        assert!(matches!(merged([&not_done, &not_done]), Err(ClientError::NotDone(_))));
+        for outcomes in [[&done, &not_done], [&unknown, &not_done], [&not_done, &unknown]] {
+            assert!(matches!(merged(outcomes), Err(ClientError::Unknown(_))));
+        }
+    }
+}
