@@ -2,7 +2,7 @@
 
 use clap::{Args as ClapArgs, ValueEnum};
 use raftdeck_jobs::limits::{BULK_JOBS_MAX, PAYLOAD_BYTES_MAX};
-use raftdeck_shared::cluster::NODES_MAX;
+use raftdeck_shared::{cluster::NODES_MAX, groups::GROUPS_MAX};
 use serde::Serialize;
 
 /// The options of `raftdeck bench`. [`plan`](crate::plan) checks which of them go together.
@@ -41,6 +41,12 @@ pub struct Args {
     /// Nodes of the temporary cluster [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     pub nodes: Option<u8>,
+    /// Raft groups of the temporary cluster [default: 1]
+    #[arg(long, value_name = "G", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
+    pub groups: Option<u8>,
+    /// Spread the clients over this many queues [default: one for each group that holds queues]
+    #[arg(long, value_name = "Q", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub queues: Option<u16>,
     /// On a running cluster: submit jobs for this external handler of its file [default: bench, which needs none]
     #[arg(long, value_name = "NAME")]
     pub handler: Option<String>,
@@ -54,7 +60,7 @@ pub struct Args {
         value_delimiter = ',',
         conflicts_with_all = [
             "workload", "clients", "payload", "rate", "batch", "depth", "kills", "nodes", "handler", "limits", "cluster",
-            "connect",
+            "connect", "groups", "queues",
         ]
     )]
     pub grow: Vec<Growth>,

@@ -25,6 +25,9 @@ pub const WAITING_HANDLER: &str = "bench-waiting";
 pub struct Case {
     /// Nodes of the temporary cluster.
     pub nodes: u8,
+    /// Its Raft groups.
+    pub groups: u8,
+    pub(crate) queues: Option<u16>,
     /// The row of a `--grow` table.
     pub(crate) row: Option<(Growth, u64)>,
     pub(crate) workload: Workload,

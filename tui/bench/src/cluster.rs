@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use raftdeck_shared::{
     client::{Client, Credentials},
+    groups::{GroupSet, group_of_queue},
     wire::NewJob,
 };
 
@@ -69,6 +70,15 @@ pub(crate) fn job(case: &Case) -> NewJob {
         retry_delay_ms: Some(0),
         ..NewJob::default()
     }
+}
+
+/// Returns a job for each queue of a case. The queues are spread evenly over the groups, and each has a client.
+pub(crate) async fn jobs(case: &Case, client: &Client) -> Result<Vec<NewJob>, Error> {
+    let count = client.group_count(CALL_WITHIN).await?;
+    let groups = GroupSet::all(count).iter();
+    let queues = case.queues.map_or(groups.clone().count(), usize::from).min(case.clients.into());
+    let job_in = |group| std::iter::repeat_with(|| job(case)).find(|job| group_of_queue(&job.queue, count) == group);
+    Ok(groups.cycle().take(queues).filter_map(job_in).collect())
 }
 
 /// Returns bytes that compress badly and are the same in every run.

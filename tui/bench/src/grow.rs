@@ -70,6 +70,8 @@ pub(crate) fn tables(args: &Args) -> Result<Vec<Table>, String> {
 fn case(args: &Args, growth: Growth, point: u64) -> Case {
     let submits = Case {
         keys: None,
+        groups: 1,
+        queues: None,
         nodes: NODES_DEFAULT,
         row: Some((growth, point)),
         workload: Workload::W1,

@@ -51,7 +51,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 struct Lives {
     epoch: Instant,
-    job: NewJob,
+    /// One for each queue.
+    jobs: Vec<NewJob>,
     keys: Option<std::num::NonZeroUsize>,
     /// Permits for unfinished jobs.
     room: Semaphore,
@@ -129,15 +130,17 @@ impl Ledger {
 
 /// Measures one repetition.
 pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, depth: u32) -> Result<Outcome, Error> {
-    let job = cluster::job(case);
     // Producers and workers share connections.
     let producers = cluster::clients(cluster, case.clients)?;
     let (workers, client) = (producers.clone(), Arc::clone(&producers[0]));
-    accepted(&producers[0], &job).await?;
-    complete_rest(&producers[..1], &job).await?;
+    let jobs = cluster::jobs(case, &client).await?;
+    for job in &jobs {
+        accepted(&client, job).await?;
+        complete_rest(&producers[..1], job).await?;
+    }
     let lives = Arc::new(Lives {
         epoch: Instant::now(),
-        job,
+        jobs,
         keys: case.keys,
         room: Semaphore::new(usize::try_from(depth).unwrap_or(Semaphore::MAX_PERMITS)),
         ledger: Mutex::default(),
@@ -150,8 +153,8 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, depth: u32) -> R
     for client in producers {
         submitting.spawn(produce(client, Arc::clone(&lives), Arc::clone(&turns)));
     }
-    for client in workers {
-        working.spawn(work(client, Arc::clone(&lives)));
+    for (client, job) in workers.into_iter().zip(lives.jobs.iter().cycle()) {
+        working.spawn(work(client, job.clone(), Arc::clone(&lives)));
     }
     let outcome = watch(case, cluster, tally).await;
     turns.stop();
@@ -176,12 +179,13 @@ impl Lives {
     }
 
     fn stamped(&self, begun: Instant, number: usize) -> NewJob {
-        let mut payload = BytesMut::with_capacity(self.job.payload.len());
+        let job = &self.jobs[number % self.jobs.len()];
+        let mut payload = BytesMut::with_capacity(job.payload.len());
         payload.put_u64(u64::try_from((begun - self.epoch).as_micros()).unwrap_or(u64::MAX));
         payload.put_u64(number as u64);
-        payload.put_slice(&self.job.payload[STAMP_BYTES..]);
+        payload.put_slice(&job.payload[STAMP_BYTES..]);
         let key = self.keys.map(|keys| (number % keys).to_string()).unwrap_or_default();
-        NewJob { payload: payload.freeze(), key, ..self.job.clone() }
+        NewJob { payload: payload.freeze(), key, ..job.clone() }
     }
 
     fn completed(&self, mut payload: Bytes) {
@@ -228,8 +232,8 @@ async fn produce(client: Arc<Client>, lives: Arc<Lives>, turns: Arc<Turns>) {
 }
 
 /// Claims up to [`PREFETCH`] jobs at a time and completes each at once.
-async fn work(client: Arc<Client>, lives: Arc<Lives>) {
-    let mut jobs = Jobs::claim(&client, claim(&lives.job, PREFETCH, CLAIM_WAIT_MS));
+async fn work(client: Arc<Client>, job: NewJob, lives: Arc<Lives>) {
+    let mut jobs = Jobs::claim(&client, claim(&job, PREFETCH, CLAIM_WAIT_MS));
     let mut completing = FuturesUnordered::new();
     while !lives.drained.load(Ordering::Relaxed) {
         tokio::select! {

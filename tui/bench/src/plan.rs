@@ -48,6 +48,8 @@ pub fn plan(args: &Args, running: bool) -> Result<Plan, String> {
         let repeat = if workload == Workload::W4 { args.kills } else { args.repeat };
         cases.extend(clients.iter().map(|&clients| Case {
             nodes: args.nodes.unwrap_or(NODES_DEFAULT),
+            groups: args.groups.unwrap_or(1),
+            queues: args.queues,
             row: None,
             workload,
             load,
@@ -100,6 +102,12 @@ fn check(args: &Args, running: bool) -> Result<(), String> {
     }
     if running && has(Workload::W4) {
         return Err("w4 kills the leader: it needs a temporary cluster, without --cluster and --connect".to_owned());
+    }
+    if running && args.groups.is_some() {
+        return Err("--groups needs a temporary cluster, without --cluster and --connect".to_owned());
+    }
+    if has(Workload::W4) && (args.groups > Some(1) || args.queues > Some(1)) {
+        return Err("w4 measures the leader of one group: it does not support --groups and --queues".to_owned());
     }
     if running && args.nodes.is_some() {
         return Err("--nodes needs a temporary cluster, without --cluster and --connect".to_owned());

@@ -287,6 +287,8 @@ mod tests {
     fn case(workload: Workload, load: Load, repeat: u16) -> Case {
         Case {
             keys: None,
+            groups: 1,
+            queues: None,
             nodes: 3,
             row: None,
             workload,

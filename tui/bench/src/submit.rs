@@ -23,13 +23,15 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// Measures one repetition.
 pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, batch: u16) -> Result<Outcome, Error> {
-    let job = cluster::job(case);
     let clients = cluster::clients(cluster, case.clients)?;
-    accepted(&clients[0], &job).await?;
+    let jobs = cluster::jobs(case, &clients[0]).await?;
+    for job in &jobs {
+        accepted(&clients[0], job).await?;
+    }
     let tally = Arc::new(Tally::new(window(case)));
     let turns = Turns::start(case.rate);
     let mut load = JoinSet::new();
-    for client in clients.iter().cloned() {
+    for (client, job) in clients.iter().cloned().zip(jobs.iter().cycle()) {
         load.spawn(submit(client, job.clone(), batch, CALL_WITHIN, Arc::clone(&turns), Arc::clone(&tally)));
     }
     let outcome = watch(case, cluster, &tally).await;
@@ -37,7 +39,9 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, batch: u16) -> R
     ended(load, &tally).await;
     let unsent = tally.unsent(turns.left_at(tally.window().end));
     if cluster.data_dir().is_none() {
-        complete_rest(&clients, &job).await?;
+        for job in &jobs {
+            complete_rest(&clients, job).await?;
+        }
     }
     Ok(Outcome { counts: tally.counts(), unsent: case.rate.map(|_| unsent), ..outcome })
 }

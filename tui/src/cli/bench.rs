@@ -86,6 +86,7 @@ impl Site {
     /// Starts a cluster in a new folder below `parent`.
     async fn start(case: &Case, parent: Option<&Path>) -> Result<Site, Failure> {
         let mut file = new_file(ports::free(usize::from(case.nodes))?);
+        file.groups.count = case.groups.into();
         // The bench completes the jobs itself.
         file.executor.concurrency = 0;
         file.handlers.insert(WAITING_HANDLER.to_owned(), Handler { external: true, ..Handler::default() });
