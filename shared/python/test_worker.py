@@ -300,5 +300,21 @@ class ClientTest(unittest.TestCase):
             self.assertEqual(client.submit("echo").id, replies[0].job.id)
 
 
+class GroupsTest(unittest.TestCase):
+    def test_a_worker_runs_the_jobs_of_all_groups(self) -> None:
+        nodes = self.enterContext(cluster("--nodes", "3", "--groups", "4"))
+        client = self.enterContext(Client(nodes.addresses()))
+        worker = Worker(client, concurrency=2, labels={"gpu": 1})
+        worker.handler("own")(lambda job: job.payload)
+        self.addCleanup(self.enterContext(ThreadPoolExecutor()).submit(worker.run).result, WITHIN)
+        self.addCleanup(worker.stop)
+        until(lambda: all(client.in_group(group).call(wire.WorkersRequest()).workers for group in (2, 3, 4)))
+        places = [(queue, key) for queue in ("", "a", "{b}.c", "hot@2", "hot@9") for key in ("", "x", "y", "z{1}")]
+        ids = [client.submit("own", "done", queue=queue, key=key, needs=["gpu"]).id for queue, key in places]
+        self.assertEqual({client.wait(job_id, WITHIN).result for job_id in ids}, {b"done"})
+        with self.assertRaisesRegex(Refused, "concerns groups"):
+            client.call(wire.EventRequest(name="go"))
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -18,6 +18,7 @@ import grpc
 from google.protobuf.message import Message
 from grpc import StatusCode as Code
 
+from . import groups
 from . import jobs_pb2 as wire
 
 # All times are in seconds.
@@ -89,12 +90,14 @@ class Client:
             raise ValueError("expected ca: a certificate or a token needs TLS")
         pems = [Path(file).read_bytes() if file else None for file in (ca, key, cert)]
         self._tls = grpc.ssl_channel_credentials(*pems) if ca else None
-        self._headers = (("authorization", f"Bearer {token.strip()}"),) if token else ()
+        self._headers = [("authorization", f"Bearer {token.strip()}")] if token else []
         self._lock = threading.Lock()
         self._members: list[str] = []
         self._leader = self._seeds[0]
         self._channels: dict[str, grpc.Channel] = {}
         self._idle_sessions: list[wire.SessionCall] = []
+        self._count = 0  # of the groups among which this client routes; 0 until a node has shown it
+        self._in_group: dict[int, Client] = {}
 
     def __enter__(self) -> Self:
         return self
@@ -132,9 +135,35 @@ class Client:
             pause = min(1.5 * pause, 1.0)
         raise TimeoutError(f"job {job_id} has not finished within {timeout:g} s") from cause
 
+    def group_count(self, timeout: float = TIMEOUT) -> int:
+        """Returns the number of Raft groups among which this client routes."""
+        if not self._count:
+            try:
+                session = self._attempts(wire.OpenSessionRequest(), None, time.monotonic() + timeout).session
+                self._idle_sessions.append(wire.SessionCall(id=session))
+                self._count = 1  # With more, a session needs a group.
+            except Refused:
+                if not self._count:
+                    raise
+        return self._count
+
+    def in_group(self, group: int) -> "Client":
+        """Returns a client that sends all its calls to one Raft group, over the connections of this one."""
+        with self._lock:
+            if group not in self._in_group:
+                client = self._in_group[group] = copy.copy(self)
+                client._headers = list({**dict(self._headers), "raftdeck-group": str(group)}.items())
+                client._idle_sessions, client._count = [], 1
+            return self._in_group[group]
+
     def call(self, request: Message, timeout: float = TIMEOUT) -> Any:
         """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
         deadline = time.monotonic() + timeout
+        if (self.group_count(timeout) if hasattr(request, "session") else self._count) > 1:
+            if len(own := groups.of_request(request, self._count)) > 1:
+                hint = "send it to each with client.in_group(N).call"
+                raise Refused(Code.INVALID_ARGUMENT, f"the request concerns groups {sorted(own)}; {hint}")
+            return self.in_group(own.pop()).call(request, _left(deadline))
         if not hasattr(request, "session"):
             return self._attempts(request, None, deadline)
         with self._lock:
@@ -159,6 +188,7 @@ class Client:
                 return self._send(address, request, deadline)
             except grpc.RpcError as error:
                 code, text, headers = _status(error)
+            self._count = self._count or int(headers.get("raftdeck-groups", 0))
             failure = NotDone(f"no leader replied in time; last attempt at {address}: {text}")
             if session is not None and headers.get("raftdeck-session") == "expired" and not maybe_done:
                 session.id = 0
@@ -186,8 +216,8 @@ class Client:
         reply = getattr(wire, method.output_type.name)
         path = f"/{method.containing_service.full_name}/{method.name}"
         rpc = self._channel(address).unary_unary(path, type(request).SerializeToString, reply.FromString)
-        limit = ATTEMPT_MAX + getattr(request, "wait_ms", 0) / 1000
-        return rpc(request, timeout=min(limit, _left(deadline)), metadata=self._headers)
+        limit = ATTEMPT_MAX + getattr(getattr(request, "claim", request), "wait_ms", 0) / 1000
+        return rpc(request, timeout=min(limit, _left(deadline)), metadata=tuple(self._headers))
 
     def _channel(self, address: str) -> grpc.Channel:
         with self._lock:

@@ -3,7 +3,8 @@
 Laws:
 - a job is completed only if its handler has returned;
 - a job takes a slot until its handler has ended, also if its lease is lost;
-- claims, heartbeats and reports have a thread each, so that a slow one of them does not delay the others.
+- claims, heartbeats and reports have a thread each, so that a slow one of them does not delay the others. Each
+  Raft group has its own threads for claims and heartbeats.
 """
 
 import logging
@@ -17,17 +18,20 @@ import time
 import traceback
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from typing import TypeVar
 
 from google.protobuf.message import Message
 from grpc import StatusCode as Code
 
+from . import groups
 from . import jobs_pb2 as wire
 from .client import Client, Error, Refused, to_bytes
 
 # All times are in seconds.
 REGISTER_EVERY = 30.0
+AWAIT_MAX = 10.0  # for a job in one of several groups
 REPORT_EVERY = 1.0
 CLAIM_WAIT = 1.0  # A worker that stops waits for its last claim.
 STOP_TIMEOUT = 4.0  # of a call that may delay the stop of the worker
@@ -188,7 +192,12 @@ class Worker:
         self._grace = grace
         self._handlers: dict[str, Handler] = {}
         self._running: set[Job] = set()
-        self._changed = threading.Condition()  # guards `_running`
+        self._changed = threading.Condition()  # guards `_running` and `_reserved`
+        self._reserved = 0  # slots of pending claims
+        self._turn = threading.Lock()  # lets the groups take slots in turn
+        self._capacities = {label.name: threading.Semaphore(label.capacity) for label in self._labels if label.capacity}
+        self._count = 0  # of Raft groups
+        self._empty_at: dict[int, int] = {}  # the index of a group's last claim, if it got nothing
         # Requests to stop, each with its error if it has one. Unlike an event, this is safe in a signal handler.
         self._stops: queue.SimpleQueue[Exception | None] = queue.SimpleQueue()
         self._stopping = threading.Event()
@@ -211,17 +220,26 @@ class Worker:
         if self._stopping.is_set():
             raise RuntimeError("this worker has stopped; expected a new one")
         with _on_signals(self.stop):
-            while not self._register():
+            while not self._count:
                 if not self._stops.empty():
                     return
-            claims = self._repeat(self._claim, 0, until=self._stopping)
-            self._repeat(self._renew, self._lease / 4, until=self._stopped)
+                with _logged("register", raise_refusal=True):
+                    self._count = self._client.group_count(STOP_TIMEOUT)
+            own = groups.of_queues(self._queues, self._count)
+            for group in own:
+                self._repeat(partial(self._claim, group, len(own) > 1), 0, until=self._stopping)
+                self._repeat(partial(self._renew, group), self._lease / 4, until=self._stopped)
+            registrations = [
+                self._repeat(partial(self._stay_registered, group), 0, until=self._stopping)
+                for group in groups.of_queues([], self._count)
+            ]
             self._repeat(self._expire, self._lease / 20, until=self._stopped)
             self._repeat(self._flush, REPORT_EVERY, until=self._stopped)
             try:
-                self._stay_registered()
+                if error := self._stops.get():
+                    raise error
             finally:
-                self._drain(claims)
+                self._drain(registrations)
 
     def stop(self) -> None:
         """Asks `run` to finish or release its jobs and to return. Does not wait for that."""
@@ -237,64 +255,97 @@ class Worker:
             except Exception as error:
                 self._stops.put(error)
 
-        thread = threading.Thread(target=repeat, name=f"raftdeck{action.__name__}", daemon=True)
+        thread = threading.Thread(target=repeat, name="raftdeck", daemon=True)
         thread.start()
         return thread
 
-    def _register(self, stopping: bool = False) -> bool:
+    def _of(self, group: int) -> Client:
+        return self._client.in_group(group) if self._count > 1 else self._client
+
+    def _register(self, group: int, stopping: bool = False) -> bool:
         request = wire.RegisterRequest(
             worker=self.name, handlers=list(self._handlers), labels=self._labels, stopping=stopping
         )
         with _logged("register", raise_refusal=not stopping):
-            self._client.call(request, STOP_TIMEOUT)
+            self._of(group).call(request, STOP_TIMEOUT)
             return True
         return False
 
-    def _stay_registered(self) -> None:
-        while True:
-            with suppress(queue.Empty):
-                if error := self._stops.get(timeout=REGISTER_EVERY):
-                    raise error
-                return
-            self._register()
+    def _stay_registered(self, group: int) -> None:
+        while not self._stopping.wait(REGISTER_EVERY if self._register(group) else 0):
+            pass
+        self._register(group, stopping=True)
 
-    def _claim(self) -> None:
-        with self._changed:
-            self._changed.wait_for(lambda: len(self._running) < self._concurrency or self._stopping.is_set())
-            free = self._concurrency - len(self._running)
-        if self._stopping.is_set():
-            return
+    def _claim(self, group: int, shares_slots: bool) -> None:
+        """Claims jobs of one group. If other groups share the slots, it takes none while it waits for a job."""
         request = wire.ClaimRequest(
             worker=self.name,
             queues=self._queues,
             handlers=list(self._handlers),
-            max_jobs=free,
+            max_jobs=1,
             lease_ms=round(self._lease * 1000),
-            wait_ms=round(CLAIM_WAIT * 1000),
+            wait_ms=round((AWAIT_MAX if shares_slots else CLAIM_WAIT) * 1000),
         )
         with _logged("claim jobs", raise_refusal=True):
-            for claimed in self._client.call(request).jobs:
-                job = Job(self._client, claimed)
-                with self._changed:
-                    if self._stopped.is_set():
-                        return  # The reply came too late: the leases expire.
-                    self._running.add(job)
-                threading.Thread(target=self._execute, args=(job, claimed.handler), daemon=True).start()
+            if shares_slots:
+                awaiting = wire.AwaitJobsRequest(claim=request, after_index=self._empty_at.pop(group, 0))
+                if not self._of(group).call(awaiting, 2 * AWAIT_MAX).available:
+                    return
+                request.wait_ms = 0
+            with self._reserve((self._concurrency + 1) // 2 if shares_slots else self._concurrency) as slots:
+                if self._stopping.is_set():
+                    return
+                request.max_jobs = slots
+                if not (reply := self._of(group).call(request)).jobs:
+                    self._empty_at[group] = reply.index
+                for claimed in reply.jobs:
+                    job = Job(self._client, claimed)
+                    with self._changed:
+                        if self._stopped.is_set():
+                            return  # The reply came too late: the leases expire.
+                        self._running.add(job)
+                    threading.Thread(target=self._execute, args=(job, claimed), daemon=True).start()
 
-    def _execute(self, job: Job, handler: str) -> None:
+    @contextmanager
+    def _reserve(self, most: int) -> Iterator[int]:
+        """Waits for free slots, and holds them for a claim."""
+
+        def free() -> int:
+            return max(self._concurrency - len(self._running) - self._reserved, 0)
+
+        with self._turn, self._changed:
+            self._changed.wait_for(lambda: free() or self._stopping.is_set())
+            slots = min(free(), most)
+            self._reserved += slots
         try:
-            job._run(self._handlers[handler])
+            yield slots
+        finally:
+            with self._changed:
+                self._reserved -= slots
+                self._changed.notify_all()
+
+    def _execute(self, job: Job, claimed: wire.ClaimedJob) -> None:
+        def handler(job: Job) -> bytes | str | None:
+            with ExitStack() as held:
+                # A group counts only its own jobs against the capacity of a label.
+                for label in sorted(self._capacities.keys() & claimed.needs) if self._count > 1 else []:
+                    held.enter_context(self._capacities[label])
+                    job.check()
+                return self._handlers[claimed.handler](job)
+
+        try:
+            job._run(handler)
         finally:
             with self._changed:
                 self._running.remove(job)
                 self._changed.notify_all()
 
-    def _jobs(self) -> list[Job]:
+    def _jobs(self, group: int | None = None) -> list[Job]:
         with self._changed:
-            return list(self._running)
+            return [job for job in self._running if group in (None, groups.of_job(job.id, self._count))]
 
-    def _renew(self) -> None:
-        if not (jobs := self._jobs()):
+    def _renew(self, group: int) -> None:
+        if not (jobs := self._jobs(group)):
             return
         sent_at = time.monotonic()
         request = wire.HeartbeatLeasesRequest(leases=[job._lease for job in jobs], lease_ms=round(self._lease * 1000))
@@ -314,18 +365,19 @@ class Worker:
         for job in self._jobs():
             job._flush()
 
-    def _drain(self, claims: threading.Thread) -> None:
+    def _drain(self, registrations: list[threading.Thread]) -> None:
         """Stops the claims, waits for the running jobs, and releases those that take too long."""
         deadline = time.monotonic() + self._grace
         with self._changed:
             self._stopping.set()
             self._changed.notify_all()
-        self._register(stopping=True)
-        claims.join(STOP_TIMEOUT)
+        for thread in registrations:
+            thread.join()
         with self._changed:
+            self._changed.wait_for(lambda: not self._reserved, STOP_TIMEOUT)
             self._changed.wait_for(lambda: not self._running, deadline - time.monotonic())
             self._stopped.set()
-        if jobs := self._jobs():
+        for jobs in filter(None, map(self._jobs, groups.of_queues([], self._count))):
             for job in jobs:
                 job._interrupt("the worker stops")
             with _logged("release jobs"):
