@@ -9,7 +9,7 @@ use std::{
 };
 
 use raftdeck_node::storage::{Directory, Files, MarkFile, StorageError, open};
-use raftdeck_raft::{GroupId, LogStart, Write};
+use raftdeck_raft::{LogStart, Write};
 use tokio_rusqlite::rusqlite::Connection;
 
 use crate::{
@@ -119,7 +119,7 @@ fn an_interrupted_write_is_not_reported_as_damage() {
             drop(opened);
             let left = Arc::new(AtomicUsize::new(usize::MAX));
             let files = Failing { files: Directory::open(&home.data()).unwrap(), left: Arc::clone(&left) };
-            let mut opened = open(&files, GroupId::FIRST, &identity(1)).unwrap();
+            let mut opened = open(&files, &identity(1)).unwrap();
             match &write.start {
                 Some(start) if start.term.0 == 9 => {
                     let (_leader, _open, source, meta) = taken(start.index.0);

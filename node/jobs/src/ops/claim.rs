@@ -279,6 +279,7 @@ mod tests {
             id: JobId(1),
             token: LeaseToken(2),
             steps: [].into(),
+            needs: Vec::new(),
             attempt: 1,
             max_attempts: 3,
             deadline_ms: 31_000,
