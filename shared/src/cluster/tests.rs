@@ -78,7 +78,7 @@ fn each_error_names_the_file_and_the_line() {
         (
             "name = \"two\"",
             "nmae = \"two\"",
-            "DIR/cluster.toml:11: unknown field `nmae`, expected one of `id`, `name`, `api`, `peer`, `etcd`, `listen_api`, `listen_peer`, `listen_etcd`, `metrics`, `labels`, `joins`",
+            "DIR/cluster.toml:11: unknown field `nmae`, expected one of `id`, `name`, `api`, `peer`, `etcd`, `listen_api`, `listen_peer`, `listen_etcd`, `metrics`, `labels`, `zone`, `joins`",
         ),
         ("name = \"two\"", "joins = \"yes\"", "DIR/cluster.toml:11: invalid type: string \"yes\", expected a boolean"),
         ("127.0.0.1:7102", "n2:x", "DIR/cluster.toml:12: \"n2:x\" is not HOST:PORT"),
