@@ -25,6 +25,22 @@ groups:
           summary: One more failure stops the cluster
           description: "The leader reaches {{ $value }} more nodes than half of them. Bring the others back, or replace them."
 
+      - alert: RaftdeckGroupHasNoLeader
+        expr: max by (job, group) (raftdeck_group_has_leader) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "Group {{ $labels.group }} has no leader"
+          description: Its queues accept nothing. `raftdeck groups` shows which replicas are missing.
+
+      - alert: RaftdeckGroupLacksAReplica
+        expr: raftdeck_group_replicas_reached < raftdeck_group_replicas and raftdeck_group_is_leader == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A lost replica of group {{ $labels.group }} was not replaced"
+          description: The cluster may have no spare node. Add one.
+
       - alert: RaftdeckNodeIsDown
         expr: raftdeck_network_peer_up == 0 and on (job, instance) raftdeck_server_is_leader == 1
         for: 2m

@@ -30,6 +30,12 @@ pub(crate) fn readiness(view: &NodeView) -> Result<(), String> {
     if !pulse.in_touch {
         return Err("there is no contact with the leader, or with a majority".into());
     }
+    for (id, row) in view.table.borrow().iter().flat_map(|table| table.groups()) {
+        let stays = row.replicas.contains(&view.node) && row.moving.is_none_or(|moving| moving.from != view.node);
+        if stays && !view.handles[id.position()].pulse().borrow().in_touch {
+            return Err(format!("group {}: there is no contact with the leader, or with a majority", id.0));
+        }
+    }
     match view.latencies.fsync.under_way() {
         Some(time) if time > WRITE_MAX => Err(format!("a write to the log has taken {} ms so far", time.as_millis())),
         _ => Ok(()),

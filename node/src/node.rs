@@ -198,7 +198,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     if let Some(tls) = tls.clone() {
         tokio::spawn(tls.watch());
     }
-    let metrics = Source { view: Arc::clone(&view), tls: tls.clone() };
+    let metrics = Source { groups: groups.iter().map(|group| Arc::clone(&group.view)).collect(), tls: tls.clone() };
     if let Some(listener) = metrics_listener {
         tokio::spawn(metrics::serve(listener, metrics.clone()));
     }

@@ -8,7 +8,7 @@
 //! Laws:
 //! - metrics are read from the status for each scrape, so they cost nothing otherwise;
 //! - the number of labels is bounded: no id or key of a job is one, and only the busiest queues have lines of their own;
-//! - metrics about jobs come from the leader alone, so a sum over all nodes is right;
+//! - metrics about jobs come from the leader of their group alone, so a sum over all nodes is right;
 //! - a connection has one request. If too many wait, the oldest is closed, so that probes get through.
 
 mod process;
@@ -42,7 +42,8 @@ const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The node state from which responses are built.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
-    pub(crate) view: Arc<NodeView>,
+    /// A view for each group.
+    pub(crate) groups: Arc<[Arc<NodeView>]>,
     pub(crate) tls: Option<Arc<Tls>>,
 }
 
@@ -81,7 +82,7 @@ pub(crate) async fn answer(source: &Source, path: &str) -> Response<String> {
         },
         // The task that answers shares its thread with the replica.
         "/livez" => (StatusCode::OK, "ok\n".into()),
-        "/readyz" => match health::readiness(&source.view) {
+        "/readyz" => match health::readiness(&source.groups[0]) {
             Ok(()) => (StatusCode::OK, "ok\n".into()),
             Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
         },

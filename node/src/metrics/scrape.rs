@@ -12,10 +12,15 @@ use prometheus_client::{
 };
 use raftdeck_jobs::{JobState, Name};
 use raftdeck_raft::NodeId;
-use raftdeck_shared::wire::{LinkState, NodeStatus, QueueStatus, Role};
+use raftdeck_shared::wire::{GroupStatus, LinkState, NodeStatus, Role};
 
 use super::{Source, process};
-use crate::{handle::RequestError, latency::Histogram, observe::wall_ms, status::HANDLERS_MAX};
+use crate::{
+    handle::RequestError,
+    latency::Histogram,
+    observe::wall_ms,
+    status::{HANDLERS_MAX, NodeView},
+};
 
 /// The name of the line for all queues that have none of their own. No queue can have it.
 const OTHER_QUEUES: &str = "(others)";
@@ -33,19 +38,22 @@ struct Scrape {
     commit: Histogram,
     /// For each peer its name, whether it is connected, and its round trips.
     peers: Vec<(String, bool, Histogram)>,
-    /// For each queue and handler, the attempts that were completed and those that failed.
-    ended: Vec<(Name, Name, [u64; 2])>,
+    led: Vec<Led>,
     certificate_expires: Option<f64>,
 }
 
-/// The metrics, as Prometheus reads them.
-///
-/// # Errors
-/// The node is stopping.
-pub(super) async fn text(Source { view, tls }: &Source) -> Result<String, RequestError> {
-    let status = view.status().await?;
-    let mut ended = Vec::new();
-    if status.role() == Role::Leader {
+/// The jobs of a group that this node leads.
+#[derive(Debug)]
+struct Led {
+    /// The label of the group, if there are several.
+    group: Option<String>,
+    status: NodeStatus,
+    /// For each queue and handler, the attempts that were completed and those that failed.
+    ended: Vec<(Name, Name, [u64; 2])>,
+}
+
+impl Led {
+    async fn of(view: &NodeView, status: NodeStatus) -> Result<Led, RequestError> {
         let queues: Vec<Name> = status.queues.iter().map(|queue| queue.name.as_str().into()).collect();
         let look = move |jobs: &raftdeck_jobs::Jobs| {
             let figures = queues.iter().flat_map(|queue| {
@@ -54,7 +62,30 @@ pub(super) async fn text(Source { view, tls }: &Source) -> Result<String, Reques
             });
             figures.collect()
         };
-        ended = view.handle.look(move |replica, _| look(&replica.machine().service().jobs)).await?;
+        let ended = view.handle.look(move |replica, _| look(&replica.machine().service().jobs)).await?;
+        Ok(Led { group: (view.handles.len() > 1).then(|| view.group.0.to_string()), status, ended })
+    }
+
+    fn labels<'a>(&'a self, queue: &'a str, others: &[(&'static str, &'a str)]) -> Labels<'a> {
+        let group = self.group.as_deref().map(|group| ("group", group));
+        [&[("queue", queue)], others, group.as_slice()].concat()
+    }
+}
+
+/// The metrics, as Prometheus reads them.
+///
+/// # Errors
+/// The node is stopping.
+pub(super) async fn text(Source { groups, tls }: &Source) -> Result<String, RequestError> {
+    let (view, mut led) = (&groups[0], Vec::new());
+    let status = view.status().await?;
+    if status.role() == Role::Leader {
+        led.push(Led::of(view, status.clone()).await?);
+    }
+    for (view, own) in groups.iter().zip(&status.groups).skip(1) {
+        if own.leader == status.node {
+            led.push(Led::of(view, view.status().await?).await?);
+        }
     }
     let keys = view.handle.look(|replica, _| {
         let keys = &replica.machine().service().keys;
@@ -77,7 +108,7 @@ pub(super) async fn text(Source { view, tls }: &Source) -> Result<String, Reques
         fsync: view.latencies.fsync.histogram(),
         commit: view.latencies.commit.histogram(),
         peers: peers.collect(),
-        ended,
+        led,
         certificate_expires: tls
             .as_ref()
             .and_then(|tls| Some(tls.expires().duration_since(UNIX_EPOCH).ok()?.as_secs_f64())),
@@ -159,9 +190,8 @@ impl Collector for Scrape {
         let logins =
             self.logins.map(|(code, count)| (vec![("grpc_code", code), ("grpc_method", "Authenticate")], count as f64));
         out.family(MetricType::Counter, "grpc_server_handled", "Logins of etcd clients", logins)?;
-        if self.status.role() == Role::Leader {
-            self.jobs(&mut out)?;
-        }
+        self.groups(&mut out)?;
+        self.jobs(&mut out)?;
         for (name, help, kind, value) in process::figures() {
             out.family(kind, name, help, [(Vec::new(), value)])?;
         }
@@ -210,11 +240,7 @@ impl Scrape {
                     (vec![("to", &**name)], status.last.saturating_sub(peer.match_index) as f64)
                 });
             out.gauges("raftdeck_server_follower_lag_entries", "Entries that a follower does not have yet", lags)?;
-            let is_reached = |voter: &u64| {
-                let mut peers = status.peers.iter();
-                *voter == status.node || peers.any(|peer| peer.node == *voter && peer.link() == LinkState::Up)
-            };
-            let reached = status.voters.iter().filter(|voter| is_reached(voter)).count();
+            let reached = self.reached(&status.voters);
             out.gauge("raftdeck_server_voters", "Members with a vote", status.voters.len() as f64)?;
             out.gauge("raftdeck_server_voters_reached", "Members with a vote that the leader reaches", reached as f64)?;
         }
@@ -237,37 +263,60 @@ impl Scrape {
         out.histograms("raftdeck_network_peer_round_trip_time_seconds", help, trips)
     }
 
+    /// How many of these nodes this one reaches, itself included.
+    fn reached(&self, nodes: &[u64]) -> usize {
+        let peers = self.status.peers.iter().filter(|peer| peer.link() == LinkState::Up).map(|peer| peer.node);
+        peers.chain([self.status.node]).filter(|node| nodes.contains(node)).count()
+    }
+
+    /// With several groups: a line for each replica of this node.
+    fn groups(&self, out: &mut Out<'_>) -> fmt::Result {
+        let node = self.status.node;
+        let own = self.status.groups.iter().filter(|group| group.replicas.contains(&node));
+        let own: Vec<_> = own.map(|group| (group.id.to_string(), group)).collect();
+        let mut gauge = |name, help, value: &dyn Fn(&GroupStatus) -> f64| {
+            out.gauges(name, help, own.iter().map(|(id, group)| (vec![("group", &**id)], value(group))))
+        };
+        gauge("raftdeck_group_has_leader", "Whether the replica knows a leader", &|g| flag(g.leader != 0))?;
+        gauge("raftdeck_group_is_leader", "Whether the replica leads", &|g| flag(g.leader == node))?;
+        gauge("raftdeck_group_term", "The term", &|g| g.term as f64)?;
+        gauge("raftdeck_group_commit_index", "The last committed entry of the log", &|g| g.commit as f64)?;
+        gauge("raftdeck_group_damaged", "Whether the replica is being refilled", &|g| flag(g.damaged))?;
+        gauge("raftdeck_group_moving", "Whether a replica of the group is moving", &|g| flag(g.moving.is_some()))?;
+        gauge("raftdeck_group_replicas", "Replicas of the group", &|g| g.replicas.len() as f64)?;
+        gauge("raftdeck_group_replicas_reached", "Replicas that the node reaches", &|g| {
+            self.reached(&g.replicas) as f64
+        })
+    }
+
     fn jobs(&self, out: &mut Out<'_>) -> fmt::Result {
-        let queues = self.status.queues.iter().map(|queue| (&*queue.name, queue));
-        let queues = queues.chain(self.status.other_queues.iter().map(|others| (OTHER_QUEUES, others)));
-        let states = |(name, queue): (_, &QueueStatus)| {
-            JobState::ALL.map(|state| (vec![("queue", name), ("state", state.as_str())], queue.count(state) as f64))
-        };
-        out.gauges("raftdeck_jobs", "Jobs in each state", queues.flat_map(states))?;
-        let ended = self.ended.iter().flat_map(|(queue, handler, counts)| {
-            ["completed", "failed"].into_iter().zip(counts).map(move |(outcome, count)| {
-                (vec![("queue", queue.as_str()), ("handler", handler.as_str()), ("outcome", outcome)], *count as f64)
-            })
-        });
+        let [mut states, mut ended, mut waits, mut runs, mut waiting]: [Vec<(Labels<'_>, f64)>; 5] = Default::default();
+        let seconds = |ms: u64| ms as f64 / 1000.0;
+        for led in &self.led {
+            let queues = led.status.queues.iter().map(|queue| (&*queue.name, queue));
+            for (name, queue) in queues.chain(led.status.other_queues.iter().map(|others| (OTHER_QUEUES, others))) {
+                let line =
+                    |state: JobState| (led.labels(name, &[("state", state.as_str())]), queue.count(state) as f64);
+                states.extend(JobState::ALL.map(line));
+                for figures in &queue.handlers {
+                    let handler = ("handler", &*figures.handler);
+                    let line = |percentile, ms| (led.labels(name, &[handler, ("percentile", percentile)]), seconds(ms));
+                    waits.extend([line("50", figures.wait_p50_ms), line("99", figures.wait_p99_ms)]);
+                    runs.extend([line("50", figures.run_p50_ms), line("99", figures.run_p99_ms)]);
+                    let since = figures.waiting_since_ms.map_or(0, |since| led.status.at_ms.saturating_sub(since));
+                    waiting.push((led.labels(name, &[handler]), seconds(since)));
+                }
+            }
+            for (queue, handler, [completed, failed]) in &led.ended {
+                let labels =
+                    |outcome| led.labels(queue.as_str(), &[("handler", handler.as_str()), ("outcome", outcome)]);
+                ended.extend([(labels("completed"), *completed as f64), (labels("failed"), *failed as f64)]);
+            }
+        }
+        out.gauges("raftdeck_jobs", "Jobs in each state", states)?;
         out.family(MetricType::Counter, "raftdeck_job_attempts", "Attempts that ended, by their outcome", ended)?;
-        let figures = || {
-            let queues = self.status.queues.iter();
-            queues.flat_map(|queue| queue.handlers.iter().map(|handler| (&*queue.name, handler)))
-        };
-        let percentiles = |queue, handler, ms: [u64; 2]| {
-            ["50", "99"].into_iter().zip(ms).map(move |(percentile, ms)| {
-                let labels = vec![("queue", queue), ("handler", handler), ("percentile", percentile)];
-                (labels, ms as f64 / 1000.0)
-            })
-        };
-        let waits = figures().flat_map(|(queue, f)| percentiles(queue, &*f.handler, [f.wait_p50_ms, f.wait_p99_ms]));
         out.gauges("raftdeck_job_wait_seconds", "How long jobs waited for a worker, in the last two minutes", waits)?;
-        let runs = figures().flat_map(|(queue, f)| percentiles(queue, &*f.handler, [f.run_p50_ms, f.run_p99_ms]));
         out.gauges("raftdeck_job_run_seconds", "How long attempts ran, in the last two minutes", runs)?;
-        let waiting = figures().map(|(queue, figures)| {
-            let since = figures.waiting_since_ms.map_or(0, |since| self.status.at_ms.saturating_sub(since));
-            (vec![("queue", queue), ("handler", &*figures.handler)], since as f64 / 1000.0)
-        });
         out.gauges("raftdeck_job_oldest_waiting_seconds", "How long the oldest available job has waited", waiting)
     }
 }
