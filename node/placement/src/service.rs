@@ -12,7 +12,7 @@ use crate::{Group, Order, Refusal, State, Table, Zone};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
     /// Copies a group's row of the table into its own log, so that no later leader of the group acts on an older row.
-    /// All other operations are for group 1.
+    /// The operations on the table are for group 1.
     Follow(Group),
     /// Creates the table, unless it exists.
     Create(Table),
@@ -30,6 +30,8 @@ pub enum Op {
         group: GroupId,
         to: NodeId,
     },
+    /// Forgets the table and the row, in any group: a cluster that is restored from a backup has other nodes.
+    Clear,
 }
 
 /// The placement table in group 1, and in each group the row that it follows. Empty in a cluster with one group.
@@ -73,6 +75,7 @@ impl Placement {
             Op::Undrain(node) => table?.set_state(node, State::Active)?,
             Op::MoveReplica { group, from, to } => table?.move_by_hand(group, Some(from), to)?,
             Op::MoveLeader { group, to } => table?.move_by_hand(group, None, to)?,
+            Op::Clear => stored = Stored::default(),
         }
         self.0.insert(KEY, stored);
         Ok(())
@@ -101,6 +104,7 @@ impl fmt::Display for Op {
             Op::Undrain(node) => write!(f, "use {node} again"),
             Op::MoveReplica { group, from, to } => write!(f, "move group {} from {from} to {to}", group.0),
             Op::MoveLeader { group, to } => write!(f, "let {to} lead group {}", group.0),
+            Op::Clear => f.write_str("clear the placement"),
         }
     }
 }

@@ -51,9 +51,6 @@ impl Backups {
 
     /// Begins a backup that has everything up to `min_index`.
     pub(super) fn begin(&self, min_index: u64) -> Result<Parts, Status> {
-        if self.view.handles.len() > 1 {
-            return Err(Status::unimplemented("a cluster with several groups cannot make backups yet"));
-        }
         let turn = Arc::clone(&self.turn).try_acquire_owned();
         let turn = turn.map_err(|_| Status::resource_exhausted("another backup of this node is under way"))?;
         let (parts, outgoing) = mpsc::channel(WAITING_MAX);
@@ -96,13 +93,21 @@ impl Backup {
         let copied = self.state_db.thread.call(move |conn| backup::copy(conn, &*files)).await;
         copied.map_err(|error| failed(&flatten(error)))?;
         let (sealed, header) = self.on_disk(|files| backup::seal(files)).await?;
-        let header = BackupHeader {
+        if header.index < min_index {
+            return Err(Status::unavailable("its replica has moved away"));
+        }
+        let mut header = BackupHeader {
             cluster_id: self.view.cluster.cluster_id.clone(),
             node: self.view.book.name_of(self.view.node),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             at_ms: wall_ms(),
             ..header
         };
+        let groups = self.view.cluster.groups;
+        if groups.count > 1 {
+            (header.group, header.groups) = (self.view.group.0, groups.count as u32);
+            (header.replicas, header.nodes) = (groups.replicas as u32, self.view.book.members().len() as u32);
+        }
         info!("sending a backup as of {}: {} bytes", header.index, header.bytes);
         self.send(Part::Header(header)).await?;
         self.send_database(Arc::new(sealed)).await

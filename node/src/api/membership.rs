@@ -5,6 +5,7 @@
 
 use std::{future::Future, time::Duration};
 
+use raftdeck_placement::State;
 use raftdeck_raft::{GroupId, Index, Membership, NodeId, PeerView, RoleKind};
 use raftdeck_shared::{
     cluster::{Address, check_name},
@@ -74,6 +75,12 @@ pub(super) async fn add(view: &NodeView, request: wire::AddMemberRequest) -> Res
             return Err(Status::invalid_argument(format!("address {taken} belongs to {}", known.name)));
         }
     }
+    let has_replicas = view.table.borrow().as_ref().is_some_and(|table| table.check_empty(NodeId(node)).is_err());
+    if leads && has_replicas && view.book.members().iter().all(|known| known.node != node) {
+        return Err(Status::invalid_argument(format!(
+            "node id {node} belongs to a removed node that is not replaced yet"
+        )));
+    }
     let address = address_bytes(&wire::MemberAddress { node, name, peer, api });
     // With several groups, the controller decides which nodes vote.
     let promote = !learner_only && view.handles.len() == 1;
@@ -83,9 +90,12 @@ pub(super) async fn add(view: &NodeView, request: wire::AddMemberRequest) -> Res
 /// Removes a member.
 pub(super) async fn remove(view: &NodeView, request: wire::RemoveMemberRequest) -> Result<wire::ChangeReply, Status> {
     if let Some(table) = view.table.borrow().as_ref().filter(|_| view.handle.pulse().borrow().leads) {
-        table
-            .check_empty(NodeId(request.node))
-            .map_err(|refusal| Status::aborted(format!("{refusal}; drain it first")))?;
+        // A lost node may leave before there is a spare one. It stays in the table until its replicas are replaced.
+        let node = NodeId(request.node);
+        let is_draining = table.nodes().get(&node).is_some_and(|node| node.state == State::Draining);
+        if !is_draining || view.links.view(node).0 != wire::LinkState::Down || node == view.node {
+            table.check_empty(node).map_err(|refusal| Status::aborted(format!("{refusal}; drain it first")))?;
+        }
     }
     change(view, Change::Remove { node: NodeId(request.node) }).await
 }

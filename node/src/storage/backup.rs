@@ -7,11 +7,13 @@
 //!
 //! The header is a [`BackupHeader`], as the node sends it before the database. It has the size and the hash of the
 //! database, so a file that is damaged or truncated is always noticed.
+//!
+//! With several groups, all of this is repeated for each group, in the order of their ids.
 
 use std::io::{self, Read};
 
 use prost::Message as _;
-use raftdeck_raft::Index;
+use raftdeck_raft::{GroupId, Index};
 use raftdeck_shared::wire::BackupHeader;
 use thiserror::Error;
 use tokio_rusqlite::rusqlite::Connection;
@@ -94,16 +96,43 @@ pub fn preface(header: &BackupHeader) -> Vec<u8> {
     [&MAGIC[..], &[FORMAT], &length.to_le_bytes(), &sum.to_le_bytes(), &header].concat()
 }
 
-/// Reads a backup and passes the database to `take`, with the offset of each part. The checksum is verified at the
-/// end, so the caller must discard the parts after an error.
+/// Reads a backup and passes the database of each group to `take`, with the offset of each part. A checksum is verified at
+/// the end of its database, so the caller must discard the parts after an error.
+///
+/// Returns the header of group 1, with the jobs and bytes of all groups.
 ///
 /// # Errors
 /// See [`BackupError`].
 pub fn read(
     mut file: impl Read,
-    mut take: impl FnMut(u64, &[u8]) -> Result<(), StorageError>,
+    mut take: impl FnMut(GroupId, u64, &[u8]) -> Result<(), StorageError>,
 ) -> Result<BackupHeader, BackupError> {
-    let header = read_header(&mut file)?;
+    let mut whole = read_header(&mut file)?;
+    read_database(&mut file, &whole, |at, part| take(GroupId::FIRST, at, part))?;
+    for group in 2..=u64::from(whole.groups) {
+        let header = match read_header(&mut file) {
+            Err(BackupError::Foreign) => {
+                Err(BackupError::Truncated(format!("it has {} of {} groups", group - 1, whole.groups)))
+            }
+            Ok(header) if header.group != group => Err(BackupError::Damaged("its groups are not in order")),
+            header => header,
+        }?;
+        read_database(&mut file, &header, |at, part| take(GroupId(group), at, part))?;
+        whole.jobs += header.jobs;
+        whole.bytes += header.bytes;
+    }
+    if file.read(&mut [0])? > 0 {
+        return Err(BackupError::Damaged("bytes follow the database"));
+    }
+    Ok(whole)
+}
+
+fn read_database(
+    file: impl Read,
+    header: &BackupHeader,
+    mut take: impl FnMut(u64, &[u8]) -> Result<(), StorageError>,
+) -> Result<(), BackupError> {
+    let mut file = file.take(header.bytes);
     let (mut hasher, mut at, mut part) = (blake3::Hasher::new(), 0, Vec::with_capacity(CHUNK_BYTES));
     loop {
         part.clear();
@@ -114,9 +143,6 @@ pub fn read(
         take(at, &part)?;
         hasher.update(&part);
         at += read as u64;
-        if at > header.bytes {
-            return Err(BackupError::Damaged("bytes follow the database"));
-        }
     }
     if at < header.bytes {
         return Err(BackupError::Truncated(format!("it has {at} of {} bytes of the database", header.bytes)));
@@ -124,7 +150,7 @@ pub fn read(
     if hasher.finalize().as_bytes()[..16] != header.checksum[..] {
         return Err(BackupError::Damaged("the database does not match its checksum"));
     }
-    Ok(header)
+    Ok(())
 }
 
 fn read_header(file: &mut impl Read) -> Result<BackupHeader, BackupError> {

@@ -12,10 +12,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use raftdeck_shared::groups::GROUPS_MAX;
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
-    GENERATION, INSTALLING, LOG, MARK, STATE,
+    GENERATION, GroupFiles, INSTALLING, LOG, MARK, STATE,
     error::StorageError,
     mark::{FileMark, MarkFile},
 };
@@ -128,9 +129,11 @@ impl Directory {
 
     /// Removes the files of a node that was never started, as far as that is possible.
     pub fn clear(&self) {
-        for name in [LOG, STATE, INSTALLING] {
-            for suffix in ["", "-wal", "-journal"] {
-                let _ = self.remove(&format!("{name}{suffix}"));
+        for files in GroupFiles::all(self, GROUPS_MAX) {
+            for name in [LOG, STATE, INSTALLING] {
+                for suffix in ["", "-wal", "-journal"] {
+                    let _ = files.remove(&format!("{name}{suffix}"));
+                }
             }
         }
         let _ = self.remove(MARK);

@@ -12,20 +12,26 @@ use std::{
     io::Read,
 };
 
-use raftdeck_raft::{Damage, Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
-use raftdeck_shared::cluster::JobSettings;
+use raftdeck_placement::{Op, Refusal};
+use raftdeck_raft::{
+    Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq,
+};
+use raftdeck_shared::cluster::{ClusterFile, JobSettings};
 
 use super::{
-    INSTALLING, Identity, LOG, STATE,
+    GroupFiles, INSTALLING, Identity, LOG, STATE,
     backup::{self, BackupError},
     directory::{Directory, Files},
     error::StorageError,
     log_read::move_to_cluster,
     mark::{Mark, Reading},
-    opening::{Opened, State, open, open_log, open_state, plan},
+    opening::{OpenedGroup, OpenedNode, State, open_groups, open_log, open_state, plan},
     snapshot, state_store,
 };
-use crate::group::{Command, Machine};
+use crate::{
+    group::{Command, Machine, placement::bootstrap},
+    setup::first_table,
+};
 
 /// Indexes and ids that are left out: more than a cluster gives out in a week.
 pub const SKIPPED: u64 = 1_000_000_000;
@@ -49,33 +55,65 @@ pub struct Survivor {
     pub damage: Option<Damage>,
 }
 
-/// Prepares a new directory for one of the founders of a new cluster. All founders start with the same backup.
+/// Returns the first members of each group of a new cluster, as one of its founders knows them: none where it has no replica.
+///
+/// # Errors
+/// The groups cannot be placed on the founders.
+pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, Refusal> {
+    if cluster.groups.count == 1 {
+        return Ok(vec![Membership::of(cluster.founders().map(|node| node.id))]);
+    }
+    let table = first_table(cluster)?;
+    Ok(table.groups().keys().map(|group| bootstrap(&table, *group, node)).collect())
+}
+
+/// Prepares a new directory for one of the [`founders`] of a new cluster. All founders start with the same backup, which must
+/// have as many groups as the new cluster.
 ///
 /// # Errors
 /// The directory has data, the backup is damaged, or the disk fails. What was written is removed.
 pub fn restore(
     directory: &Directory,
     identity: &Identity,
-    founders: Membership,
+    founders: Vec<Membership>,
     file: impl Read,
 ) -> Result<(), BackupError> {
     if !directory.is_new()? {
         return Err(BackupError::NotNew);
     }
-    let mut opened = open(directory, identity)?;
-    let restored = take_state(directory, &mut opened, file).and_then(|term| Ok(begin(&mut opened, term, founders)?));
-    if restored.is_err() {
-        drop(opened);
-        directory.clear();
-    }
-    restored
+    let opened = open_groups(directory, founders.len(), identity)?;
+    restore_groups(directory, opened, &founders, file).inspect_err(|_| directory.clear())
 }
 
-/// Replaces the state by that of a backup, and returns the term of its last entry.
-fn take_state(files: &dyn Files, opened: &mut Opened, file: impl Read) -> Result<Term, BackupError> {
+fn restore_groups(
+    files: &dyn Files,
+    mut opened: OpenedNode,
+    founders: &[Membership],
+    file: impl Read,
+) -> Result<(), BackupError> {
     let io = StorageError::io(STATE);
-    backup::read(file, |at, part| files.write_at(INSTALLING, at, part).map_err(&io))?;
-    files.sync(INSTALLING).map_err(&io)?;
+    let members = |group: GroupId| founders.get(group.position()).filter(|members| !members.voters.is_empty());
+    backup::read(file, |group, at, part| match members(group) {
+        Some(_) => GroupFiles { files, group }.write_at(INSTALLING, at, part).map_err(&io),
+        None => Ok(()),
+    })?;
+    // Group 1 comes last, because the cluster cannot start without it.
+    for group in (1..=founders.len() as u64).rev().map(GroupId) {
+        let Some(members) = members(group) else { continue };
+        let own = &mut opened.groups[group.position()];
+        let term = take_state(&GroupFiles { files, group }, own)?;
+        if founders.len() > 1 {
+            let clear = Command::of(0, Op::Clear, None);
+            let _ = own.machine.apply(own.machine.applied() + 1, &clear); // It cannot fail.
+        }
+        begin(&mut opened, group, term, members.clone())?;
+    }
+    Ok(())
+}
+
+/// Replaces the state by the copy from a backup, and returns the term of its last entry.
+fn take_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, BackupError> {
+    files.sync(INSTALLING).map_err(StorageError::io(STATE))?;
     snapshot::put_in_place(&mut opened.state, files)?;
     let read = state_store::read(&mut opened.state)?;
     opened.machine = read.machine;
@@ -84,9 +122,10 @@ fn take_state(files: &dyn Files, opened: &mut Opened, file: impl Read) -> Result
     Ok(position.start.term)
 }
 
-/// Begins an empty log after the state of a directory, with these members.
-fn begin(opened: &mut Opened, term: Term, members: Membership) -> Result<(), StorageError> {
-    let Opened { log, log_store, state, state_store, machine, .. } = opened;
+/// Begins an empty log after the state of a group, with these members.
+fn begin(opened: &mut OpenedNode, group: GroupId, term: Term, members: Membership) -> Result<(), StorageError> {
+    let OpenedNode { log, log_store, groups } = opened;
+    let OpenedGroup { state, state_store, machine, .. } = &mut groups[group.position()];
     machine.skip(SKIPPED);
     let changes = machine.take_changes();
     let start = LogStart { index: Index(changes.applied), term, membership: members };
@@ -94,7 +133,8 @@ fn begin(opened: &mut Opened, term: Term, members: Membership) -> Result<(), Sto
     state_store.write(state, &changes, &start)?;
     let hard = HardState { term, voted_for: None, damage: None };
     let from = start.index.next();
-    log_store.append(log, &[Write { seq: WriteSeq(0), hard, start: Some(start), from, entries: Vec::new() }])?;
+    let write = Write { seq: WriteSeq(0), hard, start: Some(start), from, entries: Vec::new() };
+    log_store.append_groups(log, &[(group, [write])])?;
     log_store.set_mark()
 }
 
@@ -146,14 +186,15 @@ fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
 pub fn recover(files: &dyn Files, survivor: &Survivor, cluster_id: &str) -> Result<(), StorageError> {
     // The operator has accepted that data may be lost, so an old copy is good enough.
     files.set_last_generation(&[]).map_err(StorageError::io("data directory"))?;
-    let mut opened = open(files, &survivor.identity)?;
+    let mut opened = open_groups(files, 1, &survivor.identity)?;
     // From now on, no node of the old cluster can reach this one.
     move_to_cluster(&opened.log, cluster_id)?;
-    for entry in &opened.found.entries {
-        apply(&mut opened.machine, entry)?;
+    let OpenedGroup { found, machine, .. } = &mut opened.groups[0];
+    for entry in &found.entries {
+        apply(machine, entry)?;
     }
-    let term = opened.found.hard.term;
-    begin(&mut opened, term, Membership::of([survivor.identity.node]))
+    let term = found.hard.term;
+    begin(&mut opened, GroupId::FIRST, term, Membership::of([survivor.identity.node]))
 }
 
 /// Applies an entry, unless the state has it already.

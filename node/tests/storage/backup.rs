@@ -37,7 +37,7 @@ fn backup_of(home: &Home, opened: &Opened) -> (BackupHeader, Vec<u8>) {
 }
 
 fn error_of(file: &[u8]) -> String {
-    backup::read(file, |_, _| Ok(())).unwrap_err().to_string()
+    backup::read(file, |_, _, _| Ok(())).unwrap_err().to_string()
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn a_backup_that_is_foreign_truncated_or_damaged_is_refused() {
     finish_jobs(&mut opened, 3);
     let (header, file) = backup_of(&home, &opened);
     assert_eq!((header.index, header.jobs, header.voters), (1, 3, 3));
-    assert_eq!(backup::read(&file[..], |_, _| Ok(())).unwrap(), header);
+    assert_eq!(backup::read(&file[..], |_, _, _| Ok(())).unwrap(), header);
 
     assert_eq!(error_of(b""), "it is not a backup of Raftdeck");
     assert_eq!(error_of(&fs::read(home.data().join("state.db")).unwrap()), "it is not a backup of Raftdeck");
@@ -77,14 +77,15 @@ fn all_founders_begin_with_the_state_of_a_backup() {
     for node in [1, 2] {
         let home = Home::new();
         let directory = Directory::open(&home.data()).unwrap();
-        let restore = |file: &[u8]| restore::restore(&directory, &in_cluster("new", node), founders.clone(), file);
+        let restore =
+            |file: &[u8]| restore::restore(&directory, &in_cluster("new", node), vec![founders.clone()], file);
         let mut damaged = file.clone();
         *damaged.last_mut().unwrap() ^= 1;
         assert!(matches!(restore(&damaged), Err(BackupError::Damaged(_))));
         assert_eq!(fs::read_dir(home.0.path()).unwrap().count(), 0, "a failure leaves nothing");
 
         let directory = Directory::open(&home.data()).unwrap();
-        restore::restore(&directory, &in_cluster("new", node), founders.clone(), &file[..]).unwrap();
+        restore::restore(&directory, &in_cluster("new", node), vec![founders.clone()], &file[..]).unwrap();
         let opened = open(&home, "new", node).unwrap();
         let begin = &opened.found.start;
         assert_eq!((begin.index, begin.term, &begin.membership), (Index(40 + SKIPPED), Term(9), &founders));
@@ -93,7 +94,7 @@ fn all_founders_begin_with_the_state_of_a_backup() {
         assert!(opened.machine.service().jobs.live().eq(old.machine.service().jobs.live()));
         hashes.push(opened.machine.state_hash());
         drop(opened);
-        let again = restore::restore(&directory, &in_cluster("new", node), founders.clone(), &file[..]);
+        let again = restore::restore(&directory, &in_cluster("new", node), vec![founders.clone()], &file[..]);
         assert_eq!(again.unwrap_err().to_string(), "the data directory is not new");
     }
     assert_eq!(hashes[0], hashes[1]);

@@ -6545,6 +6545,17 @@ pub struct BackupHeader {
     /// the first 16 bytes of its BLAKE3 hash
     #[prost(bytes = "bytes", tag = "9")]
     pub checksum: ::prost::bytes::Bytes,
+    /// 0 in a cluster with one group. With more, a file has a header and a database for each group.
+    #[prost(uint64, tag = "10")]
+    pub group: u64,
+    #[prost(uint32, tag = "11")]
+    pub groups: u32,
+    /// of each group
+    #[prost(uint32, tag = "12")]
+    pub replicas: u32,
+    /// of the cluster
+    #[prost(uint32, tag = "13")]
+    pub nodes: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MembersRequest {}

@@ -26,7 +26,11 @@ use super::{
     up::Up,
     user::{Token, User},
 };
-use crate::{cluster::target::ClusterArgs, commands, console::ConsoleArgs};
+use crate::{
+    cluster::{ClusterArgs, InGroup},
+    commands,
+    console::ConsoleArgs,
+};
 
 /// Run, inspect and break a Raftdeck cluster. Without a command, opens the console.
 #[derive(Debug, Parser)]
@@ -54,9 +58,11 @@ pub enum Verb {
     /// Stop the local cluster (its data is kept)
     Down,
     /// Show cluster health: nodes, leader, quorum, queues
-    Status,
+    Status(InGroup),
+    /// List Raft groups with their leaders and replicas
+    Groups,
     /// List cluster members and how far each has caught up
-    Members,
+    Members(InGroup),
     /// Stream cluster events, one per line (UTC)
     Watch {
         /// Print lines, as always: for scripts that say so
@@ -110,7 +116,7 @@ pub enum Verb {
     Scenario(scenario::Run),
     /// Simulate a scenario, or many seeds of random faults
     Sim(Sim),
-    /// Calculate how Raft groups would spread over nodes (clusters still run one group)
+    /// Calculate how Raft groups would spread over nodes
     ///
     /// Compares a hash ring with 64 virtual nodes per node, rendezvous hashing and a placement table: the replicas on
     /// each node, and the moves when a node joins or leaves. It neither reads nor changes a cluster.
@@ -126,10 +132,14 @@ pub enum Verb {
     /// Wait to be elected, then run a command as the leader
     Elect(Elect),
     /// Read, write and watch coordination keys
-    #[command(subcommand)]
-    Keys(KeysCommand),
+    Keys {
+        #[command(subcommand)]
+        command: KeysCommand,
+        #[command(flatten)]
+        group: InGroup,
+    },
     /// List services and their addresses: the keys below services/
-    Services,
+    Services(InGroup),
     /// List console key bindings
     Bindings,
     /// Print the script that completes command lines: `source <(raftdeck completions bash)`

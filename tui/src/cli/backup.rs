@@ -2,6 +2,8 @@
 //!
 //! The leader only says which entry was the last one at the time of the call. A follower that has it makes the copy; the
 //! leader does so if no follower can. The file gets its name when it is complete, checked and on the disk.
+//!
+//! Several groups are copied one after the other, each as of its own index.
 
 use std::{
     fs::File,
@@ -13,7 +15,10 @@ use std::{
 use anyhow::Context as _;
 use clap::Args;
 use raftdeck_node::storage::backup;
-use raftdeck_shared::wire::{self, BackupHeader, Member, MembersReply, backup_part::Part};
+use raftdeck_shared::{
+    ids::GroupId,
+    wire::{self, BackupHeader, Member, MembersReply, backup_part::Part},
+};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -45,18 +50,18 @@ pub async fn run(target: &Target, args: &Backup, out: Out) -> Result<(), Failure
         return Err(format!("{path} exists; --force replaces it").into());
     }
     let mut signals = Signals::listen()?;
-    let members = target.client_of_caller()?.members(CALL_WITHIN).await?;
     // A file that is not complete is removed when this ends, also by a signal.
     let mut draft = new_draft(&args.file).with_context(|| path.clone())?;
-    let header = signals.or("backup", copy(target, &members, draft.as_file_mut())).await?;
-    put_in_place(draft, args).with_context(|| path.clone())?;
-    let BackupHeader { index, jobs, bytes, .. } = header;
+    signals.or("backup", copy_all(target, draft.as_file_mut())).await?;
+    let header = put_in_place(draft, args).with_context(|| path.clone())?;
+    let BackupHeader { index, jobs, bytes, groups, .. } = header;
     let (node, cluster, took_ms) = (plain(&header.node), plain(&header.cluster_id), ms(start.elapsed()));
     let json = json!({
         "file": path, "cluster": cluster, "node": node, "index": index, "jobs": jobs, "bytes": bytes, "took_ms": took_ms,
     });
-    out.print(&json, || {
-        format!("{path}: {jobs} jobs as of log index {index}, {bytes} bytes, copied from {node} in {took_ms} ms")
+    out.print(&json, || match groups {
+        0 => format!("{path}: {jobs} jobs as of log index {index}, {bytes} bytes, copied from {node} in {took_ms} ms"),
+        _ => format!("{path}: {jobs} jobs of {groups} groups, {bytes} bytes, copied in {took_ms} ms"),
     })
 }
 
@@ -66,9 +71,9 @@ fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
     Ok(tempfile::Builder::new().prefix(".raftdeck-backup-").tempfile_in(folder)?)
 }
 
-fn put_in_place(draft: NamedTempFile, args: &Backup) -> anyhow::Result<()> {
+fn put_in_place(draft: NamedTempFile, args: &Backup) -> anyhow::Result<BackupHeader> {
     draft.as_file().sync_all()?;
-    backup::read(draft.reopen()?, |_, _| Ok(()))?;
+    let header = backup::read(draft.reopen()?, |_, _, _| Ok(()))?;
     let folder = draft.path().parent().map(File::open).transpose()?;
     if args.force {
         draft.persist(&args.file)?
@@ -76,15 +81,24 @@ fn put_in_place(draft: NamedTempFile, args: &Backup) -> anyhow::Result<()> {
         draft.persist_noclobber(&args.file)?
     };
     folder.map_or(Ok(()), |folder| folder.sync_all())?;
+    Ok(header)
+}
+
+async fn copy_all(target: &Target, file: &mut File) -> Result<(), Failure> {
+    for group in 2..=copy(target, file).await?.groups {
+        let target = Target { group: Some(GroupId(group.into())), ..target.clone() };
+        copy(&target, file).await.map_err(|why| format!("group {group}: {}", why.message()))?;
+    }
     Ok(())
 }
 
-/// Asks one member after the other until one has sent everything.
-async fn copy(target: &Target, members: &MembersReply, file: &mut File) -> Result<BackupHeader, Failure> {
-    let mut whys = Vec::new();
-    for member in in_order(members) {
-        file.set_len(0)?;
-        file.seek(SeekFrom::Start(0))?;
+/// Appends one group. Asks one member after the other until one has sent everything.
+async fn copy(target: &Target, file: &mut File) -> Result<BackupHeader, Failure> {
+    let members = target.client_of_caller()?.members(CALL_WITHIN).await?;
+    let (start, mut whys) = (file.stream_position()?, Vec::new());
+    for member in in_order(&members) {
+        file.set_len(start)?;
+        file.seek(SeekFrom::Start(start))?;
         match copy_from(target, member, members.index, file).await {
             Ok(header) => return Ok(header),
             Err(why) => whys.push(format!("{}: {why:#}", name(member))),
@@ -104,7 +118,8 @@ async fn copy_from(target: &Target, member: &Member, min_index: u64, file: &mut 
     let why = |status: tonic::Status| anyhow::Error::msg(ask::why(&status));
     let mut admin = ask::admin(&target.credentials, &member.api).map_err(why)?;
     let first = async {
-        let mut parts = admin.backup(wire::BackupRequest { min_index }).await?.into_inner();
+        let request = ask::for_group(tonic::Request::new(wire::BackupRequest { min_index }), target.group);
+        let mut parts = admin.backup(request).await?.into_inner();
         Ok((parts.message().await?, parts))
     };
     let (first, mut parts) = patiently(&format!("{} copies its state", name(member)), first).await.map_err(why)?;

@@ -31,7 +31,7 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
         ],
     ),
     ("Coordination", &["lock", "elect", "keys", "services"]),
-    ("Members", &["members", "add", "remove", "transfer"]),
+    ("Members", &["members", "add", "remove", "transfer", "groups", "drain", "move"]),
     ("Security", &["cert", "user", "token", "audit"]),
     ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "heal", "chaos"]),
     ("Data", &["backup", "restore", "recover", "snapshot"]),

@@ -6,7 +6,11 @@ use clap::Args;
 use raftdeck_node::lock_value;
 
 use super::held::{self, Hold};
-use crate::{cluster::Target, failure::Failure, text::duration};
+use crate::{
+    cluster::{InGroup, Target},
+    failure::Failure,
+    text::duration,
+};
 
 #[derive(Debug, Args)]
 pub struct Lock {
@@ -18,6 +22,8 @@ pub struct Lock {
     /// If this machine fails, the lock is free after this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     ttl: Duration,
+    #[command(flatten)]
+    group: InGroup,
     /// Command to run; its variable FENCE_TOKEN is a number that grows with each holder
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
@@ -33,6 +39,8 @@ pub struct Elect {
     /// If this machine fails, another command is elected after this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     ttl: Duration,
+    #[command(flatten)]
+    group: InGroup,
     /// Command to run; its variable FENCE_TOKEN is a number that grows with each leader
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
@@ -45,13 +53,15 @@ fn own_name() -> String {
 }
 
 pub async fn lock(target: &Target, args: &Lock) -> Result<(), Failure> {
-    let Lock { name, limit, ttl, command } = args;
+    let Lock { name, limit, ttl, group, command } = args;
+    let target = &group.select(target.clone()).await?;
     let (value, what) = (lock_value(&own_name(), *limit as usize), format!("lock {name}"));
     held::run(target, &Hold { key: name, limit: Some(*limit), value, ttl: *ttl, what }, command).await
 }
 
 pub async fn elect(target: &Target, args: &Elect) -> Result<(), Failure> {
-    let Elect { name, value, ttl, command } = args;
+    let Elect { name, value, ttl, group, command } = args;
+    let target = &group.select(target.clone()).await?;
     let (value, what) = (value.clone().unwrap_or_else(own_name), format!("election {name}"));
     held::run(target, &Hold { key: name, limit: Some(1), value, ttl: *ttl, what }, command).await
 }

@@ -15,6 +15,7 @@ pub mod console;
 pub mod demo;
 pub mod doctor;
 pub mod faults;
+pub mod groups;
 pub mod held;
 pub mod help;
 pub mod jobs;
@@ -90,7 +91,7 @@ fn run(call: &Cli) -> Result<(), Failure> {
 fn changes_cluster(verb: &Verb, cluster_args: &ClusterArgs) -> bool {
     match verb {
         Verb::Schedule(schedule) => schedule.changes_cluster(),
-        Verb::Keys(keys) => keys.changes_cluster(),
+        Verb::Keys { command, .. } => command.changes_cluster(),
         Verb::Bench(_) => cluster_args.name_running(),
         Verb::User(command) => !matches!(command, user::User::List),
         Verb::Up(_)
@@ -126,8 +127,8 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         Verb::Record(args) => console::record(&View::complete(target()?).await, args, out).await,
         Verb::Replay(args) => console::replay(args, console_args, out).await,
         Verb::Bindings => console::keys(console_args, out),
-        Verb::Keys(command) => keys::run(&target()?, command, out).await,
-        Verb::Services => keys::services(&target()?, out).await,
+        Verb::Keys { command, group } => keys::run(&group.select(target()?).await?, command, out).await,
+        Verb::Services(group) => keys::services(&group.select(target()?).await?, out).await,
         Verb::Lock(args) => lock::lock(&target()?, args).await,
         Verb::Elect(args) => lock::elect(&target()?, args).await,
         Verb::Completions { shell } => completions::run(*shell, out),
@@ -139,7 +140,8 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         Verb::Up(args) => up::up(cluster_args, args, out).await,
         Verb::Down => up::down(cluster_args, out).await,
         Verb::Logs(args) => logs::run(cluster_args, args, out).await,
-        Verb::Status => status::run(&target()?, out).await,
+        Verb::Groups => groups::run(&target()?, out).await,
+        Verb::Status(group) => status::run(&group.select(target()?).await?, out).await,
         Verb::Submit(args) => submit::run(&target()?, args, out).await,
         Verb::Schedule(args) => schedule::run(&target()?, args, out).await,
         Verb::Jobs(args) => jobs::list(&target()?, args, out).await,
@@ -157,7 +159,7 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         Verb::Doctor(args) => doctor::run(&target()?, args, out).await,
         Verb::Recover(args) => recover::run(cluster_args, args, out).await,
         Verb::Faults => faults::list(&target()?, out).await,
-        Verb::Members => members::run(&target()?, out).await,
+        Verb::Members(group) => members::run(&group.select(target()?).await?, out).await,
         Verb::Watch { plain: _ } => watch::run(&View::complete(target()?).await, out).await,
         Verb::Scenario(args) => scenario::run(cluster_args, args, out).await,
         Verb::Sim(args) => sim::run(args, console_args, out).await,

@@ -8,10 +8,13 @@ use std::path::PathBuf;
 use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_node::storage::{
-    Directory, FileMark, MARK,
+    Directory, FileMark, Files as _, GroupFiles, MARK, STATE,
     restore::{Survivor, recover, survey},
 };
-use raftdeck_shared::cluster::{ClusterFile, NodeEntry};
+use raftdeck_shared::{
+    cluster::{ClusterFile, NodeEntry},
+    ids::GroupId,
+};
 use serde_json::json;
 
 use super::{
@@ -52,10 +55,13 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Recover, out: Out) -> Result
     if !FileMark::exists(&data.join(MARK)) {
         return Err(format!("{}: expected the data directory of a node", data.display()).into());
     }
+    let directory = Directory::open(&data)?;
+    if (GroupFiles { files: &directory, group: GroupId(2) }).size(STATE)?.is_some() {
+        return Err("`recover` needs a cluster with one group, and this one has several: restore a backup".into());
+    }
     if let Some(folder) = &folder {
         check_silent(folder, &node).await?;
     }
-    let directory = Directory::open(&data)?;
     let name = node.name.clone();
     let failed = move |error| format!("{name}: {error}");
     let (surveyed, why) = (directory.clone(), failed.clone());

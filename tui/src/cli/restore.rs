@@ -17,9 +17,8 @@ use raftdeck_node::storage::{
     backup::{self, BackupError},
     restore,
 };
-use raftdeck_raft::Membership;
 use raftdeck_shared::{
-    cluster::{ClusterFile, NODES_MAX, NodeEntry},
+    cluster::{ClusterFile, GroupSettings, NODES_MAX, NodeEntry},
     wire::BackupHeader,
 };
 use serde_json::json;
@@ -66,6 +65,14 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result
         (Some(node), Some(data)) => Plan::for_node(cluster_args, node, data, &header)?,
         _ => Plan::for_folder(cluster_args, args, &header)?,
     };
+    let (has, wanted) = (header.groups.max(1) as usize, plan.file.groups.count);
+    if has != wanted {
+        return Err(format!(
+            "the backup has {}, the new cluster has {wanted}; they must be equal",
+            count(has, "group")
+        )
+        .into());
+    }
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let (cluster, folder) = (plan.file.cluster_id.clone(), plan.folder.clone());
     let path = args.file.clone();
@@ -94,7 +101,7 @@ pub async fn blocking<T: Send + 'static>(
 fn check(path: &Path) -> Result<BackupHeader, String> {
     let failed = |error: BackupError| format!("{}: {error}", path.display());
     let file = File::open(path).map_err(|e| failed(e.into()))?;
-    backup::read(file, |_, _| Ok(())).map_err(failed)
+    backup::read(file, |_, _, _| Ok(())).map_err(failed)
 }
 
 /// The node of the cluster file that --cluster names, for a command with --data.
@@ -124,13 +131,16 @@ impl Plan {
         Ok(Plan { file, nodes: vec![(node, data.to_owned())], folder: None })
     }
 
-    /// All nodes of a folder become founders. A new folder gets as many nodes as the old cluster had voters.
+    /// All nodes of a folder become founders. A new folder gets as many nodes as the old cluster had voters or, with
+    /// several groups, nodes.
     fn for_folder(cluster_args: &ClusterArgs, args: &Restore, header: &BackupHeader) -> Result<Plan, Failure> {
         let dir = cluster_args.local_dir("restore")?;
         let mut file = if Folder::exists(&dir) {
             existing(&dir, &args.new, true)?.file
         } else {
-            args.new.file(u8::try_from(header.voters).unwrap_or(u8::MAX).clamp(1, NODES_MAX as u8))?
+            let nodes = u8::try_from(header.voters.max(header.nodes).max(header.replicas)).unwrap_or(u8::MAX);
+            let (count, replicas) = (header.groups as usize, header.replicas as usize);
+            args.new.file(nodes.clamp(1, NODES_MAX as u8), GroupSettings { count, replicas, ..Default::default() })?
         };
         if file.cluster_id == header.cluster_id {
             file.cluster_id = new_cluster_id();
@@ -144,7 +154,8 @@ impl Plan {
     /// Prepares all directories or none. The cluster file comes last: without it, `up` starts nothing.
     fn carry_out(&self, backup: &Path) -> Result<(), String> {
         let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
-        let founders = Membership::of(self.file.founders().map(|node| node.id));
+        let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
+        let founders = founders.collect::<Result<Vec<_>, _>>().map_err(|refusal| refusal.to_string())?;
         let mut directories = Vec::new();
         for (_, data) in &self.nodes {
             let directory = Directory::open(data).map_err(|e| failed(data, &e))?;
@@ -157,7 +168,7 @@ impl Plan {
             let identity = Identity { cluster_id: self.file.cluster_id.clone(), node: node.id };
             let restored = File::open(backup)
                 .map_err(Into::into)
-                .and_then(|file| restore::restore(&directories[place], &identity, founders.clone(), file));
+                .and_then(|file| restore::restore(&directories[place], &identity, founders[place].clone(), file));
             if let Err(error) = restored {
                 directories[..place].iter().for_each(Directory::clear);
                 return Err(failed(data, &error));

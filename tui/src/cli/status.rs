@@ -4,9 +4,9 @@ use raftdeck_shared::{describe, ids::NodeId, wire::DiskSpace};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{Out, queues};
+use super::{Out, groups, queues};
 use crate::{
-    cluster::{Row, Target, View},
+    cluster::{Row, Target, View, groups::State},
     failure::Failure,
     text::{Table, count},
 };
@@ -40,6 +40,11 @@ struct Report {
     /// How long commits of the leader take, in milliseconds.
     commit_p50_ms: Option<f64>,
     commit_p99_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    groups: Vec<Value>,
+    /// A line for each group that is not ok.
+    #[serde(skip)]
+    group_lines: Vec<String>,
     faults: usize,
     queues: Vec<Value>,
     #[serde(skip)]
@@ -71,7 +76,13 @@ impl View {
         let best = leader.map(|status| NodeId(status.node)).filter(|leader| network.can_lead(*leader));
         let best = best.or_else(|| network.best_of(&network.voters.all()));
         let share = best.map(|node| network.share_of(node)).unwrap_or_default();
+        let all = self.groups();
+        let not_ok = all.iter().filter(|group| group.state != State::Ok);
         Report {
+            groups: all.iter().map(|group| groups::to_json(self, group)).collect(),
+            group_lines: not_ok
+                .map(|group| format!("\ngroup {}: {}", group.id.0, groups::state(self, group)))
+                .collect(),
             nodes: self.rows.iter().map(|row| self.node(row)).collect(),
             leader: self.leader_id().map(|id| self.name_of(id)),
             term: leader.or_else(|| self.statuses().max_by_key(|s| s.term)).map_or(0, |status| status.term),
@@ -135,6 +146,11 @@ impl Report {
         if let (Some(p50), Some(p99)) = (self.commit_p50_ms, self.commit_p99_ms) {
             words += &format!("; commit p50 {p50}ms p99 {p99}ms");
         }
+        if let all @ 1.. = self.groups.len() {
+            let ok = all - self.group_lines.len();
+            words += &format!("\n{ok} of {all} groups are ok (above: group 1; all: `raftdeck groups`)");
+            words += &self.group_lines.concat();
+        }
         for node in &self.nodes {
             if let Some(ahead_ms) = node["clock_ahead_ms"].as_i64().filter(|ahead_ms| *ahead_ms != 0) {
                 let (side, name) = (if ahead_ms < 0 { "behind" } else { "ahead" }, node["id"].as_str().unwrap_or("?"));
@@ -163,8 +179,17 @@ pub fn print(view: &View, out: Out) -> Result<(), Failure> {
 }
 
 pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
-    let view = View::gather(target).await.reached()?;
+    let mut view = View::gather(target).await.reached()?;
+    if target.group.is_some() {
+        // The selected group is shown like a cluster with one group.
+        let is_member = |row: &&Row| row.id().and_then(|id| view.has_member(id)) != Some(false);
+        view.rows = view.rows.iter().filter(is_member).cloned().collect();
+        view.rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| status.groups.clear());
+    }
     print(&view, out)?;
+    if let lost @ 1.. = view.groups().iter().filter(|group| group.state == State::NoQuorum).count() {
+        return Err(format!("no quorum in {}", count(lost, "group")).into());
+    }
     let mut peers = view.statuses().flat_map(|status| &status.peers);
     match peers.find(|peer| peer.differs_at > 0) {
         Some(peer) => {

@@ -3,11 +3,14 @@
 //! After `up` every node of the folder runs: nodes that are running are left alone, the others are started. A call that
 //! contradicts the cluster file is refused.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
 use futures_util::future::join_all;
-use raftdeck_shared::cluster::{Address, ClusterFile, NODES_MAX, NodeEntry, Timing, TlsSettings};
+use raftdeck_shared::cluster::{Address, ClusterFile, GroupSettings, NODES_MAX, NodeEntry, Timing, TlsSettings};
 use raftdeck_shared::groups::GROUPS_MAX;
 use serde_json::{Value, json};
 
@@ -19,7 +22,7 @@ use crate::{
         CLUSTER_FILE, Folder, Shape, Stopped, Terminal, new_file, ports,
         ready::{self, Answer},
     },
-    text::{count, shell_line},
+    text::{count, duration, shell_line},
 };
 
 /// With five nodes, two may fail.
@@ -56,8 +59,14 @@ pub struct NewCluster {
     #[arg(long, value_name = "G", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
     groups: Option<u8>,
     /// Number of nodes that hold each group [default: 3]
-    #[arg(long, value_name = "R", requires = "groups", value_parser = clap::value_parser!(u8).range(1..=9))]
+    #[arg(long, value_name = "R", value_parser = clap::value_parser!(u8).range(1..=9))]
     replicas: Option<u8>,
+    /// Put the nodes into this many zones, z1 and on; the replicas of a group are spread over them
+    #[arg(long, value_name = "Z", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
+    zones: Option<u8>,
+    /// Move the replicas of a node that is silent for this long [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+    replace_after: Option<u32>,
     /// TOML file with a `[handlers.NAME]` table for each handler
     #[arg(long, value_name = "FILE")]
     handlers: Option<PathBuf>,
@@ -78,11 +87,19 @@ pub struct NewCluster {
     etcd_port: Option<u16>,
 }
 
+fn whole_seconds(text: &str) -> Result<u32, String> {
+    let time = duration(text)?;
+    match (u32::try_from(time.as_secs()), time.subsec_nanos()) {
+        (Ok(seconds @ 1..=31_536_000), 0) => Ok(seconds),
+        _ => Err("expected whole seconds, from 1 second to 365 days".into()),
+    }
+}
+
 pub async fn up(cluster_args: &ClusterArgs, args: &Up, out: Out) -> Result<(), Failure> {
     let dir = cluster_args.local_dir("up")?;
     let is_new = !Folder::exists(&dir);
     let folder = match is_new {
-        true => Folder::planned(&dir, args.new.file(NODES_DEFAULT)?)?,
+        true => Folder::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?,
         false => existing(&dir, &args.new, args.dry_run)?,
     };
     let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
@@ -138,16 +155,17 @@ fn not_members(folder: &Folder, view: &View) -> Vec<String> {
 }
 
 impl NewCluster {
-    /// The cluster file of a new cluster on this machine.
-    pub fn file(&self, nodes: u8) -> Result<ClusterFile, Failure> {
+    /// The cluster file of a new cluster on this machine. The arguments are the defaults.
+    pub fn file(&self, nodes: u8, groups: GroupSettings) -> Result<ClusterFile, Failure> {
         let nodes = self.nodes.unwrap_or(nodes);
         let addresses = match self.base_port {
             Some(base) => ports::from_base(base, nodes)?,
             None => ports::free(usize::from(nodes))?,
         };
         let mut file = new_file(addresses);
-        if let Some(groups @ 2..) = self.groups {
-            (file.groups.count, file.groups.replicas) = (groups.into(), self.replicas.unwrap_or(nodes.min(3)).into());
+        file.groups = self.group_settings(nodes, groups)?;
+        for (node, zone) in file.nodes.iter_mut().zip((1..=self.zones.unwrap_or(0)).cycle()) {
+            node.zone = format!("z{zone}");
         }
         file.enable_faults = self.enable_faults;
         if self.slow {
@@ -161,6 +179,30 @@ impl NewCluster {
             file.handlers = ClusterFile::load_handlers(path)?;
         }
         Ok(file)
+    }
+
+    fn group_settings(&self, nodes: u8, default: GroupSettings) -> Result<GroupSettings, Failure> {
+        for (option, value) in [("--replicas", self.replicas), ("--zones", self.zones)] {
+            if let Some(value) = value.filter(|value| *value > nodes) {
+                return Err(Failure::Usage(format!("{option} is {value}, the limit is the number of nodes, {nodes}")));
+            }
+        }
+        let count = self.groups.map_or(default.count, usize::from);
+        if count > 1 {
+            let replicas = self.replicas.map_or(default.replicas.min(nodes.into()), usize::from);
+            return Ok(GroupSettings {
+                count,
+                replicas,
+                replace_after_s: self.replace_after.unwrap_or(default.replace_after_s),
+            });
+        }
+        let option = match () {
+            () if self.replicas.is_some_and(|replicas| replicas != nodes) => "--replicas",
+            () if self.zones.is_some() => "--zones",
+            () if self.replace_after.is_some() => "--replace-after",
+            () => return Ok(GroupSettings::default()),
+        };
+        Err(Failure::Usage(format!("{option} needs --groups of 2 or more: a single group has a replica on every node")))
     }
 
     fn tls_settings(&self) -> Option<TlsSettings> {
@@ -181,6 +223,26 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<Folder, 
         return Err(format!("this cluster was created with {}; {how}", count(has, "node")).into());
     }
     let edit = |why: &str| Err(format!("this cluster {why} {}", dir.join(CLUSTER_FILE).display()).into());
+    let replicas = if file.groups.count == 1 { has } else { file.groups.replicas };
+    for (noun, wanted, has) in [("group", args.groups, file.groups.count), ("replica", args.replicas, replicas)] {
+        if let Some(wanted) = wanted.filter(|wanted| usize::from(*wanted) != has) {
+            return Err(
+                format!("this cluster has {}, not {wanted}; --{noun}s is for a new cluster", count(has, noun)).into()
+            );
+        }
+    }
+    let zones = file.nodes.iter().map(|node| &node.zone).collect::<BTreeSet<_>>().len();
+    if let Some(wanted) = args.zones.filter(|wanted| usize::from(*wanted) != zones) {
+        return Err(
+            format!("this cluster has {}, not {wanted}; use `raftdeck add --zone`", count(zones, "zone")).into()
+        );
+    }
+    if args.replace_after.is_some_and(|seconds| seconds != file.groups.replace_after_s) {
+        return edit(&format!(
+            "replaces a node after {} s; to change that, edit [groups] in",
+            file.groups.replace_after_s
+        ));
+    }
     let first = file.nodes.first();
     if let (Some(base), Some(port)) = (args.base_port, first.map(|node| node.api.port()))
         && base != port

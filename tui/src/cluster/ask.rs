@@ -29,7 +29,16 @@ pub fn admin(credentials: &Credentials, api: &str) -> Result<AdminClient<Channel
 }
 
 pub async fn status(credentials: &Credentials, api: &str, within: Duration) -> Result<wire::NodeStatus, Status> {
-    let request = limited(wire::StatusRequest::default(), within);
+    group_status(credentials, api, None, within).await
+}
+
+pub async fn group_status(
+    credentials: &Credentials,
+    api: &str,
+    group: Option<GroupId>,
+    within: Duration,
+) -> Result<wire::NodeStatus, Status> {
+    let request = for_group(limited(wire::StatusRequest::default(), within), group);
     answer(within, async { admin(credentials, api)?.status(request).await }).await
 }
 
@@ -76,8 +85,12 @@ pub async fn audit(credentials: &Credentials, api: &str, limit: u32) -> Result<w
 }
 
 /// Compacts the log of a node as far as possible.
-pub async fn snapshot(credentials: &Credentials, api: &str) -> Result<wire::SnapshotReply, Status> {
-    let request = limited(wire::SnapshotRequest {}, SNAPSHOT_WITHIN);
+pub async fn snapshot(
+    credentials: &Credentials,
+    api: &str,
+    group: Option<GroupId>,
+) -> Result<wire::SnapshotReply, Status> {
+    let request = for_group(limited(wire::SnapshotRequest {}, SNAPSHOT_WITHIN), group);
     answer(SNAPSHOT_WITHIN, async { admin(credentials, api)?.snapshot(request).await }).await
 }
 

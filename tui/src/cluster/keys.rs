@@ -17,6 +17,7 @@ use raftdeck_shared::{
         WatchCreateRequest, WatchRequest, WatchResponse, auth_client::AuthClient, kv_client::KvClient,
         lease_client::LeaseClient, watch_client::WatchClient, watch_request::RequestUnion,
     },
+    ids::GroupId,
 };
 use tokio::time::{sleep, timeout};
 use tonic::{
@@ -25,7 +26,7 @@ use tonic::{
     service::{Interceptor, interceptor::InterceptedService},
 };
 
-use super::{CALL_WITHIN, Target};
+use super::{CALL_WITHIN, Target, ask::for_group};
 use crate::failure::Failure;
 
 /// A node that does not answer within this time is left for the next one.
@@ -41,16 +42,19 @@ pub struct Keys {
     login: Login,
 }
 
-/// Adds the token of the last login to each call.
+/// Adds the token of the last login and the group to each call.
 #[derive(Clone, Debug, Default)]
-pub struct Login(Arc<Mutex<Option<AsciiMetadataValue>>>);
+pub struct Login {
+    token: Arc<Mutex<Option<AsciiMetadataValue>>>,
+    group: Option<GroupId>,
+}
 
 impl Interceptor for Login {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(token) = self.0.lock().expect("no holder panics").clone() {
+        if let Some(token) = self.token.lock().expect("no holder panics").clone() {
             request.metadata_mut().insert("token", token);
         }
-        Ok(request)
+        Ok(for_group(request, self.group))
     }
 }
 
@@ -60,8 +64,9 @@ impl Login {
         let missing = || "the keys of this cluster need a user: set ETCDCTL_USER=NAME:PASSWORD".to_owned();
         let (name, password) = user.split_once(':').ok_or_else(missing)?;
         let request = AuthPasswordRequest { name: name.into(), password: password.into() };
+        let request = for_group(Request::new(request), self.group);
         let token = AuthClient::new(node).authenticate(request).await?.into_inner().token;
-        *self.0.lock().expect("no holder panics") = token.parse().ok();
+        *self.token.lock().expect("no holder panics") = token.parse().ok();
         Ok(())
     }
 }
@@ -69,7 +74,7 @@ impl Login {
 impl Keys {
     pub fn of(target: &Target) -> Result<Keys, Failure> {
         let nodes = target.addresses().map(|address| target.credentials.channel(&address)).collect::<Result<_, _>>()?;
-        Ok(Keys { nodes, at: AtomicUsize::new(0), login: Login::default() })
+        Ok(Keys { nodes, at: AtomicUsize::new(0), login: Login { group: target.group, ..Login::default() } })
     }
 
     /// Makes a call, and makes it again on the next node if it certainly had no effect.

@@ -9,7 +9,7 @@ use raftdeck_shared::{
 
 use super::{
     find::find_node,
-    target::{CALL_WITHIN, Target},
+    target::CALL_WITHIN,
     view::View,
     wait::{self, Seen},
 };
@@ -30,8 +30,7 @@ pub fn name(member: &wire::Member) -> String {
 }
 
 /// Asks the leader for the members. While there is no leader, a name that no node knows is refused at once.
-pub async fn ask(target: &Target, client: &Client, wanted: &str, within: Duration) -> Result<MembersReply, Failure> {
-    let view = View::gather(target).await.reached()?;
+pub async fn ask(view: &View, client: &Client, wanted: &str, within: Duration) -> Result<MembersReply, Failure> {
     if view.leader_id().is_none() {
         view.row(wanted)?;
     }

@@ -4,6 +4,7 @@
 //! - [`view`]: what its nodes say of it, asked at the same time;
 //! - [`ask`]: requests to one node, with a time limit;
 //! - [`groups`]: leader, replicas and state of each Raft group;
+//! - [`placing`], [`select`]: changes of the placement table, and the option that selects a group;
 //! - [`keys`]: coordination keys;
 //! - [`members`]: the members as the leader lists them, and changes of them;
 //! - [`quorum`]: whether the cluster has a quorum, now and after a fault;
@@ -14,12 +15,15 @@ pub mod find;
 pub mod groups;
 pub mod keys;
 pub mod members;
+pub mod placing;
 pub mod quorum;
+pub mod select;
 pub mod target;
 pub mod view;
 pub mod wait;
 
 pub use self::{
+    select::InGroup,
     target::{CALL_WITHIN, Caller, ClusterArgs, Member, Target, address},
     view::{Row, View},
 };

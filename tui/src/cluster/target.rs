@@ -13,6 +13,7 @@ use raftdeck_shared::{
     certificate::{AUTHORITIES, Files},
     client::{Client, Credentials},
     cluster::{ClusterFile, NodeEntry, check_address},
+    ids::GroupId,
     wire::MemberAddress,
 };
 
@@ -41,6 +42,8 @@ pub struct Target {
     pub caller: Caller,
     /// For connections to the nodes.
     pub credentials: Credentials,
+    /// The group that all calls go to, if one was selected.
+    pub group: Option<GroupId>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -218,7 +221,7 @@ impl Target {
         };
         let members = file.nodes.iter().map(member).collect();
         let (flags, caller, credentials) = (Vec::new(), Caller::default(), Credentials::None);
-        Target { members, file: Some(file), folder: None, flags, caller, credentials }
+        Target { members, file: Some(file), folder: None, flags, caller, credentials, group: None }
     }
 
     /// A cluster of which only some api addresses are known.
@@ -234,12 +237,13 @@ impl Target {
         let apis: Vec<&str> = members.iter().map(|member| member.api.as_str()).collect();
         let flags = ["--connect".to_owned(), apis.join(",")].into();
         let (caller, credentials) = (Caller::default(), Credentials::None);
-        Ok(Target { members, file: None, folder: None, flags, caller, credentials })
+        Ok(Target { members, file: None, folder: None, flags, caller, credentials, group: None })
     }
 
     /// A client that follows the leader.
     pub fn client(&self) -> Result<Client, Failure> {
-        Ok(Client::with_credentials(self.credentials.clone(), self.addresses())?)
+        let client = Client::with_credentials(self.credentials.clone(), self.addresses())?;
+        Ok(self.group.map(|group| client.in_group(group)).unwrap_or(client))
     }
 
     /// A client for a command that an operator waits for. It does not wait for nodes that are down, and the command line prints

@@ -17,6 +17,7 @@ use tonic::{Code, Status};
 use super::{
     ask,
     find::find_node,
+    groups::{self, Group},
     quorum::{Network, Nodes, Voters},
     target::{Member, Target},
 };
@@ -58,9 +59,9 @@ impl View {
 
     /// As [`View::gather`], with so much time for a node to answer.
     pub async fn gather_within(target: &Target, within: Duration) -> View {
-        let (rows, refusal) = ask_all(&target.credentials, &target.members, within).await;
+        let (rows, refusal) = ask_all(target, &target.members, within).await;
         let mut view = View { rows, refusal };
-        view.rows.extend(ask_all(&target.credentials, &view.later_members(), within).await.0);
+        view.rows.extend(ask_all(target, &view.later_members(), within).await.0);
         view
     }
 
@@ -151,6 +152,16 @@ impl View {
         self.statuses().find(|status| status.node == leader)
     }
 
+    /// The groups, if there are several.
+    pub fn groups(&self) -> Vec<Group> {
+        groups::of(self.statuses())
+    }
+
+    /// The nodes that an operator wants empty, by the newest placement table.
+    pub fn draining(&self) -> &[u64] {
+        self.statuses().max_by_key(|status| status.applied).map_or(&[], |status| &status.draining)
+    }
+
     pub fn statuses(&self) -> impl Iterator<Item = &NodeStatus> {
         self.rows.iter().filter_map(|row| row.status.as_ref())
     }
@@ -175,8 +186,10 @@ fn why_refused(credentials: &Credentials, status: &Status) -> Option<String> {
 }
 
 /// Asks nodes at the same time. Also returns why one of them refused this caller.
-async fn ask_all(credentials: &Credentials, members: &[Member], within: Duration) -> (Vec<Row>, Option<String>) {
-    let answers = join_all(members.iter().map(|member| ask::status(credentials, &member.api, within))).await;
+async fn ask_all(target: &Target, members: &[Member], within: Duration) -> (Vec<Row>, Option<String>) {
+    let Target { credentials, group, .. } = target;
+    let answers =
+        join_all(members.iter().map(|member| ask::group_status(credentials, &member.api, *group, within))).await;
     let refusal = answers.iter().find_map(|answer| why_refused(credentials, answer.as_ref().err()?));
     let has_ended = |answer: &Result<_, Status>| answer.as_ref().is_err_and(never_sent);
     let ended = members.iter().zip(&answers).filter(|(_, answer)| has_ended(answer));

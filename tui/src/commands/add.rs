@@ -1,7 +1,8 @@
 //! `add`: adds a node to the cluster.
 //!
 //! A new local node is written into the cluster file, started, and added; one that runs elsewhere is only added. It joins as
-//! a learner, and the leader makes it a voter when it has caught up: the command waits for that.
+//! a learner, and the leader makes it a voter when it has caught up: the command waits for that. With several groups, it stays a
+//! learner of group 1, and the command waits until the controller has moved replicas to it.
 //!
 //! Laws: a failure before the node was added leaves nothing behind; a later one leaves it running, and the same command
 //! continues from there.
@@ -20,18 +21,23 @@ use tonic::Code;
 
 use super::{
     cluster::Node,
+    drain,
     execute::{ActionKind, Cluster, Execute, Failure, Outcome, Preview, Target},
 };
 use crate::{
     cluster::{
         CALL_WITHIN, View, address, ask,
         members::{begin, name, role, until},
+        placing,
         wait::Seen,
     },
     launch::{Folder, Started, ports, ready},
     plain::plain,
-    text::{duration, format_duration, ms},
+    text::{count, duration, format_duration, ms},
 };
+
+/// A new node that gets no replica within this time is a spare one.
+const FIRST_MOVE_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Add {
@@ -41,6 +47,9 @@ pub struct Add {
     /// Join as a non-voting learner
     #[arg(long)]
     learner: bool,
+    /// Zone of a new local node; the replicas of a group are spread over zones
+    #[arg(long, value_name = "NAME", conflicts_with = "api", value_parser = |text: &str| check_name("zone", text).map(|()| text.to_owned()))]
+    zone: Option<String>,
     /// Where other nodes reach it, if it already runs elsewhere
     #[arg(long, value_name = "HOST:PORT", value_parser = address, requires = "api")]
     peer: Option<String>,
@@ -95,14 +104,20 @@ impl Execute for Add {
         }
         let client = target.client_of_caller()?;
         let members = client.members(CALL_WITHIN).await?;
+        let view = View::gather(target).await;
+        let has_groups = !view.groups().is_empty();
+        if has_groups && self.learner {
+            return Err("--learner needs a cluster with one group; with several, `drain` keeps a node empty".into());
+        }
         let own = match &target.folder {
-            Some(folder) if self.api.is_none() => Some(OwnNode::start(folder, &self.node, &members).await?),
+            Some(folder) if self.api.is_none() => Some(OwnNode::start(folder, self, &members, &view).await?),
             _ => None,
         };
-        let request = match &own {
+        let mut request = match &own {
             Some(own) => own.request(self.learner),
-            None => self.request_for_running_node(target, &members).await?,
+            None => self.request_for_running_node(target, &members, &view).await?,
         };
+        request.learner_only |= has_groups;
         let start = Instant::now();
         request_join(&client, &members, &request, self.within).await.inspect_err(|error| {
             if let (Some(own), ClientError::Refused { .. } | ClientError::NotDone(_)) = (&own, error) {
@@ -111,13 +126,22 @@ impl Execute for Add {
         })?;
         let role = joined(&client, &request, own.as_ref(), self.within).await?;
         let AddMemberRequest { node: id, name, peer, api, .. } = request;
+        let replicas = match has_groups {
+            true => Some(filled(target, NodeId(id), self.within).await?),
+            false => None,
+        };
+        let how =
+            replicas.map_or_else(|| format!("as {role}"), |replicas| format!("with {}", count(replicas, "replica")));
         let took_ms = ms(start.elapsed());
         let pid = own.and_then(|own| own.folder.process(&own.node)).map(|process| process.pid);
         let process = pid.map_or_else(String::new, |pid| format!(", pid {pid}"));
-        let text = format!("{name} added as {role} in {took_ms} ms (api {api}, peer {peer}{process})");
-        let json = json!({
+        let text = format!("{name} added {how} in {took_ms} ms (api {api}, peer {peer}{process})");
+        let mut json = json!({
             "node": name, "id": id, "role": role, "api": api, "peer": peer, "pid": pid, "took_ms": took_ms,
         });
+        if let Some(replicas) = replicas {
+            json["replicas"] = replicas.into();
+        }
         Ok(Outcome::new(&json, text))
     }
 }
@@ -131,6 +155,7 @@ impl Add {
         &self,
         target: &Target,
         members: &MembersReply,
+        view: &View,
     ) -> Result<AddMemberRequest, Failure> {
         let (peer, api) = (self.peer.clone().unwrap_or_default(), self.api.clone().unwrap_or_default());
         let status = ask::status(&target.credentials, &api, ask::STATUS_WITHIN).await;
@@ -139,8 +164,7 @@ impl Add {
         if name != self.node && status.node.to_string() != self.node {
             return Err(format!("{name} answers at {api}, not {}", self.node).into());
         }
-        let cluster_id = View::gather(target).await.cluster_id();
-        if let Some(cluster_id) = cluster_id.filter(|id| *id != status.cluster_id) {
+        if let Some(cluster_id) = view.cluster_id().filter(|id| *id != status.cluster_id) {
             let other = plain(&status.cluster_id);
             return Err(format!("{name} belongs to cluster {other}, not to cluster {cluster_id}").into());
         }
@@ -165,14 +189,14 @@ struct OwnNode {
 
 impl OwnNode {
     /// Writes the node into the cluster file unless it is there, starts it unless it runs, and waits until it answers.
-    async fn start(folder: &Folder, name: &str, members: &MembersReply) -> Result<OwnNode, Failure> {
-        let known = folder.file.node(name);
+    async fn start(folder: &Folder, add: &Add, members: &MembersReply, view: &View) -> Result<OwnNode, Failure> {
+        let known = folder.file.node(&add.node);
         if let Some(node) = known.filter(|n| !n.joins && members.members.iter().all(|m| m.node != n.id.0)) {
             return Err(format!("{} was removed from the cluster: choose another name", node.name).into());
         }
         let (folder, node) = match known {
             Some(node) => (folder.clone(), node.clone()),
-            None => add_to_file(folder, name, members)?,
+            None => add_to_file(folder, add, members, view)?,
         };
         let mut own = OwnNode { folder, node, is_new: known.is_none(), started: None };
         ready::adopt(&own.folder, &own.node).await;
@@ -207,19 +231,22 @@ impl OwnNode {
 }
 
 /// Writes a new node into the cluster file, with a free id and free ports.
-fn add_to_file(folder: &Folder, name: &str, members: &MembersReply) -> Result<(Folder, NodeEntry), String> {
+fn add_to_file(folder: &Folder, add: &Add, members: &MembersReply, view: &View) -> Result<(Folder, NodeEntry), String> {
+    let (name, zone) = (add.node.as_str(), add.zone.clone().unwrap_or_default());
     if folder.was_used(name) {
         let dir = folder.dir.join(name);
         return Err(format!("{name} was a node of this cluster before ({}): choose another name", dir.display()));
     }
     let (api, peer) = ports::free(1)?[0];
     let folder = folder.change(|file| {
-        let ids: Vec<u64> = file.nodes.iter().map(|n| n.id.0).chain(members.members.iter().map(|m| m.node)).collect();
+        let mut ids: Vec<u64> =
+            file.nodes.iter().map(|n| n.id.0).chain(members.members.iter().map(|m| m.node)).collect();
+        ids.extend(view.draining()); // A removed node may still be in the placement table.
         let own_number = name.strip_prefix('n').and_then(|n| n.parse().ok());
         let next = 1 + ids.iter().max().copied().unwrap_or_default();
         let id = own_number.filter(|id| *id > 0 && !ids.contains(id)).unwrap_or(next);
         let etcd = ports::next_etcd(&file.nodes);
-        file.nodes.push(NodeEntry { name: name.to_owned(), joins: true, etcd, ..NodeEntry::new(id, api, peer) });
+        file.nodes.push(NodeEntry { name: name.to_owned(), joins: true, etcd, zone, ..NodeEntry::new(id, api, peer) });
     })?;
     let node = folder.node(name)?.clone();
     Ok((folder, node))
@@ -285,6 +312,23 @@ async fn joined(
         let why =
             format!("{name} is not a {goal} after {after}: {progress}; the cluster continues without this command");
         Ok(Seen::NotYet(why))
+    })
+    .await
+}
+
+/// Waits until the controller has moved replicas to a new node, and returns their number.
+async fn filled(target: &Target, node: NodeId, within: Duration) -> Result<usize, Failure> {
+    let start = Instant::now();
+    placing::until(target, 0, within, |view| {
+        let moves = view.groups().iter().filter(|group| group.moving.is_some()).count();
+        Ok(match drain::replicas(view, node) {
+            replicas if moves == 0 && (replicas > 0 || start.elapsed() >= FIRST_MOVE_WITHIN.min(within)) => {
+                Seen::Done(replicas)
+            }
+            replicas => {
+                Seen::NotYet(format!("{} is being filled: {} so far", view.name_of(node.0), count(replicas, "replica")))
+            }
+        })
     })
     .await
 }

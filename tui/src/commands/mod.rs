@@ -13,6 +13,7 @@ pub mod clock;
 pub mod cluster;
 pub mod cut;
 pub mod disk;
+pub mod drain;
 pub mod event;
 pub mod execute;
 pub mod fault;
@@ -21,6 +22,7 @@ pub mod heal;
 pub mod kill;
 pub mod limit;
 pub mod link;
+pub mod move_replica;
 pub mod pause;
 pub mod purge;
 pub mod quiet;
@@ -110,6 +112,10 @@ commands! {
     Remove(remove::Remove),
     /// Move leadership to another node
     Transfer(transfer::Transfer),
+    /// Move all replicas off a node, in a cluster with several groups
+    Drain(drain::Drain),
+    /// Move a replica of a group to another node, e.g. `move 7 n1 n4`; `transfer` moves its leader
+    Move(move_replica::Move),
     /// Snapshot a node's state and compact its log
     Snapshot(snapshot::Snapshot),
     /// Kill a node abruptly (like kill -9)
@@ -268,6 +274,9 @@ mod tests {
             "add n6 --learner --within 5s",
             "remove n5 --force",
             "transfer n3",
+            "transfer n3 --group 7",
+            "drain n3 --undo",
+            "move 7 n1 n4",
             "snapshot n3",
             "kill n3 --hard",
             "cut n1 / n2,n3 --one-way --for 30s",

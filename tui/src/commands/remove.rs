@@ -1,7 +1,7 @@
 //! `remove`: removes a node from the cluster.
 //!
 //! A leader that removes itself hands over when its removal is committed. If the node runs in a folder of this machine, its
-//! process is then stopped and it leaves the cluster file. Its data stays.
+//! process is then stopped and it leaves the cluster file. Its data stays. With several groups, the node is drained first.
 //!
 //! Laws:
 //! - nothing is begun that would leave the cluster without a quorum, unless forced;
@@ -15,27 +15,31 @@ use raftdeck_shared::{
     client::{Client, ClientError},
     cluster::NodeEntry,
     ids::NodeId,
-    wire::{Member, MemberRole, MembersReply},
+    wire::{Member, MemberRole, MembersReply, place_request::Change},
 };
 use serde_json::json;
 
-use super::execute::{ActionKind, Cluster, Execute, Failure, Outcome, Preview, Target};
+use super::{
+    drain,
+    execute::{ActionKind, Cluster, Execute, Failure, Outcome, Preview, Target},
+};
 use crate::{
     cluster::{
         View,
         members::{self, begin, find, name, until},
+        placing,
         quorum::{Nodes, Voters},
         wait::Seen,
     },
     launch::{Folder, Stopped, ready},
-    text::{duration, format_duration, ms},
+    text::{count, duration, format_duration, ms},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Remove {
     /// Name of the node
     node: String,
-    /// Remove it even if the rest would lose quorum
+    /// Remove it even if the rest would lose quorum, or if it is lost for good and no spare node can replace it yet
     #[arg(long)]
     force: bool,
     /// Give up waiting after this long
@@ -71,12 +75,20 @@ impl Execute for Remove {
 
     async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
         let client = target.client_of_caller()?;
-        let before = members::ask(target, &client, &self.node, self.within).await?;
+        let view = View::gather(target).await.reached()?;
+        let before = members::ask(&view, &client, &self.node, self.within).await?;
         let own = target.folder.as_ref().and_then(|folder| Some((folder, folder.file.node(&self.node)?)));
+        let mut unreplaced = 0;
         let (id, node, took_ms) = match (find(&before, &self.node), own) {
             (Ok(member), _) => {
-                let took = self.remove(target, &client, &before, member).await?;
-                (member.node, name(member), ms(took))
+                let start = Instant::now();
+                if !view.groups().is_empty() {
+                    unreplaced = self.drain(target, &view, NodeId(member.node)).await?;
+                } else if let Some(warning) = check(target, &before, member).await?.filter(|_| !self.force) {
+                    return Err(format!("{warning}; --force removes it anyway").into());
+                }
+                self.remove(&client, member).await?;
+                (member.node, name(member), ms(start.elapsed()))
             }
             // An earlier call ended between the removal and the end of the process.
             (Err(_), Some((_, node))) => (node.id.0, node.name.clone(), 0),
@@ -91,7 +103,11 @@ impl Execute for Remove {
         let json = json!({
             "node": node, "id": id, "led": id == before.leader, "took_ms": took_ms, "stopped": pid, "data": data,
         });
-        Ok(Outcome::new(&json, format!("{node} removed in {took_ms} ms{stopped}{kept}")))
+        let mut text = format!("{node} removed in {took_ms} ms{stopped}{kept}");
+        if unreplaced > 0 {
+            text += &format!("\n{} will lack a replica until you add a node", count(unreplaced, "group"));
+        }
+        Ok(Outcome::new(&json, text))
     }
 }
 
@@ -100,20 +116,20 @@ fn last_voter(node: &str) -> String {
 }
 
 impl Remove {
-    /// Asks the leader to remove a member, waits until it has left, and returns how long that took.
-    async fn remove(
-        &self,
-        target: &Target,
-        client: &Client,
-        before: &MembersReply,
-        member: &Member,
-    ) -> Result<Duration, Failure> {
-        if let Some(warning) = check(target, before, member).await?
-            && !self.force
-        {
-            return Err(format!("{warning}; --force removes it anyway").into());
+    /// Moves the replicas off a node. Returns how many of them wait for a spare node.
+    async fn drain(&self, target: &Target, view: &View, node: NodeId) -> Result<usize, Failure> {
+        drain::check_quorums(view, node)?;
+        match drain::check_spare(view, node) {
+            Ok(()) => drain::empty(target, node, self.within).await.map(|()| 0),
+            Err(why) if view.network().up.contains(&node) => Err(why.into()),
+            Err(why) if !self.force => Err(format!("{why}, or use --force if it is lost for good").into()),
+            Err(_) => placing::change(target, Change::Drain(node.0)).await.map(|_| drain::replicas(view, node)),
         }
-        let (id, name, start) = (member.node, name(member), Instant::now());
+    }
+
+    /// Asks the leader to remove a member, and waits until it has left.
+    async fn remove(&self, client: &Client, member: &Member) -> Result<(), Failure> {
+        let (id, name) = (member.node, name(member));
         let unfinished = |why: &str| {
             let how = format!("the cluster may still finish this, `raftdeck remove {name}` continues it");
             format!("{name} is not removed yet: {why}; {how}")
@@ -130,8 +146,7 @@ impl Remove {
                 false => Seen::NotYet(unfinished(&format!("waited {}", format_duration(self.within)))),
             })
         })
-        .await?;
-        Ok(start.elapsed())
+        .await
     }
 }
 

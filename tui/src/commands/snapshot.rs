@@ -4,12 +4,14 @@ use clap::Args;
 use serde_json::json;
 
 use super::execute::{ActionKind, Cluster, Execute, Failure, Outcome, Preview, Target};
-use crate::cluster::ask;
+use crate::cluster::{InGroup, ask};
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Snapshot {
     /// Name of the node
     node: String,
+    #[command(flatten)]
+    group: InGroup,
 }
 
 impl Execute for Snapshot {
@@ -29,10 +31,11 @@ impl Execute for Snapshot {
     }
 
     async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        let target = &self.group.select(target.clone()).await?;
         let cluster = Cluster::gather(target).await?;
         let node = cluster.node(&self.node)?;
         node.check_reachable()?;
-        let reply = ask::snapshot(&target.credentials, &node.api).await;
+        let reply = ask::snapshot(&target.credentials, &node.api, target.group).await;
         let reply = reply.map_err(|status| format!("{}: {}", node.name, ask::why(&status)))?;
         let (name, first) = (&node.name, reply.first);
         let text = match reply.cut {

@@ -3,10 +3,10 @@
 //! Usually a start fails because a node ends: its port is in use, or its data belongs to another cluster. So the processes are
 //! checked, too, and the error is the one that the node logged.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_shared::cluster::NodeEntry;
+use raftdeck_shared::{cluster::NodeEntry, ids::NodeId};
 
 use super::{
     folder::{Folder, Started},
@@ -66,7 +66,7 @@ pub async fn start(folder: &Folder, nodes: &[&NodeEntry], terminal: Option<&Term
     join_all(started.iter().map(|(node, started)| one(folder, node, started))).await.into_iter().collect()
 }
 
-/// Starts nodes that do not run. Waits until all nodes of the folder answer and a leader is elected.
+/// Starts nodes that do not run. Waits until all nodes of the folder answer and each group has a leader.
 pub async fn start_all(folder: &Folder, nodes: &[&NodeEntry], terminal: Option<&Terminal>) -> Result<View, String> {
     let started = start_processes(folder, nodes, terminal)?;
     let target = Target::of_folder(folder);
@@ -79,7 +79,10 @@ pub async fn start_all(folder: &Folder, nodes: &[&NodeEntry], terminal: Option<&
         match view.leader() {
             _ if !silent.is_empty() => Seen::NotYet(format!("{} did not answer", silent.join(", "))),
             None => Seen::NotYet("no leader was elected".to_owned()),
-            Some(_) => Seen::Done(view),
+            Some(_) => match view.groups().iter().find(|group| group.leader.and(group.wanted_leader).is_none()) {
+                Some(group) => Seen::NotYet(format!("group {} elected no leader", group.id.0)),
+                None => Seen::Done(view),
+            },
         }
     })
     .await
@@ -94,15 +97,24 @@ pub async fn one(folder: &Folder, node: &NodeEntry, started: &Started) -> Result
     .await
 }
 
-/// Waits until a node has applied what the leader had committed when this was called.
+/// Waits until a node has applied what the leader had committed when this was called, and each of its groups works again.
 pub async fn caught_up(folder: &Folder, name: &str) -> Result<(), String> {
     let target = Target::of_folder(folder);
-    let mut committed = None;
+    let (mut committed, mut of_groups) = (None, BTreeMap::new());
     until(folder, &[], async || {
         let view = View::gather(&target).await;
         committed = committed.or_else(|| view.leader().map(|leader| leader.commit));
-        let applied = view.row(name).ok().and_then(|row| Some(row.status.as_ref()?.applied));
-        match committed.is_some() && applied >= committed {
+        let has_caught_up = view.row(name).ok().and_then(|row| row.status.as_ref()).is_some_and(|status| {
+            let node = NodeId(status.node);
+            let mut groups =
+                view.groups().into_iter().zip(&status.groups).filter(|(group, _)| group.replicas.contains(&node));
+            committed.is_some_and(|committed| status.applied >= committed)
+                && groups.all(|(group, own)| {
+                    let works = group.leader.is_some() && !group.missing.contains(&node);
+                    works && own.commit >= *of_groups.entry(group.id).or_insert(group.commit)
+                })
+        });
+        match has_caught_up {
             true => Seen::Done(()),
             false => Seen::NotYet(format!("{name} did not catch up")),
         }

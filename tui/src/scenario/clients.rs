@@ -222,7 +222,7 @@ impl Clients {
 
     pub(super) fn compact(&mut self, api: String) {
         let credentials = self.credentials.clone();
-        self.send(async move { Ok(format!("{:?}", ask::snapshot(&credentials, &api).await?)) });
+        self.send(async move { Ok(format!("{:?}", ask::snapshot(&credentials, &api, None).await?)) });
     }
 
     /// Runs a command of the operator as a request. It finds the leader by itself.

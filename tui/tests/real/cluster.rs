@@ -42,9 +42,15 @@ impl CallOutput {
     }
 }
 
+/// The program of this crate, unless `RAFTDECK_BINARIES` names the folder of another build.
+fn own_program() -> PathBuf {
+    let other = std::env::var_os("RAFTDECK_BINARIES").map(|folder| Path::new(&folder).join("raftdeck"));
+    other.unwrap_or_else(|| env!("CARGO_BIN_EXE_raftdeck").into())
+}
+
 /// The program of the node, which `cargo test --workspace` builds in the folder of this crate's program.
 pub(crate) fn node_program() -> PathBuf {
-    let path = Path::new(env!("CARGO_BIN_EXE_raftdeck")).with_file_name("raftdeck-node");
+    let path = own_program().with_file_name("raftdeck-node");
     assert!(path.exists(), "{} is not built: cargo build --workspace", path.display());
     path
 }
@@ -81,17 +87,25 @@ impl Cluster {
 
     /// Starts nodes with TLS, and waits for a leader.
     pub(crate) fn with_tls(nodes: usize) -> Cluster {
-        let mut cluster = Cluster { dir: tempfile::tempdir().unwrap(), file: ClusterFile::default() };
-        let nodes = nodes.to_string();
-        let output = cluster.call(&["up", "--bg", "--tls", "--enable-faults", "--nodes", &nodes]);
-        assert_eq!(output.code, 0, "{output:?}");
+        Cluster::with_options(&format!("--tls --enable-faults --nodes {nodes}"))
+    }
+
+    /// A folder without nodes.
+    pub(crate) fn empty() -> Cluster {
+        Cluster { dir: tempfile::tempdir().unwrap(), file: ClusterFile::default() }
+    }
+
+    /// Starts nodes with these options of `up`.
+    pub(crate) fn with_options(options: &str) -> Cluster {
+        let mut cluster = Cluster::empty();
+        cluster.run(&format!("up --bg {options}"));
         cluster.reload();
         cluster
     }
 
     /// Starts nodes that serve clients of etcd, and waits for a leader.
     pub(crate) fn with_etcd(nodes: usize) -> Cluster {
-        let mut cluster = Cluster { dir: tempfile::tempdir().unwrap(), file: ClusterFile::default() };
+        let mut cluster = Cluster::empty();
         let nodes = nodes.to_string();
         loop {
             // The ports above may be taken.
@@ -112,7 +126,7 @@ impl Cluster {
 
     /// Starts a cluster from a backup in a new folder. Also returns the output of `restore`.
     pub(crate) fn restored(backup: &Path, handlers: &Path) -> (Cluster, Value) {
-        let mut cluster = Cluster { dir: tempfile::tempdir().unwrap(), file: ClusterFile::default() };
+        let mut cluster = Cluster::empty();
         let (backup, handlers) = (backup.to_str().unwrap(), handlers.to_str().unwrap());
         let output = cluster.call(&["restore", backup, "--handlers", handlers, "--json"]).json();
         cluster.reload();
@@ -202,7 +216,7 @@ impl Cluster {
 }
 
 fn program(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_raftdeck"));
+    let mut command = Command::new(own_program());
     command.args(arguments).env("RAFTDECK_NODE_PROGRAM", node_program()).env_remove("RAFTDECK_CERT").env_remove("TMUX");
     command.env_remove("RAFTDECK_CLUSTER").env_remove("RAFTDECK_CONNECT").stdin(Stdio::null());
     command

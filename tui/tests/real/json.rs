@@ -110,7 +110,9 @@ async fn the_documented_fields_are_those_that_are_printed() {
     {
         run(line);
     }
-    for line in ["faults", "heal", "faults", "status", "members", "snapshot n1", "load --rate 50 --for 1100ms"] {
+    for line in
+        ["faults", "heal", "faults", "status", "groups", "members", "snapshot n1", "load --rate 50 --for 1100ms"]
+    {
         run(line);
     }
     run(&format!("chaos --seed 1 --for 100ms --leader-within 30s --report {}", path("report.html")));
@@ -148,8 +150,17 @@ async fn the_documented_fields_are_those_that_are_printed() {
     run("scenario");
     add("watch", &seen.join("\n"));
     add("schedule", &schedules);
-    let secure = Cluster::with_tls(1);
-    for line in ["user set a --role worker --queue q --json", "token create a --json", "user list --json"] {
+    let secure = Cluster::with_options("--tls --nodes 2 --groups 2 --replicas 1");
+    let is_on_n1 = secure.call(&["groups", "--json"]).json()[1]["replicas"][0] == "n1";
+    let moving = if is_on_n1 { "move 2 n1 n2 --json" } else { "move 2 n2 n1 --json" };
+    for line in [
+        "user set a --role worker --queue q --json",
+        "token create a --json",
+        "user list --json",
+        "status --json",
+        "drain n1 --undo --json",
+        moving,
+    ] {
         let words: Vec<&str> = line.split(' ').collect();
         add(words[0], &secure.call(&words).out);
     }
