@@ -13,7 +13,7 @@ const LEGEND: &str = "\
 imbalance: the replicas of the fullest node, divided by the mean
 minimum: no fewer moves can give each node its new number of replicas
 Ring and rendezvous show one draw: another hash function gives other figures.
-This is a calculation. A cluster still runs one group, on all of its nodes.";
+This is a calculation. Clusters use the table: see `raftdeck groups`.";
 
 #[derive(Debug, clap::Args)]
 pub struct Placement {
