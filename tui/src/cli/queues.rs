@@ -124,11 +124,11 @@ async fn of_group(target: &Target, view: &View, group: GroupId) -> Result<BTreeM
     Ok(queues.into_iter().map(|queue| (queue.name.clone(), queue)).collect())
 }
 
-pub async fn list(target: &Target, out: Out) -> Result<(), Failure> {
-    let view = View::gather(target).await.reached()?;
+/// Reads the queues of all groups.
+pub(super) async fn all(target: &Target, view: &View) -> Result<BTreeMap<String, QueueStatus>, Failure> {
     let mut queues: BTreeMap<String, QueueStatus> = BTreeMap::new();
     for group in GroupSet::all(view.statuses().map(|status| status.groups.len()).fold(1, usize::max)).iter() {
-        for (name, part) in of_group(target, &view, group).await? {
+        for (name, part) in of_group(target, view, group).await? {
             // The counts of partitions add up. Their percentiles do not, so each keeps its rows of handlers.
             let known = queues.remove(&name).unwrap_or_default();
             let sum = QueueStatus::new(name.clone(), known.paused || part.paused, |state| {
@@ -137,6 +137,12 @@ pub async fn list(target: &Target, out: Out) -> Result<(), Failure> {
             queues.insert(name, QueueStatus { handlers: [known.handlers, part.handlers].concat(), ..sum });
         }
     }
+    Ok(queues)
+}
+
+pub async fn list(target: &Target, out: Out) -> Result<(), Failure> {
+    let view = View::gather(target).await.reached()?;
+    let queues = all(target, &view).await?;
     let now_ms = view.most_applied().map_or(0, |status| status.at_ms);
     let with_handlers = |queue: &QueueStatus| {
         let mut json = to_json(queue);

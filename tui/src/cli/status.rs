@@ -31,6 +31,9 @@ const NODES: Table<12> = Table {
     optional: &[2, 3, 11, 1, 6, 10, 5, 7, 8],
 };
 
+/// Most queues of several groups that are shown.
+const QUEUES_MAX: usize = 200;
+
 #[derive(Debug, Serialize)]
 struct Report {
     nodes: Vec<Value>,
@@ -186,7 +189,15 @@ pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
         view.rows = view.rows.iter().filter(is_member).cloned().collect();
         view.rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| status.groups.clear());
     }
-    print(&view, out)?;
+    let mut report = view.report();
+    // If a group cannot be asked, its line in the report says why.
+    if !report.groups.is_empty()
+        && let Ok(all) = queues::all(target, &view).await
+    {
+        report.queues = all.values().take(QUEUES_MAX).map(queues::to_json).collect();
+        report.other_queues = all.len().saturating_sub(QUEUES_MAX) as u64;
+    }
+    out.print(&report, || report.text(out.columns))?;
     if let lost @ 1.. = view.groups().iter().filter(|group| group.state == State::NoQuorum).count() {
         return Err(format!("no quorum in {}", count(lost, "group")).into());
     }
