@@ -3,10 +3,10 @@
 //! Every node has a replica of every group. Most are empty and no members of their group; such a replica does nothing until a
 //! leader adds it. So replicas are never created or destroyed, and a late message cannot revive one.
 
-use raftdeck_placement::{Op, Step, Steward, Table};
-use raftdeck_raft::{GroupId, Index, Learner, Membership, NodeId};
+use raftdeck_placement::{Epoch, Op, Step, Steward, Table};
+use raftdeck_raft::{EntryKind, GroupId, Index, Learner, Membership, NodeId};
 
-use super::{Change, Input, Replica, Ticket};
+use super::{Change, Command, Input, Replica, Ticket};
 
 /// Returns the membership that a founder of the cluster assumes while the log of a group has none.
 #[must_use]
@@ -39,9 +39,27 @@ pub fn next_input(
 /// Whether a replica has data that its group no longer needs.
 #[must_use]
 pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
-    let (raft, followed) = (replica.raft(), replica.machine().service().placement.followed());
+    let raft = replica.raft();
+    let row =
+        table.groups().get(&replica.group()).filter(|row| replica.group() != GroupId::FIRST && !row.uses(raft.id()));
+    let is_left = raft.log().last().0 > Index(0) && !raft.in_touch() && replica.unanswered() == 0;
     // A copy of the table that is older than the row which brought the replica here says nothing about it.
-    let row = table.groups().get(&replica.group()).filter(|row| followed.is_some_and(|own| own.epoch < row.epoch));
-    let is_unused = replica.group() != GroupId::FIRST && row.is_some_and(|row| !row.uses(raft.id()));
-    is_unused && raft.log().last().0 > Index(0) && !raft.in_touch() && replica.unanswered() == 0
+    is_left && row.is_some_and(|row| newest_epoch(replica) <= Some(row.epoch))
+}
+
+/// The epoch of the newest row that a replica has. After a restart, a voter may not have applied the row that brought it here.
+fn newest_epoch(replica: &Replica) -> Option<Epoch> {
+    let (log, machine) = (replica.raft().log(), replica.machine());
+    let mut newest = machine.service().placement.followed().map(|row| row.epoch);
+    for entry in log.range(Index(machine.applied()).next(), log.last().0) {
+        let EntryKind::Command(bytes) = &entry.kind else { continue };
+        for call in Command::decode(bytes).into_iter().flat_map(|command| command.calls) {
+            if let super::Op::Placement(op) = call.op
+                && let Op::Follow(row) = *op
+            {
+                newest = newest.max(Some(row.epoch));
+            }
+        }
+    }
+    newest
 }
