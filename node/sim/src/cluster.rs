@@ -13,14 +13,18 @@
 //! | `round` | a node handles inputs, and its effects are checked |
 //! | `writes` | the work of disks |
 //! | `faults` | faults of network, clocks, processes and disks |
+//! | `recovery` | what must hold when all faults have ended |
+//! | `placed` | the cluster as one of several groups |
 //! | `watch` | reports to an observer, such as the console |
 //! | `observer` | what an observer gets, and in which order |
 
 pub(crate) mod ask;
 mod faults;
 pub(crate) mod observer;
+pub(crate) mod placed;
 mod process;
 mod programs;
+mod recovery;
 mod round;
 mod watch;
 mod writes;
@@ -33,7 +37,8 @@ use std::{
 use raftdeck_jobs::JobId;
 use raftdeck_keys::Span;
 use raftdeck_node::group::{Change, Input, Outcome, Replica, Reply, Retention, Ticket};
-use raftdeck_raft::{Envelope, Index, NodeId, RoleKind, SnapshotTask, StorageId, Write};
+use raftdeck_placement::{Steward, Table};
+use raftdeck_raft::{Envelope, GroupId, Index, NodeId, RoleKind, SnapshotTask, StorageId, Write};
 use raftdeck_shared::{cluster::Timing, wire::DiskSpace};
 use rand::{SeedableRng as _, rngs::StdRng};
 
@@ -127,6 +132,7 @@ enum Scheduled {
 #[derive(Debug)]
 struct Up {
     replica: Replica,
+    steward: Steward,
     started_us: u64,
     /// Writes that wait for the one under way.
     gathered: Vec<Write>,
@@ -172,12 +178,23 @@ struct Node {
     /// Counts its starts: events of an earlier run are ignored.
     run: u64,
     up: Option<Up>,
+    /// It does not start.
+    is_off: bool,
+    /// It is a founder of its group, or was sent a message.
+    is_needed: bool,
+    /// The placement table that the node had when it started.
+    table: Option<Table>,
+    work: placed::Work,
 }
 
 /// A simulated cluster.
 #[derive(Debug)]
 pub struct Cluster {
     options: Options,
+    group: GroupId,
+    /// The first placement table, if there are several groups.
+    first_table: Option<Table>,
+    tick_us: u64,
     rng: StdRng,
     now_us: u64,
     /// Events by time and then by number, each with the run of its node.
@@ -212,7 +229,23 @@ impl Cluster {
     /// # Errors
     /// If a node does not start.
     pub fn new(options: Options) -> Result<Cluster, Violation> {
-        let mut cluster = Cluster {
+        let mut cluster = Cluster::without_nodes(options);
+        for id in (1..=cluster.options.nodes).map(NodeId) {
+            let node = cluster.add_node(id);
+            let first = node.disk.start().map_err(|e| Violation::Storage { node: id, error: e.to_string() })?;
+            node.founded = Some(first.storage);
+        }
+        for id in cluster.ids() {
+            cluster.start(id)?;
+        }
+        Ok(cluster)
+    }
+
+    fn without_nodes(options: Options) -> Cluster {
+        Cluster {
+            group: GroupId::FIRST,
+            first_table: None,
+            tick_us: TICK_US,
             rng: StdRng::seed_from_u64(options.seed),
             now_us: 0,
             queue: BTreeMap::new(),
@@ -233,16 +266,7 @@ impl Cluster {
             passed_on: BTreeMap::new(),
             watched: BTreeMap::new(),
             options,
-        };
-        for id in (1..=cluster.options.nodes).map(NodeId) {
-            let node = cluster.add_node(id);
-            let first = node.disk.start().map_err(|e| Violation::Storage { node: id, error: e.to_string() })?;
-            node.founded = Some(first.storage);
         }
-        for id in cluster.ids() {
-            cluster.start(id)?;
-        }
-        Ok(cluster)
     }
 
     fn add_node(&mut self, id: NodeId) -> &mut Node {
@@ -258,6 +282,10 @@ impl Cluster {
             is_installing: false,
             run: 0,
             up: None,
+            is_off: false,
+            is_needed: false,
+            table: None,
+            work: placed::Work::default(),
         })
     }
 
@@ -304,7 +332,7 @@ impl Cluster {
         }
         let is_tick = matches!(input, Input::Tick);
         if is_tick {
-            self.schedule(TICK_US * self.nodes[&node].clock.tick_percent / 100, node, Scheduled::Tick(node));
+            self.schedule(self.tick_us * self.nodes[&node].clock.tick_percent / 100, node, Scheduled::Tick(node));
             if self.is_paused(node) {
                 return Ok(());
             }

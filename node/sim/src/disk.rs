@@ -14,7 +14,9 @@ use raftdeck_node::{
         snapshot::{self, Sealed},
     },
 };
-use raftdeck_raft::{Index, LogStart, NodeId, Restart, SnapshotTask, StorageId, Term, Write, WriteSeq};
+use raftdeck_raft::{
+    GroupId, HardState, Index, LogStart, NodeId, Restart, SnapshotTask, StorageId, Term, Write, WriteSeq,
+};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
 
@@ -225,6 +227,18 @@ impl Disk {
                 None => Some(Input::SnapshotRefused(meta.id())),
             },
         })
+    }
+
+    /// Deletes the log and the state. Returns term and vote, which stay. Sometimes the process ends in the middle.
+    pub(crate) fn delete_all(&mut self) -> Result<HardState, StorageError> {
+        self.held = std::mem::take(&mut self.holds);
+        if self.rng.random_bool(0.1) {
+            self.drive.kill_after(self.rng.random_range(0..4 * OPERATIONS_MAX));
+        }
+        let open = self.open.as_mut().expect("the node is up");
+        open.sealed = None;
+        let hard = open.log.delete_group(&mut open.log_conn, GroupId::FIRST)?;
+        snapshot::install_empty(&mut open.state_conn, &self.drive).map(|()| hard)
     }
 
     /// The node crashes while it writes `under_way`.

@@ -26,6 +26,18 @@ pub(crate) enum Injected {
 
 /// Carries out the fault with a number, or ends some faults.
 pub(crate) fn inject(cluster: &mut Cluster, plan: &Plan, seed: u64, number: u32) -> Result<Injected, Violation> {
+    inject_at(cluster, plan, (seed, number), cluster.leader(), Cluster::may_damage)
+}
+
+/// Like [`inject`], but the caller names the leader and the disks that may be damaged. So the fault is the same in all
+/// clusters that have the same nodes.
+pub(crate) fn inject_at(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    (seed, number): (u64, u32),
+    leader: Option<NodeId>,
+    may_damage: impl Fn(&Cluster, NodeId) -> bool,
+) -> Result<Injected, Violation> {
     let rng = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0x5eed);
     if rng.random_bool(plan.repairs) || plan.kinds.is_empty() {
         return repair(cluster, rng).map(|()| Injected::Repaired);
@@ -33,7 +45,7 @@ pub(crate) fn inject(cluster: &mut Cluster, plan: &Plan, seed: u64, number: u32)
     let kind = *plan.kinds.iter().choose(rng).expect("there are kinds");
     let ids = cluster.ids();
     let any = *ids.iter().choose(rng).expect("a cluster has nodes");
-    let leader = cluster.leader().unwrap_or(any);
+    let leader = leader.unwrap_or(any);
     let others = || ids.iter().copied().filter(move |id| *id != leader);
     let resets = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0x7e5e7);
     if resets.random_bool(plan.resets) {
@@ -59,12 +71,12 @@ pub(crate) fn inject(cluster: &mut Cluster, plan: &Plan, seed: u64, number: u32)
         Kind::FailWrite => drive(cluster, any, |drive| drive.fail_nth(Operation::Write, rng.random_range(1..12))),
         Kind::FullDisk => drive(cluster, any, |drive| drive.limit(Some(rng.random_range(100_000..400_000)))),
         Kind::CorruptDisk | Kind::CutFile | Kind::WipeDisk | Kind::LoseDisk => {
-            if !cluster.may_damage(any) {
+            if !may_damage(cluster, any) {
                 return Ok(Injected::Nothing);
             }
             damage(cluster, kind, any, rng);
         }
-        Kind::RestoreCopy if cluster.may_damage(any) => cluster.restore_old_copy(any),
+        Kind::RestoreCopy if may_damage(cluster, any) => cluster.restore_old_copy(any),
         Kind::RestoreCopy => return Ok(Injected::Nothing),
         Kind::IsolateLeader => others().for_each(|id| cluster.cut(leader, id)),
         Kind::DeafLeader => others().for_each(|id| cluster.cut_one_way(id, leader, Traffic::All)),

@@ -18,6 +18,7 @@
 //! | `programs` | clients that run in the background of a scenario: locks, elections, a master and its workers |
 //! | `world`, `simulated` | what a scenario needs from a cluster, and the simulated one |
 //! | `swarm` | runs a seed: random faults, then a healed majority, then recovery |
+//! | `groups` | runs a seed with several groups, whose replicas move |
 //! | `parallel` | runs many seeds on all cores |
 //! | `plan`, `inject`, `workload`, `operator` | the faults of a seed; what clients and an operator do meanwhile |
 //! | `watchers` | clients that write and watch keys, and the laws of watches |
@@ -35,6 +36,7 @@ mod disk;
 mod event;
 mod expect;
 mod forgery;
+mod groups;
 mod inject;
 mod lesson;
 mod network;

@@ -54,7 +54,7 @@ pub enum Traffic {
 }
 
 impl Traffic {
-    fn of(body: &Body) -> Traffic {
+    pub(crate) fn of(body: &Body) -> Traffic {
         match body {
             Body::RequestVote { .. } | Body::Vote { .. } => Traffic::Votes,
             Body::Append(_)

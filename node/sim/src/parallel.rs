@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn seeds_before_a_break_are_finished() {
-        let options = SwarmOptions { seconds: 1, nodes: Some(1), only: Some([].into()), transcript: false };
+        let options = SwarmOptions { seconds: 1, nodes: Some(1), groups: 1, only: Some([].into()), transcript: false };
         let stop =
             |outcome: &Outcome| if outcome.seed == 3 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
         let seeds: Vec<u64> = run_seeds(1..=1_000_000, &options, stop).iter().map(|outcome| outcome.seed).collect();

@@ -6,9 +6,10 @@
 use std::ops::RangeInclusive;
 
 use raftdeck_node::group::Retention;
+use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-use crate::{action::ActionKind, network::NetworkConditions};
+use crate::{action::ActionKind, cluster::Options, network::NetworkConditions};
 
 /// A kind of fault, or of an operator's action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -226,6 +227,29 @@ impl Plan {
             resets: if StdRng::seed_from_u64(seed ^ RESET_STREAM).random_bool(0.5) { 0.5 } else { 0.0 },
             forgeries: if StdRng::seed_from_u64(seed ^ FORGERY_STREAM).random_bool(0.5) { 0.5 } else { 0.0 },
         }
+    }
+
+    pub(crate) fn options(&self, nodes: u64, seed: u64) -> Options {
+        Options {
+            nodes,
+            seed,
+            conditions: self.conditions.clone(),
+            disk_us: self.disk_us.clone(),
+            batch_entries_max: self.batch_entries_max,
+            round_us: self.round_us,
+            bound: self.bound,
+            timing: Timing::default(),
+            retention: self.retention,
+            crash_truncating: self.crash_truncating,
+            corrupt_snapshots: self.corrupt_snapshots,
+        }
+    }
+
+    /// The network after the faults.
+    pub(crate) fn calm_network(&self) -> NetworkConditions {
+        let delay_us = &self.conditions.delay_us;
+        // An election timeout must be several times as long as a round trip; otherwise no leader can be expected.
+        NetworkConditions { delay_us: *delay_us.start()..=(*delay_us.end()).min(20_000), ..NetworkConditions::calm() }
     }
 
     /// Uses random numbers of its own, see [`CORRUPTION_STREAM`].

@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn an_observer_does_not_change_the_run() {
-        let options = SwarmOptions { seconds: 2, nodes: None, only: None, transcript: true };
+        let options = SwarmOptions { seconds: 2, nodes: None, groups: 1, only: None, transcript: true };
         for seed in [3, 4] {
             let alone = run_seed(seed, &options);
             let count = Arc::new(AtomicU64::new(0));
@@ -153,7 +153,7 @@ mod tests {
                 |frame: Frame| if frame.at_us < 60_000 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) },
             );
         assert_eq!(show_scenario(&Scenario::parse(THREE).unwrap(), 1, &observer), None);
-        let options = SwarmOptions { seconds: 1, nodes: Some(3), only: None, transcript: false };
+        let options = SwarmOptions { seconds: 1, nodes: Some(3), groups: 1, only: None, transcript: false };
         assert_eq!(show_seed(1, &options, &observer), None);
     }
 }

@@ -17,18 +17,17 @@ use std::{
 use raftdeck_jobs::JobState;
 use raftdeck_node::group::Event;
 use raftdeck_raft::{Index, Membership, NodeId, Observation, RoleKind, Sending, StorageId, Term, TransferOutcome};
-use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use crate::{
     action::ActionKind,
     cluster::{
-        Cluster, Options,
+        Cluster,
         observer::{Observer, ObserverLeft},
     },
     event::ClusterEvent,
     inject::{Injected, inject, repair_node},
-    network::{NetworkConditions, Traffic},
+    network::Traffic,
     operator::Operator,
     plan::{Kind, Plan},
     violation::Violation,
@@ -51,8 +50,10 @@ const DELAY_MS: u64 = 1_000;
 pub struct SwarmOptions {
     /// Simulated seconds with faults.
     pub seconds: u64,
-    /// The number of nodes; 3 to 7, drawn at random, if `None`.
+    /// The number of nodes; if `None`, 3 to 7 at random, or 3 to 20 with several groups.
     pub nodes: Option<u64>,
+    /// The number of Raft groups. An observer can follow only a run with one.
+    pub groups: usize,
     /// The numbers of the faults to keep; all if `None`.
     pub only: Option<BTreeSet<u32>>,
     /// Whether to record a transcript in [`Outcome::transcript`].
@@ -94,7 +95,7 @@ pub struct Outcome {
 /// Runs one seed. A failed assertion of the simulated code is a violation like any other.
 #[must_use]
 pub fn run_seed(seed: u64, options: &SwarmOptions) -> Outcome {
-    run_watched(seed, options, None)
+    if options.groups > 1 { crate::groups::run(seed, options) } else { run_watched(seed, options, None) }
 }
 
 /// Like [`run_seed`], with an observer. When the observer leaves, this panics with [`ObserverLeft`].
@@ -148,19 +149,7 @@ impl Run<'_> {
         let mut rng = StdRng::seed_from_u64(seed);
         let plan = Plan::draw(&mut rng, seed);
         let nodes = options.nodes.unwrap_or_else(|| rng.random_range(3..=7));
-        let cluster = Cluster::new(Options {
-            nodes,
-            seed: rng.random(),
-            conditions: plan.conditions.clone(),
-            disk_us: plan.disk_us.clone(),
-            batch_entries_max: plan.batch_entries_max,
-            round_us: plan.round_us,
-            bound: plan.bound,
-            timing: Timing::default(),
-            retention: plan.retention,
-            crash_truncating: plan.crash_truncating,
-            corrupt_snapshots: plan.corrupt_snapshots,
-        })?;
+        let cluster = Cluster::new(plan.options(nodes, rng.random()))?;
         let schedule = StdRng::seed_from_u64(rng.random());
         let (counts, transcript) = (Counts::default(), Vec::new());
         let workload = Workload::new(plan.kinds.contains(&Kind::ClockJump));
@@ -172,7 +161,7 @@ impl Run<'_> {
         self.live()?;
         let content = self.majority()?;
         self.rest(content)?;
-        let members = Vec::from_iter(self.members());
+        let members = Vec::from_iter(self.cluster.members());
         self.watchers.as_mut().map_or(Ok(()), |watchers| watchers.finish(&self.cluster, &members))
     }
 
@@ -308,7 +297,7 @@ impl Run<'_> {
             }
         }
         self.cluster.heal_among(&core);
-        self.calm_network();
+        self.cluster.set_conditions(self.plan.calm_network());
         let healed_at = self.cluster.now_us();
         let acknowledged = self.cluster.acknowledged().len();
         while self.cluster.acknowledged().len() == acknowledged {
@@ -320,7 +309,7 @@ impl Run<'_> {
             }
             if waited_us >= SETTLE_US {
                 let healed = format!("{core:?}");
-                let why = format!("no submit was acknowledged; {}", self.status());
+                let why = format!("no submit was acknowledged; {}", self.cluster.describe());
                 return Err(Violation::NotSettled { waited_ms: waited_us / 1000, healed, why });
             }
             self.resume()?;
@@ -379,7 +368,7 @@ impl Run<'_> {
     fn is_content(&self, from: Term) -> Result<(), Violation> {
         match self.cluster.leader().and_then(|leader| self.cluster.replica(leader)).map(|r| r.raft().term()) {
             Some(term) if term == from => Ok(()),
-            other => Err(Violation::Disturbed { from, to: other.unwrap_or_default(), status: self.status() }),
+            other => Err(Violation::Disturbed { from, to: other.unwrap_or_default(), status: self.cluster.describe() }),
         }
     }
 
@@ -411,19 +400,12 @@ impl Run<'_> {
         self.operator.as_mut().map_or(Ok(()), |operator| operator.resume(&mut self.cluster))
     }
 
-    fn calm_network(&mut self) {
-        let NetworkConditions { delay_us, .. } = self.plan.conditions.clone();
-        // An election timeout must be several times as long as a round trip; otherwise no leader can be expected.
-        let delay_us = *delay_us.start()..=(*delay_us.end()).min(20_000);
-        self.cluster.set_conditions(NetworkConditions { delay_us, ..NetworkConditions::calm() });
-    }
-
     /// Phase 3: everything is healed. The cluster must recover with every acknowledged job, and keep its leader.
     fn rest(&mut self, content: Option<Term>) -> Result<(), Violation> {
         self.cluster.heal();
         self.cluster
             .announce(ActionKind::Repair, || "everything is healed: the cluster must recover with every job".into());
-        self.calm_network();
+        self.cluster.set_conditions(self.plan.calm_network());
         for id in self.cluster.ids() {
             repair_node(&mut self.cluster, id)?;
         }
@@ -440,11 +422,11 @@ impl Run<'_> {
                 repair_node(&mut self.cluster, id)?;
             }
             self.resume()?;
-            let Err(why) = self.at_rest() else { break };
+            let Err(why) = self.cluster.at_rest() else { break };
             let waited_us = self.cluster.now_us() - healed_at;
             if waited_us >= SETTLE_US {
                 let (waited_ms, healed) = (waited_us / 1000, "everything".into());
-                let why = format!("{why}; {}", self.status());
+                let why = format!("{why}; {}", self.cluster.describe());
                 return Err(Violation::NotSettled { waited_ms, healed, why });
             }
         }
@@ -455,12 +437,12 @@ impl Run<'_> {
         let before = term(self);
         self.run_calmly()?;
         if term(self) != before {
-            let why = format!("the term changed from {before:?} to {:?}; {}", term(self), self.status());
+            let why = format!("the term changed from {before:?} to {:?}; {}", term(self), self.cluster.describe());
             return Err(Violation::NotSettled { waited_ms: CALM_US / 1000, healed: "everything".into(), why });
         }
         self.delays_end()?;
         self.cluster.all_answered()?;
-        self.nothing_lost()
+        self.cluster.nothing_lost()
     }
 
     /// A delayed job must become available in time, however wrong the clocks were before.
@@ -472,83 +454,15 @@ impl Run<'_> {
         match live.filter(|job| job.state == JobState::Scheduled).map(|job| job.id).max() {
             None => Ok(()),
             Some(job) => {
-                let why = format!("job {job} still waits for the end of its delay; {}", self.status());
+                let why = format!("job {job} still waits for the end of its delay; {}", self.cluster.describe());
                 Err(Violation::NotSettled { waited_ms: CALM_US / 1000, healed: "everything".into(), why })
             }
         }
     }
-
-    /// Every acknowledged job must exist: unfinished, or counted among the finished ones.
-    fn nothing_lost(&self) -> Result<(), Violation> {
-        for id in self.members() {
-            let machine = self.cluster.replica(id).expect("all nodes are up").machine();
-            Workload::done_once(id, machine)?;
-            Operator::fired_once(id, machine)?;
-            let kept = machine.service().jobs.total_counts().total();
-            if let Some(job) = self.cluster.acknowledged().iter().find(|job| job.0 > kept) {
-                return Err(Violation::Lost { job: *job, node: id });
-            }
-        }
-        Ok(())
-    }
-
-    /// The members according to the leader.
-    fn members(&self) -> BTreeSet<NodeId> {
-        let leader = self.cluster.leader().and_then(|id| self.cluster.replica(id));
-        leader.map(|replica| replica.raft().membership().members()).unwrap_or_default()
-    }
-
-    fn at_rest(&self) -> Result<(), String> {
-        let leader = self.cluster.leader().ok_or("there is no leader")?;
-        let leads = self.cluster.replica(leader).expect("a leader is up");
-        let membership = leads.raft().membership();
-        if membership.is_joint() {
-            return Err("the membership is joint".into());
-        }
-        if !membership.is_voter(leader) {
-            return Err(format!("{leader} leads and is not a voter"));
-        }
-        if let Some(queue) = leads.machine().service().jobs.paused_queues().next() {
-            return Err(format!("queue {queue} is paused"));
-        }
-        if let Some((node, _)) = membership.learners.iter().find(|(_, learner)| learner.promote) {
-            return Err(format!("{node} is not promoted"));
-        }
-        for id in membership.members() {
-            let replica = self.cluster.replica(id).ok_or(format!("{id} is down"))?;
-            let same = replica.raft().commit() == leads.raft().log().last().0
-                && replica.raft().term() == leads.raft().term()
-                && replica.machine().applied() == leads.machine().applied()
-                && replica.machine().state_hash() == leads.machine().state_hash();
-            if !same {
-                return Err(format!("{id} differs from its leader {leader}"));
-            }
-            if replica.raft().is_damaged() {
-                return Err(format!("{id} is damaged"));
-            }
-        }
-        Ok(())
-    }
-
-    fn status(&self) -> String {
-        let line = |id| {
-            let replica = self.cluster.replica(id);
-            let followers = replica
-                .into_iter()
-                .flat_map(|r| r.raft().followers())
-                .map(|(node, p)| format!(", to {node} {:?} from {} ({:?} in flight)", p.sending, p.next, p.in_flight));
-            words::status(id, replica) + &followers.collect::<String>()
-        };
-        let lines: Vec<String> = self.cluster.ids().into_iter().map(line).collect();
-        let newest = self.cluster.ids().into_iter().filter_map(|id| self.cluster.replica(id));
-        let newest = newest.max_by_key(|r| r.raft().log().last());
-        let members = newest.map(|r| words::members(r.raft().id(), Some(r))).unwrap_or_default();
-        format!("{}; newest: {members}", lines.join(" / "))
-    }
 }
 
 /// The situation that an observation shows, if it is counted.
-fn reached(what: &Observation) -> Option<&'static str> {
+pub(crate) fn reached(what: &Observation) -> Option<&'static str> {
     match what {
         Observation::Became { role: RoleKind::Leader, .. } => Some("elected"),
         Observation::Became { cause: raftdeck_raft::Cause::MajoritySilent, .. } => Some("stepped-down"),

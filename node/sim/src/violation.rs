@@ -91,6 +91,12 @@ pub enum Violation {
     /// One of the nine laws in `watchers/laws.rs`.
     #[error("a watch at revision {revision} broke the law \"{law}\": {evidence}")]
     Watch { law: &'static str, revision: i64, evidence: String },
+    /// A node deleted a replica on whose vote its group relies.
+    #[error("{node} deleted its replica, although it is a voter")]
+    VoterDeleted { node: NodeId },
+    /// A group has a voter that the placement table does not list.
+    #[error("{node} is a voter of group {group}, but not in the placement table of epoch {epoch}")]
+    VoterUnlisted { node: NodeId, group: u64, epoch: u64 },
     /// A node that has no vote leads.
     #[error("{leader} leads {term}, but is not a voter in its own membership")]
     LeaderWithoutVote { leader: NodeId, term: Term },

@@ -1,6 +1,7 @@
 //! The node's own storage code on a simulated disk, with crashes after every operation and with other faults.
 
 mod disk {
+    mod groups;
     pub(crate) mod script;
 }
 

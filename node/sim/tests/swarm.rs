@@ -6,7 +6,7 @@ use raftdeck_sim::{SwarmOptions, run_seed};
 
 #[test]
 fn seeds_hold_every_law() {
-    let options = SwarmOptions { seconds: 10, nodes: None, only: None, transcript: false };
+    let options = SwarmOptions { seconds: 10, nodes: None, groups: 1, only: None, transcript: false };
     let (mut leaders, mut snapshots_lost) = (0, 0);
     let mut operated = BTreeMap::new();
     // Every seventh seed has an operator.
@@ -30,7 +30,8 @@ fn seeds_hold_every_law() {
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    let run = || run_seed(7, &SwarmOptions { seconds: 10, nodes: Some(5), only: None, transcript: false }).counts;
+    let run =
+        || run_seed(7, &SwarmOptions { seconds: 10, nodes: Some(5), groups: 1, only: None, transcript: false }).counts;
     assert_eq!(run(), run());
 }
 
@@ -58,14 +59,14 @@ fn seeds_that_found_a_bug_pass() {
     let core = snapshot.into_iter().chain(cache).chain(lost_directory).chain(added_again);
     let all = core.chain(corruption).chain(operator).chain(half_changed);
     for (seed, seconds) in all {
-        let outcome = run_seed(seed, &SwarmOptions { seconds, nodes: None, only: None, transcript: false });
+        let outcome = run_seed(seed, &SwarmOptions { seconds, nodes: None, groups: 1, only: None, transcript: false });
         assert_eq!(outcome.violation, None, "raftdeck sim --seeds {seed}..{seed} --seconds {seconds}");
     }
 }
 
 #[test]
 fn watches_hold_their_laws() {
-    let options = SwarmOptions { seconds: 20, nodes: None, only: None, transcript: false };
+    let options = SwarmOptions { seconds: 20, nodes: None, groups: 1, only: None, transcript: false };
     let outcomes: Vec<_> = (5..100).step_by(10).map(|seed| run_seed(seed, &options)).collect();
     for outcome in &outcomes {
         assert_eq!(outcome.violation, None, "raftdeck sim --seed {} --seconds 20", outcome.seed);
@@ -74,4 +75,20 @@ fn watches_hold_their_laws() {
         let times: u64 = outcomes.iter().filter_map(|outcome| outcome.counts.reached.get(what)).sum();
         assert!(times > 10, "expected more than 10 of {what}, got {times}");
     }
+}
+
+/// In seed 10, a replica that had learnt the end of its own move was never deleted.
+#[test]
+fn replicas_move_although_the_controller_fails() {
+    let options = SwarmOptions { seconds: 12, nodes: None, groups: 3, only: None, transcript: false };
+    let outcomes = [2, 3, 4, 5, 6, 10].map(|seed| run_seed(seed, &options));
+    for outcome in &outcomes {
+        assert_eq!(outcome.violation, None, "raftdeck sim --groups 3 --seed {} --seconds 12", outcome.seed);
+    }
+    let of_controller = ["killed", "cut-off", "paused", "deposed"].map(|what| format!("controller-{what}-in-move"));
+    let others = ["move-completed", "move-abandoned", "replica-deleted", "node-added", "node-removed"];
+    for what in of_controller.iter().map(String::as_str).chain(others) {
+        assert!(outcomes.iter().any(|outcome| outcome.counts.reached.get(what) > Some(&0)), "no seed reached {what}");
+    }
+    assert_eq!(run_seed(2, &options).counts, outcomes[0].counts, "the same seed gives the same run");
 }

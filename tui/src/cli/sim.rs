@@ -40,9 +40,12 @@ pub struct Sim {
     /// Simulated seconds with faults, per seed
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
-    /// Nodes at the start [default: 3 to 7, by seed]
+    /// Nodes at the start [default: 3 to 7, by seed; with several groups, 3 to 20]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50))]
     nodes: Option<u8>,
+    /// Raft groups; with several, nodes come and go and replicas move
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=64), conflicts_with = "file")]
+    groups: u8,
     /// Only these faults, by number, as a reduced seed prints them
     #[arg(long, value_name = "N,..", value_delimiter = ',')]
     only: Option<Vec<u32>>,
@@ -81,7 +84,7 @@ pub async fn run(args: &Sim, console_args: &ConsoleArgs, out: Out) -> Result<(),
             let scenario = Scenario::parse(&text).map_err(|e| failed(&e))?;
             Simulation::of_scenario(scenario, seed, format!("raftdeck sim {file} --seed {seed}"))
         }
-        (None, Some(seed)) if has_console => {
+        (None, Some(seed)) if has_console && args.groups == 1 => {
             let options = options(args);
             let again = again(args, seed, options.only.as_ref());
             Simulation::of_seed(seed, options, again)
@@ -94,7 +97,13 @@ pub async fn run(args: &Sim, console_args: &ConsoleArgs, out: Out) -> Result<(),
 
 fn options(args: &Sim) -> SwarmOptions {
     let only = args.only.as_ref().map(|only| only.iter().copied().collect::<BTreeSet<u32>>());
-    SwarmOptions { seconds: args.seconds, nodes: args.nodes.map(u64::from), only, transcript: args.trace }
+    SwarmOptions {
+        seconds: args.seconds,
+        nodes: args.nodes.map(u64::from),
+        groups: args.groups.into(),
+        only,
+        transcript: args.trace,
+    }
 }
 
 fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: Out) -> Result<(), Failure> {
@@ -171,8 +180,9 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: Out) -> Result<(), Failur
 }
 
 fn again(args: &Sim, seed: u64, only: Option<&BTreeSet<u32>>) -> String {
+    let groups = if args.groups > 1 { format!(" --groups {}", args.groups) } else { String::new() };
     let nodes = args.nodes.map(|n| format!(" --nodes {n}")).unwrap_or_default();
     let only = only.map(|only| only.iter().map(u32::to_string).collect::<Vec<_>>().join(","));
     let only = only.filter(|only| !only.is_empty()).map(|only| format!(" --only {only}")).unwrap_or_default();
-    format!("raftdeck sim --seeds {seed}..{seed} --seconds {}{nodes}{only}", args.seconds)
+    format!("raftdeck sim --seeds {seed}..{seed} --seconds {}{nodes}{groups}{only}", args.seconds)
 }

@@ -15,6 +15,7 @@ pub(crate) struct Limits {
     pub(crate) seeds_max: u64,
     /// Virtual seconds in each seed.
     pub(crate) seconds: u64,
+    pub(crate) groups: u64,
 }
 
 /// The first seed with a violation, or else the first scenario that ends differently than its file says, in one line.
@@ -27,7 +28,13 @@ pub(crate) fn find(limits: Limits) -> Option<String> {
 
 /// The first seed, counted from 1, that ends with a violation.
 fn first_seed(limits: Limits) -> Option<(u64, Violation)> {
-    let options = SwarmOptions { seconds: limits.seconds, nodes: None, only: None, transcript: false };
+    let options = SwarmOptions {
+        seconds: limits.seconds,
+        nodes: None,
+        groups: limits.groups as usize,
+        only: None,
+        transcript: false,
+    };
     let until_violation = |outcome: &Outcome| match outcome.violation {
         Some(_) => ControlFlow::Break(()),
         None => ControlFlow::Continue(()),

@@ -16,6 +16,8 @@ pub(crate) struct Mutant {
     pub(crate) name: String,
     /// The rule that it breaks.
     pub(crate) rule: String,
+    /// The number of Raft groups that it needs, if more than one.
+    pub(crate) groups: Option<u64>,
     #[serde(flatten)]
     pub(crate) edit: Edit,
     /// Further edits of the same bug.

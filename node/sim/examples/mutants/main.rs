@@ -14,6 +14,7 @@ mod find;
 mod list;
 
 use std::{
+    collections::BTreeSet,
     env, fs,
     path::{Path, PathBuf},
     process::{Command, ExitCode},
@@ -65,12 +66,13 @@ fn prove(arguments: &Arguments) -> Result<bool, String> {
     let program = build(&mutants)?;
     println!("{:<26} {:>5}  noticed by", "mutant", "time");
     let mut missed = Vec::new();
-    let control = (0, "(none)", "");
-    let numbered = (1..).zip(&mutants).map(|(number, mutant)| (number, &*mutant.name, &*mutant.rule));
-    let chosen = numbered.filter(|(_, name, _)| arguments.wants(name));
-    for (number, name, rule) in std::iter::once(control).chain(chosen) {
+    let numbered =
+        (1..).zip(&mutants).map(|(number, mutant)| (number, &*mutant.name, &*mutant.rule, mutant.groups.unwrap_or(1)));
+    let chosen = numbered.filter(|(_, name, ..)| arguments.wants(name));
+    let controls: BTreeSet<_> = chosen.clone().map(|(.., groups)| (0, "(none)", "", groups)).collect();
+    for (number, name, rule, groups) in controls.into_iter().chain(chosen) {
         let begun = Instant::now();
-        let found = run(&program, number, arguments.limits)?;
+        let found = run(&program, number, Limits { groups, ..arguments.limits })?;
         let is_right = found.is_empty() == (number == 0);
         if !is_right {
             missed.push(name);
@@ -127,9 +129,10 @@ fn rename(sources: &mut Sources) {
 
 /// What the copy notices with a mutant switched on; empty if nothing.
 fn run(program: &Path, number: u32, limits: Limits) -> Result<String, String> {
-    let Limits { seeds_max, seconds } = limits;
+    let Limits { seeds_max, seconds, groups } = limits;
     let mut command = Command::new(program);
     command.arg(FIND).args(["--seeds-max", &seeds_max.to_string(), "--seconds", &seconds.to_string()]);
+    command.args(["--groups", &groups.to_string()]);
     let output = command.env(list::SWITCH, number.to_string()).output();
     let output = output.map_err(|error| format!("cannot run {}: {error}", program.display()))?;
     if output.status.success() {
@@ -158,7 +161,7 @@ fn update(folder: &Path, sources: &Sources) -> std::io::Result<()> {
 
 impl Arguments {
     fn read(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
-        let mut arguments = Arguments { limits: Limits { seeds_max: 1000, seconds: 20 }, names: Vec::new() };
+        let mut arguments = Arguments { limits: Limits { seeds_max: 1000, seconds: 20, groups: 1 }, names: Vec::new() };
         while let Some(word) = words.next() {
             let mut number = || {
                 let value = words.next().ok_or_else(|| format!("expected a number after {word}"))?;
@@ -167,6 +170,7 @@ impl Arguments {
             match word.as_str() {
                 "--seeds-max" => arguments.limits.seeds_max = number()?,
                 "--seconds" => arguments.limits.seconds = number()?,
+                "--groups" => arguments.limits.groups = number()?,
                 flag if flag.starts_with('-') => return Err(format!("unknown option {flag}")),
                 _ => arguments.names.push(word.to_lowercase()),
             }

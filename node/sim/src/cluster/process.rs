@@ -7,17 +7,15 @@ use std::{
 
 use raftdeck_node::{
     group::{Input, Replica},
-    storage::StorageError,
+    storage::{StorageError, new_machine},
 };
-use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
+use raftdeck_placement::Steward;
+use raftdeck_raft::{Config, Membership, NodeId, StorageId};
 use rand::RngExt as _;
 use tokio_rusqlite::rusqlite::ErrorCode;
 
 use super::{Cluster, Options, Scheduled, Up};
-use crate::{
-    event::{ClusterEvent, TICK_US},
-    violation::Violation,
-};
+use crate::{disk::Started, event::ClusterEvent, violation::Violation};
 
 impl Cluster {
     /// Starts a node that is no member of the group, so that it can be added.
@@ -48,11 +46,10 @@ impl Cluster {
     /// # Errors
     /// If its storage reports an error that the simulated faults do not explain.
     pub fn start(&mut self, id: NodeId) -> Result<(), Violation> {
-        if self.is_up(id) {
+        if self.is_up(id) || self.nodes[&id].is_off {
             return Ok(());
         }
         let seed = self.rng.random();
-        let Options { batch_entries_max, retention, timing, .. } = self.options;
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let started = match node.disk.start() {
             Ok(started) => started,
@@ -64,11 +61,26 @@ impl Cluster {
             Err(error) => return Err(Violation::Storage { node: id, error: error.to_string() }),
         };
         let is_founder = node.founded.is_some() && !started.joins;
+        let bootstrap = match self.first_table {
+            Some(_) => self.bootstrap_by_table(id, &started),
+            None if is_founder => self.bootstrap(started.storage),
+            None => Membership::default(),
+        };
+        self.start_replica(id, started, bootstrap, seed)
+    }
+
+    pub(super) fn start_replica(
+        &mut self,
+        id: NodeId,
+        started: Started,
+        bootstrap: Membership,
+        seed: u64,
+    ) -> Result<(), Violation> {
+        let Options { batch_entries_max, retention, timing, .. } = self.options;
+        let node = self.nodes.get_mut(&id).expect("the node exists");
         node.tasks.clear();
         node.is_installing = false;
-        let bootstrap = if is_founder { self.bootstrap(started.storage) } else { Membership::default() };
-        let node = self.nodes.get_mut(&id).expect("the node exists");
-        let ticks = |ms: u64| u32::try_from(ms * 1000 / TICK_US).unwrap_or(u32::MAX);
+        let ticks = |ms: u64| u32::try_from(ms * 1000 / self.tick_us).unwrap_or(u32::MAX);
         let config = Config {
             heartbeat_ticks: ticks(timing.heartbeat_ms),
             election_ticks_min: ticks(timing.election_min_ms),
@@ -79,10 +91,13 @@ impl Cluster {
         };
         let persisted = started.restart.applied;
         node.run += 1;
-        let replica = Replica::new(GroupId::FIRST, config, started.restart, started.machine, retention);
+        let steward = Steward::new(self.group, config.election_ticks_min.into());
+        let machine = if started.machine.applied() == 0 { new_machine(self.group) } else { started.machine };
+        let replica = Replica::new(self.group, config, started.restart, machine, retention);
         self.checks.started(id, &replica)?;
         node.up = Some(Up {
             replica,
+            steward,
             started_us: self.now_us,
             gathered: Vec::new(),
             under_way: Vec::new(),
@@ -101,7 +116,7 @@ impl Cluster {
             self.schedule(1_000, at, Scheduled::LinkLost { at, peer: id });
         }
         // Real nodes do not tick at the same instant.
-        self.schedule(TICK_US + id.0 * 100, id, Scheduled::Tick(id));
+        self.schedule(self.tick_us + id.0 * 100, id, Scheduled::Tick(id));
         Ok(())
     }
 

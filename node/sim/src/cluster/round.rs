@@ -7,7 +7,7 @@ use raftdeck_node::group::{Applied, Effects, Event as ReplicaEvent, Input, Refus
 use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observation, Observed, Term};
 
 use super::{Cluster, Scheduled};
-use crate::{event::ClusterEvent, violation::Violation};
+use crate::{event::ClusterEvent, network::Traffic, violation::Violation};
 
 impl Cluster {
     /// Takes the messages that arrive at a node within the length of a round.
@@ -127,7 +127,9 @@ impl Cluster {
             return Ok(());
         }
         for (delay_us, envelope) in self.network.fate(envelope, &mut self.rng) {
-            if self.nodes.contains_key(&envelope.to) {
+            if let Some(node) = self.nodes.get_mut(&envelope.to) {
+                node.is_needed = true;
+                node.work.messages += u64::from(Traffic::of(&envelope.body) != Traffic::Heartbeats);
                 self.schedule(delay_us, envelope.to, Scheduled::Arrive(Box::new(envelope)));
             }
         }

@@ -11,6 +11,9 @@ use rand::RngExt as _;
 use super::{Cluster, PERSIST_EVERY_US, Scheduled};
 use crate::{event::ClusterEvent, violation::Violation};
 
+/// With several groups, the state is written less often: that saves time, and a restart has more entries to apply.
+const PERSIST_GROUP_EVERY_US: u64 = 1_000_000;
+
 impl Cluster {
     pub(super) fn start_write(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
@@ -35,6 +38,7 @@ impl Cluster {
             return Ok(());
         }
         let writes = std::mem::take(&mut up.under_way);
+        node.work.entries += writes.iter().map(|write| write.entries.len() as u64).sum::<u64>();
         match node.disk.write(&writes) {
             Ok(seq) => self.handle(id, vec![Input::Persisted(seq)]),
             Err(error) => {
@@ -51,9 +55,10 @@ impl Cluster {
     }
 
     pub(super) fn persist_state(&mut self, id: NodeId) -> Result<(), Violation> {
-        let now = self.now_us;
+        let (now, every_us) =
+            (self.now_us, if self.first_table.is_some() { PERSIST_GROUP_EVERY_US } else { PERSIST_EVERY_US });
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
-        let Some(up) = node.up.as_mut().filter(|up| now - up.persisted_at >= PERSIST_EVERY_US) else { return Ok(()) };
+        let Some(up) = node.up.as_mut().filter(|up| now - up.persisted_at >= every_us) else { return Ok(()) };
         up.persisted_at = now;
         if node.is_installing {
             return Ok(());
@@ -78,7 +83,7 @@ impl Cluster {
     }
 
     /// Ends the process, because nothing is known about its disk any more.
-    fn disk_failed(&mut self, id: NodeId, error: &StorageError) {
+    pub(super) fn disk_failed(&mut self, id: NodeId, error: &StorageError) {
         self.happened(ClusterEvent::DiskFailed(id, error.to_string()));
         self.crash(id);
     }

@@ -254,7 +254,7 @@ fn a_simulation_refuses_faults_of_the_operator() {
 
 #[test]
 fn a_recording_of_a_seed_shows_its_faults() {
-    let options = SwarmOptions { seconds: 2, nodes: Some(3), only: None, transcript: false };
+    let options = SwarmOptions { seconds: 2, nodes: Some(3), groups: 1, only: None, transcript: false };
     let mut console = Console::new(Simulation::of_seed(3, options, String::new()));
     assert!(lines(&console)[0].starts_with("# seed 3: 3 nodes, faults: "));
     let folder = tempfile::tempdir().unwrap();

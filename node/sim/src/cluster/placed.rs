@@ -1,0 +1,168 @@
+//! The cluster as one of several groups: its replicas follow the placement table, as the driver makes them.
+
+use raftdeck_node::{
+    group::{Input, Ticket, placement},
+    storage::new_machine,
+};
+use raftdeck_placement::{Op, Table};
+use raftdeck_raft::{EntryKind, GroupId, Index, LogStart, Membership, NodeId, Restart};
+use rand::RngExt as _;
+
+use super::{Cluster, Options};
+use crate::{disk::Started, network::Traffic, violation::Violation};
+
+/// What a replica had to do.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Work {
+    /// Messages that were sent to it, except heartbeats.
+    pub(crate) messages: u64,
+    /// Entries that it wrote.
+    pub(crate) entries: u64,
+}
+
+impl Cluster {
+    /// Makes a group whose replicas are all off.
+    pub(crate) fn placed(options: Options, tick_us: u64, group: GroupId, table: &Table) -> Cluster {
+        let mut cluster =
+            Cluster { group, tick_us, first_table: Some(table.clone()), ..Cluster::without_nodes(options) };
+        for &id in table.nodes().keys() {
+            cluster.switch_off(id);
+            cluster.add_node(id).is_needed = table.groups()[&group].uses(id);
+        }
+        cluster
+    }
+
+    pub(crate) fn group(&self) -> GroupId {
+        self.group
+    }
+
+    /// Ends a replica, or adds one. Only [`Cluster::switch_on`] starts it.
+    pub(crate) fn switch_off(&mut self, id: NodeId) {
+        self.add_node(id).is_off = true;
+        self.crash(id);
+    }
+
+    /// Starts a replica. `first` is group 1, unless this is.
+    pub(crate) fn switch_on(&mut self, id: NodeId, first: Option<&Cluster>) -> Result<(), Violation> {
+        let node = self.add_node(id);
+        (node.is_off, node.table) = (false, first.and_then(|first| first.nodes[&id].table.clone()));
+        self.start(id)
+    }
+
+    pub(crate) fn is_off(&self, id: NodeId) -> bool {
+        self.nodes[&id].is_off
+    }
+
+    pub(crate) fn is_needed(&self, id: NodeId) -> bool {
+        self.nodes[&id].is_needed
+    }
+
+    pub(crate) fn is_running(&self, id: NodeId) -> bool {
+        self.is_up(id) && !self.is_paused(id)
+    }
+
+    /// Whether a node would answer a call of another.
+    pub(crate) fn answers(&self, id: NodeId, caller: NodeId) -> bool {
+        let is_cut = |from, to| self.network.is_cut(from, to, Traffic::All);
+        self.is_running(id) && (id == caller || !(is_cut(id, caller) || is_cut(caller, id)))
+    }
+
+    pub(crate) fn work(&self, id: NodeId) -> Work {
+        self.nodes[&id].work
+    }
+
+    /// The table in the state of a replica of group 1.
+    pub(crate) fn stored_table(&self, id: NodeId) -> Option<&Table> {
+        self.replica(id)?.machine().service().placement.table()
+    }
+
+    pub(super) fn bootstrap_by_table(&mut self, id: NodeId, started: &Started) -> Membership {
+        let first = self.first_table.as_ref().filter(|first| first.nodes().contains_key(&id) && !started.joins);
+        let node = self.nodes.get_mut(&id).expect("the node exists");
+        if self.group == GroupId::FIRST {
+            node.table = started.machine.service().placement.table().or(first).cloned();
+        }
+        first.and(node.table.as_ref()).map(|table| placement::bootstrap(table, self.group, id)).unwrap_or_default()
+    }
+
+    /// Proposes a change of the table.
+    pub(crate) fn place(&mut self, id: NodeId, op: Op) -> Result<Ticket, Violation> {
+        let ticket = self.unnumbered(Cluster::next_ticket);
+        self.passed_on.insert(ticket, None);
+        self.handle(id, vec![Input::Request(ticket, op.into(), None)]).map(|()| ticket)
+    }
+
+    pub(crate) fn is_answered(&self, ticket: Ticket) -> bool {
+        self.passed_on[&ticket].is_some()
+    }
+
+    /// Takes a step towards the table that the node has in group 1, which is `first` or this one. Returns whether the
+    /// replica was deleted.
+    pub(crate) fn follow_table(&mut self, id: NodeId, first: Option<&Cluster>) -> Result<bool, Violation> {
+        let ticket = self.unnumbered(Cluster::next_ticket);
+        let node = self.nodes.get_mut(&id).expect("the node exists");
+        let Some(up) = node.up.as_mut().filter(|up| up.paused.is_none()) else { return Ok(false) };
+        let stored =
+            first.map_or_else(|| up.replica.machine().service().placement.table(), |first| first.stored_table(id));
+        let Some(table) = stored.or(node.table.as_ref()) else { return Ok(false) };
+        let now_ms = (self.now_us - up.started_us) / 1000;
+        let input = placement::next_input(&mut up.steward, &up.replica, table, now_ms, ticket);
+        let is_idle = up.under_way.is_empty() && up.asked.is_empty() && node.tasks.is_empty() && !node.disk_held;
+        if is_idle && placement::has_moved_away(&up.replica, table) {
+            return self.delete(id).map(|()| true);
+        }
+        if let Some(input) = input {
+            self.passed_on.insert(ticket, None);
+            self.handle(id, vec![input])?;
+        }
+        Ok(false)
+    }
+
+    fn delete(&mut self, id: NodeId) -> Result<(), Violation> {
+        let storage = self.replica(id).expect("the node is up").raft().storage();
+        if self.committed_membership().is_some_and(|membership| membership.counts(id, storage)) {
+            return Err(Violation::VoterDeleted { node: id });
+        }
+        self.checks.note_damage(id);
+        match self.add_node(id).disk.delete_all() {
+            Ok(hard) => {
+                let restart = Restart { hard, start: LogStart::default(), entries: Vec::new(), applied: Index(0) };
+                let started = Started { storage, restart, machine: new_machine(self.group), joins: true };
+                let seed = self.rng.random();
+                self.start_replica(id, started, Membership::default(), seed)?;
+            }
+            Err(error) => self.disk_failed(id, &error),
+        }
+        Ok(())
+    }
+
+    /// The newest membership that any node has committed.
+    pub(crate) fn committed_membership(&self) -> Option<&Membership> {
+        self.committed_entries().iter().rev().find_map(|entry| match &entry.kind {
+            EntryKind::Membership(membership) => Some(&**membership),
+            EntryKind::Noop | EntryKind::Command(_) => None,
+        })
+    }
+
+    /// Whether the group can recover if a node or its disk is lost. This is [`Cluster::may_damage`] for the nodes that vote
+    /// or are about to.
+    pub(crate) fn may_lose(&self, id: NodeId) -> bool {
+        let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) else { return false };
+        let Some(row) = leader.machine().service().placement.followed() else { return false };
+        let membership = leader.raft().membership();
+        let is_whole = |node: &NodeId| {
+            self.replica(*node).map(|replica| replica.raft()).is_some_and(|raft| {
+                let has_caught_up = raft.commit() >= self.damaged_at.max(leader.raft().log().membership_index());
+                has_caught_up
+                    && !raft.is_damaged()
+                    && raft.membership() == membership
+                    && membership.admits(*node, raft.storage())
+            })
+        };
+        membership.voters.iter().chain(row.moving.iter().map(|moving| &moving.to)).all(is_whole)
+            && membership.storages.keys().eq(&membership.voters)
+            && membership.voters.len() >= row.replicas.len().max(3)
+            && !membership.is_joint()
+            && self.corrupt.is_none_or(|corrupt| corrupt == id)
+    }
+}

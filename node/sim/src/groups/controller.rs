@@ -1,0 +1,79 @@
+//! Runs a controller on each node that takes itself for the leader of group 1, as `node/src/controller.rs` does.
+
+use raftdeck_node::group::Ticket;
+use raftdeck_placement::{Op, Patience, Survey, report};
+use raftdeck_raft::NodeId;
+use rand::{RngExt as _, rngs::StdRng};
+
+use super::nodes::Nodes;
+use crate::violation::Violation;
+
+const SURVEY_EVERY_MS: u64 = 200;
+const ANSWER_WITHIN_MS: u64 = 1_000;
+
+/// The controller of one node in one term.
+pub(super) struct Controller {
+    node: NodeId,
+    since_ms: u64,
+    surveyed_ms: u64,
+    sleeps_until_ms: u64,
+    /// The decision, until it is proposed. The table and the groups may change meanwhile.
+    decided: Option<Op>,
+    proposed: Option<Ticket>,
+    /// The last survey, if it showed nothing to do.
+    pub(super) settled: Option<Survey>,
+}
+
+impl Controller {
+    pub(super) fn new(node: NodeId, now_ms: u64) -> Controller {
+        Controller {
+            node,
+            since_ms: now_ms,
+            surveyed_ms: now_ms,
+            sleeps_until_ms: 0,
+            decided: None,
+            proposed: None,
+            settled: None,
+        }
+    }
+
+    pub(super) fn step(&mut self, nodes: &mut Nodes, patience: Patience, rng: &mut StdRng) -> Result<(), Violation> {
+        let (now_ms, first) = (nodes.now_ms(), nodes.first());
+        let waits = now_ms < self.sleeps_until_ms || self.proposed.is_some_and(|ticket| !first.is_answered(ticket));
+        let Some(replica) = first.replica(self.node).filter(|_| !waits && first.is_running(self.node)) else {
+            return Ok(());
+        };
+        self.sleeps_until_ms = now_ms + SURVEY_EVERY_MS;
+        if let Some(op) = self.decided.take() {
+            self.proposed = Some(nodes.groups[0].place(self.node, op)?);
+            return Ok(());
+        }
+        if now_ms - std::mem::replace(&mut self.surveyed_ms, now_ms) > 2 * ANSWER_WITHIN_MS {
+            self.since_ms = now_ms;
+        }
+        let Some(table) = first.stored_table(self.node) else {
+            self.decided = Some(Op::Create(nodes.first_table.clone()));
+            return Ok(());
+        };
+        let Some(mut survey) = Survey::of(replica.raft(), table, now_ms - self.since_ms, patience) else {
+            return Ok(());
+        };
+        let mut takes_ms = rng.random_range(0..100);
+        for node in survey.to_ask() {
+            if !first.answers(node, self.node) {
+                takes_ms = rng.random_range(0..ANSWER_WITHIN_MS);
+                continue;
+            }
+            let replicas = nodes.groups.iter().filter_map(|group| group.replica(node));
+            let reports =
+                replicas.filter_map(|r| Some((r.group(), report(r.raft(), &r.machine().service().placement)?)));
+            survey.add(node, nodes.zone(node), reports);
+        }
+        if self.settled.as_ref() != Some(&survey) {
+            self.decided = survey.decide();
+            self.settled = self.decided.is_none().then_some(survey);
+            self.sleeps_until_ms = now_ms + takes_ms;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! The laws of placement. They do not use the controller's code to judge a placement.
+
+use raftdeck_placement::{Group, State, Table};
+use raftdeck_raft::{GroupId, Index, NodeId};
+
+use super::nodes::Nodes;
+use crate::{cluster::Cluster, violation::Violation};
+
+/// At all times, the newest table lists every voter. Otherwise an operator could remove a node that a group needs.
+pub(super) fn voters_are_listed(nodes: &Nodes, table: &Table) -> Result<(), Violation> {
+    for (group, (id, row)) in nodes.groups.iter().zip(table.groups()) {
+        let mut voters = group.committed_membership().into_iter().flat_map(|m| m.voters.iter().chain(&m.outgoing));
+        if let Some(&node) = voters.find(|node| !row.uses(**node)) {
+            return Err(Violation::VoterUnlisted { node, group: id.0, epoch: table.epoch().0 });
+        }
+    }
+    Ok(())
+}
+
+/// Returns what is left to do after all faults have ended.
+pub(super) fn at_rest(nodes: &Nodes, table: &Table) -> Result<(), (GroupId, String)> {
+    for (group, (id, row)) in nodes.groups.iter().zip(table.groups()) {
+        group.at_rest().and_then(|()| follows(nodes, group, row)).map_err(|why| (*id, why))?;
+    }
+    knows_nodes(nodes, table).map_err(|why| (GroupId::FIRST, why))?;
+    table.groups().iter().try_for_each(|(id, row)| is_placed_well(table, row).map_err(|why| (*id, why)))
+}
+
+/// The group is as its row says, and no other node of the cluster has its data.
+fn follows(nodes: &Nodes, group: &Cluster, row: &Group) -> Result<(), String> {
+    if row.moving.is_some() {
+        return Err("a move is left".into());
+    }
+    let leader = group.replica(row.leader).filter(|_| group.leader() == Some(row.leader));
+    let membership = leader.ok_or("the wanted leader does not lead")?.raft().membership();
+    let is_first = group.group() == GroupId::FIRST;
+    if membership.voters != row.replicas || !(is_first || membership.learners.is_empty()) {
+        return Err("the members differ from the table".into());
+    }
+    for node in nodes.first().members().into_iter().filter(|node| !is_first && group.is_needed(*node)) {
+        let replica = group.replica(node).ok_or_else(|| format!("{node} is down"))?;
+        if !row.uses(node) && (replica.raft().log().last().0 > Index(0) || replica.machine().applied() > 0) {
+            return Err(format!("{node} has not deleted its replica"));
+        }
+    }
+    group.all_answered().map_err(|violation| violation.to_string())
+}
+
+/// The table has the members of group 1, and knows which of them are dead.
+fn knows_nodes(nodes: &Nodes, table: &Table) -> Result<(), String> {
+    let first = nodes.first();
+    for id in first.ids() {
+        let is_member = first.committed_membership().is_some_and(|membership| membership.contains(id));
+        let (is_alive, state) = (is_member && !first.is_off(id), table.nodes().get(&id).map(|node| node.state));
+        let is_right = match state {
+            Some(_) if !is_member && table.check_empty(id).is_ok() => false,
+            Some(State::Active) => is_alive,
+            Some(State::Draining) => true,
+            Some(State::Dead) | None => !is_alive,
+        };
+        if !is_right {
+            return Err(format!("{id} has the wrong state {state:?} in the table"));
+        }
+    }
+    Ok(())
+}
+
+/// No move would empty an unwanted node, spread the group over more zones, or even out replicas or leaders.
+fn is_placed_well(table: &Table, row: &Group) -> Result<(), String> {
+    let (nodes, rows) = (table.nodes(), || table.groups().values());
+    let is_active = |node: NodeId| nodes[&node].state == State::Active;
+    let replicas = |node| rows().filter(|row| row.uses(node)).count();
+    let leaders = |node| rows().filter(|row| row.leader == node).count();
+    for to in nodes.keys().copied().filter(|node| is_active(*node)) {
+        if row.uses(to) && (!is_active(row.leader) || leaders(to) + 1 < leaders(row.leader)) {
+            return Err(format!("{to} should lead"));
+        }
+        for &from in row.replicas.iter().filter(|_| !row.uses(to)) {
+            let staying = || row.replicas.iter().filter(|node| **node != from);
+            let in_zone = |node| staying().filter(|other| nodes[other].zone == nodes[&node].zone).count();
+            if !is_active(from) || (in_zone(to), replicas(to) + 1) < (in_zone(from), replicas(from)) {
+                return Err(format!("the replica on {from} should move to {to}"));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,299 @@
+//! Runs a seed with several groups. Faults hit whole nodes while clients work and an operator changes the cluster. Then all
+//! faults end, and the groups must come to rest in a good placement with every acknowledged job.
+
+mod controller;
+mod laws;
+mod nodes;
+mod operator;
+
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+use raftdeck_node::group::Event;
+use raftdeck_placement::{Patience, Table};
+use raftdeck_raft::{GroupId, NodeId, Term};
+use raftdeck_shared::cluster::Timing;
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+
+use self::{
+    controller::Controller,
+    nodes::{Nodes, STEP_MS},
+};
+use crate::{
+    cluster::{Cluster, placed::Work},
+    event::ClusterEvent,
+    inject::{Injected, inject_at, repair_node},
+    plan::{Kind, Plan},
+    swarm::{Counts, Outcome, SwarmOptions, reached},
+    violation::Violation,
+    words,
+    workload::Workload,
+};
+
+/// The time within which a healed cluster must come to rest.
+const SETTLE_MS: u64 = 60_000;
+
+/// The faults that wait for a move, to hit the controller then.
+const FOR_CONTROLLER: [(Kind, &str); 3] = [
+    (Kind::CrashLeader, "controller-killed-in-move"),
+    (Kind::IsolateLeader, "controller-cut-off-in-move"),
+    (Kind::PauseLeader, "controller-paused-in-move"),
+];
+
+pub(crate) fn run(seed: u64, options: &SwarmOptions) -> Outcome {
+    let mut run = Run::new(seed, options);
+    let ended = catch_unwind(AssertUnwindSafe(|| run.live().and_then(|()| run.rest())));
+    let ended = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic)));
+    let violation = ended.and(run.take_events()).err();
+    run.count();
+    Outcome { seed, counts: run.counts, violation, transcript: run.transcript }
+}
+
+struct Run<'a> {
+    seed: u64,
+    options: &'a SwarmOptions,
+    rng: StdRng,
+    plan: Plan,
+    patience: Patience,
+    nodes: Nodes,
+    controllers: BTreeMap<(NodeId, Term), Controller>,
+    /// The newest table that any node has had.
+    table: Table,
+    /// One for each group. Group 1 has no queues.
+    workloads: Vec<Workload>,
+    counts: Counts,
+    transcript: Vec<String>,
+}
+
+impl Run<'_> {
+    fn new(seed: u64, options: &SwarmOptions) -> Run<'_> {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut plan = Plan::draw(&mut rng, seed);
+        // The operator changes the members, through the table.
+        plan.kinds.retain(|kind| !matches!(kind, Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters));
+        // In a small cluster, faults and moves meet more often.
+        let most = if rng.random_bool(0.3) { 20 } else { 7 };
+        let count = options.nodes.unwrap_or(rng.random_range(3..=most));
+        let nodes = Nodes::draw(count, options.groups, &plan, &mut rng);
+        let silent_after_ms = 2 * Timing::default().election_max_ms;
+        Run {
+            patience: Patience { tick_ms: STEP_MS, silent_after_ms, dead_after_ms: 1000 * rng.random_range(1..=4) },
+            controllers: BTreeMap::new(),
+            table: nodes.first_table.clone(),
+            workloads: nodes.groups.iter().map(|_| Workload::new(plan.kinds.contains(&Kind::ClockJump))).collect(),
+            counts: Counts::default(),
+            transcript: Vec::new(),
+            seed,
+            options,
+            rng,
+            plan,
+            nodes,
+        }
+    }
+
+    /// Faults happen while clients and the operator work.
+    fn live(&mut self) -> Result<(), Violation> {
+        self.nodes.first().ids().into_iter().try_for_each(|node| self.nodes.add(node))?;
+        // Each fault has random numbers of its own, so that leaving out one does not change the others.
+        let mut schedule = StdRng::seed_from_u64(self.rng.random());
+        let (mut next_ms, mut number, mut waiting) = (self.plan.every_us / 1000, 0, None);
+        while self.nodes.now_ms() < self.options.seconds * 1000 {
+            if self.rng.random_bool(0.3) {
+                let at = self.rng.random_range(1..self.options.groups);
+                self.workloads[at].ask(&mut self.nodes.groups[at], &mut self.rng)?;
+            }
+            if self.nodes.now_ms() >= next_ms {
+                next_ms += schedule.random_range(1..=self.plan.every_us / 2000 + 200);
+                number += 1;
+                let rng = &mut StdRng::seed_from_u64(schedule.random());
+                if self.options.only.as_ref().is_none_or(|only| only.contains(&number)) {
+                    self.counts.injected.push(number);
+                    match rng.random_range(0..20) {
+                        0 => waiting = Some((number, FOR_CONTROLLER[rng.random_range(0..3)].0)),
+                        1..8 => self.inject(number, &self.plan.clone(), rng.random_range(0..self.options.groups))?,
+                        // Moves need more working nodes than a single group does.
+                        8..11 => self.inject(number, &Plan { repairs: 1.0, ..self.plan.clone() }, 0)?,
+                        _ => operator::act(&mut self.nodes, rng)?
+                            .into_iter()
+                            .for_each(|act| self.note_fault(number, act)),
+                    }
+                }
+            } else if let Some((number, kind)) = waiting.take_if(|_| self.is_moving() && self.rng.random_bool(0.1)) {
+                self.inject(number, &Plan { kinds: vec![kind], repairs: 0.0, ..self.plan.clone() }, 0)?;
+            }
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    /// Carries out the same fault in all groups. A fault for a leader hits the leader of the group at `aim`.
+    fn inject(&mut self, number: u32, plan: &Plan, aim: usize) -> Result<(), Violation> {
+        let (leader, controller) = (self.nodes.groups[aim].leader(), self.nodes.first().leader());
+        let mut losable = self.nodes.first().ids();
+        losable.retain(|node| self.nodes.may_lose(*node));
+        let mut injected = Injected::Nothing;
+        for group in &mut self.nodes.groups {
+            injected = inject_at(group, plan, (self.seed, number), leader, |_, node| losable.contains(&node))?;
+        }
+        match injected {
+            Injected::Fault(kind, node) => {
+                self.note_fault(number, (kind.name(), node));
+                let hits = controller == Some(node) && self.is_moving();
+                FOR_CONTROLLER.iter().filter(|(of, _)| hits && *of == kind).for_each(|(_, name)| self.reach(name));
+            }
+            Injected::Repaired => self.say(|| format!("fault {number}: some faults end")),
+            Injected::Nothing => {}
+        }
+        Ok(())
+    }
+
+    /// All faults end. The cluster must take a job in each group, and come to rest.
+    fn rest(&mut self) -> Result<(), Violation> {
+        self.say(|| "everything is healed".into());
+        for group in &mut self.nodes.groups {
+            group.spare_truncations();
+            group.set_clocks_right();
+            group.heal();
+            group.set_conditions(self.plan.calm_network());
+        }
+        self.run_repaired()?;
+        self.nodes.groups.iter_mut().try_for_each(Cluster::find_corruption)?;
+        let healed_ms = self.nodes.now_ms();
+        let jobs: Vec<usize> = self.nodes.groups.iter().map(|group| group.acknowledged().len()).collect();
+        loop {
+            self.run_repaired()?;
+            let mut rest = laws::at_rest(&self.nodes, &self.table);
+            if self.controllers.values().any(|controller| controller.settled.is_none()) {
+                rest = rest.and(Err((GroupId::FIRST, "the controller is busy".into())));
+            }
+            for (group, before) in self.nodes.groups.iter_mut().zip(&jobs).skip(1) {
+                if let Some(leader) = group.leader().filter(|_| group.acknowledged().len() == *before) {
+                    Workload::submit(group, leader)?;
+                    rest = rest.and(Err((group.group(), "no submit was acknowledged".into())));
+                }
+            }
+            let Err((id, why)) = rest else { return self.nodes.groups.iter().try_for_each(Cluster::nothing_lost) };
+            if self.nodes.now_ms() - healed_ms >= SETTLE_MS {
+                let (row, replicas) = (&self.table.groups()[&id], self.nodes.groups[id.position()].describe());
+                let why = format!("group {}: {why}; {row:?}; {replicas}", id.0);
+                return Err(Violation::NotSettled { waited_ms: SETTLE_MS, healed: "everything".into(), why });
+            }
+        }
+    }
+
+    /// Repairs all nodes, because a planned disk fault may happen late, and lets a little time pass.
+    fn run_repaired(&mut self) -> Result<(), Violation> {
+        for group in &mut self.nodes.groups {
+            group.ids().into_iter().try_for_each(|node| repair_node(group, node))?;
+        }
+        (0..8).try_for_each(|_| self.step())
+    }
+
+    fn step(&mut self) -> Result<(), Violation> {
+        self.nodes.step()?;
+        self.take_events()?;
+        self.watch_table()?;
+        let (first, now_ms) = (self.nodes.first(), self.nodes.now_ms());
+        let with_term = |node| Some((node, first.replica(node)?.raft().term()));
+        let leaders: Vec<_> = first.leaders().into_iter().filter_map(with_term).collect();
+        let ended = self.controllers.extract_if(.., |leader, _| !leaders.contains(leader));
+        if ended.filter(|((node, _), _)| first.is_up(*node)).count() > 0 && self.is_moving() {
+            self.reach("controller-deposed-in-move");
+        }
+        for leader in leaders {
+            let controller = self.controllers.entry(leader).or_insert_with(|| Controller::new(leader.0, now_ms));
+            controller.step(&mut self.nodes, self.patience, &mut self.rng)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the newest table, and counts its changes.
+    fn watch_table(&mut self) -> Result<(), Violation> {
+        let first = self.nodes.first();
+        let tables = first.ids().into_iter().filter_map(|node| first.stored_table(node));
+        if let Some(new) =
+            tables.max_by_key(|table| table.epoch()).filter(|new| new.epoch() > self.table.epoch()).cloned()
+        {
+            let old = std::mem::replace(&mut self.table, new.clone());
+            for ((id, new), old) in new.groups().iter().zip(old.groups().values()).filter(|((_, new), old)| new != old)
+            {
+                self.say(|| format!("g{} is placed: {new:?}", id.0));
+                if new.replicas != old.replicas {
+                    self.reach("move-completed");
+                } else if new.moving.is_some_and(|moving| moving.abandoned) {
+                    self.reach("move-abandoned");
+                }
+            }
+            if new.nodes().len() != old.nodes().len() {
+                self.reach(if new.nodes().len() > old.nodes().len() { "node-added" } else { "node-removed" });
+            }
+        }
+        laws::voters_are_listed(&self.nodes, &self.table)
+    }
+
+    fn is_moving(&self) -> bool {
+        self.table.groups().values().any(|row| row.moving.is_some())
+    }
+
+    fn take_events(&mut self) -> Result<(), Violation> {
+        for at in 0..self.options.groups {
+            for (_, event) in self.nodes.groups[at].take_events() {
+                if self.options.transcript
+                    && let Some(line) = words::line(&event)
+                {
+                    self.say(|| format!("g{} {line}", at + 1));
+                }
+                match event {
+                    ClusterEvent::Answered(ticket, Some(Ok(applied))) => {
+                        self.counts.acknowledged += 1;
+                        self.workloads[at].answered(ticket, &applied, &mut self.rng)?;
+                    }
+                    ClusterEvent::Observed(_, Event::Core(observed, _)) => {
+                        reached(&observed.what).into_iter().for_each(|name| self.reach(name));
+                    }
+                    ClusterEvent::DiskFailed(..) => self.reach("disk-failed"),
+                    ClusterEvent::Answered(..) | ClusterEvent::Observed(..) | ClusterEvent::Steered(..) => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn count(&mut self) {
+        let (Nodes { groups, deleted, .. }, counts) = (&self.nodes, &mut self.counts);
+        counts.simulated_us = groups[0].now_us();
+        for group in groups {
+            counts.events += group.events();
+            counts.jobs += group.acknowledged().len() as u64;
+            group.message_faults().iter().for_each(|(name, times)| *counts.faults.entry(name).or_default() += times);
+        }
+        let busiest = |of: fn(Work) -> u64| {
+            groups[0]
+                .ids()
+                .into_iter()
+                .map(|node| groups.iter().map(|group| of(group.work(node))).sum())
+                .max()
+                .unwrap_or(0)
+        };
+        counts.reached.insert("busiest-node-entries", busiest(|work| work.entries));
+        counts.reached.insert("busiest-node-messages", busiest(|work| work.messages));
+        counts.reached.insert("replica-deleted", *deleted);
+    }
+
+    fn note_fault(&mut self, number: u32, (name, node): (&'static str, NodeId)) {
+        *self.counts.faults.entry(name).or_default() += 1;
+        self.say(|| format!("fault {number}: {name} {node}"));
+    }
+
+    fn reach(&mut self, situation: &'static str) {
+        *self.counts.reached.entry(situation).or_default() += 1;
+    }
+
+    fn say(&mut self, words: impl FnOnce() -> String) {
+        if self.options.transcript {
+            self.transcript.push(format!("{:>10} {}", self.nodes.now_ms(), words()));
+        }
+    }
+}

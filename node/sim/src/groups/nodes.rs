@@ -1,0 +1,85 @@
+//! Nodes with several groups: one [`Cluster`] for each group, all at the same time.
+//!
+//! A node is up while its replica of group 1 is. If any of its replicas ends, all end within a step. An empty replica starts
+//! when it is first sent a message, because it does nothing before.
+
+use raftdeck_placement::{Table, Zone};
+use raftdeck_raft::{GroupId, NodeId};
+use rand::{RngExt as _, rngs::StdRng};
+
+use crate::{cluster::Cluster, plan::Plan, violation::Violation};
+
+/// The length of a step and of a tick. Most events are ticks, so they are longer than by default.
+pub(super) const STEP_MS: u64 = 25;
+
+/// Steps between two looks of a replica at the table.
+const FOLLOW_EVERY: u64 = 4;
+
+pub(super) struct Nodes {
+    pub(super) groups: Vec<Cluster>,
+    pub(super) first_table: Table,
+    zones: u64,
+    /// The number of replicas that were deleted.
+    pub(super) deleted: u64,
+}
+
+impl Nodes {
+    /// Draws zones and the number of replicas. No node is started yet.
+    pub(super) fn draw(count: u64, groups: usize, plan: &Plan, rng: &mut StdRng) -> Nodes {
+        let zones = rng.random_range(1..=4);
+        let replicas = [1, 2, 3, 3, 3, 3, 3, 3, 3, 5][rng.random_range(0..10)].min(count as usize);
+        let founders = (1..=count).map(|id| (NodeId(id), Zone(id % zones))).collect();
+        let first_table = Table::new(&founders, groups, replicas).expect("there are at most 64 groups");
+        let place = |group| Cluster::placed(plan.options(count, rng.random()), STEP_MS * 1000, group, &first_table);
+        Nodes { groups: GroupId::all(groups).map(place).collect(), first_table, zones, deleted: 0 }
+    }
+
+    pub(super) fn first(&self) -> &Cluster {
+        &self.groups[0]
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.first().now_us() / 1000
+    }
+
+    pub(super) fn zone(&self, node: NodeId) -> Zone {
+        Zone(node.0 % self.zones)
+    }
+
+    /// Starts a node for the first time.
+    pub(super) fn add(&mut self, node: NodeId) -> Result<(), Violation> {
+        self.kill_for_good(node);
+        self.groups[0].switch_on(node, None)
+    }
+
+    pub(super) fn kill_for_good(&mut self, node: NodeId) {
+        self.groups.iter_mut().for_each(|group| group.switch_off(node));
+    }
+
+    /// Whether all groups can recover if a node or its disk is lost.
+    pub(super) fn may_lose(&self, node: NodeId) -> bool {
+        self.groups.iter().all(|group| !group.is_needed(node) || group.may_lose(node)) && self.first().is_needed(node)
+    }
+
+    pub(super) fn step(&mut self) -> Result<(), Violation> {
+        let step = self.now_ms() / STEP_MS;
+        let (first, others) = self.groups.split_first_mut().expect("there are groups");
+        for node in first.ids() {
+            if !first.is_up(node) || others.iter().any(|group| !group.is_off(node) && !group.is_up(node)) {
+                first.crash(node);
+                others.iter_mut().for_each(|group| group.switch_off(node));
+            } else if first.is_running(node) {
+                for group in others.iter_mut().filter(|group| group.is_off(node) && group.is_needed(node)) {
+                    group.switch_on(node, Some(first))?;
+                }
+            }
+            if (step + node.0).is_multiple_of(FOLLOW_EVERY) {
+                first.follow_table(node, None)?;
+                for group in &mut *others {
+                    self.deleted += u64::from(group.follow_table(node, Some(first))?);
+                }
+            }
+        }
+        self.groups.iter_mut().try_for_each(|group| group.run_for(STEP_MS * 1000))
+    }
+}

@@ -1,0 +1,45 @@
+//! An operator who adds, drains and removes nodes, kills them for good, and moves replicas and leaders.
+
+use raftdeck_node::group::Change;
+use raftdeck_placement::{Op, State};
+use raftdeck_raft::NodeId;
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use super::nodes::Nodes;
+use crate::{cluster::Steer, violation::Violation};
+
+const NODES_MAX: u64 = 20;
+
+/// Does one thing. Returns its name and its node, unless it is impossible now.
+pub(super) fn act(nodes: &mut Nodes, rng: &mut StdRng) -> Result<Option<(&'static str, NodeId)>, Violation> {
+    let first = nodes.first();
+    let Some(leader) = first.leaders().into_iter().choose(rng) else { return Ok(None) };
+    let Some(table) = first.stored_table(leader) else { return Ok(None) };
+    let (&group, row) = table.groups().iter().choose(rng).expect("there are groups");
+    let holder = *row.replicas.iter().choose(rng).expect("a group has replicas");
+    let any = *table.nodes().keys().choose(rng).expect("there are nodes");
+    let inactive = table.nodes().iter().filter(|(_, node)| node.state != State::Active).choose(rng);
+    let inactive = inactive.map_or(any, |(id, _)| *id);
+    let new = NodeId(first.ids().len() as u64 + 1);
+    let victim = if rng.random_bool(0.3) { row.moving.map_or(leader, |moving| moving.to) } else { holder };
+    let (name, node, op) = match rng.random_range(0..12) {
+        0..2 if !first.is_off(victim) && nodes.may_lose(victim) => {
+            nodes.kill_for_good(victim);
+            return Ok(Some(("kill-for-good", victim)));
+        }
+        2..4 if new.0 <= NODES_MAX => {
+            nodes.add(new)?;
+            let change = Change::Add { node: new, address: Vec::new().into(), promote: false };
+            return nodes.groups[0].steer(leader, Steer::Change(change)).map(|_| Some(("add-node", new)));
+        }
+        4 if table.check_empty(inactive).is_ok() => {
+            let change = Change::Remove { node: inactive };
+            return nodes.groups[0].steer(leader, Steer::Change(change)).map(|_| Some(("remove-node", inactive)));
+        }
+        5..7 => ("drain", victim, Op::Drain(victim)),
+        7 => ("undrain", inactive, Op::Undrain(inactive)),
+        8 => ("move-leader", holder, Op::MoveLeader { group, to: holder }),
+        _ => ("move-replica", any, Op::MoveReplica { group, from: holder, to: any }),
+    };
+    nodes.groups[0].place(leader, op).map(|_| Some((name, node)))
+}
