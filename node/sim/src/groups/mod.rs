@@ -25,6 +25,7 @@ use crate::{
     cluster::{Cluster, placed::Work},
     event::ClusterEvent,
     inject::{Injected, inject_at, repair_node},
+    network::Traffic,
     plan::{Kind, Plan},
     swarm::{Counts, Outcome, SwarmOptions, reached},
     violation::Violation,
@@ -61,6 +62,8 @@ struct Run<'a> {
     controllers: BTreeMap<(NodeId, Term), Controller>,
     /// The newest table that any node has had.
     table: Table,
+    /// The nodes that get heartbeats of group 1, but no entries.
+    frozen: Vec<NodeId>,
     /// One for each group. Group 1 has no queues.
     workloads: Vec<Workload>,
     counts: Counts,
@@ -81,6 +84,7 @@ impl Run<'_> {
         Run {
             patience: Patience { tick_ms: STEP_MS, silent_after_ms, dead_after_ms: 1000 * rng.random_range(1..=4) },
             controllers: BTreeMap::new(),
+            frozen: Vec::new(),
             table: nodes.first_table.clone(),
             workloads: nodes.groups.iter().map(|_| Workload::new(plan.kinds.contains(&Kind::ClockJump))).collect(),
             counts: Counts::default(),
@@ -115,6 +119,7 @@ impl Run<'_> {
                         1..8 => self.inject(number, &self.plan.clone(), rng.random_range(0..self.options.groups))?,
                         // Moves need more working nodes than a single group does.
                         8..11 => self.inject(number, &Plan { repairs: 1.0, ..self.plan.clone() }, 0)?,
+                        11 => self.freeze_tables(number, rng),
                         _ => operator::act(&mut self.nodes, rng)?
                             .into_iter()
                             .for_each(|act| self.note_fault(number, act)),
@@ -123,9 +128,19 @@ impl Run<'_> {
             } else if let Some((number, kind)) = waiting.take_if(|_| self.is_moving() && self.rng.random_bool(0.1)) {
                 self.inject(number, &Plan { kinds: vec![kind], repairs: 0.0, ..self.plan.clone() }, 0)?;
             }
+            if let Some(leader) = self.nodes.first().leader() {
+                self.frozen.iter().for_each(|node| self.nodes.groups[0].cut_one_way(leader, *node, Traffic::Entries));
+            }
             self.step()?;
         }
         Ok(())
+    }
+
+    /// Lets some nodes go on with an old table, as if they waited for a large snapshot of group 1.
+    fn freeze_tables(&mut self, number: u32, rng: &mut StdRng) {
+        self.frozen = self.nodes.first().ids();
+        self.frozen.retain(|node| !self.table.groups()[&GroupId::FIRST].uses(*node) && rng.random_bool(0.6));
+        self.frozen.clone().into_iter().for_each(|node| self.note_fault(number, ("freeze-table", node)));
     }
 
     /// Carries out the same fault in all groups. A fault for a leader hits the leader of the group at `aim`.
