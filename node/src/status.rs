@@ -123,11 +123,6 @@ impl NodeView {
         status.ended_faults = self.faults.ended();
         status.executing = self.executing.load(Ordering::Relaxed);
         status.known = self.book.known();
-        for peer in &mut status.peers {
-            let (link, heard) = self.links.view(NodeId(peer.node));
-            peer.link = link.into();
-            peer.heard_ms = heard.map(millis);
-        }
         if self.handles.len() > 1 {
             status.groups =
                 try_join_all(self.handles.iter().map(|handle| handle.look(|replica, _| group_status(replica)))).await?;
@@ -135,6 +130,17 @@ impl NodeView {
             if let Some(table) = &*self.table.borrow() {
                 add_table(&mut status, table);
             }
+            // Links belong to nodes, so the status of any group has all of them.
+            for &node in status.groups[0].voters.iter().chain(&status.groups[0].learners) {
+                if node != self.node.0 && status.peers.iter().all(|peer| peer.node != node) {
+                    status.peers.push(wire::PeerStatus { node, ..Default::default() });
+                }
+            }
+        }
+        for peer in &mut status.peers {
+            let (link, heard) = self.links.view(NodeId(peer.node));
+            peer.link = link.into();
+            peer.heard_ms = heard.map(millis);
         }
         Ok(status)
     }

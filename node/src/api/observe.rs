@@ -10,7 +10,7 @@ use raftdeck_shared::{
     wire::{self, observe_event::Event},
 };
 use tokio::{
-    sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, watch},
+    sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc},
     time::{Instant, MissedTickBehavior, interval_at, sleep_until},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -73,7 +73,7 @@ struct Shared {
 struct Made {
     at: Instant,
     /// The status has at least this.
-    pulse: Pulse,
+    pulses: Vec<Pulse>,
     status: wire::NodeStatus,
 }
 
@@ -89,7 +89,10 @@ impl Readers {
         };
         let (events, outgoing) = mpsc::channel(WAITING_MAX);
         let (view, readers) = (Arc::clone(&self.0.view), Arc::clone(&self.0));
-        tokio::spawn(Reader { view, readers, _place: place, _permit: permit, request, events }.run(self.0.count() - 1));
+        tokio::spawn(
+            Reader { view, readers, _place: place, _permit: permit, request, events, sent_at: Instant::now() }
+                .run(self.0.count() - 1),
+        );
         Ok(ReceiverStream::new(outgoing))
     }
 }
@@ -104,6 +107,11 @@ impl Shared {
         (READERS_MAX - self.places.available_permits()) as u32
     }
 
+    /// A status shows all groups, so it changes with the pulse of any.
+    fn pulses(&self) -> Vec<Pulse> {
+        self.view.handles.iter().map(|handle| *handle.pulse().borrow()).collect()
+    }
+
     /// A recent status with everything up to observation `seen`.
     async fn status(&self, seen: u64) -> Result<Made, RequestError> {
         let mut last = self.last.lock().await;
@@ -111,8 +119,7 @@ impl Shared {
         if let Some(made) = last.as_ref().filter(is_new) {
             return Ok(made.clone());
         }
-        let pulse = *self.view.handle.pulse().borrow();
-        let made = Made { at: Instant::now(), pulse, status: self.view.status().await? };
+        let made = Made { at: Instant::now(), pulses: self.pulses(), status: self.view.status().await? };
         *last = Some(made.clone());
         Ok(made)
     }
@@ -126,12 +133,14 @@ struct Reader {
     _permit: Option<Permit>,
     request: wire::ObserveRequest,
     events: mpsc::Sender<Result<wire::ObserveEvent, Status>>,
+    /// When the last message was sent. Observations that were filtered out do not count.
+    sent_at: Instant,
 }
 
 impl Reader {
     /// Sends events until the reader disconnects. A slow reader never delays the node: it loses observations.
     /// `position` counts the readers before this one: it staggers the messages of readers that connect at the same time.
-    async fn run(self, position: u32) {
+    async fn run(mut self, position: u32) {
         let mut newest = self.view.observer.newest();
         let same_boot = self.request.boot_id == self.view.observer.boot_id();
         let mut next = match self.request.from_seq {
@@ -140,15 +149,15 @@ impl Reader {
             Some(_) => 1,
             None => *newest.borrow_and_update() + 1,
         };
-        let mut pulse = self.view.handle.pulse();
+        let mut pulses = Vec::new();
         // Past observations are sent now: on an idle node, the next one may be far away.
-        if !self.send_status(Event::Snapshot, next, &mut pulse).await || !self.send_observations(&mut next).await {
+        if !self.send_status(Event::Snapshot, next, &mut pulses).await || !self.send_observations(&mut next).await {
             return;
         }
-        let mut sent_at = Instant::now();
-        let mut clock = interval_at(sent_at + STATUS_EVERY * position / READERS_MAX as u32, STATUS_EVERY);
+        let begun = Instant::now();
+        let mut clock = interval_at(begun + STATUS_EVERY * position / READERS_MAX as u32, STATUS_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut status_at = sent_at + self.readers.pause() * position / self.readers.count();
+        let mut status_at = begun + self.readers.pause() * position / self.readers.count();
         let mut next_at = status_at;
         loop {
             tokio::select! {
@@ -157,22 +166,17 @@ impl Reader {
                     if changed.is_err() || !self.skip_if_crowded(&mut next, last).await || !self.send_observations(&mut next).await {
                         return;
                     }
-                    sent_at = Instant::now();
-                    next_at = sent_at + OBSERVATIONS_EVERY.max(self.readers.pause());
+                    next_at = Instant::now() + OBSERVATIONS_EVERY.max(self.readers.pause());
                 }
                 _ = clock.tick() => {
-                    let is_due = pulse.has_changed().unwrap_or(true) || status_at.elapsed() >= STATUS_AT_LEAST_EVERY;
+                    let is_due = pulses != self.readers.pulses() || status_at.elapsed() >= STATUS_AT_LEAST_EVERY;
                     if is_due && status_at.elapsed() >= self.readers.pause() {
                         status_at = Instant::now();
-                        sent_at = status_at;
-                        if !self.send_status(Event::Status, next, &mut pulse).await {
+                        if !self.send_status(Event::Status, next, &mut pulses).await {
                             return;
                         }
-                    } else if sent_at.elapsed() >= STILL_HERE_EVERY {
-                        sent_at = Instant::now();
-                        if !self.send(Event::StillHere(wall_ms())).await {
-                            return;
-                        }
+                    } else if self.sent_at.elapsed() >= STILL_HERE_EVERY && !self.send(Event::StillHere(wall_ms())).await {
+                        return;
                     }
                 }
                 () = self.events.closed() => return,
@@ -181,22 +185,14 @@ impl Reader {
     }
 
     /// Sends a status with everything before observation `next`.
-    async fn send_status(
-        &self,
-        wrap: fn(wire::NodeStatus) -> Event,
-        next: u64,
-        pulse: &mut watch::Receiver<Pulse>,
-    ) -> bool {
-        let Ok(Made { pulse: of, status, .. }) = self.readers.status(next - 1).await else { return false };
-        if of == *pulse.borrow_and_update() {
-            return self.send(wrap(status)).await;
-        }
-        pulse.mark_changed(); // The next status will have that change.
+    async fn send_status(&mut self, wrap: fn(wire::NodeStatus) -> Event, next: u64, pulses: &mut Vec<Pulse>) -> bool {
+        let Ok(Made { pulses: of, status, .. }) = self.readers.status(next - 1).await else { return false };
+        *pulses = of;
         self.send(wrap(status)).await
     }
 
     /// Skips all but the newest observations up to `last` if there are many readers, and tells the reader how many it lost.
-    async fn skip_if_crowded(&self, next: &mut u64, last: u64) -> bool {
+    async fn skip_if_crowded(&mut self, next: &mut u64, last: u64) -> bool {
         let surplus = (last + 1).saturating_sub(*next + CROWDED_PAGE_MAX);
         if surplus == 0 || self.readers.count() <= CROWDED_FROM {
             return true;
@@ -205,7 +201,7 @@ impl Reader {
         self.send(Event::Dropped(surplus)).await
     }
 
-    async fn send_observations(&self, next: &mut u64) -> bool {
+    async fn send_observations(&mut self, next: &mut u64) -> bool {
         loop {
             let Page { dropped, observations } = self.view.observer.page(*next, PAGE_MAX);
             if dropped > 0 && !self.send(Event::Dropped(dropped)).await {
@@ -216,6 +212,9 @@ impl Reader {
                 return true;
             }
             *next += observations.len() as u64;
+            if observations.len() == PAGE_MAX {
+                tokio::task::yield_now().await; // A reader of the whole ring must not delay heartbeats.
+            }
             let topics = &self.request.topics;
             let is_wanted = |o: &wire::Observation| {
                 // Observations of the process have no group.
@@ -229,7 +228,8 @@ impl Reader {
         }
     }
 
-    async fn send(&self, event: Event) -> bool {
+    async fn send(&mut self, event: Event) -> bool {
+        self.sent_at = Instant::now();
         self.events.send(Ok(wire::ObserveEvent { event: Some(event) })).await.is_ok()
     }
 }
