@@ -1,12 +1,14 @@
 //! The same nodes and groups under a hash ring, rendezvous hashing and the placement table.
 
+use std::collections::BTreeMap;
+
 use raftdeck_raft::{NodeId, Term};
 
 use crate::{Observed, Refusal, Report, State, Table, Zone, goal::Placement, hashing, plan, table::check_range};
 
 const MAX_NODES: usize = 50;
 
-/// The number of replicas on each node, from n1 on.
+/// The number of replicas on each node, in the order of their ids.
 #[derive(Debug)]
 pub struct Load(pub Vec<usize>);
 
@@ -50,12 +52,33 @@ pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Re
     check_range("zones", zones, nodes)?;
     let (last, zone) = (nodes as u64, |id| Zone(id % zones as u64));
     let table = Table::new(&(1..=last).map(|id| (NodeId(id), zone(id))).collect(), groups, replicas)?;
+    measure(&table, zone(last + 1), replicas)
+}
+
+/// Measures each scheme for the nodes of a running cluster. The table begins at the placement `now`, unless that uses other nodes.
+pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, now: &Placement) -> Result<[Comparison; 3], Refusal> {
+    check_range("nodes", nodes.len(), MAX_NODES)?;
+    let replicas = now.values().map(|group| group.len()).max().unwrap_or(0);
+    let mut table = Table::new(nodes, now.len(), replicas)?;
+    if now.values().all(|group| group.len() == replicas && group.iter().all(|node| nodes.contains_key(node))) {
+        for (group, now) in table.groups.values_mut().zip(now.values()) {
+            (group.replicas, group.leader) = (now.clone(), *now.first().unwrap_or(&group.leader));
+        }
+        table = settle(&table);
+    }
+    let smallest = nodes.values().min_by_key(|zone| nodes.values().filter(|other| other == zone).count());
+    measure(&table, *smallest.unwrap_or(&Zone(0)), replicas)
+}
+
+/// `zone` is that of the node that joins.
+fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3], Refusal> {
+    let (nodes, last) = (table.nodes.len(), table.nodes.keys().last().map_or(0, |node| node.0));
     let (mut joined, mut left) = (table.clone(), table.clone());
-    joined.add(NodeId(last + 1), zone(last + 1))?;
+    joined.add(NodeId(last.saturating_add(1)), zone)?;
     left.drain(NodeId(last))?;
     let measure = |scheme, place: fn(&Table) -> Placement| {
-        let before = place(&table);
-        let load = Load::of(&table, &before);
+        let before = place(table);
+        let load = Load::of(table, &before);
         let change = |table| {
             let after = place(table);
             let moves = after.iter().map(|(id, nodes)| nodes.difference(&before[id]).count()).sum();
@@ -65,12 +88,13 @@ pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Re
         };
         Comparison { scheme, join: change(&joined), leave: (nodes > replicas).then(|| change(&left)), load }
     };
-    Ok([measure("ring", hashing::ring), measure("rendezvous", hashing::rendezvous), measure("table", settle)])
+    let settled = |table: &Table| settle(table).groups.into_iter().map(|(id, group)| (id, group.replicas)).collect();
+    Ok([measure("ring", hashing::ring), measure("rendezvous", hashing::rendezvous), measure("table", settled)])
 }
 
 /// Runs the controller until it is done, with groups that complete each move at once. It moves no replica twice, so the
 /// result shows all moves.
-fn settle(table: &Table) -> Placement {
+fn settle(table: &Table) -> Table {
     let (mut table, mut observed) = (table.clone(), Observed::default());
     while let Some(order) = plan(&table, &observed, Term(1), u64::MAX) {
         table.apply(order).expect("the order was planned from this table");
@@ -79,7 +103,7 @@ fn settle(table: &Table) -> Placement {
             observed.reports.insert(id, Report { epoch: group.epoch, voters: group.replicas });
         }
     }
-    table.groups.into_iter().map(|(id, group)| (id, group.replicas)).collect()
+    table
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ mod steward;
 mod survey;
 mod table;
 
-pub use compare::{Change, Comparison, Load, compare};
+pub use compare::{Change, Comparison, Load, compare, compare_running};
 pub use controller::{Observed, Report, plan};
 pub use service::{Op, Placement};
 pub use steward::{Step, Steward, report};

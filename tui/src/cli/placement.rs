@@ -4,16 +4,11 @@ use raftdeck_placement::{Change, Comparison, compare};
 use serde_json::json;
 
 use super::Out;
-use crate::failure::Failure;
+use crate::{failure::Failure, text::placement};
 
-/// The length of the longest bar.
-const BAR: usize = 16;
+const COLUMN: usize = 22;
 
-const LEGEND: &str = "\
-imbalance: the replicas of the fullest node, divided by the mean
-minimum: no fewer moves can give each node its new number of replicas
-Ring and rendezvous show one draw: another hash function gives other figures.
-This is a calculation. Clusters use the table: see `raftdeck groups`.";
+const NOTE: &str = "This is a calculation. Clusters use the table: see `raftdeck groups`.";
 
 #[derive(Debug, clap::Args)]
 pub struct Placement {
@@ -47,25 +42,11 @@ pub fn run(args: &Placement, out: Out) -> Result<(), Failure> {
 
 fn text(args: &Placement, schemes: &[Comparison; 3]) -> String {
     let Placement { nodes, groups, replicas, zones } = *args;
-    let row = |label: &str, cell: &dyn Fn(&Comparison) -> String| {
-        let [ring, rendezvous, table] = schemes.each_ref().map(cell);
-        format!("{label:<13}{ring:<22} {rendezvous:<22} {table}").trim_end().to_owned() + "\n"
-    };
-    let mut text = format!("nodes {nodes}, groups {groups}, replicas {replicas}, zones {zones}\n\n");
-    text += &row("replicas on", &|s| s.scheme.to_owned());
-    let most = schemes.iter().flat_map(|s| s.load.0.iter().copied()).fold(BAR, usize::max);
-    let bar = |count: usize| format!("{count:>2} {}", "#".repeat((count * BAR).div_ceil(most)));
-    for node in 0..nodes {
+    let label = |node: usize| {
         let zone = if zones > 1 { format!("zone {}", node % zones + 1) } else { String::new() };
-        text += &row(&format!("n{:<3}{zone}", node + 1), &|s| bar(s.load.0[node]));
-    }
-    text += &row("imbalance", &|s| format!("{:.2}", s.load.imbalance()));
-    let change = |label: String, of: fn(&Comparison) -> Option<&Change>| {
-        let moves = |c: &Change| format!("moves {}, minimum {}", c.moves, c.minimum);
-        row(&label, &|s| of(s).map_or("no spare node".into(), moves))
-            + &row("imbalance", &|s| of(s).map_or("-".into(), |c| format!("{:.2}", c.load.imbalance())))
+        format!("n{:<3}{zone}", node + 1)
     };
-    let join = change(format!("n{} joins", nodes + 1), |s| Some(&s.join));
-    let leave = change(format!("n{nodes} leaves"), |s| s.leave.as_ref());
-    format!("{text}\n{join}\n{leave}\n{LEGEND}")
+    let table =
+        placement::text(schemes, (0..nodes).map(label), [&format!("n{}", nodes + 1), &format!("n{nodes}")], COLUMN);
+    format!("nodes {nodes}, groups {groups}, replicas {replicas}, zones {zones}\n\n{table}\n{NOTE}")
 }

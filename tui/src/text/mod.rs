@@ -3,6 +3,7 @@
 pub mod excerpt;
 pub mod flow;
 pub mod job;
+pub mod placement;
 pub mod table;
 pub mod values;
 

@@ -1,0 +1,39 @@
+//! Three ways to place groups, side by side.
+
+use raftdeck_placement::{Change, Comparison};
+
+/// The length of the longest bar.
+const BAR: usize = 16;
+
+const LEGEND: &str = "\
+imbalance: the replicas of the fullest node, divided by the mean
+minimum: no fewer moves can give each node its new number of replicas
+Ring and rendezvous show one draw: another hash function gives other figures.";
+
+/// Formats a row for each node, and the effect of a node that joins and of one that leaves.
+pub fn text(
+    schemes: &[Comparison; 3],
+    nodes: impl Iterator<Item = String>,
+    [joins, leaves]: [&str; 2],
+    column: usize,
+) -> String {
+    let row = |label: &str, cell: &dyn Fn(&Comparison) -> String| {
+        let [ring, rendezvous, table] = schemes.each_ref().map(cell);
+        format!("{label:<13}{ring:<column$} {rendezvous:<column$} {table}").trim_end().to_owned() + "\n"
+    };
+    let mut text = row("replicas on", &|s| s.scheme.to_owned());
+    let most = schemes.iter().flat_map(|s| s.load.0.iter().copied()).fold(BAR, usize::max);
+    let bar = |count: usize| format!("{count:>2} {}", "#".repeat((count * BAR).div_ceil(most)));
+    for (node, label) in nodes.enumerate() {
+        text += &row(&label, &|s| bar(s.load.0[node]));
+    }
+    text += &row("imbalance", &|s| format!("{:.2}", s.load.imbalance()));
+    let change = |label: String, of: fn(&Comparison) -> Option<&Change>| {
+        let moves = |c: &Change| format!("moves {}, minimum {}", c.moves, c.minimum);
+        row(&label, &|s| of(s).map_or("no spare node".into(), moves))
+            + &row("imbalance", &|s| of(s).map_or("-".into(), |c| format!("{:.2}", c.load.imbalance())))
+    };
+    let join = change(format!("{joins} joins"), |s| Some(&s.join));
+    let leave = change(format!("{leaves} leaves"), |s| s.leave.as_ref());
+    format!("{text}\n{join}\n{leave}\n{LEGEND}")
+}
