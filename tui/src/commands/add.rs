@@ -87,6 +87,7 @@ impl Execute for Add {
             now: cluster.describe(&cluster.network),
             after: named.describe(&after),
             note: match self.learner {
+                _ if !cluster.groups.is_empty() => "It gets its share of the replicas from the other nodes.".into(),
                 true => "It gets the log, but no vote.".into(),
                 false => {
                     let needed = after.voters.current.len() / 2 + 1;

@@ -11,6 +11,7 @@ use crate::{
     cluster::{
         Target, View,
         find::find_node,
+        groups::Group,
         quorum::{Network, Nodes},
     },
     failure::Failure,
@@ -20,6 +21,8 @@ use crate::{
 pub struct Cluster {
     pub nodes: Vec<Node>,
     pub network: Network,
+    /// Empty if there is only one.
+    pub groups: Vec<Group>,
     pub leader: Option<NodeId>,
     /// The longest of all nodes, 0 if none is known: a fault that lasts longer costs the leader its followers.
     pub election_timeout_ms: u64,
@@ -71,6 +74,7 @@ impl Cluster {
         Ok(Cluster {
             nodes: nodes.collect(),
             network: view.network(),
+            groups: view.groups(),
             leader: view.leader_id().map(NodeId),
             election_timeout_ms: view.statuses().map(|status| status.election_timeout_ms).max().unwrap_or_default(),
             is_local: target.folder.is_some(),
@@ -104,6 +108,9 @@ impl Cluster {
 
     /// Describes a quorum in one line: the nodes that are connected, whether they are enough, and which are missing.
     pub fn describe(&self, network: &Network) -> String {
+        if !self.groups.is_empty() {
+            return super::group_effect::describe(self, network);
+        }
         let best = network.strongest();
         let share = network.voters.share(|voter| best.contains(&voter));
         let verdict = if network.has_quorum() { "quorum" } else { "NO QUORUM" };

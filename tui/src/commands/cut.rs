@@ -17,6 +17,7 @@ use super::{
     cluster::Cluster,
     execute::Outcome,
     fault::{Faults, Set, SetFaults},
+    group_effect,
 };
 use crate::{
     cluster::quorum::Network,
@@ -151,6 +152,13 @@ impl Sides {
         let mut after = before.clone();
         self.links().iter().for_each(|(a, b)| after.cut(*a, *b));
         let of_side = |side: &Vec<NodeId>| {
+            if !cluster.groups.is_empty() {
+                let groups = group_effect::names(cluster, |group| {
+                    let after = group_effect::network(group, &after);
+                    side.iter().any(|node| after.voters.contains(*node) && after.can_lead(*node))
+                });
+                return format!("{}: quorum in {}", cluster.names(side, ","), groups.as_deref().unwrap_or("no group"));
+            }
             let best = after.best_of(&side.iter().copied().collect());
             let share = best.map(|node| after.share_of(node)).unwrap_or_default();
             let verdict = if share.is_majority() { "quorum" } else { "no quorum" };

@@ -19,6 +19,7 @@ use serde_json::json;
 use super::{
     cluster::Cluster,
     execute::{Execute, Outcome, Preview},
+    group_effect,
 };
 use crate::{
     cluster::{Target, ask, quorum::Network},
@@ -76,8 +77,10 @@ impl<F: SetFaults> Execute for Timed<F> {
 
     async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
         let cluster = Cluster::gather(target).await?;
-        let faults = set(target, &cluster, self.fault.faults(&cluster)?, self.lasts).await?;
-        self.fault.outcome(&cluster, faults, self.lasts)
+        let faults = self.fault.faults(&cluster)?;
+        let warning = group_effect::warning(&cluster, &after(&cluster, &faults));
+        let outcome = self.fault.outcome(&cluster, set(target, &cluster, faults, self.lasts).await?, self.lasts)?;
+        Ok(Outcome { text: outcome.text + &warning, ..outcome })
     }
 }
 
@@ -132,16 +135,12 @@ pub(super) fn preview(
     lasts: Duration,
 ) -> Result<Preview, Failure> {
     check(cluster, faults)?;
-    let mut after = cluster.network.clone();
-    let timeout_ms = Some(cluster.election_timeout_ms).filter(|ms| *ms > 0).unwrap_or(ELECTION_TIMEOUT_MS);
-    for (node, fault) in faults {
-        assume_worst(&mut after, *node, fault, timeout_ms);
-    }
+    let after = after(cluster, faults);
     let hits_leader = cluster.leader.is_some_and(|leader| !after.can_lead(leader));
     let is_process = faults.iter().any(|(_, fault)| ends_process(fault));
     let undo = if is_process { "restart the node (r)" } else { "heal (H)" };
     let end = if is_process { String::new() } else { format!("; ends by itself after {}", format_duration(lasts)) };
-    Ok(Preview {
+    let preview = Preview {
         question,
         now: cluster.describe(&cluster.network),
         after: cluster.describe(&after),
@@ -156,7 +155,27 @@ pub(super) fn preview(
         undo: format!("{undo}{end}"),
         loses_quorum: !after.has_quorum(),
         hits_leader,
-    })
+    };
+    if cluster.groups.is_empty() {
+        return Ok(preview);
+    }
+    let (lost, electing) =
+        (group_effect::without_quorum(cluster, &after), group_effect::losing_leader(cluster, &after));
+    let note = match (&lost, &electing) {
+        (Some(_), _) => "A group without a quorum accepts no writes until a majority of its replicas is back.".into(),
+        (None, Some(groups)) => format!("Writes to {groups} wait for an election (usually < 1 s)."),
+        (None, None) => "Every leader keeps its quorum.".into(),
+    };
+    Ok(Preview { note, loses_quorum: lost.is_some(), hits_leader: electing.is_some(), ..preview })
+}
+
+fn after(cluster: &Cluster, faults: &Faults) -> Network {
+    let mut after = cluster.network.clone();
+    let timeout_ms = Some(cluster.election_timeout_ms).filter(|ms| *ms > 0).unwrap_or(ELECTION_TIMEOUT_MS);
+    for (node, fault) in faults {
+        assume_worst(&mut after, *node, fault, timeout_ms);
+    }
+    after
 }
 
 /// Describes how the cluster regains its quorum.

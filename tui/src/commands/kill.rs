@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::{
     execute::{ActionKind, Cluster, Execute, Failure, Outcome, Preview, Target},
-    fault,
+    fault, group_effect,
 };
 use crate::cluster::{
     Row, View, ask,
@@ -48,7 +48,12 @@ impl Execute for Kill {
                 (row.name(), kill(target, row).await?)
             }
         };
-        let text = format!("{node} killed (pid {pid})");
+        let mut text = format!("{node} killed (pid {pid})");
+        if target.file.as_ref().is_none_or(|file| file.groups.count > 1)
+            && let Ok(cluster) = Cluster::gather(target).await
+        {
+            text += &group_effect::warning(&cluster, &cluster.network);
+        }
         Ok(Outcome::new(&json!({ "node": node, "killed": true, "pid": pid }), text))
     }
 }

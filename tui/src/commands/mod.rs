@@ -18,6 +18,7 @@ pub mod event;
 pub mod execute;
 pub mod fault;
 pub mod freeze;
+mod group_effect;
 pub mod heal;
 pub mod kill;
 pub mod limit;

@@ -58,7 +58,7 @@ impl Execute for Remove {
         let after = cluster.network.without_member(id);
         let hits_leader = cluster.leader == Some(id);
         let stops = if cluster.is_local { " Its process will stop; its data is kept." } else { "" };
-        Ok(Preview {
+        let preview = Preview {
             question: format!("Remove {node} from the cluster?{stops}"),
             now: cluster.describe(&cluster.network),
             after: cluster.describe(&after),
@@ -70,7 +70,15 @@ impl Execute for Remove {
             undo: "none: a name is not used twice; add a new node instead".into(),
             loses_quorum: !after.has_quorum(),
             hits_leader,
-        })
+        };
+        if cluster.groups.is_empty() {
+            return Ok(preview);
+        }
+        let note = match super::group_effect::names(cluster, |group| group.uses(id)) {
+            Some(groups) => format!("Its replicas of {groups} move to other nodes first."),
+            None => "It has no replicas.".into(),
+        };
+        Ok(Preview { after: preview.now.clone(), note, loses_quorum: false, hits_leader: false, ..preview })
     }
 
     async fn run(&self, target: &Target) -> Result<Outcome, Failure> {

@@ -191,7 +191,16 @@ pub(crate) fn need_terminal(instead: &str) -> anyhow::Result<()> {
 
 pub(crate) fn sender() -> (EventSender, mpsc::Receiver<Msg>) {
     let (queue, inbox) = mpsc::channel(QUEUE_MAX);
-    (EventSender { queue, newest: Arc::default(), retry: Arc::default(), clock: Clock::start() }, inbox)
+    (
+        EventSender {
+            queue,
+            newest: Arc::default(),
+            retry: Arc::default(),
+            group: Default::default(),
+            clock: Clock::start(),
+        },
+        inbox,
+    )
 }
 
 /// Opens the channels and starts a task for each node, without waiting for any node.

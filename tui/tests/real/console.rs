@@ -332,3 +332,19 @@ async fn the_console_responds_while_nodes_fail_and_move() {
     terminal.keys(&["q"]);
     terminal.until("the shell", |screen| screen.contains("ready>") && !screen.contains("LIVE"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_follows_the_selected_group() {
+    let cluster = Cluster::start(2, "[groups]\ncount = 2\nreplicas = 1\n");
+    cluster.run("submit echo --queue mail hello");
+    let Some(terminal) = Terminal::open("groups", (120, 40)) else { return };
+    terminal.run(&console(&cluster, ""));
+    terminal.until("the groups", |screen| screen.contains("2 groups: 2 ok"));
+    terminal.run(":group g2");
+    let expected = ["g2: Events", "no replica", "becomes leader"];
+    terminal.until("an earlier election of g2", |screen| expected.iter().all(|text| screen.contains(text)));
+    terminal.keys(&["5"]);
+    terminal.until("the queue of g2", |screen| screen.contains("g2: Queues") && screen.contains("mail"));
+    let frozen = cluster.run("freeze n1 --for 1ms");
+    assert!(frozen.contains("NO QUORUM in g") && frozen.contains("quorum in 1 of 2 groups"), "{frozen}");
+}

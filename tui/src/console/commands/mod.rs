@@ -28,10 +28,17 @@ pub(crate) fn cluster(model: &Model) -> Cluster {
         takes_faults: node.live_status().map(|status| status.faults_enabled),
     };
     let timeouts = world.nodes.iter().filter_map(state::Node::last_status).map(|status| status.election_timeout_ms);
+    let groups = world.groups();
+    // As on the command line, a command that names no group is about the first.
+    let (leader, network) = match groups.first() {
+        Some(first) => (first.leader, first.network.clone()),
+        None => (overview.leader.and_then(|slot| world.node(slot)?.id), overview.network),
+    };
     Cluster {
         nodes: world.nodes.iter().map(node).collect(),
-        leader: overview.leader.and_then(|slot| world.node(slot)?.id),
-        network: overview.network,
+        leader,
+        network,
+        groups,
         election_timeout_ms: timeouts.max().unwrap_or_default(),
         is_local: model.is_local,
         queues: world.queues().to_vec(),
@@ -108,7 +115,8 @@ fn marked(model: &Model) -> Vec<String> {
 /// Asks about a command for a node, such as `kill`.
 pub(crate) fn on_node(model: &mut Model, name: &str) -> Result<Vec<Cmd>, String> {
     let node = model.live.node(Slot(model.cursor)).map(|node| node.name.clone());
-    node.map_or_else(|| Ok(Vec::new()), |node| ask_words(model, [name, &node]))
+    let group = model.live.selected.filter(|_| name == "transfer").map(|group| format!("--group={}", group.0));
+    node.map_or_else(|| Ok(Vec::new()), |node| ask_words(model, [name, &node].into_iter().chain(group.as_deref())))
 }
 
 /// Asks about a command for jobs, such as `cancel`.

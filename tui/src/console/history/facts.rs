@@ -248,6 +248,9 @@ impl History {
         if matches!(record.fact, Fact::Member { .. }) && self.members.len() < NODES_MAX {
             self.members.push(now);
         }
+        if matches!(record.fact, Fact::Group(_)) {
+            self.members.fill(now); // Before this moment, a world would ignore the observations of the group.
+        }
         self.newest = self.newest.max(stamp);
         self.arrivals += 1;
         Moment { stamp, arrivals: self.arrivals }
@@ -330,7 +333,7 @@ fn weight(fact: &Fact) -> usize {
         + match fact {
             Fact::Node(_, NodeMsg::Snapshot(status) | NodeMsg::Status(status)) => status.weight(),
             // With its counts of references, its boot id and a short list.
-            Fact::Node(_, NodeMsg::Observed(o)) => size_of_val(&**o) + 96,
+            Fact::Node(_, NodeMsg::Observed(o) | NodeMsg::Earlier(o)) => size_of_val(&**o) + 96,
             Fact::Jobs(page) => 400 * page.jobs.len(),
             Fact::Job(job) => 1_000 + 120 * job.history.len(),
             Fact::Keys(_, Some(Ok(of))) => {

@@ -58,6 +58,9 @@ impl Writer {
         let out = BufWriter::new(File::create_new(path)?);
         let mut writer = Writer { out, path: path.to_owned(), arrivals: history.arrivals, written: 0 };
         writer.line(&Head { raftdeck: "recording".into(), version: VERSION })?;
+        if let Some(group) = world.selected {
+            writer.fact(world.now, Fact::Group(group))?;
+        }
         for node in &world.nodes {
             let (name, api) = (node.name.clone(), node.api.clone());
             writer.fact(world.now, Fact::Member { id: node.id, name, api })?;

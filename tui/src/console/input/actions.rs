@@ -1,10 +1,10 @@
 //! Runs the action of a key, or one that was chosen by its name.
 
 use crate::console::{
-    Action, Binding, Cmd, Dialog, Direction, Field, Model, Pane, Source, Stop, Theme, Tone, View, When, commands,
+    Action, Binding, Cmd, Dialog, Direction, Field, Model, Source, Stop, Theme, Tone, View, When, commands,
     input::{copy, keys::NODE},
     navigation, playback,
-    state::model::Palette,
+    state::{groups, model::Palette},
 };
 
 /// Lines of a page, and half the log entries of one.
@@ -65,6 +65,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Cmd>, String> {
         Action::Go(view) => return Ok(navigation::go(model, view)),
         Action::Open => return navigation::open(model),
         Action::NextNode => return Ok(navigation::next_node(model)),
+        Action::Group(by) => groups::step(model, by)?,
         Action::NextFound => navigation::found(model, Direction::Forward)?,
         Action::PreviousFound => navigation::found(model, Direction::Back)?,
         Action::Hide(group) => navigation::toggle(&mut model.browse.hidden, group),
@@ -86,8 +87,8 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Cmd>, String> {
             model.every = !model.every;
             model.reading = None;
         }
-        Action::NextPane => model.focus = model.focus.turned(1),
-        Action::PreviousPane => model.focus = model.focus.turned(Pane::ALL.len() - 1),
+        Action::NextPane => model.focus = model.focus.turned(1, model.shown().has_groups()),
+        Action::PreviousPane => model.focus = model.focus.turned(-1, model.shown().has_groups()),
         Action::Zoom => model.zoom = !model.zoom,
         Action::Sort if model.view == View::Jobs => model.browse.jobs_by = model.browse.jobs_by.next(),
         Action::Reverse if model.view == View::Jobs => model.browse.jobs_reversed = !model.browse.jobs_reversed,

@@ -5,14 +5,15 @@ use crate::{
     commands::Command,
     console::{
         Cmd, Direction, Goal, Model, Order, Slot, Source, Stop, Theme, View, commands, navigation, playback, span_ms,
-        views::text::clock,
+        state::groups, views::text::clock,
     },
     text::values,
 };
 
-const OWN: [(&str, &str); 8] = [
+const OWN: [(&str, &str); 9] = [
     ("node", "<NODE>"),
     ("log", "<NODE>"),
+    ("group", "<GROUP>"),
     ("job", "<ID>"),
     ("at", "<HH:MM:SS[.mmm]> (UTC; in a simulation since its start)"),
     ("until", "election, leader, commit, fault, violation, event, end, or a time such as 12.5s"),
@@ -46,6 +47,7 @@ pub(crate) fn run(model: &mut Model, name: &str, word: &str) -> Result<Vec<Cmd>,
             let id = word.parse().map_err(|_| format!("{word:?} is not a job id"))?;
             return Ok(navigation::job(model, id));
         }
+        "group" => groups::select_named(model, word)?,
         "at" => at(model, word)?,
         "until" => until(model, word)?,
         "sort" if model.view != View::Cluster => return Err("this list is sorted with o and O".into()),

@@ -44,6 +44,8 @@ pub(crate) enum Action {
     NextFound,
     PreviousFound,
     NextNode,
+    /// Select the group that is so many rows further.
+    Group(isize),
     Sort,
     Reverse,
     Hide(Hidden),
@@ -165,8 +167,8 @@ impl When {
             When::Pane(pane) => place.view == View::Cluster && pane == place.focus,
             // An open job counts as the job under the cursor.
             When::Cursor(View::Jobs) if place.view == View::Job => true,
-            // Only the event pane has no node under a cursor.
-            When::Cursor(View::Cluster) if place.zoom && place.focus == Pane::Events => false,
+            // The panes of events and groups have no node under a cursor.
+            When::Cursor(View::Cluster) if place.zoom && matches!(place.focus, Pane::Events | Pane::Groups) => false,
             When::Cursor(at) => at == place.view,
         }
     }
@@ -258,6 +260,15 @@ pub(crate) const TABLE: &[Binding] = &[
     row(ANY, "faults", &["7"], Action::Go(View::Faults), "active faults, and the measured effect of each"),
     row(ANY, "flow", &["8"], Action::Go(View::Flow), "schedules, limits and the jobs they hold back, workers"),
     row(ANY, "keys", &["9"], Action::Go(View::Keys), "locks with holders and waiters, keys, watches, leases"),
+    row(
+        ANY,
+        "placement",
+        &["0"],
+        Action::Go(View::Placement),
+        "groups under a hash ring, rendezvous hashing and the table",
+    ),
+    row(ANY, "group-up", &["<"], Action::Group(-1), "select the previous Raft group"),
+    row(ANY, "group-down", &[">"], Action::Group(1), "select the next Raft group"),
     row(ANY, "pause", &["p"], Action::Pause, "pause and play; the cluster keeps running, a simulation stops")
         .footer("pause"),
     row(ANY, "live", &["L"], Action::Live, "back to now; in a simulation to the newest, then to the end"),

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use raftdeck_shared::wire;
 
 use crate::console::{
-    Cmd, Direction, Filter, Index, Loss, Model, Pane, Slot, Source, Stamp, Time, View, lists, playback,
-    state::{events::scrolled, jobs, keys, lost::Lost, model::LogText, trace::Row},
+    Cmd, Direction, Filter, Index, Loss, Model, Pane, Slot, Source, Stamp, Time, Tone, View, lists, playback,
+    state::{events::scrolled, groups, jobs, keys, lost::Lost, model::LogText, trace::Row},
 };
 use crate::text::job_details;
 
@@ -41,6 +41,9 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
             model.reading = scrolled(&lines, model.reading, by, |line| line.stamp);
             return;
         }
+        View::Cluster if model.focus == Pane::Groups => {
+            return groups::step(model, by).unwrap_or_else(|why| model.notify(Tone::Warn, why));
+        }
         View::Cluster => {
             let rows = model.order.of(model.shown(), &model.shown().overview());
             let at = rows.iter().position(|slot| slot.0 == model.cursor).unwrap_or_default();
@@ -66,6 +69,7 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
         View::Faults => lists::faults(model.shown()).len() + model.shown().outages.newest().count(),
         View::Job => 4 + model.shown().job.as_ref().map_or(0, |job| job.history.len() + job_details(job).len()),
         View::Keys => keys::lines(model.shown(), usize::MAX).len(),
+        View::Placement => model.browse.placement.text.lines().count(),
         View::Flow => model.browse.flow.as_ref().map_or(0, |flow| flow.lines(None).len()),
     };
     let last = count.saturating_sub(1);
@@ -163,7 +167,7 @@ pub(crate) fn open(model: &mut Model) -> Result<Vec<Cmd>, String> {
                 return Ok(go(model, View::Cluster));
             }
         }
-        View::Election | View::Flow | View::Keys | View::Job | View::Log => {}
+        View::Election | View::Flow | View::Keys | View::Placement | View::Job | View::Log => {}
     }
     Ok(Vec::new())
 }
@@ -237,7 +241,7 @@ pub(crate) fn back(model: &mut Model) -> Vec<Cmd> {
             browse.restart_jobs();
             is_open
         }
-        View::Election | View::Queues | View::Faults | View::Flow | View::Keys | View::Job => false,
+        View::Election | View::Queues | View::Faults | View::Flow | View::Keys | View::Placement | View::Job => false,
     };
     let is_filtered = model.filters.remove(&model.view).is_some_and(|filter| !filter.is_empty());
     if is_open | is_filtered | !std::mem::take(&mut model.marked).is_empty() {

@@ -188,6 +188,7 @@ impl EventLoop {
             if let Some(rpc) = &self.rpc {
                 rpc.read_keys(self.model.keys_every());
             }
+            self.sender.select(self.model.live.selected);
             self.record();
             let every = if self.model.playing() { FRAME } else { NEWS_EVERY };
             if urgent || (changed && last_frame.elapsed() >= every) {

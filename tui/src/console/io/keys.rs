@@ -19,10 +19,14 @@ pub(super) async fn poll(
     mut every: watch::Receiver<Option<Duration>>,
     sender: EventSender,
 ) {
-    let mut last = None;
+    let (mut last, mut group) = (None, sender.group.subscribe());
     loop {
         let pause = *every.borrow_and_update();
-        let read = if pause.is_some() { Some(read(channel.clone()).await) } else { None };
+        let read = if pause.is_some() { Some(read(channel.clone(), &sender).await) } else { None };
+        if group.borrow_and_update().has_changed() {
+            last = None;
+            continue;
+        }
         if read != last {
             last.clone_from(&read);
             // The queue is closed once the console has ended.
@@ -34,8 +38,8 @@ pub(super) async fn poll(
     }
 }
 
-async fn read(channel: Channel) -> KeysRead {
-    let reply = timeout(CALL_MAX, admin(channel).summarize_keys(SummarizeKeysRequest {})).await;
+async fn read(channel: Channel, sender: &EventSender) -> KeysRead {
+    let reply = timeout(CALL_MAX, admin(channel).summarize_keys(sender.request(SummarizeKeysRequest {}))).await;
     let reply = reply.map_err(|_| format!("no answer within {} s", CALL_MAX.as_secs()))?;
     reply.map(|summary| Arc::new(summary.into_inner())).map_err(|status| describe(&status))
 }

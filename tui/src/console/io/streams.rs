@@ -22,6 +22,8 @@ use std::{
 
 use raftdeck_shared::{
     client::{Channel, describe},
+    groups::GROUP_HEADER,
+    ids::GroupId,
     wire::{self, ObserveEvent, admin_client::AdminClient, observe_event::Event},
 };
 use tokio::{
@@ -31,10 +33,10 @@ use tokio::{
     },
     time::{Instant, sleep, timeout, timeout_at},
 };
-use tonic::{Code, Streaming};
+use tonic::{Code, Request, Streaming};
 
 use crate::{
-    console::{Body, Msg, NodeMsg, Slot, Status, Time, clean},
+    console::{Body, Msg, NodeMsg, Slot, Status, Time, clean, event_text},
     text::values::{ms, now_ms},
 };
 
@@ -52,6 +54,9 @@ const SILENT_AFTER: Duration = wire::STILL_HERE_EVERY.saturating_mul(2);
 
 /// If a timer fires this much too late, this process was suspended itself.
 const LATE: Duration = Duration::from_millis(100);
+
+/// Stands for the newest observation until a snapshot names it.
+const UNKNOWN: u64 = u64::MAX;
 
 /// Reads the clocks, outside of the model.
 #[derive(Clone, Copy, Debug)]
@@ -104,10 +109,25 @@ pub(crate) struct EventSender {
     pub(crate) newest: Arc<Newest>,
     /// Notified when a node was started, so that its task connects at once.
     pub(crate) retry: Arc<Notify>,
+    /// The selected group. The tasks open new streams when it changes.
+    pub(crate) group: tokio::sync::watch::Sender<Option<GroupId>>,
     pub(crate) clock: Clock,
 }
 
 impl EventSender {
+    pub(crate) fn select(&self, group: Option<GroupId>) {
+        self.group.send_if_modified(|before| std::mem::replace(before, group) != group);
+    }
+
+    /// Addresses a request to the selected group.
+    pub(super) fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(group) = *self.group.borrow() {
+            request.metadata_mut().insert(GROUP_HEADER, group.0.into());
+        }
+        request
+    }
+
     /// Sends a line of this program.
     pub(crate) async fn notice(&self, text: String) -> Result<(), SendError<Msg>> {
         self.queue.send(Msg { at: self.clock.now(), body: Body::Notice(Ok(text)) }).await
@@ -116,9 +136,17 @@ impl EventSender {
 
 /// Watches one node until the console ends.
 pub(crate) async fn watch(slot: Slot, channel: Channel, sender: EventSender) {
-    let mut watch = Watch { slot, sender, boot_id: String::new(), from_seq: None, failures: 0, lost: 0 };
+    let mut group = sender.group.subscribe();
+    let mut watch =
+        Watch { slot, sender, boot_id: String::new(), from_seq: None, earlier_upto: 0, failures: 0, lost: 0 };
     while watch.send(NodeMsg::Connecting).await {
-        let why = watch.session(AdminClient::new(channel.clone())).await;
+        let why = loop {
+            tokio::select! {
+                why = watch.session(AdminClient::new(channel.clone())) => break why,
+                _ = group.changed() => watch.earlier_upto = UNKNOWN,
+            }
+            watch.sender.newest.forget(slot);
+        };
         watch.sender.newest.forget(slot);
         let wait = backoff(watch.failures, random());
         watch.failures = watch.failures.saturating_add(1);
@@ -139,6 +167,8 @@ struct Watch {
     /// The process that the last stream was of, and the next observation of it.
     boot_id: String,
     from_seq: Option<u64>,
+    /// The observations up to this one were made before their group was selected.
+    earlier_upto: u64,
     failures: u32,
     /// Observations that were lost and not reported yet.
     lost: u64,
@@ -147,8 +177,9 @@ struct Watch {
 impl Watch {
     /// Receives one stream from its beginning to its end. Returns why it ended.
     async fn session(&mut self, mut client: AdminClient<Channel>) -> String {
+        let from_seq = if self.earlier_upto == UNKNOWN { Some(0) } else { self.from_seq };
         let request =
-            wire::ObserveRequest { from_seq: self.from_seq, boot_id: self.boot_id.clone(), topics: Vec::new() };
+            self.sender.request(wire::ObserveRequest { from_seq, boot_id: self.boot_id.clone(), topics: Vec::new() });
         let opening = async {
             let mut stream = client.observe(request).await?.into_inner();
             let first = stream.message().await?;
@@ -198,6 +229,7 @@ impl Watch {
         match event {
             Event::Snapshot(raw) => {
                 self.failures = 0;
+                self.earlier_upto = if self.earlier_upto == UNKNOWN { raw.observation_seq } else { 0 };
                 if self.boot_id != raw.boot_id {
                     let is_first = self.boot_id.is_empty();
                     self.from_seq = Some(if is_first { raw.observation_seq.saturating_add(1) } else { 1 });
@@ -214,6 +246,14 @@ impl Watch {
                 for mut observation in list {
                     // It is the same in the whole stream, and would be most of a long history.
                     observation.boot_id = String::new();
+                    let is_new_of_process = observation.group == 0 && Some(observation.seq) >= self.from_seq;
+                    if observation.seq <= self.earlier_upto && !is_new_of_process {
+                        let observation = Arc::new(observation);
+                        if observation.group != 0 && !event_text::Event::of(&observation, false).is_frequent() {
+                            self.send(NodeMsg::Earlier(observation)).await;
+                        }
+                        continue;
+                    }
                     self.from_seq = Some(observation.seq.saturating_add(1));
                     self.report_lost();
                     if !self.try_send(NodeMsg::Observed(Arc::new(observation))) {
@@ -221,6 +261,9 @@ impl Watch {
                     }
                 }
             }
+            // The node no longer has all earlier observations.
+            Event::Dropped(_)
+                if self.earlier_upto > 0 && self.from_seq <= Some(self.earlier_upto.saturating_add(1)) => {}
             Event::Dropped(count) => {
                 self.lost = self.lost.saturating_add(count);
                 self.report_lost();

@@ -3,7 +3,7 @@
 //! - at most one leader in a term (election safety);
 //! - a committed entry has the same term on all nodes (log matching, leader completeness);
 //! - nodes that applied the same index have the same state (state machine safety);
-//! - the commit index of a node never falls while its process runs.
+//! - the commit index of a node never falls while its process runs, unless its replica has moved away.
 //!
 //! These are not proofs, because the console sees samples. The counts say how much was compared, and a broken law comes with its
 //! evidence.
@@ -43,9 +43,11 @@ impl Checks {
         if s.role() == Role::Leader {
             self.leader(Term(s.term), s.id(), &s.name);
         }
+        let was_deleted = !s.groups.is_empty() && (s.commit == 0 || s.damaged);
         let before = self.commits.insert(s.id(), (s.boot_id.clone(), s.commit));
         if let Some((boot, commit)) = &before
             && *boot == s.boot_id
+            && !was_deleted
         {
             self.commits_compared += 1;
             if *commit > s.commit {

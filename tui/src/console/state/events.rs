@@ -74,6 +74,12 @@ impl Events {
         }
     }
 
+    /// Keeps only the events of processes and of this console.
+    pub(crate) fn forget_group(&mut self) {
+        self.rare.retain(|(_, event)| event.observation().is_none_or(|o| o.group == 0));
+        (self.frequent, self.dropped) = Default::default();
+    }
+
     /// Whether a line has ended before an event: another node leads, or there is a headline between.
     fn ends(&self, work: &Work, next: Stamp) -> bool {
         let from = self.rare.partition_point(|(at, _)| *at < work.last);

@@ -4,7 +4,10 @@
 
 use std::sync::Arc;
 
-use raftdeck_shared::wire::{Job, KeysSummary, ListReply, Observation};
+use raftdeck_shared::{
+    ids::GroupId,
+    wire::{Job, KeysSummary, ListReply, Observation},
+};
 use raftdeck_sim::ActionKind;
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +51,8 @@ pub(crate) enum Fact {
         api: String,
     },
     Node(Slot, NodeMsg),
+    /// The operator has selected another group.
+    Group(GroupId),
     /// The newest jobs, listed by the leader.
     Jobs(Arc<ListReply>),
     /// The details of one job.
@@ -81,6 +86,8 @@ pub(crate) enum NodeMsg {
     Snapshot(Arc<Status>),
     Status(Arc<Status>),
     Observed(Arc<Observation>),
+    /// An observation from before its group was selected. It is listed, but changes no status.
+    Earlier(Arc<Observation>),
     /// This many observations were lost, at the node or here, because this console was slow.
     Dropped(u64),
     /// The stream is open, but nothing has come over it since this time.

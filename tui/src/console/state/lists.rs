@@ -24,7 +24,14 @@ pub(crate) fn fields(view: View) -> Fields {
         View::Cluster => events::FIELDS,
         View::Messages => MESSAGE_FIELDS,
         View::Jobs => jobs::FIELDS,
-        View::Election | View::Queues | View::Log | View::Faults | View::Flow | View::Keys | View::Job => &[],
+        View::Election
+        | View::Queues
+        | View::Log
+        | View::Faults
+        | View::Flow
+        | View::Keys
+        | View::Placement
+        | View::Job => &[],
     }
 }
 

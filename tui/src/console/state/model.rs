@@ -13,7 +13,7 @@ use raftdeck_shared::wire;
 
 use super::{
     Fact, Filter, Index, Order, Pane, Record, Slot, Stamp, Time, Tone, View, World, flow::Flow, jobs, lesson::Progress,
-    msg::ActId,
+    msg::ActId, placement::Placement,
 };
 use crate::{
     commands::Command,
@@ -104,6 +104,7 @@ pub(crate) struct Browse {
     pub(crate) job: u64,
     pub(crate) log: LogText,
     pub(crate) flow: Option<Arc<Flow>>,
+    pub(crate) placement: Placement,
     /// When the shown jobs or log were requested last.
     pub(crate) requested_run_ms: Option<u64>,
 }

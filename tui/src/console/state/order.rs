@@ -10,7 +10,8 @@ const SEEN_MAX: usize = 11;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum By {
-    /// As in the cluster file. If there are more than [`SEEN_MAX`], those in trouble and the leader come first.
+    /// As in the cluster file. If there are more than [`SEEN_MAX`], those in trouble and the leader come first. With several
+    /// groups, the replicas of the selected one do.
     #[default]
     Listed,
     Name,
@@ -57,6 +58,10 @@ impl Order {
         let troubled = |node: &Node| if node.live() { faulty(node) } else { !world.gone(node) };
         let follows = |slot: Slot| overview.leader != Some(slot);
         match self.by {
+            By::Listed if world.has_groups() => {
+                let votes = |node: &Node| node.id.is_some_and(|id| overview.network.voters.contains(id));
+                slots.sort_by_cached_key(|(_, n)| (!votes(n), !world.has_replica(n)));
+            }
             By::Listed if slots.len() <= SEEN_MAX => {}
             By::Listed => slots.sort_by_key(|(slot, n)| (!troubled(n), follows(*slot))),
             By::Name => slots.sort_by_key(|(_, n)| natural(&n.name)),

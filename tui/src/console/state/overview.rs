@@ -9,7 +9,10 @@ use std::collections::BTreeSet;
 use raftdeck_shared::wire::{LinkState, QueueStatus, Role};
 
 use super::{Node, NodeId, Slot, Status, Term};
-use crate::cluster::quorum::{Network, Nodes, Voters, is_frozen};
+use crate::cluster::{
+    groups::Group,
+    quorum::{Network, Nodes, Voters, is_frozen},
+};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overview {
@@ -21,10 +24,12 @@ pub(crate) struct Overview {
     pub(crate) term: Term,
     pub(crate) jobs: QueueStatus,
     pub(crate) commit: u64,
+    /// The worst first. The other fields are about the selected one.
+    pub(crate) groups: Vec<Group>,
 }
 
 impl Overview {
-    pub(crate) fn of(nodes: &[Node]) -> Overview {
+    pub(crate) fn of(nodes: &[Node], groups: Vec<Group>) -> Overview {
         let live = nodes.iter().filter_map(Node::live_status);
         let known = || nodes.iter().filter_map(Node::last_status);
         let live_term = nodes.iter().filter_map(Node::live_status).map(|status| status.term).max();
@@ -32,6 +37,7 @@ impl Overview {
         Overview {
             network: Network::of(voters(nodes), live.map(|status| &**status)),
             leader,
+            groups,
             stale: claims(nodes).filter(|(_, leads)| !leads).map(|(slot, _)| slot).collect(),
             term: Term(live_term.or_else(|| known().map(|status| status.term).max()).unwrap_or_default()),
             jobs: most_applied(nodes, leader).map(Status::jobs).unwrap_or_default(),

@@ -2,8 +2,13 @@
 
 use std::ops::Deref;
 
-use raftdeck_shared::wire::{
-    MemberAddress, Membership, NodeStatus, Observation, PeerStatus, QueueStatus, Role, VoteRefusal, observation::What,
+use raftdeck_shared::{
+    groups::GROUPS_MAX,
+    ids::GroupId,
+    wire::{
+        GroupStatus, MemberAddress, Membership, NodeStatus, Observation, PeerStatus, QueueStatus, Role, VoteRefusal,
+        observation::What,
+    },
 };
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +54,7 @@ impl Status {
         message.queues.truncate(LIST_MAX);
         message.faults.truncate(LIST_MAX);
         message.known.truncate(LIST_MAX);
+        message.groups.truncate(GROUPS_MAX);
         // The history keeps thousands of statuses, so they lose what is never shown.
         message.peers.shrink_to_fit();
         message.ended_faults = Vec::new();
@@ -67,6 +73,19 @@ impl Status {
             (known.name, known.api) = (name_or_number(&known.name, known.node), clean(&known.api));
         }
         Status { message, tail }
+    }
+
+    /// The status of the same node in another group, as far as its summary of that group goes.
+    pub(crate) fn in_group(&self, group: GroupId) -> Status {
+        let GroupStatus { term, leader, commit, last, voters, damaged, .. } =
+            self.groups.get(group.position()).cloned().unwrap_or_default();
+        let role = if leader == self.node { Role::Leader } else { Role::Follower }.into();
+        let mut of =
+            NodeStatus { group: group.0, role, term, leader, commit, last, voters, damaged, ..self.message.clone() };
+        (of.voted_for, of.durable, of.applied, of.heard_ms, of.election_timeout_ms) = Default::default();
+        (of.membership, of.queues, of.other_queues, of.commit_latency) = Default::default();
+        of.peers.iter_mut().for_each(|peer| peer.match_index = 0);
+        Status { message: of, tail: Tail::default() }
     }
 
     pub(crate) fn id(&self) -> NodeId {
@@ -96,6 +115,7 @@ impl Status {
             + size_of_val(&self.peers[..])
             + size_of_val(&self.queues[..])
             + figures
+            + 2 * size_of_val(&self.groups[..])
             + 2 * size_of_val(&self.voters[..])
             + 400
     }

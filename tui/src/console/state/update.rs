@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crossterm::event::{KeyEvent, KeyEventKind};
 
 use super::{
-    Cmd, Fact, Model, Msg, NodeMsg, Slot, Source, Tone, lesson, members, model::is_too_small, msg::Body, overview,
+    Cmd, Fact, Model, Msg, NodeMsg, Slot, Source, Tone, View, lesson, members, model::is_too_small, msg::Body, overview,
 };
 use crate::console::{
     Action, When,
@@ -18,6 +18,16 @@ use crate::console::{
 };
 
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Cmd> {
+    let cmds = take(model, msg);
+    if model.view == View::Placement
+        && let Some(new) = model.browse.placement.renewed(model.shown())
+    {
+        model.browse.placement = new;
+    }
+    cmds
+}
+
+fn take(model: &mut Model, msg: Msg) -> Vec<Cmd> {
     // Senders stamp their messages, so one may be slightly older than the one before.
     if msg.at.run_ms >= model.now.run_ms {
         model.now = msg.at;

@@ -15,13 +15,15 @@ pub(crate) enum View {
     Flow,
     /// Locks, keys, watches and leases.
     Keys,
+    /// Three ways to place the groups.
+    Placement,
     /// One job, opened from the list.
     Job,
 }
 
 impl View {
     /// The views that have a key, in the order of the keys.
-    pub(crate) const ALL: [View; 9] = [
+    pub(crate) const ALL: [View; 10] = [
         View::Cluster,
         View::Messages,
         View::Election,
@@ -31,6 +33,7 @@ impl View {
         View::Faults,
         View::Flow,
         View::Keys,
+        View::Placement,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -44,6 +47,7 @@ impl View {
             View::Faults => "faults",
             View::Flow => "flow",
             View::Keys => "keys",
+            View::Placement => "placement",
             View::Job => "job",
         }
     }
@@ -56,14 +60,17 @@ pub(crate) enum Pane {
     Logs,
     Links,
     Events,
+    /// Only in a cluster with several groups.
+    Groups,
 }
 
 impl Pane {
-    pub(crate) const ALL: [Pane; 4] = [Pane::Nodes, Pane::Logs, Pane::Links, Pane::Events];
+    pub(crate) const ALL: [Pane; 5] = [Pane::Nodes, Pane::Logs, Pane::Links, Pane::Events, Pane::Groups];
 
     /// The pane that is so many places further.
-    pub(crate) fn turned(self, by: usize) -> Pane {
-        Pane::ALL[(self as usize + by) % Pane::ALL.len()]
+    pub(crate) fn turned(self, by: isize, has_groups: bool) -> Pane {
+        let count = Pane::ALL.len() - usize::from(!has_groups);
+        Pane::ALL[(self as usize + count).saturating_add_signed(by) % count]
     }
 
     pub(crate) fn title(self) -> &'static str {
@@ -72,6 +79,7 @@ impl Pane {
             Pane::Logs => "Logs",
             Pane::Links => "Links",
             Pane::Events => "Events",
+            Pane::Groups => "Groups",
         }
     }
 }

@@ -7,7 +7,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use raftdeck_shared::wire::{Job, ListReply, Observation, QueueStatus, Role, observation::What};
+use raftdeck_shared::{
+    ids::GroupId,
+    wire::{Job, ListReply, Observation, QueueStatus, Role, observation::What},
+};
 use raftdeck_sim::ActionKind;
 
 use super::{
@@ -34,6 +37,8 @@ pub(crate) struct World {
     /// Empty until the first status arrives.
     pub(crate) cluster_id: String,
     pub(crate) nodes: Vec<Node>,
+    /// None until the operator selects a group.
+    pub(crate) selected: Option<GroupId>,
     pub(crate) events: Events,
     pub(crate) checks: Checks,
     pub(crate) leadership: Leadership,
@@ -78,7 +83,7 @@ impl World {
     }
 
     pub(crate) fn overview(&self) -> Overview {
-        Overview::of(&self.nodes)
+        Overview::of(&self.nodes, self.worst_groups_first())
     }
 
     /// The queues as the leader reports them; without a leader, as the node that has applied most.
@@ -100,7 +105,7 @@ impl World {
         self.events.wanted(every, filter, &|id| self.name(id))
     }
 
-    fn live_statuses(&self) -> impl Iterator<Item = &Status> {
+    pub(super) fn live_statuses(&self) -> impl Iterator<Item = &Status> {
         self.nodes.iter().filter_map(Node::live_status)
     }
 
@@ -110,6 +115,9 @@ impl World {
 
     /// Whether the newest status of the live nodes no longer lists it as a member.
     pub(crate) fn removed(&self, node: &Node) -> bool {
+        if self.has_groups() {
+            return self.is_in(GroupId::FIRST, node) == Some(false);
+        }
         let newest = self.live_statuses().filter(|s| s.membership.is_some()).max_by_key(|s| s.commit);
         newest.zip(node.id).is_some_and(|(s, id)| !s.members().any(|member| member == id))
     }
@@ -191,6 +199,7 @@ impl World {
                     self.node_message(*slot, news);
                 }
             }
+            Fact::Group(group) => self.select(*group),
             Fact::Jobs(page) => self.jobs = Some(Arc::clone(page)),
             Fact::Job(job) => self.job = Some(Arc::clone(job)),
             Fact::Keys(slot, read) => {
@@ -238,9 +247,17 @@ impl World {
     }
 
     fn node_message(&mut self, slot: Slot, news: &NodeMsg) {
-        let now = self.now;
+        let (now, group) = (self.now, self.group());
+        let is_other = |id: u64| id != 0 && id != group.0;
         let node = &mut self.nodes[slot.0];
         match news {
+            // These were under way when another group was selected.
+            NodeMsg::Observed(o) | NodeMsg::Earlier(o) if is_other(o.group) => return,
+            NodeMsg::Status(status) if is_other(status.group) => return,
+            NodeMsg::Snapshot(status) if is_other(status.group) => {
+                self.snapshot(slot, &Arc::new(status.in_group(group)))
+            }
+            NodeMsg::Earlier(o) => return self.earlier(o),
             NodeMsg::Connecting => node.conn = Conn::Connecting,
             NodeMsg::Retrying { at_run_ms, why } => {
                 let was_live = node.connected();
@@ -259,8 +276,8 @@ impl World {
             NodeMsg::Status(status) if node.connected() => {
                 node.conn = Conn::Live;
                 let new = (Arc::clone(status), now);
-                // Only one status waits, as its observations may have been lost.
-                let due = if node.seen_seq > 0 && status.observation_seq > node.seen_seq {
+                // Only one status waits, as its observations may have been lost. With several groups, most never come.
+                let due = if status.groups.is_empty() && node.seen_seq > 0 && status.observation_seq > node.seen_seq {
                     node.ahead.replace(new)
                 } else {
                     node.ahead = None;
@@ -351,6 +368,15 @@ impl World {
         }
     }
 
+    fn earlier(&mut self, o: &Arc<Observation>) {
+        if o.new_role() == Some(Role::Leader) {
+            self.checks.leader(Term(o.term), NodeId(o.node), &self.name(NodeId(o.node)));
+        }
+        if self.events.since(Stamp::of(o)).next() != Some(o) {
+            self.events.insert(Stamp::of(o), Event::of(o, false));
+        }
+    }
+
     fn observed(&mut self, slot: Slot, o: &Arc<Observation>) {
         let node = &mut self.nodes[slot.0];
         // A resumed stream may repeat observations.
@@ -437,7 +463,8 @@ impl World {
         if let Some(Change { leader, term, without_ms }) = self.leadership.update(leader, statuses, now) {
             let gap = span_ms(without_ms);
             self.outages.leader_changed(term, without_ms);
-            self.note(Tone::Good, format!("{} elected in {term} after {gap} without a leader", self.name(leader)));
+            let of = if self.has_groups() { format!("{}: ", self.group()) } else { String::new() };
+            self.note(Tone::Good, format!("{of}{} elected in {term} after {gap} without a leader", self.name(leader)));
         }
     }
 }

@@ -168,7 +168,7 @@ fn tab_cycles_through_the_panes() {
         seen.push(console.model.focus);
         console.press(KeyCode::Tab);
     }
-    assert_eq!(seen, Pane::ALL);
+    assert_eq!(seen, Pane::ALL[..4]);
     console.press(KeyCode::BackTab);
     assert_eq!(console.model.focus, Pane::Events);
 }

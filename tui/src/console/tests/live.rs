@@ -38,7 +38,13 @@ struct Console {
 impl Console {
     fn watching(addresses: &[String]) -> Console {
         let (queue, inbox) = mpsc::channel(64);
-        let sender = EventSender { queue, newest: Arc::default(), retry: Arc::default(), clock: Clock::start() };
+        let sender = EventSender {
+            queue,
+            newest: Arc::default(),
+            retry: Arc::default(),
+            group: Default::default(),
+            clock: Clock::start(),
+        };
         let target = Target::of_addresses(addresses).expect("addresses");
         let target = Target { caller: Caller::Console, ..target };
         let rpc = Rpc::new(Client::new(addresses.to_vec()).expect("not empty"), Some(target), sender.clone());

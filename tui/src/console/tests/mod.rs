@@ -6,6 +6,7 @@ mod display;
 mod fake;
 mod fixture;
 mod fuzz;
+mod groups;
 mod keys;
 mod lesson;
 mod live;

@@ -4,7 +4,8 @@
 use raftdeck_shared::wire::{Role, observation::What};
 
 use super::{
-    Canvas, Line, Model, Node, Overview, Span, Tone, View, chart::Chart, clock_ms, fit, labelled, span_ms, votes,
+    Canvas, Line, Model, Node, Overview, Span, Tone, View, chart::Chart, clock_ms, fit, in_group, labelled, span_ms,
+    votes,
 };
 use crate::console::{Election, Loss, state::trace::Row};
 
@@ -26,7 +27,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         n if model.view != View::Election => format!("of {n} (3: all)"),
         n => format!("{} of {n} (up, down)", at + 1),
     };
-    let mut canvas = canvas.frame("Election", Tone::Dim, &state);
+    let mut canvas = canvas.frame(&in_group(model, "Election"), Tone::Dim, &state);
     let width = canvas.width();
     let Some(election) = elections.get(at) else {
         let hint = match overview.leader.and_then(|slot| world.node(slot)) {
@@ -73,14 +74,21 @@ fn title(model: &Model, overview: &Overview, election: &Election, is_newest: boo
     vec![first, skin.span(Tone::Dim, rule).into()]
 }
 
+fn has_answered(election: &Election, node: &Node) -> bool {
+    node.id.is_some_and(|id| election.candidates.keys().any(|candidate| election.answer(*candidate, id).is_some()))
+}
+
+fn takes_part(model: &Model, election: &Election, node: &Node) -> bool {
+    model.shown().has_replica(node) || has_answered(election, node)
+}
+
 /// Returns the voters that get a column: if not all fit, those that answered.
 fn voters<'a>(model: &'a Model, election: &Election, width: usize) -> Vec<&'a Node> {
     let world = model.shown();
     let room = width.saturating_sub(WIDTHS.0 + RESULT) / WIDTHS.1;
-    let mut nodes: Vec<&Node> = world.nodes.iter().collect();
+    let mut nodes: Vec<&Node> = world.nodes.iter().filter(|node| takes_part(model, election, node)).collect();
     if nodes.len() > room {
-        let has_answered = |id| election.candidates.keys().any(|c| election.answer(*c, id).is_some());
-        nodes.retain(|n| n.id.is_some_and(has_answered));
+        nodes.retain(|n| has_answered(election, n));
         nodes.truncate(room);
     }
     nodes
@@ -101,7 +109,7 @@ fn table(model: &Model, overview: &Overview, election: &Election, width: usize) 
         row.push(Span::raw(log.map_or(String::new(), |(term, last)| format!("  {last}/{term}"))));
         lines.push(row.into());
     }
-    let hidden = world.nodes.len() - voters.len();
+    let hidden = world.nodes.iter().filter(|node| takes_part(model, election, node)).count() - voters.len();
     if hidden > 0 {
         let nodes = if hidden == 1 { "node" } else { "nodes" };
         lines.push(skin.span(Tone::Dim, format!(" +{hidden} {nodes} (widen the terminal)")).into());

@@ -1,6 +1,6 @@
 //! The events, the newest at the bottom, and below them the laws that are checked all the time.
 
-use super::{Canvas, Line, Model, Pane, Source, Span, Tone, count, fit, labelled, minute_ms};
+use super::{Canvas, Line, Model, Pane, Source, Span, Tone, count, fit, in_group, labelled, minute_ms};
 use crate::console::state::events::shown;
 
 /// The least height at which the checks are shown while no law is broken.
@@ -17,7 +17,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         Some(_) => (Tone::Warn, format!("{filter}{form}, held: +{} new (G)", events.len() - end)),
     };
     let has_checks = canvas.height() >= CHECKS_FROM || !world.checks.broken.is_empty();
-    let mut canvas = canvas.frame(Pane::Events.title(), tone, &state);
+    let mut canvas = canvas.frame(&in_group(model, Pane::Events.title()), tone, &state);
     let width = canvas.width();
     let checks = if has_checks { checks(model, width) } else { Vec::new() };
     let rows = canvas.height().saturating_sub(checks.len());

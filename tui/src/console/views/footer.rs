@@ -25,15 +25,19 @@ pub(super) fn toast(model: &Model, mut canvas: Canvas<'_>) {
 
 /// Draws the views, and the line of the scenario that runs.
 pub(super) fn tabs(model: &Model, mut canvas: Canvas<'_>) {
-    let spaced: usize =
-        View::ALL.iter().map(|view| width(&model.keys.label(view.name())) + view.name().len() + 3).sum();
+    let has_groups = model.shown().has_groups();
+    let views = View::ALL.into_iter().filter(|view| has_groups || *view != View::Placement);
+    let spaced: usize = views.clone().map(|view| width(&model.keys.label(view.name())) + view.name().len() + 3).sum();
     let gap = if spaced > canvas.width() { "" } else { " " };
+    let pad = if has_groups && spaced - View::ALL.len() > canvas.width() { "" } else { " " };
     let mut line = Line::default();
-    for view in View::ALL {
+    for view in views {
         let gap = if view == View::Cluster { " " } else { gap };
         let is_open = view == model.view || (view, model.view) == (View::Jobs, View::Job);
         line.push_span(model.skin.span(Tone::Key, format!("{gap}{}", model.keys.label(view.name()))));
-        line.push_span(model.skin.span(if is_open { Tone::Cursor } else { Tone::Dim }, format!(" {} ", view.name())));
+        line.push_span(
+            model.skin.span(if is_open { Tone::Cursor } else { Tone::Dim }, format!("{pad}{} ", view.name())),
+        );
     }
     let script = &model.shown().script;
     let room = canvas.width().saturating_sub(line.width() + 4);
@@ -78,7 +82,8 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
         | View::Log
         | View::Faults
         | View::Flow
-        | View::Keys => model.marked.len(),
+        | View::Keys
+        | View::Placement => model.marked.len(),
     };
     let marked = match model.browse.jobs_all {
         true => " all marked ".to_owned(),
@@ -108,7 +113,9 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
 fn has_effect(action: Action, place: Place) -> bool {
     match action {
         Action::Mark => NODE.holds(place) || place.view == View::Jobs,
-        Action::Open => !matches!(place.view, View::Election | View::Log | View::Job | View::Flow | View::Keys),
+        Action::Open => {
+            !matches!(place.view, View::Election | View::Log | View::Job | View::Flow | View::Keys | View::Placement)
+        }
         Action::Filter => matches!(place.view, View::Cluster | View::Messages | View::Jobs | View::Log),
         _ => true,
     }

@@ -4,7 +4,8 @@
 use raftdeck_jobs::JobState;
 
 use super::{
-    Canvas, Line, Model, Node, Overview, SLOW_US, Source, Span, Tone, clock, clock_ms, count, span_ms, text::span_us,
+    Canvas, Line, Model, Node, Overview, SLOW_US, Source, Span, Tone, clock, clock_ms, count, groups, span_ms,
+    text::span_us,
 };
 use crate::{
     cluster::quorum::{Share, is_frozen},
@@ -74,12 +75,18 @@ fn parts(model: &Model, overview: &Overview, brief: bool) -> Vec<Part> {
         }
     };
     leads.1.push_span(more);
-    parts.push(leads);
-    parts.push(match overview.network.has_quorum() {
+    let quorum = match overview.network.has_quorum() {
         true if brief => part(0, Tone::Good, format!("{have}/{of} quorum OK")),
         true => part(0, Tone::Good, "quorum OK".into()),
         false => part(0, Tone::Bad, format!("quorum LOST ({have} of {of})")),
-    });
+    };
+    if overview.groups.is_empty() {
+        parts.extend([leads, quorum]);
+    } else {
+        // All that follows the name of the selected group is about it.
+        leads.1.spans.insert(0, Span::raw(format!("{}: ", world.group())));
+        parts.extend([(0, groups::summary(model, &overview.groups, brief)), (2, leads.1)]);
+    }
     if !overview.network.voters.outgoing.is_empty() {
         parts.push(part(1, Tone::Warn, if brief { "members" } else { "members change" }.into()));
     }

@@ -49,8 +49,9 @@ pub(super) fn list(model: &Model, mut canvas: Canvas<'_>) {
     }
     // On a narrow screen, the error has the room of the time.
     let (queue, handler, time) = if canvas.width() < WIDE { (9, 10, 0) } else { (14, 16, 11) };
+    let id = jobs.iter().map(|job| job.id.to_string().len()).fold(7, usize::max);
     let head = format!(
-        "  {:>7} {:<10} {:<queue$} {:<handler$} {:>4} {:>7}  {}{:>5}  ",
+        "  {:>id$} {:<10} {:<queue$} {:<handler$} {:>4} {:>7}  {}{:>5}  ",
         "id",
         "state",
         "queue",
@@ -69,7 +70,7 @@ pub(super) fn list(model: &Model, mut canvas: Canvas<'_>) {
         let is_marked = browse.jobs_all || browse.jobs_marked.contains(&job.id);
         vec![
             skin.span(Tone::You, if is_marked { skin.glyphs.marked } else { " " }),
-            Span::raw(format!("{:>7} ", job.id)),
+            Span::raw(format!("{:>id$} ", job.id)),
             skin.span(tone(job), fit(jobs::state(job), 10, false)),
             Span::raw(format!(" {} {}", fit(&job.queue, queue, false), fit(&job.handler, handler, false))),
             Span::raw(format!(" {:>4} {attempt:>7}  ", job.priority)),

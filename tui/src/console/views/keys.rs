@@ -1,6 +1,6 @@
 //! Draws the keys view: locks, keys, watches and leases.
 
-use super::{Canvas, Model, Tone, View};
+use super::{Canvas, Model, Tone, View, in_group};
 use crate::{console::state::keys, text::count};
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
@@ -9,7 +9,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
             if of.compacted > 0 { format!("compacted at {}", of.compacted) } else { "not compacted".into() };
         format!("{} on {}, revision {}, {compacted}", count(of.key_count as usize, "key"), node.name, of.revision)
     });
-    let mut canvas = canvas.frame("Keys", Tone::Dim, &state.unwrap_or_default());
+    let mut canvas = canvas.frame(&in_group(model, "Keys"), Tone::Dim, &state.unwrap_or_default());
     let mut lines = keys::lines(model.shown(), canvas.width().saturating_sub(2));
     // A lesson leaves few rows.
     if model.lesson.is_some() && lines.len() > canvas.height() {

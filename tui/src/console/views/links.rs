@@ -80,7 +80,9 @@ fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String
         (LinkState::Up | LinkState::Unspecified, Some(ms)) if ms <= SLOW_MS => (ms.to_string(), Tone::Plain),
         // Followers do not exchange messages.
         (LinkState::Up | LinkState::Unspecified, Some(ms))
-            if leader.is_some_and(|leader| [id, other].contains(&leader)) =>
+            if leader.is_some_and(|leader| [id, other].contains(&leader))
+                && world.has_replica(node)
+                && world.has_replica(peer) =>
         {
             (format!("!{}", span_ms(ms)), Tone::Warn)
         }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Canvas, Index, Line, Model, Node, Overview, Pane, Span, Tone, fit, is_lit,
+    Canvas, Index, Line, Model, Node, Overview, Pane, Span, Tone, fit, in_group, is_lit,
     log_columns::{Column, folded, newest},
     nodes::{listed, mark},
     width,
@@ -39,14 +39,14 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
             (Tone::Dim, format!("{legend}  {} missing", skin.glyphs.missing))
         }
     };
-    let mut canvas = canvas.frame(Pane::Logs.title(), tone, &state);
+    let mut canvas = canvas.frame(&in_group(model, Pane::Logs.title()), tone, &state);
     let names = world.nodes.iter().map(|n| width(&n.name)).max().unwrap_or(2).clamp(2, 12);
     let terms = world.nodes.iter().filter_map(Node::last_status).map(|status| status.term);
     let digits = terms.max().unwrap_or_default().to_string().len();
     let room = canvas.width().saturating_sub(names + 4) / (digits + BRACKETS);
-    let has_ruler = canvas.height() > world.nodes.len();
+    let has_ruler = canvas.height() > world.nodes.iter().filter(|node| world.has_replica(node)).count();
     let rows = canvas.height() - usize::from(has_ruler);
-    let nodes: Vec<_> = listed(model, overview, rows).collect();
+    let nodes: Vec<_> = listed(model, overview, rows, |node| world.has_replica(node)).collect();
     let columns = match model.log_held {
         Some(held) => newest(held.0, room),
         None => following(world, overview, nodes.iter().map(|(_, node)| *node), room),

@@ -1,6 +1,6 @@
 //! The messages between the nodes, and the cause of the one under the cursor.
 
-use super::{Canvas, Line, Model, NodeId, Overview, Span, Term, Tone, chart::Chart, fit, lists, minute_ms};
+use super::{Canvas, Line, Model, NodeId, Overview, Span, Term, Tone, chart::Chart, fit, in_group, lists, minute_ms};
 use crate::console::{
     Hidden, Loss, Stamp, event_text,
     state::{
@@ -87,7 +87,7 @@ fn details(model: &Model, shown: Row<'_>, mut canvas: Canvas<'_>) {
         skin.span(Tone::Dim, format!(" {origin}")),
         cause.unwrap_or_else(|| skin.span(Tone::Dim, " no cause was observed")),
     ];
-    let mut canvas = canvas.frame("This one", Tone::Dim, "enter: its cause");
+    let mut canvas = canvas.frame(&in_group(model, "This one"), Tone::Dim, "enter: its cause");
     let room = canvas.width().saturating_sub(1);
     canvas.lines(lines.map(|line| Line::from(Span::styled(fit(&line.content, room, false), line.style))));
 }

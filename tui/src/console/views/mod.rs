@@ -13,6 +13,7 @@ mod faults;
 mod flow;
 mod footer;
 mod form;
+mod groups;
 mod header;
 mod jobs;
 mod keys;
@@ -24,6 +25,7 @@ mod log_file;
 mod messages;
 mod nodes;
 mod palette;
+mod placement;
 mod queues;
 pub(crate) mod text;
 pub(crate) mod theme;
@@ -129,6 +131,11 @@ fn rows<const N: usize>(area: Rect, heights: [Constraint; N]) -> [Rect; N] {
     Layout::vertical(heights).areas(area)
 }
 
+/// Adds the selected group to the title of a pane, if there are several.
+fn in_group(model: &Model, title: &str) -> String {
+    if model.shown().has_groups() { format!("{}: {title}", model.shown().group()) } else { title.to_owned() }
+}
+
 /// Whether the page of a lesson points at a node.
 fn is_lit(model: &Model, node: &Node) -> bool {
     model.lesson.as_ref().is_some_and(|lesson| lesson.lights(node.id))
@@ -136,8 +143,9 @@ fn is_lit(model: &Model, node: &Node) -> bool {
 
 /// Draws the two facts that matter, and how much room is missing.
 fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+    let all = overview.groups.iter().all(|group| group.network.has_quorum());
     let (quorum, tone) =
-        if overview.network.has_quorum() { ("quorum OK", Tone::Good) } else { ("quorum LOST", Tone::Bad) };
+        if all && overview.network.has_quorum() { ("quorum OK", Tone::Good) } else { ("quorum LOST", Tone::Bad) };
     let world = model.shown();
     let leader = overview.leader.and_then(|slot| world.node(slot)).map_or("no leader", |n| &n.name);
     let (width, height) = (canvas.width(), canvas.height());
@@ -150,14 +158,18 @@ fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
 /// (with the election between them). If a large screen is also high, there are the costs of faults and the last commit as well.
 fn cluster(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let area = canvas.area;
-    if model.zoom {
+    if model.zoom || (model.focus == Pane::Groups && is_low(model, area.height)) {
         pane(model.focus, model, overview, canvas);
         return;
     }
     let timeline = timeline_height(model, area.height);
-    let height = area.height - timeline;
+    let groups = if is_low(model, area.height) { 0 } else { groups::height(model, overview, area.height - timeline) };
+    let height = area.height - timeline - groups;
     let count = u16::try_from(model.shown().nodes.len()).unwrap_or(u16::MAX / 2);
     let nodes = (count + 3).min(area.height * if is_low(model, area.height) { 3 } else { 2 } / 5).max(5).min(height);
+    // Below the groups, the replicas of the selected one come first.
+    let replicas = model.shown().nodes.iter().filter(|node| model.shown().has_replica(node)).count() as u16;
+    let nodes = if groups > 0 { nodes.min((height * 2 / 5).max(6)) } else { nodes };
     // The links that a lesson points at need a row for each node.
     let hides_links = is_low(model, area.height) && model.focus == Pane::Links && height - nodes < count + 3;
     if hides_links {
@@ -165,14 +177,18 @@ fn cluster(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     }
     let rest = height - nodes;
     let ruler = u16::from(height >= 26);
-    let logs = (count + 2 + ruler).min(rest / 2 + 1);
+    let logs = (replicas + 2 + ruler).min(rest / 2 + 1);
     // If there is not enough room for both, only the focused one is shown.
     let logs = match (rest >= logs + 5, model.focus) {
         (true, _) => logs,
         (false, Pane::Logs) => rest,
-        (false, Pane::Nodes | Pane::Links | Pane::Events) => 0,
+        (false, Pane::Nodes | Pane::Links | Pane::Events | Pane::Groups) => 0,
     };
-    let [top, middle, lower, last] = rows(area, [Length(nodes), Length(logs), FILL, Length(timeline)]);
+    let [first, top, middle, lower, last] =
+        rows(area, [Length(groups), Length(nodes), Length(logs), FILL, Length(timeline)]);
+    if groups > 0 {
+        pane(Pane::Groups, model, overview, canvas.part(first));
+    }
     pane(Pane::Nodes, model, overview, canvas.part(top));
     pane(Pane::Logs, model, overview, canvas.part(middle));
     timeline::draw(model, canvas.part(last));
@@ -218,6 +234,7 @@ fn list(view: View, model: &Model, overview: &Overview, mut canvas: Canvas<'_>) 
         View::Faults => faults::draw(model, canvas),
         View::Flow => flow::draw(model, canvas),
         View::Keys => keys::draw(model, canvas),
+        View::Placement => placement::draw(model, canvas),
         View::Cluster => {}
     }
 }
@@ -230,6 +247,7 @@ fn pane(which: Pane, model: &Model, overview: &Overview, canvas: Canvas<'_>) {
         Pane::Nodes => nodes::draw(model, overview, canvas),
         Pane::Logs => log_entries::draw(model, overview, canvas),
         Pane::Links => links::draw(model, overview, !has_election, canvas),
+        Pane::Groups => groups::draw(model, overview, canvas),
         Pane::Events => events::draw(model, canvas),
     }
 }

@@ -4,8 +4,8 @@ use raftdeck_jobs::JobState;
 use raftdeck_shared::wire::Role;
 
 use super::{
-    Canvas, Line, Model, Node, NodeId, Overview, Pane, SLOW_US, Span, Tone, WIDTH_WIDE, count, fit, is_lit, natural,
-    span_ms, text::span_us, width, window,
+    Canvas, Line, Model, Node, NodeId, Overview, Pane, SLOW_US, Span, Tone, WIDTH_WIDE, count, fit, in_group, is_lit,
+    natural, span_ms, text::span_us, width, window,
 };
 use crate::{
     cluster::quorum::{Nodes, Share, is_frozen},
@@ -60,7 +60,7 @@ const COLUMNS: [Column; 17] = [
     text(ELECTION, 5, BAR, |row| row.election_bar()),
     number("", 6, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| span_ms(left)), Tone::Dim)),
     number("queue", 9, 5, |row| row.reported(|s| plain(count(s.jobs().count(JobState::Available))))),
-    number("run", 10, 3, |row| row.reported(|s| plain(count(s.executing)))),
+    number("run", 10, 3, |row| row.node.last_status().map_or_else(none, |s| plain(count(s.executing)))),
     number("fsync", 5, 5, |row| row.fsync()),
     text("conn", 1, 9, |row| row.conn()),
     text(FAULT, 1, 10, |row| row.fault()),
@@ -88,9 +88,11 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     } else {
         (Tone::Dim, String::new())
     };
-    let mut canvas = canvas.frame(Pane::Nodes.title(), tone, &state);
-    let rows = listed(model, overview, canvas.height().saturating_sub(1));
-    let rows: Vec<Row<'_>> = rows.map(|(slot, node)| Row { model, overview, slot, node }).collect();
+    let mut canvas = canvas.frame(&in_group(model, Pane::Nodes.title()), tone, &state);
+    let rows = listed(model, overview, canvas.height().saturating_sub(1), |_| true);
+    let rows: Vec<Row<'_>> = rows
+        .map(|(slot, node)| Row { model, overview, slot, node, has_replica: model.shown().has_replica(node) })
+        .collect();
     let columns = columns(&rows, canvas.width());
     let titles: String =
         columns.iter().map(|(column, wide)| fit(column.title, *wide, column.is_number) + " ").collect();
@@ -165,10 +167,14 @@ pub(super) fn listed<'a>(
     model: &'a Model,
     overview: &Overview,
     rows: usize,
-) -> impl Iterator<Item = (Slot, &'a Node)> + use<'a> {
-    let order = model.order.of(model.shown(), overview);
+    is_wanted: impl Fn(&Node) -> bool,
+) -> impl Iterator<Item = (Slot, &'a Node)> {
+    let mut order = model.order.of(model.shown(), overview);
+    order.retain(|slot| model.shown().node(*slot).is_some_and(&is_wanted));
     let cursor = order.iter().position(|slot| slot.0 == model.cursor).unwrap_or_default();
-    let start = window(order.len(), rows, cursor);
+    // The replicas of a group come first, and stay in view for as long as possible.
+    let start =
+        if overview.groups.is_empty() { window(order.len(), rows, cursor) } else { (cursor + 1).saturating_sub(rows) };
     order.into_iter().skip(start).take(rows).filter_map(|slot| Some((slot, model.shown().node(slot)?)))
 }
 
@@ -192,11 +198,16 @@ struct Row<'a> {
     overview: &'a Overview,
     slot: Slot,
     node: &'a Node,
+    has_replica: bool,
 }
 
 impl Row<'_> {
     fn reported(&self, cell: impl Fn(&Status) -> Cell) -> Cell {
-        self.node.last_status().map_or_else(none, cell)
+        self.replica().map_or_else(none, cell)
+    }
+
+    fn replica(&self) -> Option<&Status> {
+        self.node.last_status().filter(|_| self.has_replica)
     }
 
     fn is_gone(&self) -> bool {
@@ -210,11 +221,15 @@ impl Row<'_> {
             _ if self.is_gone() => ("gone", Tone::Dim),
             (Conn::Live, Some(_)) if self.model.shown().removed(self.node) => ("removed", Tone::Dim),
             (Conn::Live, Some(status)) if is_frozen(status) => ("FROZEN", Tone::Bad),
+            (Conn::Live, Some(_)) if !self.has_replica => ("no replica", Tone::Dim),
             (Conn::Live, Some(status)) => match status.role() {
                 Role::Leader if self.overview.stale.contains(&self.slot) => ("STALE ldr", Tone::Bad),
                 Role::Leader => return (format!("LEADER {}", glyphs.leader), Tone::Good),
                 Role::Candidate => ("candidate", Tone::Warn),
                 Role::PreCandidate => ("pre-cand.", Tone::Warn),
+                _ if !status.groups.is_empty() && !self.overview.network.voters.contains(status.id()) => {
+                    ("learner", Tone::Plain)
+                }
                 Role::Follower | Role::Unspecified => ("follower", Tone::Plain),
             },
             (Conn::Foreign(_), _) => ("foreign", Tone::Bad),
@@ -236,7 +251,7 @@ impl Row<'_> {
 
     /// Returns up to which entry the leader knows this node's log to match its own, and how many entries it is behind.
     fn progress(&self) -> Option<(u64, u64)> {
-        let status = self.node.last_status()?;
+        let status = self.replica()?;
         let leader = self.model.shown().node(self.overview.leader?)?.last_status()?;
         let matched = leader.peer(status.id())?.match_index;
         // A new leader does not know yet, so the node's own status has to do.
@@ -264,7 +279,7 @@ impl Row<'_> {
 
     /// Returns the time until the node would start an election, and its timeout.
     fn until_election(&self) -> Option<(u64, u64)> {
-        let status = self.node.last_status().filter(|s| self.node.live() && s.role() != Role::Leader)?;
+        let status = self.replica().filter(|s| self.node.live() && s.role() != Role::Leader)?;
         let timeout = status.election_timeout_ms;
         (timeout > 0).then(|| (status.election_left_ms.min(timeout), timeout))
     }
@@ -279,7 +294,7 @@ impl Row<'_> {
     }
 
     fn fsync(&self) -> Cell {
-        self.reported(|status| match status.fsync_latency.filter(|_| self.node.live()) {
+        self.node.last_status().map_or_else(none, |status| match status.fsync_latency.filter(|_| self.node.live()) {
             None => none(),
             Some(latency) if latency.p99_us >= SLOW_US => (span_us(latency.p99_us), Tone::Bad),
             Some(latency) => plain(span_us(latency.p99_us)),
@@ -342,6 +357,7 @@ impl Row<'_> {
             {
                 ("slow disk".into(), Tone::Warn)
             }
+            (Conn::Live, Some((status, _))) if status.draining.contains(&status.node) => ("draining".into(), Tone::Dim),
             (Conn::Connecting | Conn::Live, _) => none(),
         }
     }

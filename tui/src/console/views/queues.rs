@@ -4,7 +4,7 @@
 use raftdeck_jobs::JobState;
 use raftdeck_shared::wire::QueueStatus;
 
-use super::{Canvas, Model, Span, Tone, View, count, fit, span_ms};
+use super::{Canvas, Model, Span, Tone, View, count, fit, in_group, span_ms};
 
 /// The width from which states have their full names.
 const WIDE: usize = 110;
@@ -53,9 +53,13 @@ fn lately(model: &Model, queue: &QueueStatus, mut canvas: Canvas<'_>) {
 
 fn list(model: &Model, queues: &[QueueStatus], cursor: usize, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
-    let mut canvas = canvas.frame("Queues", Tone::Dim, "enter show its jobs");
+    let mut canvas = canvas.frame(&in_group(model, "Queues"), Tone::Dim, "enter show its jobs");
     if queues.is_empty() {
-        canvas.text(0, Tone::Dim, " no queues yet (a queue starts with its first job)");
+        let text = match model.shown().has_groups() {
+            true => format!(" no queues in this group ({} selects the next)", model.keys.label("group-down")),
+            false => " no queues yet (a queue starts with its first job)".into(),
+        };
+        canvas.text(0, Tone::Dim, &text);
         return;
     }
     let long = ["scheduled", "available", "running", "retryable", "completed", "cancelled", "discarded"];

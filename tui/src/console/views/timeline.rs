@@ -1,7 +1,7 @@
 //! The last minutes, one second per cell (a tenth of a second in a simulation): terms, finished jobs, commit latency, faults, and the
 //! time that the screen shows.
 
-use super::{Canvas, Model, Span, Tone, clock, span_ms, text::span_us, theme::Glyphs};
+use super::{Canvas, Model, Span, Tone, clock, in_group, span_ms, text::span_us, theme::Glyphs};
 use crate::console::history::timeline::Slice;
 
 /// Cells of the labels.
@@ -26,7 +26,10 @@ pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
         None => "Timeline".into(),
     };
     let mut canvas = canvas.with_frames(Tone::Dim, Tone::Title);
-    let timeline = &model.live.timeline;
+    // The live timeline also has what follows the moment that is shown, but only of its own group.
+    let live = &model.live.timeline;
+    let is_before = model.live.selected.is_some() && live.at(live.number(model.shown().now.run_ms)).is_none();
+    let timeline = if is_before { &model.shown().timeline } else { live };
     let newest = timeline.last().unwrap_or_default();
     let cells = canvas.width().saturating_sub(LABEL + 2 * usize::from(canvas.height() >= 5)) as u64;
     // The shown time is always visible.
@@ -36,7 +39,8 @@ pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
     let slices: Vec<Option<(Slice, u64)>> = (first..=last).map(|number| timeline.at(number)).collect();
     let slowest = slices.iter().flatten().filter_map(|(slice, _)| slice.p99_us).max();
     let slowest = slowest.map_or(String::new(), |us| format!("commit p99 up to {}", span_us(us)));
-    let mut canvas = if canvas.height() >= 5 { canvas.frame(&kept, Tone::Dim, &slowest) } else { canvas };
+    let mut canvas =
+        if canvas.height() >= 5 { canvas.frame(&in_group(model, &kept), Tone::Dim, &slowest) } else { canvas };
     if timeline.last().is_none() {
         return;
     }

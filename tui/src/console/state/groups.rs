@@ -1,0 +1,94 @@
+//! A cluster with several Raft groups. Each status has a summary of all groups; its other fields, and the observations, are about
+//! the selected group.
+//!
+//! A selection is a fact. So the past and a recording show the group that was selected at the time.
+
+use std::{cmp::Reverse, sync::Arc};
+
+use raftdeck_shared::ids::GroupId;
+
+use super::{Fact, Model, Node, Source, World};
+use crate::cluster::groups::{self, Group};
+
+pub(crate) const ONE_GROUP: &str = "this cluster has one group; `raftdeck up --groups G` creates one with more";
+
+impl World {
+    pub(crate) fn group(&self) -> GroupId {
+        self.selected.unwrap_or(GroupId::FIRST)
+    }
+
+    pub(crate) fn has_groups(&self) -> bool {
+        self.nodes.iter().filter_map(Node::last_status).any(|status| !status.groups.is_empty())
+    }
+
+    /// The groups by id. Empty if there is only one, or if no node answers.
+    pub(crate) fn groups(&self) -> Vec<Group> {
+        if self.has_groups() { groups::of(self.live_statuses().map(|status| &**status)) } else { Vec::new() }
+    }
+
+    pub(crate) fn worst_groups_first(&self) -> Vec<Group> {
+        let mut groups = self.groups();
+        groups.sort_by_key(|group| Reverse(group.state));
+        groups
+    }
+
+    /// Whether a node is a member of a group, or is meant to be one. `None` if there is only one group.
+    pub(crate) fn is_in(&self, group: GroupId, node: &Node) -> Option<bool> {
+        let rows = || self.live_statuses().filter_map(|status| status.groups.get(group.position()));
+        let (newest, table) = (rows().max_by_key(|row| (row.commit, row.last))?, rows().max_by_key(|row| row.epoch)?);
+        let id = node.id?.0;
+        Some([&newest.voters, &newest.learners, &table.replicas].iter().any(|nodes| nodes.contains(&id)))
+    }
+
+    /// Whether a node has a replica of the selected group.
+    pub(crate) fn has_replica(&self, node: &Node) -> bool {
+        !self.has_groups() || self.is_in(self.group(), node) != Some(false)
+    }
+
+    /// Forgets what belongs to the group before.
+    pub(super) fn select(&mut self, group: GroupId) {
+        self.selected = Some(group);
+        (self.leadership, self.throughput, self.timeline, self.losses) = Default::default();
+        let broken = std::mem::take(&mut self.checks).broken;
+        self.checks.broken = broken;
+        self.events.forget_group();
+        for node in &mut self.nodes {
+            (node.log, node.keys) = Default::default();
+            if let Some((status, _)) = &mut node.status {
+                *status = Arc::new(status.in_group(group));
+            }
+        }
+    }
+}
+
+/// Selects the group that is so many rows further.
+pub(crate) fn step(model: &mut Model, by: isize) -> Result<(), String> {
+    let groups = model.live.worst_groups_first();
+    let at = groups.iter().position(|group| group.id == model.live.group()).ok_or_else(|| none(model))?;
+    select(model, groups[at.saturating_add_signed(by).min(groups.len() - 1)].id)
+}
+
+/// Selects a group by its name or number.
+pub(crate) fn select_named(model: &mut Model, word: &str) -> Result<(), String> {
+    let last = model.live.groups().last().ok_or_else(|| none(model))?.id;
+    let id = word.strip_prefix('g').unwrap_or(word).parse().ok().filter(|id| (1..=last.0).contains(id));
+    select(model, GroupId(id.ok_or_else(|| format!("no group {word:?}: the cluster has g1 to {last}"))?))
+}
+
+fn none(model: &Model) -> &'static str {
+    if model.live.live() == 0 { "no node is reachable" } else { ONE_GROUP }
+}
+
+fn select(model: &mut Model, group: GroupId) -> Result<(), String> {
+    if model.playback.is_some() {
+        let way_out = if matches!(model.source, Source::Cluster) { "; press L first" } else { "" };
+        return Err(format!("only {} was recorded in detail at this moment{way_out}", model.shown().group()));
+    }
+    if group != model.live.group() {
+        model.add_fact(Fact::Group(group));
+        (model.log_held, model.reading, model.browse.message) = (None, None, None);
+        // The cursor goes to a replica, so that the replicas are in view.
+        model.cursor = model.order.of(&model.live, &model.live.overview()).first().map_or(0, |slot| slot.0);
+    }
+    Ok(())
+}
