@@ -8,6 +8,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_shared::{describe, wire};
 
 use crate::{
+    group_words,
     programs::Programs,
     scenario::{Expect, RequestState},
     world::{Nodes, World},
@@ -47,6 +48,14 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
         Expect::Figure(figure, name, count) => {
             let found = programs.figure(*figure, name)?;
             return holds(count.admits(found), || format!("it is {found}"));
+        }
+        Expect::LeaderOf(group, node) => {
+            let found = group_words::leader(&world.groups(), *group)?;
+            return holds(found == *node, || format!("{found} leads"));
+        }
+        Expect::Groups(filter, count) => {
+            let found = filter.count(&world.groups());
+            return holds(count.admits(found), || format!("there are {found}"));
         }
         _ => {}
     }
@@ -99,7 +108,12 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
             let found = membership(nodes, *node)?;
             holds(!found.outgoing.is_empty(), || words(&found))
         }
-        Expect::Client(..) | Expect::SameAnswer(..) | Expect::Holders(..) | Expect::Figure(..) => Ok(()), // Checked above.
+        Expect::Client(..)
+        | Expect::SameAnswer(..)
+        | Expect::Holders(..)
+        | Expect::Figure(..)
+        | Expect::LeaderOf(..)
+        | Expect::Groups(..) => Ok(()), // Checked above.
     }
 }
 

@@ -194,7 +194,7 @@ mod tests {
             (
                 "look cluster logs",
                 "look cluster disks",
-                "line 13: expected a node such as n1, got \"disks\", or a pane: nodes, logs, links, events",
+                "line 13: expected a node such as n1, got \"disks\", or a pane: nodes, logs, links, events, groups",
             ),
             (
                 "look cluster",

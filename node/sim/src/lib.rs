@@ -36,6 +36,7 @@ mod disk;
 mod event;
 mod expect;
 mod forgery;
+mod group_words;
 mod groups;
 mod inject;
 mod lesson;
@@ -68,6 +69,7 @@ pub use cluster::{
 };
 pub use event::ClusterEvent;
 pub use forgery::Forgery;
+pub use group_words::{GroupFilter, GroupRow, GroupRows};
 pub use lesson::{Lesson, Step};
 pub use network::{Arrival, NetworkConditions, Traffic};
 pub use parallel::run_seeds;

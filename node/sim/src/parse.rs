@@ -5,9 +5,11 @@
 use std::cmp::Ordering;
 
 use raftdeck_raft::{NodeId, RoleKind};
+use raftdeck_shared::{cluster::GroupSettings, groups::GROUPS_MAX};
 
 use crate::{
     forgery::Forgery,
+    group_words::GroupFilter,
     network::{Arrival, Traffic},
     part::{self, Part},
     programs::{Figure, Program, Recipe},
@@ -15,7 +17,7 @@ use crate::{
         ClockSetting, Command, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
         Scenario, View,
     },
-    token::{node, number},
+    token::{group, node, number},
     value::{self, Samples},
 };
 
@@ -90,15 +92,27 @@ fn line(code: &str) -> Result<Option<Command>, String> {
 /// Parses the words of one line.
 fn command(words: &[&str]) -> Result<Command, String> {
     Ok(match words {
-        ["cluster", nodes] => Command::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: false },
-        ["cluster", nodes, "slow"] => Command::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: true },
-        ["cluster", nodes, speed @ .., "batch", entries] if matches!(speed, [] | ["slow"]) => {
-            Command::Cluster { nodes: cluster_size(nodes)?, batch: Some(batch(entries)?), slow: !speed.is_empty() }
+        ["cluster", nodes] => Command::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: false, groups: None },
+        ["cluster", nodes, "slow"] => {
+            Command::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: true, groups: None }
         }
+        ["cluster", nodes, speed @ .., "batch", entries] if matches!(speed, [] | ["slow"]) => Command::Cluster {
+            nodes: cluster_size(nodes)?,
+            batch: Some(batch(entries)?),
+            slow: !speed.is_empty(),
+            groups: None,
+        },
+        ["cluster", nodes, "groups", count, rest @ ..] => Command::Cluster {
+            nodes: cluster_size(nodes)?,
+            batch: None,
+            slow: false,
+            groups: Some(groups(count, rest)?),
+        },
         ["run", time] => Command::Run(duration_us(time)?),
         ["until", expected @ .., "within", time] => Command::Until(expect(expected)?, duration_us(time)?),
         ["until", expected @ ..] => Command::Until(expect(expected)?, UNTIL_US),
         ["lead", name] => Command::Lead(node(name)?),
+        ["transfer", of, "to", name] => Command::MoveLeader(group(of)?, node(name)?),
         ["load", jobs] => match number(jobs)? {
             jobs @ 0..=LOAD_MAX => Command::Load(jobs),
             _ => return Err(format!("expected 0 to {LOAD_MAX} jobs a second, got {jobs}")),
@@ -200,6 +214,11 @@ fn expect(words: &[&str]) -> Result<Expect, String> {
     Ok(match words {
         ["leader", name] => Expect::Leader(node(name)?),
         ["leader", "not", name] => Expect::LeaderOtherThan(node(name)?),
+        ["leader", of, name] => Expect::LeaderOf(group(of)?, node(name)?),
+        ["groups", words @ ..] => {
+            let (filter, found) = GroupFilter::parse(words)?;
+            Expect::Groups(filter, count(found)?)
+        }
         ["leaders", found @ ..] => Expect::Leaders(count(found)?),
         ["a", "leader"] => Expect::ALeader,
         ["no", "leader"] => Expect::NoLeader,
@@ -264,6 +283,19 @@ fn value_name(word: &str) -> Result<String, String> {
 fn cluster_size(word: &str) -> Result<u64, String> {
     let size = word.parse().ok().filter(|nodes| (1..=NODES_MAX).contains(nodes));
     size.ok_or_else(|| format!("expected 1 to {NODES_MAX} nodes, got {word}"))
+}
+
+fn groups(word: &str, rest: &[&str]) -> Result<GroupSettings, String> {
+    let count = word.parse().ok().filter(|count| (2..=GROUPS_MAX).contains(count));
+    let count = count.ok_or_else(|| format!("expected 2 to {GROUPS_MAX} groups, got {word}"))?;
+    let settings = GroupSettings { count, ..GroupSettings::default() };
+    match rest {
+        [] => Ok(settings),
+        ["replace", time] if let Ok(replace_after_s @ 1..) = u32::try_from(duration_us(time)? / 1_000_000) => {
+            Ok(GroupSettings { replace_after_s, ..settings })
+        }
+        _ => Err(format!("expected replace and a time of 1s or more, got {:?}", rest.join(" "))),
+    }
 }
 
 fn batch(word: &str) -> Result<usize, String> {
@@ -381,7 +413,7 @@ mod tests {
         assert_eq!(
             commands,
             [
-                Command::Cluster { nodes: 3, batch: None, slow: false },
+                Command::Cluster { nodes: 3, batch: None, slow: false, groups: None },
                 Command::Run(20_000),
                 Command::Cut { left: vec![n1], right: vec![n2, n3], one_way: false, traffic: Traffic::All },
                 Command::Cut { left: vec![n1], right: vec![n2], one_way: true, traffic: Traffic::Votes },
@@ -416,6 +448,7 @@ mod tests {
             ("cluster 3\nexpect members n1 n1", "line 2: expected a colon after the node: n1:"),
             ("cluster 3\nspawn lock anna", "line 2: expected a program and its node, such as anna@n1"),
             ("cluster 3\nspawn lock limit 0 anna@n1", "line 2: expected a limit of 1 or more, got 0"),
+            ("cluster 4 groups 65", "line 1: expected 2 to 64 groups, got 65"),
             ("cluster 51", "line 1: expected 1 to 50 nodes, got 51"),
         ] {
             assert_eq!(Scenario::parse(text).unwrap_err().to_string(), error);

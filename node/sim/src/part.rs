@@ -5,10 +5,11 @@ use raftdeck_raft::NodeId;
 use crate::token;
 
 /// Views of the console that a lesson can point at.
-pub const VIEWS: [&str; 8] = ["cluster", "messages", "election", "jobs", "queues", "log", "faults", "keys"];
+pub const VIEWS: [&str; 9] =
+    ["cluster", "messages", "election", "jobs", "queues", "log", "faults", "keys", "placement"];
 
 /// Panes of its cluster view.
-pub const PANES: [&str; 4] = ["nodes", "logs", "links", "events"];
+pub const PANES: [&str; 5] = ["nodes", "logs", "links", "events", "groups"];
 
 /// A part of a lesson.
 #[derive(Clone, Debug, PartialEq, Eq)]

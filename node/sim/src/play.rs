@@ -14,7 +14,7 @@ use crate::{
     simulated::Simulated,
     value::{Facts, Names},
     violation::Violation,
-    world::{Nodes, Stop, World},
+    world::{Stop, World},
 };
 
 /// Why a scenario stopped before its end.
@@ -85,9 +85,10 @@ impl<W: World> Player<W> {
     /// # Errors
     /// There is no such value now.
     pub fn fill(&mut self, line: &Line) -> Result<Line, Stop> {
-        let nodes = if line.text.contains('{') { self.world.nodes() } else { Nodes::new() };
+        let (nodes, groups) =
+            &if line.text.contains('{') { (self.world.nodes(), self.world.groups()) } else { Default::default() };
         let (names, client, waited_us) = (&self.names, self.clients, self.waited_us);
-        line.fill(|words| Facts { nodes: &nodes, names, programs: &self.programs, client, waited_us }.value(words))
+        line.fill(|words| Facts { nodes, groups, names, programs: &self.programs, client, waited_us }.value(words))
             .map_err(Stop::Unexpected)
     }
 
@@ -229,6 +230,7 @@ pub(crate) fn perform(
     observer: Option<&Observer>,
     mut report: impl FnMut(&Line, &Line, &[String]),
 ) -> Result<(), PlayError> {
+    scenario.check_simulated()?;
     let mut player: Option<Player<Simulated>> = None;
     for (at, line) in scenario.lines.iter().enumerate() {
         let stopped = |stop| match stop {
@@ -240,7 +242,7 @@ pub(crate) fn perform(
             None => line.clone(),
         };
         let happened = match (&filled.command, &mut player) {
-            (Some(Command::Cluster { nodes, batch, slow }), _) => {
+            (Some(Command::Cluster { nodes, batch, slow, .. }), _) => {
                 let world = Simulated::new(*nodes, *batch, *slow, seed).map_err(|law| stopped(law.into()))?;
                 let player = player.insert(Player::new(world));
                 if let Some(observer) = observer {
@@ -282,7 +284,7 @@ impl Command {
             Command::Lesson(_) => Some(ActionKind::Comment),
             Command::Run(_) | Command::Until(..) | Command::Ask(..) | Command::Load(_) => Some(ActionKind::Request),
             Command::Spawn(_) | Command::End { .. } => Some(ActionKind::Request),
-            Command::Lead(_) => Some(ActionKind::Change),
+            Command::Lead(_) | Command::MoveLeader(..) => Some(ActionKind::Change),
             Command::Cut { .. }
             | Command::Clog(..)
             | Command::Forge(..)
@@ -317,6 +319,7 @@ fn named(command: &Command) -> Vec<NodeId> {
         | Command::Disk(node, _)
         | Command::Age(node, _)
         | Command::Show(View::Followers(node))
+        | Command::MoveLeader(_, node)
         | Command::Lead(node) => vec![*node],
         Command::Clog(from, to, _) | Command::Unclog(from, to, _) | Command::Forge(from, to, _) => vec![*from, *to],
         Command::Cut { left, right, .. } => left.iter().chain(right).copied().collect(),
@@ -336,6 +339,7 @@ fn named_in(expect: &Expect) -> Vec<NodeId> {
     match expect {
         Expect::Leader(node)
         | Expect::LeaderOtherThan(node)
+        | Expect::LeaderOf(_, node)
         | Expect::Role(node, _)
         | Expect::Up(node, _)
         | Expect::Term(node, _)
@@ -347,6 +351,7 @@ fn named_in(expect: &Expect) -> Vec<NodeId> {
         Expect::ALeader
         | Expect::NoLeader
         | Expect::Leaders(_)
+        | Expect::Groups(..)
         | Expect::Jobs(_)
         | Expect::Holders(..)
         | Expect::Figure(..)

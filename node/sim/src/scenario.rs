@@ -19,11 +19,13 @@
 
 use std::cmp::Ordering;
 
-use raftdeck_raft::{NodeId, RoleKind};
+use raftdeck_raft::{GroupId, NodeId, RoleKind};
+use raftdeck_shared::cluster::GroupSettings;
 use thiserror::Error;
 
 use crate::{
     forgery::Forgery,
+    group_words::GroupFilter,
     network::{Arrival, Traffic},
     part::Part,
     programs::{Figure, Program, Recipe},
@@ -39,6 +41,8 @@ pub enum Command {
         batch: Option<usize>,
         /// With timers that one can watch.
         slow: bool,
+        /// If there are several groups.
+        groups: Option<GroupSettings>,
     },
     /// Lets so many microseconds pass.
     Run(u64),
@@ -46,6 +50,8 @@ pub enum Command {
     Until(Expect, u64),
     /// Makes a node the leader.
     Lead(NodeId),
+    /// Names a node in the placement table as the leader of a group.
+    MoveLeader(GroupId, NodeId),
     /// From now on a client submits so many jobs a second to the leader.
     Load(u64),
     /// Starts programs, each when the one before it is ready.
@@ -200,6 +206,10 @@ pub enum Expect {
     Leader(NodeId),
     /// Another node is the leader of the highest term.
     LeaderOtherThan(NodeId),
+    /// This node leads a group.
+    LeaderOf(GroupId, NodeId),
+    /// There are so many groups of a kind.
+    Groups(GroupFilter, Count),
     ALeader,
     NoLeader,
     /// So many nodes take themselves for the leader.
@@ -282,6 +292,18 @@ pub struct ParseError {
 pub struct Scenario {
     /// Every line that is not indented.
     pub lines: Vec<Line>,
+}
+
+impl Scenario {
+    /// Checks that the simulator can run it.
+    ///
+    /// # Errors
+    /// It needs real nodes.
+    pub fn check_simulated(&self) -> Result<(), ParseError> {
+        let has_groups = |line: &&Line| matches!(line.command, Some(Command::Cluster { groups: Some(_), .. }));
+        let message = "a scenario with several groups runs only on real nodes, not in the simulator".into();
+        self.lines.iter().find(has_groups).map_or(Ok(()), |line| Err(ParseError { line: line.number, message }))
+    }
 }
 
 /// A line of a scenario.

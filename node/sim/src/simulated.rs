@@ -300,6 +300,7 @@ impl World for Simulated {
                 }
             }
             Command::Show(view) => lines.extend(self.show(*view)),
+            Command::MoveLeader(..) => return unexpected("this cluster has one group"),
             // A player runs these.
             Command::Cluster { .. }
             | Command::Until(..)

@@ -7,6 +7,7 @@ use raftdeck_shared::wire;
 
 use crate::{
     expect::leader,
+    group_words::{self, GroupFilter, GroupRows},
     programs::{Figure, Programs},
     scenario::LogIndex,
     token,
@@ -31,6 +32,7 @@ pub(crate) type Names = BTreeMap<String, String>;
 /// The state from which values are computed.
 pub(crate) struct Facts<'a> {
     pub(crate) nodes: &'a Nodes,
+    pub(crate) groups: &'a GroupRows,
     pub(crate) names: &'a Names,
     pub(crate) programs: &'a Programs,
     /// The number of the last request.
@@ -48,6 +50,11 @@ impl Facts<'_> {
             ["waited"] => Ok(seconds(self.waited_us)),
             ["leader"] => self.leader().map(|node| node.to_string()),
             ["follower"] => self.follower(1),
+            ["leader", group] => Ok(group_words::leader(self.groups, token::group(group)?)?.to_string()),
+            ["follower", group] if let Ok(group) = token::group(group) => {
+                Ok(group_words::follower(self.groups, group)?.to_string())
+            }
+            ["groups", filter @ ..] => Ok(group_filter(filter, self.names)?.count(self.groups).to_string()),
             ["follower", number] => self.follower(token::number(number)?),
             [figure, name] if let Some(figure) = Figure::parse(figure) => {
                 Ok(self.programs.figure(figure, name)?.to_string())
@@ -102,6 +109,12 @@ impl LogIndex {
     }
 }
 
+fn group_filter(words: &[&str], names: &Names) -> Result<GroupFilter, String> {
+    let filled: Vec<&str> = words.iter().map(|word| names.get(*word).map_or(*word, String::as_str)).collect();
+    let (filter, rest) = GroupFilter::parse(&filled)?;
+    if rest.is_empty() { Ok(filter) } else { Err(unknown(words)) }
+}
+
 fn unknown(words: &[&str]) -> String {
     format!("unknown value {{{}}}", words.join(" "))
 }
@@ -127,6 +140,8 @@ impl Samples {
             [name] if self.0.contains_key(*name) => Ok(self.0[*name].clone()),
             ["leader"] => Ok(self.node("leader")),
             ["follower"] => Ok(self.node("follower 1")),
+            ["leader" | "follower", group] if token::group(group).is_ok() => Ok(self.node(&words.join(" "))),
+            ["groups", filter @ ..] => group_filter(filter, &self.0).map(|_| "1".into()),
             ["follower", number] => {
                 token::number(number)?;
                 Ok(self.node(&words.join(" ")))

@@ -7,6 +7,7 @@ use raftdeck_shared::wire;
 use thiserror::Error;
 
 use crate::{
+    group_words::GroupRows,
     programs::Host,
     scenario::{Command, RequestState},
     violation::Violation,
@@ -65,6 +66,11 @@ pub trait World {
 
     /// The state of each node.
     fn nodes(&mut self) -> Nodes;
+
+    /// The state of each group, if there are several.
+    fn groups(&mut self) -> GroupRows {
+        GroupRows::new()
+    }
 
     /// The answer to the request with this number, if there is one yet.
     fn answer(&mut self, client: u64) -> Option<Answer>;

@@ -74,15 +74,20 @@ pub async fn run(args: &Learn, console_args: &ConsoleArgs, out: Out) -> Result<(
         (None, Some(name)) => Some(library::find(name)?),
         (None, None) => None,
     };
+    if let Some(entry) = chosen.as_ref().filter(|_| args.sim || args.svg.is_some()) {
+        entry.scenario.check_simulated().map_err(|error| format!("{}: {}", entry.name, error.message))?;
+    }
     match chosen {
         chosen if args.check => {
             let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
-            let lessons = chosen.map_or_else(library::lessons, |one| Ok(vec![one]))?;
+            let mut lessons = chosen.map_or_else(library::lessons, |one| Ok(vec![one]))?;
+            lessons.retain(|entry| !(args.sim && entry.needs_real_nodes()));
             signals.or("learn", check(lessons, args.sim, out)).await
         }
         None => list(&library::lessons()?, out),
         Some(entry) if args.print => {
-            let text = handout::markdown(&entry, SEED)?;
+            let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
+            let text = signals.or("learn", handout::markdown(&entry, SEED)).await?;
             out.print(&json!({ "name": entry.name, "markdown": text }), || text.trim_end().to_owned())
         }
         Some(entry) if let Some(picture) = &args.svg => {
@@ -128,7 +133,7 @@ async fn check(lessons: Vec<Entry>, is_simulated: bool, out: Out) -> Result<(), 
         let is_simulated = is_simulated || entry.lesson.simulated.is_some();
         let tested = match is_simulated {
             true => simulated(&entry).map_err(|error| error.to_string()),
-            false => throwaway::test("learn", &entry.scenario).await,
+            false => throwaway::test("learn", &entry.scenario, |_| {}).await,
         };
         (entry, is_simulated, tested.err(), start.elapsed())
     });
@@ -172,11 +177,15 @@ async fn simulate(entry: &Entry, console_args: &ConsoleArgs, out: Out) -> Result
 mod tests {
     use super::*;
 
-    #[test]
-    fn every_lesson_runs_in_the_simulator() {
+    #[tokio::test]
+    async fn every_lesson_with_one_group_runs_in_the_simulator() {
         for entry in library::lessons().unwrap() {
+            if entry.needs_real_nodes() {
+                assert!(simulated(&entry).unwrap_err().to_string().contains("runs only on real nodes"));
+                continue;
+            }
             simulated(&entry).unwrap_or_else(|error| panic!("{}: {error}", entry.name));
-            handout::markdown(&entry, SEED).unwrap();
+            handout::markdown(&entry, SEED).await.unwrap();
         }
     }
 }

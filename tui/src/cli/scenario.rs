@@ -80,8 +80,18 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Run, out: Out) -> Result<(),
 /// Checks that the running cluster is one that the scenario is written for.
 fn fits(scenario: &Scenario, view: &View) -> Result<(), String> {
     for line in &scenario.lines {
-        let Some(Command::Cluster { nodes, slow, .. }) = line.command else { continue };
-        let voters = view.voters().all();
+        let Some(Command::Cluster { nodes, slow, groups, .. }) = line.command else { continue };
+        let wanted = groups.map_or(1, |groups| groups.count);
+        let groups = view.groups();
+        if wanted != groups.len().max(1) {
+            return Err(format!(
+                "line {}: expected {}, found {}",
+                line.number,
+                count(wanted, "group"),
+                groups.len().max(1)
+            ));
+        }
+        let voters = groups.iter().fold(view.voters().all(), |all, group| &all | &group.replicas);
         if !voters.iter().copied().eq((1..=nodes).map(NodeId)) {
             let found = count(voters.len(), "voter");
             return Err(format!("line {}: expected a cluster of n1 to n{nodes}, found {found}", line.number));

@@ -1,19 +1,30 @@
-//! A lesson as Markdown, for a handout. Its figures are those of the simulator; the answers are on the last page.
+//! A lesson as Markdown, for a handout. Its figures are those of the simulator, or of real nodes if it needs them;
+//! the answers are on the last page.
 
-use raftdeck_sim::{Command, Part, play};
+use std::sync::mpsc;
 
-use super::library::Entry;
+use raftdeck_sim::{Command, Line, Part, play};
+
+use super::{library::Entry, throwaway};
 use crate::{failure::Failure, text::count};
 
-pub fn markdown(entry: &Entry, seed: u64) -> Result<String, Failure> {
+pub async fn markdown(entry: &Entry, seed: u64) -> Result<String, Failure> {
     let (lesson, name) = (&entry.lesson, &entry.name);
     let mut page = Page::default();
-    play(&entry.scenario, seed, |_, line, _| match &line.command {
-        Some(Command::Lesson(part)) => page.part(part),
-        Some(Command::Expect(_) | Command::Let(..)) | None => {}
-        Some(_) => page.command(line.text.split('#').next().unwrap_or_default().trim()),
-    })
-    .map_err(|error| format!("{name}: {error}"))?;
+    let (sender, lines) = mpsc::channel();
+    let report = move |line: &Line| drop(sender.send(line.clone()));
+    let played = match entry.needs_real_nodes() {
+        true => throwaway::test("learn", &entry.scenario, report).await,
+        false => play(&entry.scenario, seed, |_, line, _| report(line)).map_err(|error| error.to_string()),
+    };
+    played.map_err(|error| format!("{name}: {error}"))?;
+    for line in lines.try_iter() {
+        match &line.command {
+            Some(Command::Lesson(part)) => page.part(part),
+            Some(Command::Expect(_) | Command::Let(..)) | None => {}
+            Some(_) => page.command(line.text.split('#').next().unwrap_or_default().trim()),
+        }
+    }
     page.end_commands();
     let (steps, minutes) = (count(lesson.steps.len(), "step"), count(lesson.minutes(), "minute"));
     let (place, sim) = if lesson.simulated.is_some() { ("in the simulator", " --sim") } else { ("on real nodes", "") };

@@ -36,9 +36,17 @@ impl Entry {
         Entry::new(0, &name, text)
     }
 
-    /// Where it can run: on real nodes, too, unless it says why not.
+    /// Where it can run: on real nodes unless it says why not, and in the simulator unless it has several groups.
     pub fn runs_on(&self) -> &'static str {
-        if self.lesson.simulated.is_some() { "simulator" } else { "real nodes, simulator" }
+        match self.lesson.simulated {
+            Some(_) => "simulator",
+            None if self.needs_real_nodes() => "real nodes",
+            None => "real nodes, simulator",
+        }
+    }
+
+    pub fn needs_real_nodes(&self) -> bool {
+        self.scenario.check_simulated().is_err()
     }
 
     pub fn to_json(&self) -> Value {

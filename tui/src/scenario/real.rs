@@ -18,7 +18,9 @@ use raftdeck_shared::{
     ids::NodeId,
     wire::{self, LinkFault, fault_spec::Fault},
 };
-use raftdeck_sim::{Answer, ClockSetting, Command, Condition, NodeAction, Nodes, Request, Stop, World};
+use raftdeck_sim::{
+    Answer, ClockSetting, Command, Condition, GroupRow, GroupRows, NodeAction, Nodes, Request, Stop, World,
+};
 use tokio::{runtime::Handle, task::AbortHandle};
 
 use super::{
@@ -26,7 +28,7 @@ use super::{
     host::RealHost,
 };
 use crate::{
-    cluster::{CALL_WITHIN, Row, Target, View, ask},
+    cluster::{CALL_WITHIN, Row, Target, View, ask, groups},
     commands,
     launch::{Folder, ready},
 };
@@ -350,6 +352,11 @@ impl World for Real {
         match command {
             Command::Run(us) => self.sleep(Duration::from_micros(*us))?,
             Command::Load(jobs) => self.load(*jobs)?,
+            Command::MoveLeader(group, node) => {
+                let change = wire::place_request::Change::Leader(wire::LeaderMove { group: group.0, to: node.0 });
+                let placed = self.runtime.block_on(self.client()?.place(change, CALL_WITHIN));
+                placed.map_err(|error| unexpected(error.to_string()))?;
+            }
             Command::Ask(node, request) => {
                 let before = self.last(*node);
                 self.ask(*node, request)?;
@@ -401,6 +408,19 @@ impl World for Real {
     fn nodes(&mut self) -> Nodes {
         let rows = self.view().rows.into_iter();
         rows.filter_map(|row| Some((NodeId(row.id()?), row.status))).collect::<BTreeMap<_, _>>()
+    }
+
+    fn groups(&mut self) -> GroupRows {
+        if self.target.file.as_ref().is_some_and(|file| file.groups.count == 1) {
+            return GroupRows::new();
+        }
+        let row = |group: groups::Group| {
+            let groups::Group { id, leader, wanted_leader, replicas, state, .. } = group;
+            // A scenario waits for `ok` to get a state that lasts.
+            let state = if leader == wanted_leader { state } else { state.max(groups::State::Moving) };
+            (id, GroupRow { leader, replicas, state: state.to_string() })
+        };
+        self.view().groups().into_iter().map(row).collect()
     }
 
     fn answer(&mut self, client: u64) -> Option<Answer> {

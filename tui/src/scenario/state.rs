@@ -46,6 +46,8 @@ impl State {
     fn of_nodes(nodes: &Nodes) -> State {
         let up = || nodes.iter().filter_map(|(id, status)| Some((*id, status.as_ref()?)));
         let leader = up().filter(|(_, status)| status.role() == Role::Leader).max_by_key(|(_, status)| status.term);
+        // With several groups, the controller chooses leaders and voters.
+        let leader = leader.filter(|(_, status)| status.groups.is_empty());
         let faults = up().flat_map(|(id, status)| {
             status.faults.iter().filter_map(move |fault| Some((id, fault.spec.as_ref()?.fault?)))
         });

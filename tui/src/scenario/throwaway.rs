@@ -1,7 +1,7 @@
 //! A cluster that is started for one scenario, as its `cluster` line describes it, and removed afterwards.
 
 use raftdeck_shared::cluster::Timing;
-use raftdeck_sim::{Command, Scenario};
+use raftdeck_sim::{Command, Line, Scenario};
 use tokio::sync::Mutex;
 
 use super::{play, support::check};
@@ -16,13 +16,14 @@ static STARTING: Mutex<()> = Mutex::const_new(());
 /// Starts the nodes. They have no leader yet: a scenario may want to see the first election.
 pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String> {
     let cluster = scenario.lines.iter().find_map(|line| match line.command {
-        Some(Command::Cluster { nodes, slow, .. }) => Some((nodes, slow)),
+        Some(Command::Cluster { nodes, slow, groups, .. }) => Some((nodes, slow, groups)),
         _ => None,
     });
-    let (nodes, slow) = cluster.ok_or("expected a cluster, such as: cluster 3")?;
+    let (nodes, slow, groups) = cluster.ok_or("expected a cluster, such as: cluster 3")?;
     let _starting = STARTING.lock().await;
     let mut file = new_file(ports::free(usize::try_from(nodes).unwrap_or(usize::MAX))?);
     file.enable_faults = true;
+    file.groups = groups.unwrap_or_default();
     // As in the simulator, only the clients of the scenario write to the log.
     file.executor.concurrency = 0;
     if slow {
@@ -34,11 +35,11 @@ pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String>
     Ok(cluster)
 }
 
-/// Runs a scenario as a test.
-pub async fn test(verb: &str, scenario: &Scenario) -> Result<(), String> {
+/// Runs a scenario as a test. `report` gets each command, with its values.
+pub async fn test(verb: &str, scenario: &Scenario, report: impl FnMut(&Line) + Send + 'static) -> Result<(), String> {
     check(scenario).map_err(|error| error.to_string())?;
     let cluster = start(verb, scenario).await?;
     // Nothing but the result is printed.
     let target = Target { caller: Caller::Console, ..Target::of_folder(&cluster.folder) };
-    play(&target, scenario.lines.clone(), |_| {}).await
+    play(&target, scenario.lines.clone(), report).await
 }
