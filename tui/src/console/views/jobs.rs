@@ -119,7 +119,8 @@ fn state(model: &Model, listed: usize, summary: Option<&JobSummary>) -> String {
     let number =
         if browse.jobs_pages.is_empty() { String::new() } else { format!(", page {}", browse.jobs_pages.len() + 1) };
     let (by, reversed) = (browse.jobs_by.name(), if browse.jobs_reversed { ", reversed" } else { "" });
-    let at = page.map_or(String::new(), |p| format!("  as of entry {}", p.applied));
+    let at =
+        page.filter(|_| !model.shown().has_groups()).map_or(String::new(), |p| format!("  as of entry {}", p.applied));
     format!("{marked}{filter}{listed} of {all}{number}, by {by}{reversed}{at}")
 }
 
