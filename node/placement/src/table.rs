@@ -121,6 +121,7 @@ pub(crate) fn check_range(what: &'static str, value: usize, limit: usize) -> Res
 pub struct Table {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) groups: BTreeMap<GroupId, Group>,
+    founders: BTreeMap<GroupId, BTreeSet<NodeId>>,
     pub(crate) epoch: Epoch,
     /// The term of the newest controller.
     pub(crate) term: Term,
@@ -135,8 +136,10 @@ impl Table {
         }
         check_range("replicas", replicas, MAX_REPLICAS.min(nodes.len()))?;
         let nodes = nodes.iter().map(|(&id, &zone)| (id, Node { zone, state: State::Active })).collect();
-        let mut table = Table { nodes, groups: BTreeMap::new(), epoch: Epoch(0), term: Term(0) };
-        for (id, replicas) in goal::initial(&table, groups, replicas) {
+        let mut table =
+            Table { nodes, groups: BTreeMap::new(), founders: BTreeMap::new(), epoch: Epoch(0), term: Term(0) };
+        table.founders = goal::initial(&table, groups, replicas);
+        for (id, replicas) in table.founders.clone() {
             let leader = *replicas.first().expect("a group has a replica");
             table.groups.insert(id, Group { replicas, leader, moving: None, is_pinned: false, epoch: table.epoch });
         }
@@ -151,6 +154,11 @@ impl Table {
 
     pub fn groups(&self) -> &BTreeMap<GroupId, Group> {
         &self.groups
+    }
+
+    /// The voters with which the log of a group begins.
+    pub fn founders(&self, group: GroupId) -> &BTreeSet<NodeId> {
+        &self.founders[&group]
     }
 
     /// Adds an empty node, which the controller then fills.
