@@ -199,7 +199,7 @@ mod tests {
             (
                 "look cluster",
                 "look roof",
-                "line 13: expected a view (cluster, messages, election, jobs, queues, log, faults), got \"roof\"",
+                "line 13: expected a view (cluster, messages, election, jobs, queues, log, faults, keys, placement), got \"roof\"",
             ),
         ] {
             assert!(LESSON.contains(from), "{from}");

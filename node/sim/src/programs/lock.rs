@@ -1,4 +1,4 @@
-//! Locks and elections: a queue of keys that end with their leases. The oldest keys hold.
+//! Locks and elections: each contender adds a key with its lease, and the owners of the oldest keys hold the lock.
 
 use raftdeck_keys::{KeyValue, LeaseId, Span};
 use raftdeck_node::lock_value;

@@ -38,7 +38,7 @@ impl<H: Host> Process<H> {
 
     async fn hold(&self, lease: LeaseId) {
         self.acquire(lease).await;
-        pending().await
+        pending::<()>().await;
     }
 
     async fn with_leases<F: Future<Output = ()>>(&self, work: impl Fn(LeaseId) -> F) {

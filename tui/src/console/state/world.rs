@@ -255,7 +255,7 @@ impl World {
             NodeMsg::Observed(o) | NodeMsg::Earlier(o) if is_other(o.group) => return,
             NodeMsg::Status(status) if is_other(status.group) => return,
             NodeMsg::Snapshot(status) if is_other(status.group) => {
-                self.snapshot(slot, &Arc::new(status.in_group(group)))
+                self.snapshot(slot, &Arc::new(status.in_group(group)));
             }
             NodeMsg::Earlier(o) => return self.earlier(o),
             NodeMsg::Connecting => node.conn = Conn::Connecting,

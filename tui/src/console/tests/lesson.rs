@@ -14,6 +14,7 @@ use crate::console::{
         lesson::{News, Order, Progress, Text},
     },
 };
+use crate::scenario::library;
 
 const LESSON: &str =
     "title The leader dies\ncluster 5 slow\nstep One\nsay First.\nstep Two\nsay Second.\ncrash n2\nsay Third.\n";
@@ -136,4 +137,14 @@ async fn a_simulated_lesson_is_read_like_a_real_one() {
     let screen = text(&console.model, 80, 24);
     assert!(screen.contains("step 2 of 2: Two") && screen.contains("b) is right. It is n"), "{screen}");
     assert!(!screen.contains("answer b"), "the texts are not events: {screen}");
+}
+
+#[tokio::test]
+async fn a_page_shows_the_locks_and_watches_of_its_moment() {
+    let entry = library::find("herd-effect").unwrap();
+    let mut console = TestConsole::healthy();
+    let simulation = Simulation::of_scenario(entry.scenario.with_moments(), 1, String::new());
+    io::lesson::simulate(&mut console.model, simulation, &entry.lesson).await.unwrap();
+    let screen = text(&console.model, 80, 24);
+    assert!(screen.contains("herd  holds  anna") && screen.contains("1 on n1, 2 on n2, 1 on n3"), "{screen}");
 }

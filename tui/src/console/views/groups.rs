@@ -61,9 +61,9 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let legend = format!("{} leader  o follower  {} missing  + new   {keys} select{more}", glyphs.leader, glyphs.down);
     let mut canvas = canvas.frame(Pane::Groups.title(), Tone::Dim, &legend);
     if is_compact {
-        canvas.lines(compact(model, groups, &nodes, names))
+        canvas.lines(compact(model, groups, &nodes, names));
     } else {
-        table(model, groups, &nodes, names, canvas)
+        table(model, groups, &nodes, names, canvas);
     }
 }
 
