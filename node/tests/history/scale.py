@@ -14,14 +14,18 @@ import subprocess
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
+from statistics import median
 from typing import Any
 
 from api import Api, Failed, admin, jobs
 
 BULK = 1000
 PAYLOAD = bytes(200)
+WAIT_MAX_MS = 100
+DATA, HEADERS, WINDOW_UPDATE = 0, 1, 8  # Types of HTTP/2 frames.
+END_STREAM, END_HEADERS = 1, 4  # Their flags.
 HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"
 
 
@@ -38,6 +42,11 @@ class Cluster:
         return json.loads(await asyncio.to_thread(subprocess.check_output, command))
 
     async def up(self, *options: object) -> None:
+        if not self.folder.exists():
+            # Release 0.1 does not know this handler by itself.
+            handlers = self.folder.with_name("handlers.toml")
+            handlers.write_text("[handlers.bench]\nexternal = true\n")
+            options += ("--handlers", handlers)
         await self.run("up", "--bg", *options)
         self.addresses = [node["api"] for node in (await self.run("status"))["nodes"]]
         self.address = (await self.leader())["api"]
@@ -148,6 +157,7 @@ async def waiting(cluster: Cluster) -> None:
 async def stops(cluster: Cluster) -> None:
     """Stops the leader with SIGTERM, and restarts five nodes in turn, under load."""
     await cluster.up("--nodes", 5)
+    unknown = 0
     for _ in range(10):
         leader = await cluster.leader()
         with cluster.load(8) as latencies:
@@ -155,12 +165,68 @@ async def stops(cluster: Cluster) -> None:
             os.kill(leader["pid"], signal.SIGTERM)
             await asyncio.sleep(1)
         print(f"SIGTERM: {cluster.summary(latencies)}")
+        unknown += cluster.failures["UNKNOWN"]
         await cluster.up()
+    assert unknown == 0, f"{unknown} submits have an unknown outcome"
     for _ in range(5):
         with cluster.load(8) as latencies:
             await cluster.run("restart", "--rolling")
             await asyncio.sleep(0.5)
         print(f"rolling restart: {cluster.summary(latencies)}")
+
+
+async def undisturbed(cluster: Cluster, disturb: Callable[[], Awaitable[object]]) -> None:
+    """Fails if `disturb` causes an election, or holds up submits in most of five rounds."""
+    term, longest = (await cluster.leader())["term"], []
+    for _ in range(5):
+        with cluster.load(1) as latencies:
+            await asyncio.sleep(1)
+        print(f"before: {cluster.summary(latencies)}")
+        with cluster.load(1) as latencies:
+            await disturb()
+            answered = len(latencies)
+            async with asyncio.timeout(30):
+                while len(latencies) == answered:  # The submit that still waits may be the slowest.
+                    await asyncio.sleep(0.01)
+        print(f"during: {cluster.summary(latencies)}", flush=True)
+        longest.append(max(latencies))
+    elections = (await cluster.leader())["term"] - term
+    print(f"{elections} elections; median of the longest waits: {median(longest):.0f} ms")
+    assert elections == 0 and median(longest) < WAIT_MAX_MS, "the leader was disturbed"
+
+
+async def lists(cluster: Cluster) -> None:
+    """Submits while four lists at a time look through 1.8 million jobs and find none."""
+    await cluster.up("--nodes", 3)
+    await cluster.fill(1_800_000)
+    filters = [("--state", "running"), ("--handler", "echo")] * 2
+    await undisturbed(cluster, lambda: asyncio.gather(*(cluster.run("jobs", *words) for words in filters)))
+
+
+async def observers(cluster: Cluster) -> None:
+    """Submits while 3,000 observers come at once."""
+
+    def frame(kind: int, flags: int, stream: int, body: bytes) -> bytes:
+        return len(body).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + body
+
+    # Plain HTTP/2, because decoding the events would hold up the submits of this process.
+    fields = {b":method": b"POST", b":scheme": b"http", b":authority": b"node", b":path": b"/raftdeck.v1.Admin/Observe"}
+    fields[b"content-type"] = b"application/grpc"
+    headers = b"".join(b"\0%c%b%c%b" % (len(name), name, len(value), value) for name, value in fields.items())
+    calls = HTTP2_PREFACE + frame(WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4))
+    for stream in range(1, 1000, 2):
+        calls += frame(HEADERS, END_HEADERS, stream, headers) + frame(DATA, END_STREAM, stream, bytes(5))
+
+    async def observe() -> None:
+        reader, writer = await asyncio.open_connection(*cluster.address.split(":"))
+        writer.write(calls)
+        with contextlib.closing(writer), contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(3):
+                while True:
+                    assert await reader.read(1 << 20), "the node has closed the connection"
+
+    await cluster.up("--nodes", 3)
+    await undisturbed(cluster, lambda: asyncio.gather(*(observe() for _ in range(6))))
 
 
 async def crowd(cluster: Cluster) -> None:
@@ -231,7 +297,7 @@ async def memory(cluster: Cluster) -> None:
 
 
 def main() -> None:
-    runs = {run.__name__: run for run in (retention, waiting, stops, crowd, backup, memory)}
+    runs = {run.__name__: run for run in (retention, waiting, stops, lists, observers, crowd, backup, memory)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("run", choices=runs)
     parser.add_argument("--bin", type=Path, default=Path("target/release"), help="the folder with raftdeck")
