@@ -39,7 +39,7 @@ async fn lead(view: &NodeView, credentials: &Credentials) {
     // The last survey that showed nothing to do. Planning takes too long to repeat it for nothing.
     let mut settled = None;
     loop {
-        let (started, led_ms) = (Instant::now(), u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX));
+        let led_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
         let look = view.handle.look(move |replica, _| {
             replica
                 .machine()
@@ -61,8 +61,9 @@ async fn lead(view: &NodeView, credentials: &Credentials) {
             info!("controller: {op}");
             let _ = view.handle.request_other(op.into(), None).await; // After a refusal, the next survey tries again.
         }
+        let started = Instant::now();
         sleep(SURVEY_EVERY).await;
-        if started.elapsed() > 2 * ANSWER_WITHIN {
+        if started.elapsed() >= SURVEY_EVERY + Duration::from_millis(timing.election_min_ms) {
             since = Instant::now(); // This process was stopped, so the silence of the others means nothing.
         }
     }

@@ -184,8 +184,9 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
 
 /// Adds the placement table to a status that has all groups.
 pub fn add_table(status: &mut wire::NodeStatus, table: &Table) {
-    let nodes = |state| table.nodes().iter().filter(|(_, node)| node.state == state).map(|(id, _)| id.0).collect();
-    (status.draining, status.dead) = (nodes(State::Draining), nodes(State::Dead));
+    let nodes =
+        |state| table.nodes().iter().filter(|(_, node)| node.state == state).map(|(id, _)| id.0).collect::<Vec<_>>();
+    (status.draining, status.dead) = ([nodes(State::Draining), nodes(State::Leaving)].concat(), nodes(State::Dead));
     for (group, row) in status.groups.iter_mut().zip(table.groups().values()) {
         (group.epoch, group.wanted_leader) = (row.epoch.0, row.leader.0);
         group.replicas = row.replicas.iter().map(|node| node.0).collect();

@@ -88,7 +88,7 @@ fn begin_moves(table: &mut Table, observed: &Observed) {
     let goal = goal::replicas(table, observed);
     let reason = |from: NodeId| match table.nodes[&from].state {
         _ if !observed.answers(from) => Reason::Repair,
-        State::Draining => Reason::Drain,
+        State::Draining | State::Leaving => Reason::Drain,
         _ => Reason::Balance,
     };
     let mut wanted = Vec::new();

@@ -18,7 +18,7 @@ pub(crate) type Placement = BTreeMap<GroupId, BTreeSet<NodeId>>;
 // Each cost outweighs any sum of those below it.
 const UNWANTED: Cost = 1 << 100;
 const SAME_ZONE: Cost = 1 << 80;
-const SAME_NODE: Cost = 1 << 60;
+const NODE_LOAD: Cost = 1 << 60;
 const PINNED: Cost = 1 << 50;
 const COPY: Cost = 1 << 40;
 const TRANSFER: Cost = 1 << 20;
@@ -46,8 +46,8 @@ pub(crate) fn replicas(table: &Table, observed: &Observed) -> Placement {
             (State::Active, true) => 0,
             // The node may only be restarting.
             (State::Active, false) => -UNWANTED,
-            (State::Dead | State::Draining, true) => UNWANTED,
-            (State::Dead | State::Draining, false) => 2 * UNWANTED,
+            (State::Dead | State::Draining | State::Leaving, true) => UNWANTED,
+            (State::Dead | State::Draining | State::Leaving, false) => 2 * UNWANTED,
         })
     })
 }
@@ -77,7 +77,7 @@ fn assign(
 ) -> Placement {
     let mut network = Network::new();
     let vertices: Vec<usize> = table.nodes.keys().map(|_| network.add_vertex()).collect();
-    vertices.iter().for_each(|vertex| network.add_rising(*vertex, SINK, SAME_NODE));
+    vertices.iter().for_each(|vertex| network.add_rising(*vertex, SINK, NODE_LOAD));
     let mut choices = Vec::new();
     for (group, count) in groups {
         let source = network.add_vertex();

@@ -21,6 +21,8 @@ pub enum Op {
     RemoveNode(NodeId),
     Drain(NodeId),
     Undrain(NodeId),
+    /// Must be committed before a node is removed from group 1.
+    Leave(NodeId),
     MoveReplica {
         group: GroupId,
         from: NodeId,
@@ -71,6 +73,7 @@ impl Placement {
             Op::Order(order) => table?.apply(order)?,
             Op::AddNode(node, zone) => table?.add(node, zone)?,
             Op::RemoveNode(node) => table?.remove(node)?,
+            Op::Leave(node) => table?.set_state(node, State::Leaving)?,
             Op::Drain(node) => table?.drain(node)?,
             Op::Undrain(node) => table?.set_state(node, State::Active)?,
             Op::MoveReplica { group, from, to } => table?.move_by_hand(group, Some(from), to)?,
@@ -100,6 +103,7 @@ impl fmt::Display for Op {
             Op::Order(order) => write!(f, "change the placement of {} groups", order.groups.len()),
             Op::AddNode(node, _) => write!(f, "add {node} to the placement table"),
             Op::RemoveNode(node) => write!(f, "remove {node} from the placement table"),
+            Op::Leave(node) => write!(f, "let {node} leave"),
             Op::Drain(node) => write!(f, "drain {node}"),
             Op::Undrain(node) => write!(f, "use {node} again"),
             Op::MoveReplica { group, from, to } => write!(f, "move group {} from {from} to {to}", group.0),

@@ -25,6 +25,8 @@ pub enum State {
     Dead,
     /// An operator wants it empty, whether it answers or not.
     Draining,
+    /// Draining for good, because it is about to leave group 1. After that it gets no table, so it must not get a replica.
+    Leaving,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +105,8 @@ pub enum Refusal {
     HasReplica { node: NodeId, group: GroupId },
     #[error("{0} is draining or dead")]
     NotActive(NodeId),
+    #[error("{0} is being removed from the cluster")]
+    Leaving(NodeId),
     #[error("a replica of group {} is moving already", .0.0)]
     Moving(GroupId),
     #[error("the cluster has no placement table")]
@@ -177,7 +181,12 @@ impl Table {
     }
 
     pub(crate) fn set_state(&mut self, id: NodeId, state: State) -> Result<(), Refusal> {
-        self.nodes.get_mut(&id).ok_or(Refusal::NoNode(id))?.state = state;
+        let node = self.nodes.get_mut(&id).ok_or(Refusal::NoNode(id))?;
+        match (node.state, state) {
+            (State::Leaving, State::Active) => return Err(Refusal::Leaving(id)),
+            (State::Leaving, _) => {}
+            _ => node.state = state,
+        }
         self.epoch.0 += 1;
         Ok(())
     }

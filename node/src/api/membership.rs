@@ -75,8 +75,8 @@ pub(super) async fn add(view: &NodeView, request: wire::AddMemberRequest) -> Res
             return Err(Status::invalid_argument(format!("address {taken} belongs to {}", known.name)));
         }
     }
-    let has_replicas = view.table.borrow().as_ref().is_some_and(|table| table.check_empty(NodeId(node)).is_err());
-    if leads && has_replicas && view.book.members().iter().all(|known| known.node != node) {
+    let is_placed = view.table.borrow().as_ref().is_some_and(|table| table.nodes().contains_key(&NodeId(node)));
+    if leads && is_placed && view.book.members().iter().all(|known| known.node != node) {
         return Err(Status::invalid_argument(format!(
             "node id {node} belongs to a removed node that is not replaced yet"
         )));
@@ -89,15 +89,27 @@ pub(super) async fn add(view: &NodeView, request: wire::AddMemberRequest) -> Res
 
 /// Removes a member.
 pub(super) async fn remove(view: &NodeView, request: wire::RemoveMemberRequest) -> Result<wire::ChangeReply, Status> {
-    if let Some(table) = view.table.borrow().as_ref().filter(|_| view.handle.pulse().borrow().leads) {
-        // A lost node may leave before there is a spare one. It stays in the table until its replicas are replaced.
-        let node = NodeId(request.node);
-        let is_draining = table.nodes().get(&node).is_some_and(|node| node.state == State::Draining);
-        if !is_draining || view.links.view(node).0 != wire::LinkState::Down || node == view.node {
-            table.check_empty(node).map_err(|refusal| Status::aborted(format!("{refusal}; drain it first")))?;
-        }
+    let node = NodeId(request.node);
+    if view.handles.len() > 1 && view.group == GroupId::FIRST {
+        within(view, READ_MAX, view.handle.control(Control::Read)).await?;
+        check_may_leave(view, node)?;
+        within(view, CHANGE_MAX, view.handle.request_other(raftdeck_placement::Op::Leave(node).into(), None)).await?;
+        check_may_leave(view, node)?; // A move to it may have begun in between. None can begin now.
     }
-    change(view, Change::Remove { node: NodeId(request.node) }).await
+    change(view, Change::Remove { node }).await
+}
+
+/// A node must be empty before it leaves. A lost node may leave earlier, and stays in the table until its replicas are replaced.
+fn check_may_leave(view: &NodeView, node: NodeId) -> Result<(), Status> {
+    let Some(table) = &*view.table.borrow() else {
+        return Err(Status::failed_precondition("the groups are not placed yet"));
+    };
+    let is_draining =
+        table.nodes().get(&node).is_some_and(|node| matches!(node.state, State::Draining | State::Leaving));
+    if is_draining && view.links.view(node).0 == wire::LinkState::Down && node != view.node {
+        return Ok(());
+    }
+    table.check_empty(node).map_err(|refusal| Status::aborted(format!("{refusal}; drain it first")))
 }
 
 async fn change(view: &NodeView, change: Change) -> Result<wire::ChangeReply, Status> {

@@ -55,7 +55,7 @@ fn knows_nodes(nodes: &Nodes, table: &Table) -> Result<(), String> {
         let is_right = match state {
             Some(_) if !is_member && table.check_empty(id).is_ok() => false,
             Some(State::Active) => is_alive,
-            Some(State::Draining) => true,
+            Some(State::Draining | State::Leaving) => true,
             Some(State::Dead) | None => !is_alive,
         };
         if !is_right {

@@ -15,6 +15,13 @@ pub(super) fn act(nodes: &mut Nodes, rng: &mut StdRng) -> Result<Option<(&'stati
     let first = nodes.first();
     let Some(leader) = first.leaders().into_iter().choose(rng) else { return Ok(None) };
     let Some(table) = first.stored_table(leader) else { return Ok(None) };
+    let is_member = |id| first.replica(leader).is_some_and(|replica| replica.raft().membership().contains(id));
+    let may_go = |id| table.nodes()[&id].state == State::Leaving && table.check_empty(id).is_ok() && is_member(id);
+    if let Some(node) = table.nodes().keys().copied().find(|id| may_go(*id)) {
+        return nodes.groups[0]
+            .steer(leader, Steer::Change(Change::Remove { node }))
+            .map(|_| Some(("remove-node", node)));
+    }
     let (&group, row) = table.groups().iter().choose(rng).expect("there are groups");
     let holder = *row.replicas.iter().choose(rng).expect("a group has replicas");
     let any = *table.nodes().keys().choose(rng).expect("there are nodes");
@@ -32,10 +39,7 @@ pub(super) fn act(nodes: &mut Nodes, rng: &mut StdRng) -> Result<Option<(&'stati
             let change = Change::Add { node: new, address: Vec::new().into(), promote: false };
             return nodes.groups[0].steer(leader, Steer::Change(change)).map(|_| Some(("add-node", new)));
         }
-        4 if table.check_empty(inactive).is_ok() => {
-            let change = Change::Remove { node: inactive };
-            return nodes.groups[0].steer(leader, Steer::Change(change)).map(|_| Some(("remove-node", inactive)));
-        }
+        4 if table.check_empty(inactive).is_ok() => ("leave", inactive, Op::Leave(inactive)),
         5..7 => ("drain", victim, Op::Drain(victim)),
         7 => ("undrain", inactive, Op::Undrain(inactive)),
         8 => ("move-leader", holder, Op::MoveLeader { group, to: holder }),
