@@ -49,4 +49,5 @@ pub mod transport;
 
 pub use runtime::handle;
 
-pub use etcd::summary::{lock_value, summarize_keys};
+pub use etcd::summary::summarize_keys;
+pub use raftdeck_keys::{lock_limit, lock_value};

@@ -208,7 +208,7 @@ impl Rights<'_> {
     }
 
     /// Requires access to all keys that an action names, in both branches of a transaction.
-    pub(crate) fn check_action(&self, action: &Action) -> Result<(), Refusal> {
+    pub fn check_action(&self, action: &Action) -> Result<(), Refusal> {
         let write = |also_reads| if also_reads { Access::ReadWrite } else { Access::Write };
         match action {
             Action::Range(range) => self.check(&range.span, Access::Read),

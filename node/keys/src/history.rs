@@ -62,8 +62,17 @@ impl History {
 
     /// The keys of a range that existed as of a revision, in their order.
     pub(crate) fn read<'a>(&'a self, span: &Span, revision: i64) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
+        self.scan(span, revision).flatten()
+    }
+
+    /// Like [`History::read`], with `None` for each key that has a history but did not exist then.
+    pub(crate) fn scan<'a>(
+        &'a self,
+        span: &Span,
+        revision: i64,
+    ) -> impl Iterator<Item = Option<&'a KeyValue>> + use<'a> {
         let range = span.bounds().map(|bounds| self.places.range::<[u8], _>(bounds));
-        range.into_iter().flatten().filter_map(move |(_, places)| self.existing(places, revision))
+        range.into_iter().flatten().map(move |(_, places)| self.existing(places, revision))
     }
 
     /// The newest change of each key, in the order of the keys.

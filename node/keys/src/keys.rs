@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Action, Alarm, Auth, Delete, Done, Events, Found, KeyValue, LeaseId, LeaseView, Op, Outcome, Put, Range, Refusal,
-    Reply, Span,
+    Reply, Span, cost,
     history::History,
     leases::{LeaseRef, Leases},
-    limits::{BYTES_MAX, LEASES_MAX, TICK_CHANGES_MAX, TICK_LEASES_MAX},
+    limits::{ALMOST_FULL_BYTES, BYTES_MAX, LEASES_MAX, TICK_CHANGES_MAX, TICK_LEASES_MAX},
     restrictions::Restrictions,
 };
 
@@ -152,6 +152,11 @@ impl Keys {
 
     /// Checks all that may be wrong with an action, before any part of it runs. `now` is the revision.
     fn check(&self, action: &Action, now: i64) -> Result<(), Refusal> {
+        cost::check(action, &self.history, now)?;
+        self.check_part(action, now)
+    }
+
+    fn check_part(&self, action: &Action, now: i64) -> Result<(), Refusal> {
         match action {
             Action::Range(range) => self.is_readable(range.revision),
             Action::Put(put) => {
@@ -164,7 +169,7 @@ impl Keys {
             Action::Delete(_) => Ok(()),
             Action::Txn(txn) => {
                 let succeeds = txn.succeeds(&self.history, now);
-                txn.branch(succeeds).iter().try_for_each(|action| self.check(action, now))
+                txn.branch(succeeds).iter().try_for_each(|action| self.check_part(action, now))
             }
         }
     }
@@ -246,7 +251,10 @@ impl Keys {
         if revision > newest {
             return Err(Refusal::FutureRevision);
         }
-        self.change_numbers(|numbers| numbers.compacted = revision);
+        // The values that the newest revision replaced stay for its watchers. A full store could never make the next revision
+        // that frees them, so it skips one.
+        let revision = revision + i64::from(revision == newest && self.history.bytes >= ALMOST_FULL_BYTES);
+        self.change_numbers(|numbers| (numbers.compacted, numbers.revision) = (revision, newest.max(revision)));
         Ok(Outcome::Compacted)
     }
 
@@ -288,11 +296,6 @@ impl Keys {
     /// The newest change of each key, in the order of the keys. Deletions are among them, so that a caller can limit its work.
     pub fn newest_changes(&self) -> impl Iterator<Item = &KeyValue> {
         self.history.newest_changes()
-    }
-
-    /// Whether a revision created one of the first `most` keys of a range.
-    pub fn has_created(&self, span: &Span, revision: i64, most: usize) -> bool {
-        self.history.read(span, i64::MAX).take(most).any(|key| key.created == revision)
     }
 
     /// The changes of a range from a revision on, with all those of each revision. Looks at about `limit` changes.

@@ -22,15 +22,18 @@
 //! | `leases` | leases and their keys |
 //! | `watches`, `event` | the watches of a node, and what they receive |
 //! | `auth`, `restrictions` | users and roles; which operations they and the alarms permit |
-//! | `validation`, `limits` | limits on requests and on the store |
+//! | `locks` | how clients build locks from keys |
+//! | `validation`, `cost`, `limits` | limits on requests and on the store |
 
 mod auth;
+mod cost;
 mod event;
 mod history;
 mod key_value;
 mod keys;
 mod leases;
 pub mod limits;
+mod locks;
 mod ops;
 mod range;
 mod refusal;
@@ -48,6 +51,7 @@ pub use event::{Event, Events};
 pub use key_value::{KeyValue, LeaseId};
 pub use keys::Keys;
 pub use leases::{Lease, LeaseRef, LeaseView};
+pub use locks::{lock_limit, lock_value};
 pub use ops::{Action, Delete, Done, Op, Outcome, Put, Reply};
 pub use range::{Bounds, Found, Range, SortBy};
 pub use refusal::Refusal;

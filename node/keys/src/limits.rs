@@ -7,6 +7,9 @@ pub const REQUEST_BYTES_MAX: usize = 3 << 19;
 /// Most comparisons, or actions of a branch, in a transaction with those inside it.
 pub const TXN_ACTIONS_MAX: usize = 128;
 
+/// Most comparisons and actions in all branches of a transaction together.
+pub const TXN_PARTS_MAX: usize = 1024;
+
 /// Longest time of a lease, in seconds.
 pub const TTL_MAX_S: i64 = 9_000_000_000;
 
@@ -22,3 +25,10 @@ pub(crate) const TICK_LEASES_MAX: usize = 500;
 
 /// Most bytes of all users and roles together.
 pub(crate) const AUTH_BYTES_MAX: usize = 256 << 10;
+
+/// Most keys that a transaction visits, and most bytes that it returns.
+pub(crate) const VISITED_KEYS_MAX: usize = 100_000;
+pub(crate) const REPLY_BYTES_MAX: usize = 5 << 20;
+
+/// From this size on, the history is compacted early.
+pub const ALMOST_FULL_BYTES: u64 = 3 << 28;

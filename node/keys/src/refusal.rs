@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::AUTH_BYTES_MAX;
+use crate::limits::{AUTH_BYTES_MAX, REPLY_BYTES_MAX, VISITED_KEYS_MAX};
 
 /// Why an operation did nothing. Clients of etcd recognise these texts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -70,4 +70,6 @@ pub enum Refusal {
     RootIsNeeded,
     #[error("users and roles would exceed their limit of {} KB", AUTH_BYTES_MAX >> 10)]
     AuthTooLarge,
+    #[error("the request would visit more than {VISITED_KEYS_MAX} keys or return more than {} MB; split it", REPLY_BYTES_MAX >> 20)]
+    TooCostly,
 }

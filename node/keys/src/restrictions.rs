@@ -75,7 +75,11 @@ impl Restrictions {
         }
         alarms.iter().try_for_each(|alarm| match alarm.kind {
             AlarmKind::NoSpace if op.adds() => Err(Refusal::NoSpace),
-            AlarmKind::Corrupt if matches!(op, Op::Do(_)) => Err(Refusal::Corrupt),
+            AlarmKind::Corrupt
+                if matches!(op, Op::Do(_) | Op::Compact { .. } | Op::Grant { .. } | Op::Revoke { .. }) =>
+            {
+                Err(Refusal::Corrupt)
+            }
             AlarmKind::NoSpace | AlarmKind::Corrupt => Ok(()),
         })
     }

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use crate::{
     Action, Op, Put, Refusal, Span, Txn,
-    limits::{TTL_MAX_S, TXN_ACTIONS_MAX},
+    limits::{TTL_MAX_S, TXN_ACTIONS_MAX, TXN_PARTS_MAX},
 };
 
 impl Op {
     /// Checks the request against the limits.
     pub fn validate(&self) -> Result<(), Refusal> {
         match self {
+            Self::Do(action) if action.parts() > TXN_PARTS_MAX => Err(Refusal::TooManyActions),
             Self::Do(action) => {
                 action.validate(TXN_ACTIONS_MAX)?;
                 if let Action::Txn(txn) = action { txn.touches_once() } else { Ok(()) }
@@ -22,6 +23,11 @@ impl Op {
 }
 
 impl Action {
+    fn parts(&self) -> usize {
+        let Self::Txn(txn) = self else { return 1 };
+        1 + txn.compares.len() + txn.actions().map(Self::parts).sum::<usize>()
+    }
+
     /// `actions_max` is what the transactions around it have left.
     fn validate(&self, actions_max: usize) -> Result<(), Refusal> {
         match self {

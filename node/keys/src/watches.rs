@@ -102,7 +102,8 @@ impl<W> Watches<W> {
         let is_needed = self.next > 0 && !self.watches.is_empty();
         match is_needed.then(|| keys.events(&Span::prefix(""), self.next, limit)) {
             Some(Ok(Events { events, next })) => {
-                events.into_iter().for_each(|event| self.push(event, &mut wake));
+                self.wake_concerned(&events, next, &mut wake);
+                events.into_iter().for_each(|event| self.push(event));
                 self.next = next;
             }
             // The buffer starts anew. Watches that need the skipped changes go to the history, and learn there of a compaction.
@@ -118,15 +119,22 @@ impl<W> Watches<W> {
         self.next
     }
 
-    fn push(&mut self, event: Event, wake: &mut impl FnMut(&W)) {
-        let (key, revision) = (&event.change.key, event.change.modified);
-        for id in self.of_key.get(key).into_iter().flatten().chain(&self.of_range) {
+    /// Wakes the watches that new events concern. Each watch costs one search, however many events there are.
+    fn wake_concerned(&mut self, events: &[Event], end: i64, wake: &mut impl FnMut(&W)) {
+        let keys: BTreeSet<&[u8]> = events.iter().map(|event| &event.change.key[..]).collect();
+        let of_range = self.of_range.iter().take_while(|_| !keys.is_empty());
+        for id in keys.iter().filter_map(|key| self.of_key.get(*key)).flatten().chain(of_range) {
             let Some(watch) = self.watches.get_mut(id) else { continue };
-            if !watch.is_behind && watch.next <= revision && watch.interest.span.contains(key) {
-                (watch.is_behind, watch.next) = (true, revision);
+            let span = &watch.interest.span;
+            let is_concerned = keys.range::<&[u8], _>(&span.key[..]..).next().is_some_and(|key| span.contains(key));
+            if is_concerned && !watch.is_behind && watch.next < end {
+                (watch.is_behind, watch.next) = (true, watch.next.max(self.next));
                 wake(&watch.waker);
             }
         }
+    }
+
+    fn push(&mut self, event: Event) {
         self.bytes += event.bytes();
         self.buffer.push_back(event);
         while self.bytes > self.bytes_max

@@ -83,6 +83,7 @@ impl auth_server::Auth for Store {
     }
 
     async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Answer {
+        self.enter_as_root(&request).await?; // Hashing is expensive.
         let pb::AuthUserAddRequest { password, options, .. } = request.get_ref();
         let has_password = !password.is_empty() && !options.is_some_and(|options| options.no_password);
         let password = if has_password { Some(self.logins.hash(password.clone()).await?) } else { None };
@@ -106,6 +107,7 @@ impl auth_server::Auth for Store {
     }
 
     async fn user_change_password(&self, request: Request<pb::AuthPasswordRequest>) -> Answer {
+        self.enter_as_root(&request).await?;
         if request.get_ref().password.is_empty() {
             return Err(Status::invalid_argument("expected a password, got an empty one"));
         }

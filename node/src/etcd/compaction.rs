@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftdeck_keys::{Keys, Op, Sender, limits::BYTES_MAX};
+use raftdeck_keys::{Keys, Op, Sender, limits::ALMOST_FULL_BYTES};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
@@ -42,6 +42,6 @@ pub(super) async fn run(store: Store) {
 /// Returns the revision to compact at, if the history is twice as long as it is to be, or the store is almost full.
 fn due(keys: &Keys, keep: u64) -> Option<i64> {
     let old_changes = (keys.change_count() - keys.len()) as u64;
-    let keep = if keys.bytes() >= BYTES_MAX / 4 * 3 { keep.min(old_changes / 2).max(1) } else { keep };
+    let keep = if keys.bytes() >= ALMOST_FULL_BYTES { keep.min(old_changes / 2).max(1) } else { keep };
     keys.revision_before(keep).filter(|revision| old_changes / 2 >= keep && *revision > keys.compacted())
 }

@@ -32,8 +32,8 @@ impl Election for Store {
         let put = Put { key: key.clone(), value, lease: LeaseId(lease), ..Put::default() };
         let txn = Txn { compares: vec![is_same(&key, rev)], success: vec![Action::Put(put)], failure: Vec::new() };
         match store.transact(txn).await? {
-            (revision, true, _) => Ok(Response::new(pb::ProclaimResponse { header: store.header(revision) })),
-            (_, false, _) => Err(Status::unknown("election: not leader")),
+            (revision, true) => Ok(Response::new(pb::ProclaimResponse { header: store.header(revision) })),
+            (_, false) => Err(Status::unknown("election: not leader")),
         }
     }
 

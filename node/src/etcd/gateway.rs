@@ -36,6 +36,9 @@ use crate::{
 /// Most bytes of a request: values are a third longer in JSON.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
+/// Most messages in a request to a stream. The parser scans the body again after each.
+const MESSAGES_MAX: usize = 32;
+
 /// The calls, by their path behind `/v3/`.
 const CALLS: &[(&str, &str, &str)] = &[
     ("kv/range", "etcdserverpb.KV", "Range"),
@@ -109,11 +112,13 @@ pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Routes {
     grpc.into_axum_router().merge(paths).into()
 }
 
-/// Whether the node knows a leader.
+/// Whether the node knows a leader, and there is no alarm.
 async fn health(State(gateway): State<Gateway>) -> Response {
     let has_leader = gateway.store.handle().pulse().borrow().leader.is_some();
-    let code = if has_leader { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (code, json_body(&json!({ "health": has_leader.to_string() }))).into_response()
+    let is_healthy = has_leader
+        && gateway.store.look(|keys| keys.alarms().next().is_none() && keys.full().is_none()).await.is_ok_and(|is| is);
+    let code = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (code, json_body(&json!({ "health": is_healthy.to_string() }))).into_response()
 }
 
 fn json_body(value: &Value) -> impl IntoResponse + use<> {
@@ -176,13 +181,14 @@ fn read(method: &MethodDescriptor, body: &[u8]) -> Result<Vec<DynamicMessage>, S
     let mut messages = Vec::new();
     let mut rest = serde_json::Deserializer::from_slice(if body.is_empty() { b"{}" } else { body });
     let options = DeserializeOptions::new().deny_unknown_fields(false);
-    loop {
+    while messages.len() < MESSAGES_MAX {
         let message = DynamicMessage::deserialize_with_options(method.input(), &mut rest, &options);
         messages.push(message.map_err(|error| Status::invalid_argument(error.to_string()))?);
         if !method.is_client_streaming() || rest.end().is_ok() {
             return Ok(messages);
         }
     }
+    Err(Status::invalid_argument(format!("expected at most {MESSAGES_MAX} messages in a request")))
 }
 
 fn add_headers<T>(call: &mut Request<T>, headers: &HeaderMap) {

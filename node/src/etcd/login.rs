@@ -2,6 +2,7 @@
 //!
 //! A token is `SIGNATURE:ISSUED:USER`. It is signed with the hash of the user's password, so a login needs no log entry, every node
 //! can verify it, and a new password invalidates it. On each node, a token expires when it was not used there for its TTL.
+//! The stored hash is therefore a secret: a reader of the disk or of a backup can make tokens.
 
 use std::{
     collections::HashMap,

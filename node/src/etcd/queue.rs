@@ -23,6 +23,8 @@ pub(super) struct Place {
     pub(super) lease: i64,
     /// The revision that created it: greater for each later place, and never used again.
     pub(super) created: i64,
+    /// The revision at which this call wrote the key. A later call with the same lease writes it again, and owns it from then on.
+    written: i64,
     is_held: bool,
 }
 
@@ -46,12 +48,12 @@ impl Store {
         }
     }
 
-    /// Runs a transaction. Returns the revision, whether its comparisons held, and the reply to its first action.
-    pub(super) async fn transact(&self, txn: Txn) -> Result<(i64, bool, Option<Done>), Status> {
+    /// Runs a transaction. Returns the revision, and whether its comparisons held.
+    pub(super) async fn transact(&self, txn: Txn) -> Result<(i64, bool), Status> {
         let reply = self.run(Op::Do(Action::Txn(txn))).await?;
         let revision = reply.revision;
         match done(reply)? {
-            Done::Txn { succeeded, done } => Ok((revision, succeeded, done.into_iter().next())),
+            Done::Txn { succeeded, .. } => Ok((revision, succeeded)),
             other => Err(Status::internal(format!("not the reply to a transaction: {other:?}"))),
         }
     }
@@ -69,7 +71,10 @@ impl Store {
         let watcher = self.feed.watch(Interest { span, ..Interest::default() }, revision + 1, &wake)?;
         loop {
             match watcher.take() {
-                Taken::Nothing => wake.notified().await,
+                Taken::Nothing => tokio::select! {
+                    () = wake.notified() => {}
+                    status = self.moved_away() => return Err(status),
+                },
                 Taken::Some(batch) if batch.events.is_empty() => {}
                 Taken::Some(_) | Taken::TooOld => return Ok(()),
             }
@@ -82,23 +87,11 @@ impl Place {
     pub(super) async fn take(store: &Store, name: &[u8], lease: i64, value: Bytes) -> Result<Place, Status> {
         let lease = if lease == 0 { store.grant(0, TTL_S).await?.id } else { lease };
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
-        let put = Put { key: key.clone(), value: value.clone(), lease: LeaseId(lease), ..Put::default() };
-        let txn = Txn {
-            compares: vec![is_same(&key, 0)],
-            success: vec![Action::Put(put.clone())],
-            failure: vec![Action::Range(Range::of(Span::one(key.clone())))],
-        };
-        let (revision, _, first) = store.transact(txn).await?;
-        let mut place = Place { store: store.clone(), key, lease, created: revision, is_held: false };
-        if let Some(Done::Range(found)) = first
-            && let Some(old) = found.keys.into_iter().next()
-        {
-            place.created = old.created;
-            if old.value != value {
-                place.store.run(Op::Do(Action::Put(put))).await?;
-            }
-        }
-        Ok(place)
+        let put = Put { key: key.clone(), value, lease: LeaseId(lease), returns_previous: true, ..Put::default() };
+        let reply = store.run(Op::Do(Action::Put(put))).await?;
+        let written = reply.revision;
+        let created = if let Done::Put { previous: Some(old) } = done(reply)? { old.created } else { written };
+        Ok(Place { store: store.clone(), key, lease, created, written, is_held: false })
     }
 
     /// Waits until no older key is left. Returns the revision.
@@ -132,7 +125,11 @@ impl Drop for Place {
             return;
         }
         let (store, key) = (self.store.clone(), self.key.clone());
-        let compares = vec![is_same(&key, self.created)];
+        let compares = vec![Compare {
+            span: Span::one(key.clone()),
+            relation: Relation::Equal,
+            target: Target::Modified(self.written),
+        }];
         let success = vec![Action::Delete(Delete { span: Span::one(key), ..Delete::default() })];
         // If that fails, the place ends with its lease.
         tokio::spawn(async move { store.transact(Txn { compares, success, failure: Vec::new() }).await.map(drop) });

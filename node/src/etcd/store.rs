@@ -1,4 +1,4 @@
-//! What the services share: they ask the keys of the group, whichever node leads.
+//! The access of the services to a group's keys: it identifies the sender, reads locally, and forwards writes to the leader.
 
 use std::{
     ops::Deref,
@@ -11,8 +11,10 @@ use std::{
 
 use raftdeck_keys::{Keys, LeaseId, Op, Refusal, Reply, Rights, Sender, limits::REQUEST_BYTES_MAX};
 use raftdeck_machine::{decode, digest, encode};
+use raftdeck_placement::Table;
+use raftdeck_raft::GroupId;
 use raftdeck_shared::{
-    client::{Client, ClientError},
+    client::{Client, ClientError, LEADER_HEADER},
     etcd::etcdserverpb::ResponseHeader,
     wire::{self, EtcdCall, operator_request},
 };
@@ -41,10 +43,10 @@ pub(super) const REQUEST_MAX: Duration = Duration::from_secs(5);
 /// Time that a call waits for a leader before it fails or continues without one.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Without a leader for so long, streams end that need one.
+/// Streams that require a leader end after this long without one.
 const NO_LEADER_MAX: Duration = Duration::from_secs(3);
 
-/// A client that sends this header rather has an error than an old answer.
+/// With this header, a request fails if the node knows no leader.
 const NEEDS_LEADER: &str = "hasleader";
 
 /// The keys of the group, as one sender may use them.
@@ -99,6 +101,9 @@ impl Store {
         // The future must not hold the request, because a stream is not `Sync`.
         let (needs_leader, credentials) = (needs_leader(request), Credentials::of(request));
         async move {
+            if !self.has_replica(self.view.table.borrow().as_ref()) {
+                return Err(self.no_replica());
+            }
             if needs_leader {
                 let mut pulse = self.handle().pulse();
                 let elected = timeout(LEADER_WAIT_MAX, pulse.wait_for(|pulse| pulse.leader.is_some()));
@@ -116,6 +121,29 @@ impl Store {
         }
     }
 
+    /// Whether this node has the keys of this group. Every node has those of group 1.
+    fn has_replica(&self, table: Option<&Table>) -> bool {
+        let NodeView { group, node, .. } = *self.view;
+        group == GroupId::FIRST || table.is_some_and(|table| table.groups()[&group].replicas.contains(&node))
+    }
+
+    /// The error that sends a client to another node. A header names one.
+    fn no_replica(&self) -> Status {
+        let mut status =
+            Status::unavailable(format!("this node has no replica of group {}, and so no leader", self.view.group.0));
+        let other = self.view.redirect(None).and_then(|node| self.view.book.find(node)?.api.parse().ok());
+        if let Some(address) = other {
+            status.metadata_mut().insert(LEADER_HEADER, address);
+        }
+        status
+    }
+
+    /// Waits until the replica has moved to another node. A watch would wait in vain from then on.
+    pub(super) async fn moved_away(&self) -> Status {
+        let _ = self.view.table.subscribe().wait_for(|table| !self.has_replica(table.as_ref())).await; // The sender is in the view.
+        self.no_replica()
+    }
+
     /// Like [`Store::enter`], for a call that needs the role `root` and is not checked as an operation.
     pub(super) async fn enter_as_root<T>(&self, request: &Request<T>) -> Result<Store, Status> {
         self.try_catch_up().await;
@@ -131,7 +159,11 @@ impl Store {
 
     /// Records an administrative call in the audit log, unless it was refused.
     pub(super) fn audit<T>(&self, caller: &Caller, method: &str, arguments: Vec<String>, outcome: &Result<T, Status>) {
-        if outcome.as_ref().err().is_none_or(|status| status.code() == Code::Unavailable) {
+        if outcome
+            .as_ref()
+            .err()
+            .is_none_or(|status| status.code() == Code::Unavailable && status.message() != no_leader().message())
+        {
             let call = EtcdCall {
                 method: method.into(),
                 arguments,
@@ -148,10 +180,22 @@ impl Store {
             return self.read_here(op).await;
         }
         let op = self.prepare(op)?;
+        // Permissions are enforced on apply. This early check keeps large denied operations out of the log.
+        let check = || {
+            self.check(|rights| match op.split().1 {
+                Op::Do(action) => rights.check_action(action),
+                Op::Auth(_) => rights.check_root(),
+                _ => Ok(()),
+            })
+        };
+        if check().is_err() {
+            Box::pin(self.catch_up()).await?;
+            check()?;
+        }
         let here = if self.leads() { self.run_here(op.clone()).await? } else { None };
         accepted(match here {
             Some(reply) => reply,
-            None => Box::pin(self.pass_on(&op)).await?.0,
+            None => Box::pin(self.forward(&op)).await?.0,
         })
     }
 
@@ -193,7 +237,7 @@ impl Store {
     }
 
     /// Sends an operation to the leader. Returns its reply, and the last index that the leader has applied.
-    async fn pass_on(&self, op: &Op) -> Result<(Reply, u64), Status> {
+    async fn forward(&self, op: &Op) -> Result<(Reply, u64), Status> {
         let operation = encode(op, 64 + op.weight_bytes()).into();
         let reply = self.client.call(wire::KeysRequest { operation, session: None }, REQUEST_MAX).await;
         let reply = reply.map_err(|error| match error {
@@ -221,10 +265,10 @@ impl Store {
     ///
     /// One round runs at a time, and serves all callers that came before it started.
     pub(super) async fn catch_up(&self) -> Result<(), Status> {
-        let too_early = self.started_round.load(Ordering::SeqCst);
+        let round_at_arrival = self.started_round.load(Ordering::SeqCst);
         let caught_up = async {
             let mut finished = self.finished_round.lock().await;
-            if *finished <= too_early {
+            if *finished <= round_at_arrival {
                 let round = self.started_round.fetch_add(1, Ordering::SeqCst) + 1;
                 Box::pin(self.reach_leader()).await?;
                 *finished = round;
@@ -239,7 +283,7 @@ impl Store {
             return Ok(());
         }
         // Any read will do, even a refused one. A leader of an older release sends only the revision.
-        let (reply, applied) = self.pass_on(&Op::Lease { lease: LeaseId::NONE }).await?;
+        let (reply, applied) = self.forward(&Op::Lease { lease: LeaseId::NONE }).await?;
         self.handle().pulse().wait_for(|pulse| pulse.applied >= applied).await.map_err(|_| stopped())?;
         self.handle().revision().wait_for(|own| *own >= reply.revision).await.map(drop).map_err(|_| stopped())
     }

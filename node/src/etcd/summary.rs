@@ -1,12 +1,9 @@
 //! Summarizes locks, keys, leases and watches for the console. The work is bounded, because the replica waits meanwhile.
-//!
-//! The store does not know locks. They are recognized by the convention of etcd's clients: a client that holds or waits has the key
-//! `NAME/LEASE` with that lease, and the oldest key holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_keys::{KeyValue, Keys, LeaseRef, Span};
+use raftdeck_keys::{KeyValue, Keys, LeaseRef, Span, lock_limit};
 use raftdeck_shared::{
     plain::escaped,
     wire::{KeyRow, KeysSummary, LeaseRow, LockRow, WatchRow},
@@ -26,8 +23,6 @@ const LOOKED_AT_MAX: usize = 5_000;
 const KEY_BYTES_MAX: usize = 120;
 const VALUE_BYTES_MAX: usize = 40;
 
-const LIMIT: &str = " limit=";
-
 impl Store {
     /// While authentication is enabled, only root gets rows. Other callers get the counts.
     pub(crate) async fn summarize<T>(&self, request: &Request<T>) -> Result<KeysSummary, Status> {
@@ -42,17 +37,6 @@ impl Store {
         }
         Ok(all)
     }
-}
-
-/// The value of a client's key in the queue of a lock. It names a limit above 1, which only the clients know otherwise.
-#[must_use]
-pub fn lock_value(client: &str, limit: usize) -> String {
-    if limit > 1 { format!("{client}{LIMIT}{limit}") } else { client.to_owned() }
-}
-
-fn limit_of(value: &[u8]) -> Option<usize> {
-    let end = &value[value.len().saturating_sub(VALUE_BYTES_MAX)..];
-    String::from_utf8_lossy(end).rsplit_once(LIMIT)?.1.parse().ok()
 }
 
 /// Summarizes a store. Its node has so many `watchers`, and the first of them watch `watched`.
@@ -110,7 +94,7 @@ fn places(keys: &Keys) -> Option<Vec<Place<'_>>> {
 fn lock_row(Place { lock, key, lease }: &Place<'_>, ahead: usize, now_ms: u64) -> LockRow {
     LockRow {
         lock: excerpt(lock, KEY_BYTES_MAX),
-        holds: ahead < limit_of(&key.value).unwrap_or(1),
+        holds: ahead < lock_limit(&key.value),
         token: key.created,
         client: excerpt(&key.value, VALUE_BYTES_MAX),
         lease: lease.id.0,
@@ -179,8 +163,8 @@ mod tests {
     fn the_oldest_keys_of_a_lock_hold_it_up_to_its_limit() {
         let mut keys = Keys::default();
         for lease in [0xc, 0xa, 0xb] {
-            put(&mut keys, &format!("one/{lease:x}"), &lock_value("x", 1), lease);
-            put(&mut keys, &format!("two/{lease:x}"), &lock_value("x", 2), lease);
+            put(&mut keys, &format!("one/{lease:x}"), &crate::lock_value("x", 1), lease);
+            put(&mut keys, &format!("two/{lease:x}"), &crate::lock_value("x", 2), lease);
         }
         put(&mut keys, "services/web", "", 0xa);
         let summary = summarize_keys(&keys, &[], 0, 2_500);

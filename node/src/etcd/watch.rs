@@ -23,6 +23,8 @@ use super::{
 };
 use crate::access::{Caller, Permit, Resource};
 
+const KEY_BYTES_MAX: usize = 4096;
+
 /// Responses that wait for the client. When it cannot receive, nothing more is made.
 const RESPONSES_MAX: usize = 4;
 
@@ -91,8 +93,13 @@ impl Stream {
         let mut is_open = true;
         let mut reports = interval_at(Instant::now() + PROGRESS_EVERY, PROGRESS_EVERY);
         reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let leader_lost = async { if needs_leader { store.leader_lost().await } else { std::future::pending().await } };
-        tokio::pin!(leader_lost);
+        let cannot_serve = async {
+            tokio::select! {
+                () = store.leader_lost(), if needs_leader => no_leader(),
+                status = store.moved_away() => status,
+            }
+        };
+        tokio::pin!(cannot_serve);
         loop {
             let served = tokio::select! {
                 request = requests.next(), if is_open => match request {
@@ -106,8 +113,8 @@ impl Stream {
                 },
                 () = wake.notified() => self.send_all().await,
                 _ = reports.tick() => self.report_quiet().await,
-                () = &mut leader_lost => {
-                    let _ = responses.send(Err(no_leader())).await; // Fails if the client has gone.
+                status = &mut cannot_serve => {
+                    let _ = responses.send(Err(status)).await; // Fails if the client has gone.
                     return;
                 }
                 () = responses.closed() => return,
@@ -165,6 +172,11 @@ impl Stream {
     fn add(&mut self, request: pb::WatchCreateRequest, start: i64) -> Result<i64, String> {
         let key = if request.key.is_empty() { b"\0".as_slice().into() } else { request.key };
         let span = Span { key, end: request.range_end };
+        if span.key.len().max(span.end.len()) > KEY_BYTES_MAX {
+            return Err(format!("expected a key of at most {KEY_BYTES_MAX} bytes for a watch"));
+        }
+        // A copy, because a slice would keep the whole request in memory.
+        let span = Span { key: span.key.to_vec().into(), end: span.end.to_vec().into() };
         if start < 0 {
             return Err(Refusal::Compacted.to_string());
         }

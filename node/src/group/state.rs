@@ -7,7 +7,7 @@ use std::fmt;
 
 use raftdeck_access::Users;
 use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, SubmitRefusal};
-use raftdeck_keys::{Keys, Span};
+use raftdeck_keys::Keys;
 use raftdeck_machine::{
     Admission, At, DecodeError, Operation, Persisted, Service, SessionOwner, SessionReply, decode, encode,
 };
@@ -33,9 +33,6 @@ const PLACEMENT: u8 = 125;
 
 /// The newest format of log entries that this release reads. A release that adds operations raises it, see [`Op::format`].
 pub const LOG_FORMAT: u32 = 3;
-
-/// Most holders and waiters of a lock among which a fence looks for its token.
-const LOCK_KEYS_MAX: usize = 10_000;
 
 /// What the replicas of a group agree on.
 #[derive(Clone, Debug, Default)]
@@ -228,12 +225,11 @@ impl Applied<Reply> {
 }
 
 impl State {
-    /// Refuses a submit whose sender has lost its lock. A holder has a key below the name of the lock until then, and its
-    /// token is the revision that created this key.
+    /// Refuses a submit whose sender has lost its lock.
     fn fenced(&self, op: &raftdeck_jobs::Op, at: At) -> Option<SubmitRefusal> {
         let raftdeck_jobs::Op::SubmitWith(submit) = op else { return None };
         let (lock, token) = submit.fences().pop_first().filter(|_| !submit.is_repeat(&self.jobs, at.now_ms))?;
-        let is_held = self.keys.has_created(&Span::prefix(format!("{lock}/")), token, LOCK_KEYS_MAX);
+        let is_held = self.keys.holds_lock(lock, token);
         (!is_held).then(|| SubmitRefusal::Fenced { lock: lock.clone(), token })
     }
 }

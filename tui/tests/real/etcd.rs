@@ -183,6 +183,7 @@ async fn the_gateway_speaks_json() {
     assert!(status.contains("404"), "{status}");
     let text = "etcdserver: requested lease not found";
     assert_eq!(error, json!({ "error": text, "message": text, "code": 5 }));
+    assert!(http(&cluster, 0, "POST /v3/lease/keepalive", &"{}".repeat(1000)).await.1.contains("at most 32 messages"));
     let (_, kept) = json(0, "POST /v3/lease/keepalive", json!({ "ID": "7" })).await;
     assert_eq!(kept["result"]["ID"], "7", "{kept}");
 }

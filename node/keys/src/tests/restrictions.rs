@@ -1,4 +1,4 @@
-//! Users, roles and alarms.
+//! Users, roles, alarms, fences and limits.
 
 use proptest::prelude::*;
 
@@ -124,6 +124,45 @@ fn a_space_alarm_refuses_puts_and_permits_deletes() {
     assert!(store.apply(&nested(Action::Delete(Delete::default()))).outcome.is_ok());
     store.apply(&Op::Alarm { alarm, is_raised: false });
     assert!(store.apply(&nested(Action::Put(put("a")))).outcome.is_ok());
+}
+
+#[test]
+fn a_small_transaction_cannot_cause_unbounded_work() {
+    let large = Action::Put(Put { value: vec![0; 1 << 20].into(), ..put("a") });
+    let txn = |success| Action::Txn(Txn { success, ..Txn::default() });
+    let reads = |times| txn(vec![Action::Range(Range::of(Span::one("a"))); times]);
+    let mut store = Store::default();
+    assert_eq!(store.apply(&Op::Do(txn(vec![large.clone(), reads(6)]))).outcome, Err(Refusal::TooCostly));
+    assert!(store.apply(&Op::Do(txn(vec![large, reads(4)]))).outcome.is_ok());
+    assert_eq!(store.apply(&Op::Do(reads(6))).outcome, Err(Refusal::TooCostly));
+    assert_eq!(Op::Do(txn(vec![reads(60); 60])).validate(), Err(Refusal::TooManyActions));
+}
+
+#[test]
+fn a_full_store_is_freed_by_a_delete_and_a_compaction() {
+    let (mut store, value) = (Store::default(), bytes::Bytes::from(vec![0; 1 << 20]));
+    while store.keys.full().is_none() {
+        store.apply(&Op::Do(Action::Put(Put {
+            key: store.index.to_string().into(),
+            value: value.clone(),
+            ..Put::default()
+        })));
+    }
+    let revision =
+        store.apply(&Op::Do(Action::Delete(Delete { span: Span::prefix(""), ..Delete::default() }))).revision;
+    store.apply(&Op::Compact { revision });
+    store.wait(1);
+    assert_eq!(store.keys.bytes(), 0);
+}
+
+#[test]
+fn a_waiter_does_not_hold_a_lock() {
+    let (mut store, lease) = (Store::default(), LeaseId(1));
+    store.apply(&Op::Grant { lease, ttl_s: 9 });
+    let enter =
+        |key| store.apply(&Op::Do(Action::Put(Put { lease, value: lock_value("x", 2).into(), ..put(key) }))).revision;
+    let tokens = ["l/c", "l/b", "l/a"].map(enter);
+    assert_eq!(tokens.map(|token| store.keys.holds_lock("l", token)), [true, true, false]);
 }
 
 const BOUNDS: [&str; 5] = ["a", "a\0", "b", "c", "d"];

@@ -1,0 +1,32 @@
+//! The convention by which clients build locks from keys.
+//!
+//! A client that holds the lock `NAME`, or waits for it, has a key below `NAME/` with its lease. The oldest key holds, and the
+//! revision that created it is its fencing token. A lock for several holders has their number at the end of each value.
+
+use crate::{Keys, LeaseId, Span};
+
+const LIMIT: &str = " limit=";
+
+/// Most holders and waiters of a lock that a fence can check.
+const QUEUE_MAX: usize = 10_000;
+
+/// Returns the value of a client's key.
+pub fn lock_value(client: &str, limit: usize) -> String {
+    if limit > 1 { format!("{client}{LIMIT}{limit}") } else { client.to_owned() }
+}
+
+/// Returns the number of holders that a value permits.
+pub fn lock_limit(value: &[u8]) -> usize {
+    let end = String::from_utf8_lossy(&value[value.len().saturating_sub(32)..]);
+    end.rsplit_once(LIMIT).and_then(|(_, limit)| limit.parse().ok()).unwrap_or(1)
+}
+
+impl Keys {
+    /// Whether the client with a fencing token holds a lock. A client that only waits for it does not.
+    pub fn holds_lock(&self, lock: &str, token: i64) -> bool {
+        let queue = self.page(&Span::prefix(format!("{lock}/")), self.revision(), QUEUE_MAX + 1).unwrap_or_default();
+        let ahead = queue.iter().filter(|key| key.created < token).count();
+        let own = queue.iter().find(|key| key.created == token && key.lease != LeaseId::NONE);
+        queue.len() <= QUEUE_MAX && own.is_some_and(|own| ahead < lock_limit(&own.value))
+    }
+}
