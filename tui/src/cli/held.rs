@@ -1,13 +1,15 @@
 //! Runs a command while it holds something: a lock, an election, or a key that says that a service is there.
 //!
 //! What it holds ends with a lease, which is renewed as long as the command runs. If that fails for the whole time of the lease,
-//! others may hold it by now, and the command is stopped.
+//! others may hold it by now, and the command is killed with all its child processes. The same happens if its key is deleted.
 
 use std::{
     ffi::OsString,
+    fs,
     time::{Duration, Instant},
 };
 
+use raftdeck_node::lock_limit;
 use raftdeck_shared::etcd::etcdserverpb::{
     Compare, KeyValue, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, compare::CompareTarget,
     compare::TargetUnion, kv_client::KvClient, range_request::SortTarget, request_op::Request,
@@ -31,6 +33,9 @@ use crate::{
 /// A wait that is longer is reported.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// A watch starts again after this time, because its node may be cut off.
+const WATCH_MAX: Duration = Duration::from_secs(10);
+
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// What a command holds while it runs.
@@ -49,53 +54,91 @@ pub struct Hold<'a> {
 pub async fn run(target: &Target, hold: &Hold<'_>, command: &[OsString]) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
     let keys = Keys::of(target)?;
-    let lease = keys.grant(hold.ttl).await?;
+    let (asked, ttl) = (Instant::now(), Duration::from_secs(hold.ttl.as_secs().max(1)));
+    let lease = keys.grant(ttl).await?;
+    let own = if hold.limit.is_some() { format!("{}/{lease:x}", hold.key) } else { hold.key.to_owned() };
     let work = async {
-        let token = signals.or(&hold.what, take(&keys, hold, lease)).await?;
-        let mut child = start(command, token)?;
-        let ended = tokio::select! {
-            ended = child.wait() => ended,
+        let token = signals.or(&hold.what, take(&keys, hold, &own, lease)).await?;
+        let mut running = Running::start(command, token)?;
+        let status = tokio::select! {
+            ended = running.0.wait() => ended?,
+            () = deleted(&keys, &own, token) => return Err(format!("{} was lost: its key was deleted", hold.what).into()),
             why = signals.next() => {
-                stop(&mut child).await;
+                running.stop().await;
                 return Err(format!("{}: {why}", hold.what).into());
             }
         };
-        let status = ended?;
         if status.success() { Ok(()) } else { Err(format!("{} ended with {status}", command[0].display()).into()) }
     };
     let done = tokio::select! {
         done = work => done,
-        () = lost(&keys, lease, hold.ttl) => Err(format!("{} was lost: the cluster did not answer in time", hold.what).into()),
+        why = renew(&keys, lease, ttl, asked) => Err(format!("{} was lost: {why}", hold.what).into()),
     };
     // If that fails, it ends by itself.
     let _ = keys.revoke(lease).await;
     done
 }
 
-/// Renews the lease until it has ended.
-async fn lost(keys: &Keys, lease: i64, ttl: Duration) {
-    let mut renewed = Instant::now();
+/// Renews the lease until it may have ended, and says why. Its time counts from when the last successful request was sent.
+async fn renew(keys: &Keys, lease: i64, ttl: Duration, mut renewed: Instant) -> &'static str {
     loop {
-        sleep(ttl / 3).await;
-        let asked = Instant::now();
-        match timeout(ttl.saturating_sub(renewed.elapsed()), keys.renew(lease)).await {
-            Ok(Ok(true)) => renewed = asked,
-            Ok(Ok(false)) | Err(_) => return,
-            Ok(Err(_)) if renewed.elapsed() >= ttl => return,
-            Ok(Err(_)) => {}
+        let attempts = async {
+            sleep((ttl / 3).saturating_sub(renewed.elapsed())).await;
+            loop {
+                let asked = Instant::now();
+                match timeout(ttl / 4, keys.renew(lease)).await {
+                    Ok(Ok(exists)) => return exists.then_some(asked),
+                    Ok(Err(_)) => sleep(PAUSE).await,
+                    Err(_) => keys.use_next_node(),
+                }
+            }
+        };
+        match timeout(ttl.saturating_sub(renewed.elapsed()), attempts).await {
+            Ok(Some(asked)) => renewed = asked,
+            Ok(None) => return "its lease has ended",
+            Err(_) => return "the cluster did not answer in time",
         }
     }
 }
 
-/// Takes a place in the queue, and waits until it is among the first. Returns the fencing token.
-async fn take(keys: &Keys, hold: &Hold<'_>, lease: i64) -> Result<i64, Failure> {
-    let own = match hold.limit {
-        Some(_) => format!("{}/{lease:x}", hold.key),
-        None => hold.key.to_owned(),
+/// Waits until the key that a revision created is gone.
+async fn deleted(keys: &Keys, key: &str, created: i64) {
+    let mut seen = created;
+    let range = RangeRequest { key: key.to_owned().into(), ..Default::default() };
+    loop {
+        let _ = timeout(WATCH_MAX, next_deletion(keys, &range, seen)).await;
+        match keys.range(range.clone()).await {
+            Ok(found) if found.kvs.iter().all(|key| key.create_revision != created) => return,
+            Ok(found) => seen = found.header.unwrap_or_default().revision,
+            Err(_) => sleep(PAUSE).await,
+        }
+    }
+}
+
+/// Waits until a key of a range is deleted after a revision, or the watch fails.
+async fn next_deletion(keys: &Keys, range: &RangeRequest, after: i64) {
+    let request = WatchCreateRequest {
+        key: range.key.clone(),
+        range_end: range.range_end.clone(),
+        start_revision: after + 1,
+        filters: vec![FilterType::Noput.into()],
+        ..Default::default()
     };
-    let put = PutRequest { key: own.clone().into(), value: hold.value.clone().into(), lease, ..Default::default() };
+    let watched = async {
+        let mut changes = keys.watch(request).await.ok()?;
+        while changes.message().await.ok()?.filter(|response| !response.canceled)?.events.is_empty() {}
+        Some(())
+    };
+    if watched.await.is_none() {
+        sleep(PAUSE).await;
+    }
+}
+
+/// Puts the key `own`, and waits until it is among the first of its queue. Returns the fencing token.
+async fn take(keys: &Keys, hold: &Hold<'_>, own: &str, lease: i64) -> Result<i64, Failure> {
+    let put = PutRequest { key: own.to_owned().into(), value: hold.value.clone().into(), lease, ..Default::default() };
     let is_new = Compare {
-        key: own.clone().into(),
+        key: own.to_owned().into(),
         target: CompareTarget::Create.into(),
         target_union: Some(TargetUnion::CreateRevision(0)),
         ..Default::default()
@@ -123,6 +166,17 @@ async fn take(keys: &Keys, hold: &Hold<'_>, lease: i64) -> Result<i64, Failure> 
             ..Default::default()
         };
         let first = keys.range(request.clone()).await?;
+        if let Some(plain) = first.kvs.iter().find(|key| key.lease == 0) {
+            let key = String::from_utf8_lossy(&plain.key);
+            return Err(
+                format!("{} needs all keys below {}/, but {key} is an ordinary key", hold.what, hold.key).into()
+            );
+        }
+        if let Some(other) =
+            first.kvs.first().map(|key| lock_limit(&key.value)).filter(|other| *other != limit as usize)
+        {
+            return Err(format!("{} is held with the limit {other}, not {limit}", hold.what).into());
+        }
         if first.kvs.iter().any(|key| key.key == own.as_bytes()) {
             return Ok(token);
         }
@@ -130,22 +184,11 @@ async fn take(keys: &Keys, hold: &Hold<'_>, lease: i64) -> Result<i64, Failure> 
             is_reported = true;
             print_to_stderr(&format!("waiting, {} is held by {}", hold.what, holders(&first.kvs)));
         }
-        let end = WatchCreateRequest {
-            key: request.key,
-            range_end: request.range_end,
-            start_revision: first.header.unwrap_or_default().revision + 1,
-            filters: vec![FilterType::Noput.into()],
-            ..Default::default()
-        };
-        let freed = async {
-            let mut changes = keys.watch(end).await.ok()?;
-            while changes.message().await.ok()??.events.is_empty() {}
-            Some(())
-        };
-        let within = if is_reported { hold.ttl } else { SILENT_WAIT_MAX };
-        if let Ok(None) = timeout(within, freed).await {
-            sleep(PAUSE).await; // The node has gone. The next one is asked.
+        if first.kvs.len() < limit as usize {
+            return Err(format!("the key {own} was deleted while it waited for {}", hold.what).into());
         }
+        let within = if is_reported { WATCH_MAX } else { SILENT_WAIT_MAX };
+        let _ = timeout(within, next_deletion(keys, &request, first.header.unwrap_or_default().revision)).await;
     }
 }
 
@@ -157,16 +200,39 @@ fn holders(keys: &[KeyValue]) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-fn start(command: &[OsString], token: i64) -> Result<Child, Failure> {
-    let mut child = Command::new(&command[0]);
-    child.args(&command[1..]).env("FENCE_TOKEN", token.to_string()).kill_on_drop(true);
-    child.spawn().map_err(|error| format!("{}: {error}", command[0].display()).into())
+/// A command that is killed, with all its descendants, when this is dropped. It has no process group of its own, because it
+/// could not read from the terminal then.
+struct Running(Child);
+
+impl Running {
+    fn start(command: &[OsString], token: i64) -> Result<Running, Failure> {
+        let child = Command::new(&command[0]).args(&command[1..]).env("FENCE_TOKEN", token.to_string()).spawn();
+        child.map(Running).map_err(|error| format!("{}: {error}", command[0].display()).into())
+    }
+
+    /// Asks the command to end, and gives it some time.
+    async fn stop(&mut self) {
+        self.signal(Signal::TERM);
+        let _ = timeout(Duration::from_secs(5), self.0.wait()).await;
+    }
+
+    fn signal(&self, signal: Signal) {
+        let mut tree = Vec::from_iter(self.0.id());
+        let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let parents = Vec::from_iter(processes.filter_map(|process| {
+            let pid: u32 = process.file_name().to_str()?.parse().ok()?;
+            let stat = fs::read_to_string(process.path().join("stat")).ok()?;
+            Some((pid, stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse::<u32>().ok()?))
+        }));
+        while let Some(pid) = tree.pop() {
+            let _ = Pid::from_raw(pid.cast_signed()).map(|pid| kill_process(pid, signal)); // It may have ended.
+            tree.extend(parents.iter().filter(|(_, parent)| *parent == pid).map(|(child, _)| child));
+        }
+    }
 }
 
-async fn stop(child: &mut Child) {
-    let pid = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
-    if let Some(pid) = pid {
-        let _ = kill_process(pid, Signal::TERM); // It may have ended.
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.signal(Signal::KILL);
     }
-    let _ = timeout(Duration::from_secs(5), child.wait()).await; // It is killed when it is dropped.
 }

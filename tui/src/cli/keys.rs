@@ -105,9 +105,7 @@ pub async fn run(target: &Target, command: &KeysCommand, out: Out) -> Result<(),
             let request = PutRequest { key, value, ..Default::default() };
             let reply = keys.call(async |node| KvClient::new(node).put(request.clone()).await).await?;
             let revision = reply.header.unwrap_or_default().revision;
-            out.print(&json!({ "revision": revision }), || {
-                format!("{} has its value as of revision {revision}", put.key)
-            })
+            out.print(&json!({ "revision": revision }), || format!("{} written at revision {revision}", put.key))
         }
         KeysCommand::Delete(range) => {
             let (key, range_end) = range.bounds();

@@ -65,7 +65,8 @@ impl Login {
         let (name, password) = user.split_once(':').ok_or_else(missing)?;
         let request = AuthPasswordRequest { name: name.into(), password: password.into() };
         let request = for_group(Request::new(request), self.group);
-        let token = AuthClient::new(node).authenticate(request).await?.into_inner().token;
+        let token =
+            AuthClient::new(node).authenticate(request).await.map_err(|status| describe(&status))?.into_inner().token;
         *self.token.lock().expect("no holder panics") = token.parse().ok();
         Ok(())
     }
@@ -106,6 +107,10 @@ impl Keys {
             }
             sleep(PAUSE).await;
         }
+    }
+
+    pub fn use_next_node(&self) {
+        self.at.fetch_add(1, Ordering::Relaxed);
     }
 
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {

@@ -100,3 +100,28 @@ fn a_fenced_submit_needs_the_lock() {
     let lost = cluster.call(&["submit", "echo", "--fence", "cron:2"]);
     assert_eq!((lost.code, &*lost.err), (1, "error: token 2 does not hold the lock \"cron\"\n"));
 }
+
+#[test]
+fn a_command_ends_with_its_lock() {
+    let cluster = Cluster::start(1, "");
+    let api = cluster.file.nodes[0].api.to_string();
+    // A child that survived would keep the output open, and write to it.
+    let script = r#"(sleep 30; echo survived) & "$0" --connect "$1" lock --limit 2 l -- true; "$0" --connect "$1" keys delete --prefix l/; wait"#;
+    let held = Cluster::call_elsewhere(&[
+        "--connect",
+        &api,
+        "lock",
+        "l",
+        "--",
+        "sh",
+        "-c",
+        script,
+        env!("CARGO_BIN_EXE_raftdeck"),
+        &api,
+    ]);
+    assert_eq!(
+        held.err,
+        "error: lock l is held with the limit 1, not 2\nerror: lock l was lost: its key was deleted\n"
+    );
+    assert!(held.code == 1 && !held.out.contains("survived"), "{held:?}");
+}
