@@ -282,7 +282,7 @@ fn assemble_groups(
         let OpenedGroup { state, mut state_store, found: Found { hard, start, entries, .. }, machine } = opened;
         let (end, applied) = (start.index.0 + entries.len() as u64, Index(machine.applied()));
         span(group, count).in_scope(|| {
-            info!("log begins after {}, ends at {end}, {}, state as of {}", start.index, hard.term, applied.0)
+            info!("log begins after {}, ends at {end}, {}, state as of {}", start.index, hard.term, applied.0);
         });
         let bootstrap = match &table {
             // A new member has no membership until the leader sends it one in the log.

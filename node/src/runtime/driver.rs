@@ -462,7 +462,7 @@ impl Driver {
             FromPeer::Format(peer, format) => _ = self.guard.formats.insert(peer, format),
             FromPeer::DiskSpace(peer, low) => inputs.push(Input::DiskSpace(peer, low)),
             FromPeer::Message(envelope, unix_ms) => {
-                inputs.extend([Input::Clock(envelope.from, unix_ms), Input::Message(envelope)])
+                inputs.extend([Input::Clock(envelope.from, unix_ms), Input::Message(envelope)]);
             }
             FromPeer::LinkLost(peer) => inputs.push(Input::LinkLost(peer)),
             FromPeer::Gone(peer) => inputs.push(Input::PeerGone(peer)),

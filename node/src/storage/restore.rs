@@ -75,14 +75,14 @@ pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, 
 pub fn restore(
     directory: &Directory,
     identity: &Identity,
-    founders: Vec<Membership>,
+    founders: &[Membership],
     file: impl Read,
 ) -> Result<(), BackupError> {
     if !directory.is_new()? {
         return Err(BackupError::NotNew);
     }
     let opened = open_groups(directory, founders.len(), identity)?;
-    restore_groups(directory, opened, &founders, file).inspect_err(|_| directory.clear())
+    restore_groups(directory, opened, founders, file).inspect_err(|_| directory.clear())
 }
 
 fn restore_groups(

@@ -78,14 +78,14 @@ fn all_founders_begin_with_the_state_of_a_backup() {
         let home = Home::new();
         let directory = Directory::open(&home.data()).unwrap();
         let restore =
-            |file: &[u8]| restore::restore(&directory, &in_cluster("new", node), vec![founders.clone()], file);
+            |file: &[u8]| restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), file);
         let mut damaged = file.clone();
         *damaged.last_mut().unwrap() ^= 1;
         assert!(matches!(restore(&damaged), Err(BackupError::Damaged(_))));
         assert_eq!(fs::read_dir(home.0.path()).unwrap().count(), 0, "a failure leaves nothing");
 
         let directory = Directory::open(&home.data()).unwrap();
-        restore::restore(&directory, &in_cluster("new", node), vec![founders.clone()], &file[..]).unwrap();
+        restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), &file[..]).unwrap();
         let opened = open(&home, "new", node).unwrap();
         let begin = &opened.found.start;
         assert_eq!((begin.index, begin.term, &begin.membership), (Index(40 + SKIPPED), Term(9), &founders));
@@ -94,7 +94,7 @@ fn all_founders_begin_with_the_state_of_a_backup() {
         assert!(opened.machine.service().jobs.live().eq(old.machine.service().jobs.live()));
         hashes.push(opened.machine.state_hash());
         drop(opened);
-        let again = restore::restore(&directory, &in_cluster("new", node), vec![founders.clone()], &file[..]);
+        let again = restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), &file[..]);
         assert_eq!(again.unwrap_err().to_string(), "the data directory is not new");
     }
     assert_eq!(hashes[0], hashes[1]);

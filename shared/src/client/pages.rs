@@ -14,7 +14,7 @@ use crate::{
     wire::{Job, ListReply, ListRequest},
 };
 
-/// As a node has it.
+/// The default page size, which must match the node's.
 const LIMIT_DEFAULT: usize = 50;
 
 /// The time of a job's submit, and its id. Within a group, both have the same order.

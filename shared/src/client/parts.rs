@@ -82,7 +82,7 @@ fn add(mut sum: Outcome, next: Outcome) -> Outcome {
         (Purge(sum), Purge(next)) => (sum.before_ms, sum.index) = (sum.before_ms.min(next.before_ms), 0),
         (Event(sum), Event(next)) => (sum.waiting, sum.index) = (sum.waiting + next.waiting, 0),
         (Register(sum), Register(next)) | (Quiet(sum), Quiet(next)) => {
-            (sum.quiet, sum.index) = (sum.quiet || next.quiet, 0)
+            (sum.quiet, sum.index) = (sum.quiet || next.quiet, 0);
         }
         _ => {} // The other operations go to one group.
     }

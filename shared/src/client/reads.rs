@@ -1,4 +1,4 @@
-//! Reads. One over several groups is linearizable in each of them, fails if any fails, and has no log index: it ignores
+//! A read over several groups is linearizable in each of them, fails if any group fails, and has no log index: it ignores
 //! `min_index`, and `applied` of its reply is 0.
 
 use std::time::Duration;
@@ -52,7 +52,7 @@ impl Client {
         Ok(self.read(request, deadline, |mut c, r| async move { c.list(r).await }).await?)
     }
 
-    /// Counts the jobs that a list would contain. Counts less than all if the time is up.
+    /// Counts the matching jobs. After `within`, it finishes the current page and sets `incomplete`.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -143,7 +143,7 @@ impl Client {
         let add = |sum: &mut wire::LimitsReply, next: wire::LimitsReply| {
             sum.queues.extend(next.queues);
             sum.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
-            sum.queues.dedup(); // Each partition has the limits of its queue.
+            sum.queues.dedup_by(|a, b| a.queue == b.queue); // Each partition has the limits of its queue.
             sum.waits.extend(next.waits);
             sum.applied = 0;
         };

@@ -168,7 +168,7 @@ impl Plan {
             let identity = Identity { cluster_id: self.file.cluster_id.clone(), node: node.id };
             let restored = File::open(backup)
                 .map_err(Into::into)
-                .and_then(|file| restore::restore(&directories[place], &identity, founders[place].clone(), file));
+                .and_then(|file| restore::restore(&directories[place], &identity, &founders[place], file));
             if let Err(error) = restored {
                 directories[..place].iter().for_each(Directory::clear);
                 return Err(failed(data, &error));

@@ -101,6 +101,13 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
                 if service == "Peer" {
                     continue; // On another port.
                 }
+                if method == "Deliver" {
+                    for (role, credentials) in &clients {
+                        let code = call(credentials, &api, "/raftdeck.v1.Groups/Deliver").await;
+                        assert_eq!(code, Code::PermissionDenied, "only nodes may deliver, not a {role}");
+                    }
+                    continue;
+                }
                 let row =
                     table.lines().find(|line| line.starts_with(&format!("| {service}.{method} |"))).expect(method);
                 let cells: Vec<&str> = row.split('|').skip(2).map(str::trim).collect();
