@@ -70,10 +70,11 @@ impl auth_server::Auth for Store {
     async fn authenticate(&self, request: Request<pb::AuthPasswordRequest>) -> Answer<pb::AuthenticateResponse> {
         let pb::AuthPasswordRequest { name, password } = request.into_inner();
         self.catch_up().await?;
-        if !self.handle().key_auth().is_enabled {
+        let group = self.guarding_group().unwrap_or(self.handle());
+        if !group.key_auth().is_enabled {
             return Err(refused(Refusal::AuthNotEnabled));
         }
-        let stored = self.handle().key_auth().users.get(&name).and_then(|user| user.password);
+        let stored = group.key_auth().users.get(&name).and_then(|user| user.password);
         let token = self.logins.log_in(&name, password, stored).await?;
         let counts = &self.view.observer.counts;
         let count = if token.is_some() { &counts.logins } else { &counts.failed_logins };

@@ -109,6 +109,12 @@ impl Store {
                 let elected = timeout(LEADER_WAIT_MAX, pulse.wait_for(|pulse| pulse.leader.is_some()));
                 elected.await.map(drop).map_err(|_| no_leader())?;
             }
+            if let Some(first) = self.guarding_group() {
+                let auth = first.key_auth();
+                let sender = self.logins.identify(&credentials, &auth).ok_or(Refusal::InvalidToken);
+                sender.and_then(|sender| auth.rights(&sender)?.check_root()).map_err(refused)?;
+                return Ok(self.for_sender(Sender::Anonymous));
+            }
             let identify = || self.logins.identify(&credentials, &self.handle().key_auth());
             if let Some(sender) = identify() {
                 return Ok(self.for_sender(sender));
@@ -119,6 +125,12 @@ impl Store {
             let sender = identify().or((!is_enabled).then_some(Sender::Anonymous));
             sender.map(|sender| self.for_sender(sender)).ok_or_else(|| refused(Refusal::InvalidToken))
         }
+    }
+
+    /// Returns group 1 if it has authentication and this group has none. Only its root may use this group's keys then.
+    pub(super) fn guarding_group(&self) -> Option<&Handle> {
+        let is_open = self.view.group != GroupId::FIRST && !self.handle().key_auth().is_enabled;
+        self.view.handles.first().filter(|first| is_open && first.key_auth().is_enabled)
     }
 
     /// Whether this node has the keys of this group. Every node has those of group 1.

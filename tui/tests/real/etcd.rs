@@ -9,10 +9,11 @@ use raftdeck_shared::{
     client::{Channel, channel},
     etcd::{
         etcdserverpb::{
-            AuthPasswordRequest, AuthRoleRequest, Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest,
-            LeaseKeepAliveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
-            WatchResponse, auth_client::AuthClient, compare::TargetUnion, kv_client::KvClient,
-            lease_client::LeaseClient, request_op::Request, watch_client::WatchClient, watch_request::RequestUnion,
+            AuthPasswordRequest, AuthRequest, AuthRoleRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, Compare,
+            DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest,
+            RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse, auth_client::AuthClient,
+            compare::TargetUnion, kv_client::KvClient, lease_client::LeaseClient, request_op::Request,
+            watch_client::WatchClient, watch_request::RequestUnion,
         },
         v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient},
     },
@@ -229,6 +230,24 @@ async fn every_node_enforces_the_roles_of_a_token() {
 
     assert!(cluster.call(&["keys", "get", "a"]).err.contains("set ETCDCTL_USER"));
     assert!(!cluster.until("audit", "RoleDelete(app) as root").await.contains("hunter2"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn authentication_in_group_1_closes_the_keys_of_other_groups() {
+    let cluster = Cluster::with_options("--nodes 1 --groups 2");
+    cluster.run("keys put a 1 --group 2");
+    let node = channel(&cluster.file.nodes[0].api.to_string()).unwrap();
+    let (mut auth, name, password) = (AuthClient::new(node.clone()), "root".to_owned(), "r".to_owned());
+    auth.user_add(AuthUserAddRequest { name: name.clone(), password: password.clone(), options: None }).await.unwrap();
+    auth.user_grant_role(AuthUserGrantRoleRequest { user: name.clone(), role: name.clone() }).await.unwrap();
+    auth.auth_enable(AuthRequest {}).await.unwrap();
+    let root = auth.authenticate(AuthPasswordRequest { name, password }).await.unwrap().into_inner().token;
+    for (token, wanted) in [("", Err(Code::InvalidArgument)), (&root, Ok(1))] {
+        let mut request = with_token(token, read("a"));
+        request.metadata_mut().insert(raftdeck_shared::groups::GROUP_HEADER, 2.into());
+        let found = KvClient::new(node.clone()).range(request).await;
+        assert_eq!(found.map(|found| found.get_ref().count).map_err(|status| status.code()), wanted);
+    }
 }
 
 fn with_token<T>(token: &str, message: T) -> tonic::Request<T> {
