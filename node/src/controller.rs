@@ -81,7 +81,7 @@ async fn decide(survey: Survey, settled: &mut Option<Survey>) -> Option<Op> {
 async fn ask_nodes(view: &NodeView, credentials: &Credentials, survey: &mut Survey) {
     let answers = join_all(survey.to_ask().into_iter().map(|node| status_of(view, credentials, node))).await;
     for status in answers.into_iter().flatten() {
-        survey.add(NodeId(status.node), setup::zone(&status.zone), status.groups.into_iter().filter_map(report));
+        survey.add(NodeId(status.node), setup::zone(&status.zone), status.groups.iter().filter_map(report));
     }
 }
 
@@ -91,8 +91,7 @@ async fn status_of(view: &NodeView, credentials: &Credentials, node: NodeId) -> 
     (status.node == node.0 && status.cluster_id == view.cluster.cluster_id).then_some(status)
 }
 
-fn report(status: GroupStatus) -> Option<(GroupId, Report)> {
-    let report =
-        Report { epoch: Epoch(status.settled_epoch?), voters: status.voters.into_iter().map(NodeId).collect() };
+fn report(status: &GroupStatus) -> Option<(GroupId, Report)> {
+    let report = Report { epoch: Epoch(status.settled_epoch?), has_moved: status.has_moved };
     Some((GroupId(status.id), report))
 }

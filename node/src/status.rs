@@ -165,7 +165,7 @@ impl NodeView {
 #[must_use]
 pub fn group_status(replica: &Replica) -> wire::GroupStatus {
     let (raft, state) = (replica.raft(), replica.machine().service());
-    let membership = raft.membership();
+    let (membership, report) = (raft.membership(), report(raft, &state.placement));
     wire::GroupStatus {
         id: replica.group().0,
         term: raft.term().0,
@@ -177,7 +177,8 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         learners: membership.learners.keys().map(|node| node.0).collect(),
         damaged: raft.is_damaged(),
         live_jobs: state.jobs.live_count() as u64,
-        settled_epoch: report(raft, &state.placement).map(|report| report.epoch.0),
+        settled_epoch: report.as_ref().map(|report| report.epoch.0),
+        has_moved: report.is_some_and(|report| report.has_moved),
         ..Default::default()
     }
 }

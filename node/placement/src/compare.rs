@@ -98,9 +98,8 @@ fn settle(table: &Table) -> Table {
     let (mut table, mut observed) = (table.clone(), Observed::default());
     while let Some(order) = plan(&table, &observed, Term(1), u64::MAX) {
         table.apply(order).expect("the order was planned from this table");
-        for (id, mut group) in table.groups().clone() {
-            group.complete_move();
-            observed.reports.insert(id, Report { epoch: group.epoch, voters: group.replicas });
+        for (&id, group) in table.groups() {
+            observed.reports.insert(id, Report { epoch: group.epoch, has_moved: true });
         }
     }
     table

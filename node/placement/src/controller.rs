@@ -1,6 +1,6 @@
 //! The controller: the next few moves towards the best placement.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use raftdeck_raft::{GroupId, NodeId, Term};
 
@@ -13,7 +13,8 @@ const MOVES_PER_NODE: usize = 2;
 pub struct Report {
     /// The [`Group::epoch`] that the group follows. It must never act on an older one again, even under a new leader.
     pub epoch: Epoch,
-    pub voters: BTreeSet<NodeId>,
+    /// The group has completed the move of that epoch.
+    pub has_moved: bool,
 }
 
 /// What the controller has seen. A new controller asks every node once before it plans.
@@ -76,7 +77,7 @@ fn end_moves(table: &mut Table, observed: &Observed) {
         let Some(moving) = group.moving else { continue };
         let has_target = observed.answers(moving.to) && table.nodes[&moving.to].state == State::Active;
         match observed.reports.get(id).filter(|report| report.epoch == group.epoch) {
-            Some(report) if report.voters.contains(&moving.to) => group.complete_move(),
+            Some(report) if report.has_moved => group.complete_move(),
             Some(_) if moving.abandoned => group.moving = None,
             _ if has_target && observed.has_quorum(group) => {}
             _ => group.moving = Some(Move { abandoned: true, ..moving }),

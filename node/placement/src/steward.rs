@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_raft::{GroupId, Index, Learner, Membership, NodeId, Raft, RoleKind, Term};
 
-use crate::{Group, Placement, Report};
+use crate::{Group, Move, Placement, Report};
 
 /// A new leader keeps its leadership for so long: the wanted leader may just have handed over because it stops.
 const LEADS_AT_LEAST_MS: u64 = 2_000;
@@ -108,10 +108,18 @@ impl Steward {
 /// A move that was abandoned too late completes anyway.
 fn wanted_voters(row: &Group, now: &Membership) -> BTreeSet<NodeId> {
     let mut row = row.clone();
-    if row.moving.is_some_and(|moving| !moving.abandoned || now.voters.contains(&moving.to)) {
+    if row.moving.is_some_and(|moving| !moving.abandoned) || has_moved(&row, now) {
         row.complete_move();
     }
     row.replicas
+}
+
+/// Whether the group has swapped the nodes of its move. That stays true if the new voter loses its disk and is a learner again.
+fn has_moved(row: &Group, now: &Membership) -> bool {
+    row.moving.is_some_and(|Move { from, to, .. }| {
+        let was_voter = now.learners.get(&to).is_some_and(|learner| learner.promote);
+        now.voters.contains(&to) || (was_voter && !now.voters.contains(&from))
+    })
 }
 
 /// Whether this replica leads, knows all that earlier leaders have committed, and has no membership change under way.
@@ -124,5 +132,5 @@ fn is_settled(raft: &Raft) -> bool {
 /// Returns what a replica can tell the controller. `own` is the state of its group.
 pub fn report(raft: &Raft, own: &Placement) -> Option<Report> {
     let followed = own.followed().filter(|_| is_settled(raft))?;
-    Some(Report { epoch: followed.epoch, voters: raft.membership().voters.clone() })
+    Some(Report { epoch: followed.epoch, has_moved: has_moved(followed, raft.membership()) })
 }

@@ -78,11 +78,11 @@ fn watches_hold_their_laws() {
 }
 
 /// In seed 2, a replica that had learnt the end of its own move was never deleted. In seed 1267, a node took the voters of a
-/// later table for those at the start of the log.
+/// later table for those at the start of the log. In seed 540, a group undid a move because its new voter had lost its disk.
 #[test]
 fn replicas_move_although_the_controller_fails() {
     let options = SwarmOptions { seconds: 12, nodes: None, groups: 3, only: None, transcript: false };
-    let outcomes = [2, 3, 4, 5, 6, 1267].map(|seed| run_seed(seed, &options));
+    let outcomes = [2, 3, 4, 5, 6, 540, 1267].map(|seed| run_seed(seed, &options));
     for outcome in &outcomes {
         assert_eq!(outcome.violation, None, "raftdeck sim --groups 3 --seed {} --seconds 12", outcome.seed);
     }

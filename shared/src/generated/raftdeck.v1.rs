@@ -753,6 +753,9 @@ pub struct GroupStatus {
     /// only a leader whose membership is committed: the epoch that the group follows
     #[prost(uint64, optional, tag = "11")]
     pub settled_epoch: ::core::option::Option<u64>,
+    /// with settled_epoch: the group has completed the move of that epoch
+    #[prost(bool, tag = "12")]
+    pub has_moved: bool,
     /// The node's copy of the placement table; empty until group 1 has had a leader.
     #[prost(uint64, tag = "20")]
     pub epoch: u64,

@@ -90,7 +90,8 @@ impl Cluster {
                 moving => group.learner = moving.map(|moving| moving.to).filter(|to| !silent.contains_key(to)),
             }
             if is_on_time() {
-                self.observed.reports.insert(*id, Report { epoch: group.row.epoch, voters: group.voters.clone() });
+                let has_moved = group.row.moving.is_some_and(|moving| group.voters.contains(&moving.to));
+                self.observed.reports.insert(*id, Report { epoch: group.row.epoch, has_moved });
             }
         }
         has_ordered
