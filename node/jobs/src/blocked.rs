@@ -39,7 +39,7 @@ impl Table for SignalTable {
 /// The jobs that wait, and the signals that have not reached all of them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Blocked {
-    waiting: BTreeSet<(Condition, JobId)>,
+    pub(crate) waiting: BTreeSet<(Condition, JobId)>,
     pub(crate) signals: Tracked<SignalTable>,
 }
 

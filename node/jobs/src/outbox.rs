@@ -112,6 +112,16 @@ impl Jobs {
         self.next_id.group() != 1 && job.group() != self.next_id.group()
     }
 
+    /// Asks again for all parents in other groups. A backup copies one group after the other, so a command may be in neither copy.
+    pub(crate) fn watch_parents_again(&mut self) {
+        for (condition, child) in &self.blocked.waiting {
+            match condition {
+                Condition::Finished(parent) if self.is_remote(*parent) => self.outbox.watch(*parent, *child),
+                _ => {}
+            }
+        }
+    }
+
     pub(crate) fn receive(&mut self, message: Message) {
         let Message { kind, parent, child, state } = message;
         match kind {

@@ -123,8 +123,9 @@ impl Service for Jobs {
         self.figures = from.figures.clone();
     }
 
-    fn skip_ids(&mut self, count: u64) {
+    fn begin_new_cluster(&mut self, count: u64) {
         self.next_id.0 += count;
+        self.watch_parents_again();
     }
 
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {

@@ -63,7 +63,7 @@ impl<S: Service> Machine<S> {
     /// As [`Machine::new`]. The ids of its service begin after `offset`.
     pub fn with_id_offset(offset: u64) -> Self {
         let mut machine = Self::default();
-        machine.service.skip_ids(offset);
+        machine.service.begin_new_cluster(offset);
         machine
     }
 
@@ -96,7 +96,7 @@ impl<S: Service> Machine<S> {
     /// indexes are also tokens and the ids of sessions, and the old cluster may have given these out.
     pub fn skip(&mut self, count: u64) {
         self.applied += count;
-        self.service.skip_ids(count);
+        self.service.begin_new_cluster(count);
     }
 
     fn advance(&mut self, index: u64) {

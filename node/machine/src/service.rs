@@ -84,7 +84,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     fn leader_changed(&mut self) {}
 
     /// See [`Machine::skip`](crate::Machine::skip). Leaves out as many ids, if they are counted.
-    fn skip_ids(&mut self, _count: u64) {}
+    fn begin_new_cluster(&mut self, _count: u64) {}
 
     /// A hash of everything that replicas must agree on, with that of the machine mixed in.
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64;

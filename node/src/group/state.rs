@@ -339,8 +339,8 @@ impl Service for State {
         self.keys.leader_changed();
     }
 
-    fn skip_ids(&mut self, count: u64) {
-        self.jobs.skip_ids(count);
+    fn begin_new_cluster(&mut self, count: u64) {
+        self.jobs.begin_new_cluster(count);
         self.keys.skip_revisions(count);
     }
 

@@ -78,6 +78,22 @@ mod tests {
     }
 
     #[test]
+    fn a_restored_job_asks_for_its_parent_again() {
+        let [parents, children] = &mut [2, 3].map(|group| Machine::with_id_offset(group * JobId::PER_GROUP));
+        let parent = submit(parents, None);
+        let child = submit(children, Some((parent, IfFailed::Only)));
+        // The group of the parent was copied before the watch arrived, and that of the child after it.
+        let watch = deliver(children, &mut parents.clone());
+        apply(children, Op::Delivered(Delivered(watch)));
+        children.skip(1_000);
+
+        deliver(children, parents);
+        apply(parents, Op::Cancel(Cancel { job: parent }));
+        deliver(parents, children);
+        assert_eq!(children.service().job(child).unwrap().state, JobState::Available);
+    }
+
+    #[test]
     fn late_and_repeated_commands_reach_only_the_jobs_that_they_are_for() {
         let [parents, children] = &mut [2, 20].map(|group| Machine::with_id_offset(group * JobId::PER_GROUP));
         let state = |group: &Machine, id| group.service().job(id).unwrap().state;
