@@ -203,7 +203,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         tokio::spawn(metrics::serve(listener, metrics.clone()));
     }
     let (stop_api, api_stops) = watch::channel(false);
-    let gate = Gate::for_clients(tls.clone(), handle.clone());
+    let gate = Gate::for_clients(tls.clone(), &handles);
     if let Some(listener) = etcd_listener {
         tokio::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate.clone(), api_stops.clone()));
     }

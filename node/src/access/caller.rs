@@ -23,14 +23,17 @@ use crate::{handle::Handle, observe::wall_ms};
 /// What the callers of a listener with TLS are checked against.
 #[derive(Debug)]
 pub(super) struct Checks {
+    /// Group 1, which has the users.
     handle: Handle,
+    groups: usize,
     quotas: Quotas,
     pub(super) refusals: Refusals,
 }
 
 impl Checks {
-    pub(super) fn new(handle: Handle) -> Checks {
-        Checks { handle, quotas: Quotas::default(), refusals: Refusals::default() }
+    pub(super) fn new(handles: &[Handle]) -> Checks {
+        let (handle, groups) = (handles[0].clone(), handles.len());
+        Checks { handle, groups, quotas: Quotas::default(), refusals: Refusals::default() }
     }
 }
 
@@ -97,8 +100,10 @@ impl Caller {
     /// Checks that the caller may make a call.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
         self.logged(self.principal.check(path))?;
-        let is_empty = |checks: &Arc<Checks>| checks.handle.pulse().borrow().applied == 0;
-        if self.principal.user().is_some() && calls::needs_users(path) && self.checks.as_ref().is_some_and(is_empty) {
+        if let Some(checks) = self.checks.as_ref().filter(|_| self.principal.user().is_some())
+            && checks.handle.pulse().borrow().applied == 0
+            && calls::needs_users(path, checks.groups)
+        {
             return Err(Status::failed_precondition(
                 "this node is empty, and cannot check users until it has caught up",
             ));

@@ -123,13 +123,13 @@ pub(super) fn respects_queues(path: &str) -> bool {
     }
 }
 
-/// Returns whether a node without any state must refuse a call, because the certificate may have been disabled. Operators need
-/// to see such a node, and it redirects all calls about jobs.
-pub(super) fn needs_users(path: &str) -> bool {
-    let is_harmless = matches!(
-        path.rsplit_once('/'),
-        Some(("/raftdeck.v1.Jobs", _) | ("/raftdeck.v1.Admin", "Status" | "Members" | "Observe"))
-    );
+/// Returns whether a node with an empty group 1 must refuse a call, because the certificate may have been disabled. Operators need
+/// to see such a node. If it has only one group, it redirects all calls about jobs; with more, it may lead another group.
+pub(super) fn needs_users(path: &str, groups: usize) -> bool {
+    let is_harmless = match path.rsplit_once('/') {
+        Some(("/raftdeck.v1.Jobs", _)) => groups == 1,
+        call => matches!(call, Some(("/raftdeck.v1.Admin", "Status" | "Members" | "Observe"))),
+    };
     !is_harmless && callers(path) != Some(Callers::All)
 }
 

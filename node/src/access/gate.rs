@@ -22,13 +22,13 @@ pub(crate) struct Gate {
 
 impl Gate {
     /// The gate of the api listener.
-    pub(crate) fn for_clients(tls: Option<Arc<Tls>>, handle: Handle) -> Gate {
-        Gate { tls: tls.map(|tls| (tls, Arc::new(Checks::new(handle)))), is_for_nodes: false }
+    pub(crate) fn for_clients(tls: Option<Arc<Tls>>, handles: &[Handle]) -> Gate {
+        Gate { tls: tls.map(|tls| (tls, Arc::new(Checks::new(handles)))), is_for_nodes: false }
     }
 
     /// The gate of the peer listener.
-    pub(crate) fn for_nodes(tls: Option<Arc<Tls>>, handle: Handle) -> Gate {
-        Gate { is_for_nodes: true, ..Gate::for_clients(tls, handle) }
+    pub(crate) fn for_nodes(tls: Option<Arc<Tls>>, handles: &[Handle]) -> Gate {
+        Gate { is_for_nodes: true, ..Gate::for_clients(tls, handles) }
     }
 
     pub(crate) fn has_tls(&self) -> bool {

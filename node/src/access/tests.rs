@@ -68,3 +68,13 @@ fn nodes_work_and_do_not_administer() {
         assert_eq!(principal.check(path).is_ok(), may, "{principal}: {path}");
     }
 }
+
+#[test]
+fn a_node_with_several_groups_serves_no_jobs_before_it_has_the_users() {
+    let client = Principal::Client { name: "a".into(), role: Role::Worker, queues: Default::default() };
+    for (groups, may) in [(1, true), (2, false)] {
+        let checks = caller::Checks::new(&vec![crate::handle::channel().0; groups]);
+        let caller = Caller::new(client.clone(), None, Some(checks.into()));
+        assert_eq!(caller.check("/raftdeck.v1.Jobs/Claim").is_ok(), may);
+    }
+}

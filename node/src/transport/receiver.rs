@@ -80,7 +80,7 @@ impl UnknownStreams {
 
 /// Serves the peer listener until the process ends.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Receiver) {
-    let gate = Gate::for_nodes(tls, receiver.handles[0].clone());
+    let gate = Gate::for_nodes(tls, &receiver.handles);
     let service =
         PeerServer::new(receiver).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
     let server = Server::builder()
