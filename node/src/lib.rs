@@ -7,7 +7,7 @@
 //! - [`runtime`]: the task that owns the replica, and the [`handle`] by which the rest of the process reaches it;
 //! - [`storage`]: log, mark and state database on disk;
 //! - [`transport`]: messages between nodes; [`codec`]: their conversion to the wire;
-//! - [`access`]: authentication and authorization;
+//! - [`access`]: authentication and authorization; `operator` records what operators ask for;
 //! - [`address_book`]: the names and addresses of nodes;
 //! - `listener`: serves the connections of both listeners;
 //! - [`memory`], [`free_space`]: how much memory the process may use, and how much disk space is free;
@@ -37,6 +37,7 @@ pub mod memory;
 pub mod metrics;
 pub mod node;
 pub mod observe;
+pub(crate) mod operator;
 pub(crate) mod planned_stop;
 pub mod runtime;
 pub(crate) mod service_manager;

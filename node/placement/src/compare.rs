@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use raftdeck_raft::{NodeId, Term};
 
-use crate::{Observed, Refusal, Report, State, Table, Zone, goal::Placement, hashing, plan, table::check_range};
+use crate::{
+    Observed, Refusal, Report, State, Table, Zone, hashing, plan,
+    table::{Layout, check_range},
+};
 
 const MAX_NODES: usize = 50;
 
@@ -13,7 +16,7 @@ const MAX_NODES: usize = 50;
 pub struct Load(pub Vec<usize>);
 
 impl Load {
-    fn of(table: &Table, placement: &Placement) -> Load {
+    fn of(table: &Table, placement: &Layout) -> Load {
         let active = table.nodes().iter().filter(|(_, node)| node.state == State::Active);
         Load(active.map(|(id, _)| placement.values().filter(|nodes| nodes.contains(id)).count()).collect())
     }
@@ -56,7 +59,7 @@ pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Re
 }
 
 /// Measures each scheme for the nodes of a running cluster. The table begins at the placement `now`, unless that uses other nodes.
-pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, now: &Placement) -> Result<[Comparison; 3], Refusal> {
+pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, now: &Layout) -> Result<[Comparison; 3], Refusal> {
     check_range("nodes", nodes.len(), MAX_NODES)?;
     let replicas = now.values().map(|group| group.len()).max().unwrap_or(0);
     let mut table = Table::new(nodes, now.len(), replicas)?;
@@ -76,7 +79,7 @@ fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3]
     let (mut joined, mut left) = (table.clone(), table.clone());
     joined.add(NodeId(last.saturating_add(1)), zone)?;
     left.drain(NodeId(last))?;
-    let measure = |scheme, place: fn(&Table) -> Placement| {
+    let measure = |scheme, place: fn(&Table) -> Layout| {
         let before = place(table);
         let load = Load::of(table, &before);
         let change = |table| {

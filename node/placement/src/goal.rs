@@ -11,9 +11,8 @@ use crate::{
     Observed, State, Table,
     flow::{Cost, Network, SINK},
     hashing::score,
+    table::Layout,
 };
-
-pub(crate) type Placement = BTreeMap<GroupId, BTreeSet<NodeId>>;
 
 // Each cost outweighs any sum of those below it.
 const UNWANTED: Cost = 1 << 100;
@@ -27,12 +26,12 @@ const TRANSFER: Cost = 1 << 20;
 const TIES: u64 = 256;
 
 /// Returns the replicas of a new cluster.
-pub(crate) fn initial(table: &Table, groups: usize, replicas: usize) -> Placement {
+pub(crate) fn initial(table: &Table, groups: usize, replicas: usize) -> Layout {
     assign(table, (1..=groups as u64).map(|id| (GroupId(id), replicas)), |_, _| Some(0))
 }
 
 /// Returns where the replicas should be. Active moves count as complete.
-pub(crate) fn replicas(table: &Table, observed: &Observed) -> Placement {
+pub(crate) fn replicas(table: &Table, observed: &Observed) -> Layout {
     let mut groups = table.groups.clone();
     groups.values_mut().filter(|group| group.active_move().is_some()).for_each(|group| group.complete_move());
     assign(table, groups.iter().map(|(id, group)| (*id, group.replicas.len())), |id, node| {
@@ -74,7 +73,7 @@ fn assign(
     table: &Table,
     groups: impl Iterator<Item = (GroupId, usize)>,
     cost: impl Fn(GroupId, NodeId) -> Option<Cost>,
-) -> Placement {
+) -> Layout {
     let mut network = Network::new();
     let vertices: Vec<usize> = table.nodes.keys().map(|_| network.add_vertex()).collect();
     vertices.iter().for_each(|vertex| network.add_rising(*vertex, SINK, NODE_LOAD));
@@ -93,7 +92,7 @@ fn assign(
         }
         (0..count).for_each(|_| network.send(source));
     }
-    let mut placement = Placement::new();
+    let mut placement = Layout::new();
     for (group, node, _) in choices.into_iter().filter(|(_, _, edge)| network.is_full(*edge)) {
         placement.entry(group).or_default().insert(node);
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_raft::{GroupId, NodeId};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{State, Table, goal::Placement};
+use crate::{State, Table, table::Layout};
 
 const VIRTUAL_NODES: u64 = 64;
 
@@ -18,12 +18,12 @@ pub(crate) fn score(group: GroupId, node: NodeId) -> u64 {
 }
 
 /// Ranks a node by a hash of the group and the node.
-pub(crate) fn rendezvous(table: &Table) -> Placement {
+pub(crate) fn rendezvous(table: &Table) -> Layout {
     place(table, score)
 }
 
 /// Ranks a node by the distance on a ring from the group to the next of its virtual nodes.
-pub(crate) fn ring(table: &Table) -> Placement {
+pub(crate) fn ring(table: &Table) -> Layout {
     place(table, |group, node| {
         let start = hash([group.0]);
         (0..VIRTUAL_NODES).map(|point| hash([node.0, point]).wrapping_sub(start)).fold(u64::MAX, u64::min)
@@ -31,7 +31,7 @@ pub(crate) fn ring(table: &Table) -> Placement {
 }
 
 /// Places the groups of a table on its active nodes. A group takes the first node of each zone before any second one.
-fn place(table: &Table, rank: impl Fn(GroupId, NodeId) -> u64) -> Placement {
+fn place(table: &Table, rank: impl Fn(GroupId, NodeId) -> u64) -> Layout {
     let choose = |group, count| -> BTreeSet<NodeId> {
         let mut nodes: Vec<_> = table.nodes.iter().filter(|(_, node)| node.state == State::Active).collect();
         nodes.sort_by_cached_key(|(id, _)| rank(group, **id));

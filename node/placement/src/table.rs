@@ -10,6 +10,9 @@ use crate::{Observed, goal};
 const MAX_GROUPS: usize = 64;
 const MAX_REPLICAS: usize = 9;
 
+/// The nodes that have the replicas of each group.
+pub(crate) type Layout = BTreeMap<GroupId, BTreeSet<NodeId>>;
+
 /// Counts the changes of the table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Epoch(pub u64);

@@ -19,6 +19,7 @@
 //! | `world`, `simulated` | what a scenario needs from a cluster, and the simulated one |
 //! | `swarm` | runs a seed: random faults, then a healed majority, then recovery |
 //! | `groups` | runs a seed with several groups, whose replicas move |
+//! | `outcome` | the options and the outcome of both |
 //! | `parallel` | runs many seeds on all cores |
 //! | `plan`, `inject`, `workload`, `operator` | the faults of a seed; what clients and an operator do meanwhile |
 //! | `watchers` | clients that write and watch keys, and the laws of watches |
@@ -42,6 +43,7 @@ mod inject;
 mod lesson;
 mod network;
 mod operator;
+mod outcome;
 mod parallel;
 mod parse;
 mod part;
@@ -72,6 +74,7 @@ pub use forgery::Forgery;
 pub use group_words::{GroupFilter, GroupRow, GroupRows};
 pub use lesson::{Lesson, Step};
 pub use network::{Arrival, NetworkConditions, Traffic};
+pub use outcome::{Counts, Outcome, SwarmOptions};
 pub use parallel::run_seeds;
 pub use part::{PANES, Part, VIEWS};
 pub use play::{Mark, PlayError, Player, play, rewrite};
@@ -82,6 +85,6 @@ pub use scenario::{
 };
 pub use show::{Ending, show_scenario, show_seed};
 pub use shrink::shrink;
-pub use swarm::{Counts, Outcome, SwarmOptions, run_seed};
+pub use swarm::run_seed;
 pub use violation::Violation;
 pub use world::{Answer, Nodes, Stop, World};

@@ -10,9 +10,10 @@ use std::{
 
 use crate::{
     cluster::observer::{Observer, ObserverLeft},
+    outcome::SwarmOptions,
     play::{PlayError, perform},
     scenario::{Command, Scenario},
-    swarm::{SwarmOptions, run_watched},
+    swarm::run_watched,
     violation::Violation,
 };
 

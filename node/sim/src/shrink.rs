@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeSet, mem::discriminant};
 
-use crate::swarm::{Outcome, SwarmOptions, run_seed};
+use crate::{
+    outcome::{Outcome, SwarmOptions},
+    swarm::run_seed,
+};
 
 /// The faults of a failing seed that are needed to break the same law, as far as a number of tries shows.
 #[must_use]

@@ -29,6 +29,7 @@ use crate::{
     inject::{Injected, inject, repair_node},
     network::Traffic,
     operator::Operator,
+    outcome::{Counts, Outcome, SwarmOptions, reached},
     plan::{Kind, Plan},
     violation::Violation,
     watchers::Watchers,
@@ -44,53 +45,6 @@ const CALM_US: u64 = 3_000_000;
 
 /// The delay of a job that a recovered cluster must make available within [`CALM_US`].
 const DELAY_MS: u64 = 1_000;
-
-/// The options of a run.
-#[derive(Clone, Debug)]
-pub struct SwarmOptions {
-    /// Simulated seconds with faults.
-    pub seconds: u64,
-    /// The number of nodes; if `None`, 3 to 7 at random, or 3 to 20 with several groups.
-    pub nodes: Option<u64>,
-    /// The number of Raft groups. An observer can follow only a run with one.
-    pub groups: usize,
-    /// The numbers of the faults to keep; all if `None`.
-    pub only: Option<BTreeSet<u32>>,
-    /// Whether to record a transcript in [`Outcome::transcript`].
-    pub transcript: bool,
-}
-
-/// What happened in a run, and how often.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Faults, by kind.
-    pub faults: BTreeMap<&'static str, u64>,
-    /// Situations that the cluster reached, by kind. Seeds that never send a snapshot prove nothing about snapshots.
-    pub reached: BTreeMap<&'static str, u64>,
-    /// Acknowledged requests.
-    pub acknowledged: u64,
-    /// Acknowledged jobs.
-    pub jobs: u64,
-    /// Events.
-    pub events: u64,
-    /// Simulated microseconds.
-    pub simulated_us: u64,
-    /// The numbers of the faults that happened.
-    pub injected: Vec<u32>,
-}
-
-/// How a seed ended.
-#[derive(Clone, Debug)]
-pub struct Outcome {
-    /// The seed.
-    pub seed: u64,
-    /// What happened.
-    pub counts: Counts,
-    /// The broken law, if any.
-    pub violation: Option<Violation>,
-    /// The transcript, if [`SwarmOptions::transcript`] is set.
-    pub transcript: Vec<String>,
-}
 
 /// Runs one seed. A failed assertion of the simulated code is a violation like any other.
 #[must_use]
@@ -458,36 +412,5 @@ impl Run<'_> {
                 Err(Violation::NotSettled { waited_ms: CALM_US / 1000, healed: "everything".into(), why })
             }
         }
-    }
-}
-
-/// The situation that an observation shows, if it is counted.
-pub(crate) fn reached(what: &Observation) -> Option<&'static str> {
-    match what {
-        Observation::Became { role: RoleKind::Leader, .. } => Some("elected"),
-        Observation::Became { cause: raftdeck_raft::Cause::MajoritySilent, .. } => Some("stepped-down"),
-        Observation::Became { cause: raftdeck_raft::Cause::Removed, .. } => Some("removed-leader"),
-        Observation::Truncated { .. } => Some("truncated"),
-        Observation::MembershipChanged { joint: true, .. } => Some("joint"),
-        Observation::MembershipChanged { joint: false, .. } => Some("membership"),
-        Observation::TransferEnded { outcome: TransferOutcome::Done { .. }, .. } => Some("transferred"),
-        Observation::TransferEnded { .. } => Some("transfer-failed"),
-        Observation::Compacted { .. } => Some("compacted"),
-        Observation::Sending { how: Sending::Snapshot, .. } => Some("snapshot-offered"),
-        Observation::SnapshotInstalled { .. } => Some("snapshot-installed"),
-        Observation::Damaged { .. } => Some("damaged"),
-        Observation::Refilled { .. } => Some("refilled"),
-        Observation::MessageRefused { .. } => Some("refused"),
-        Observation::FounderMissing { .. } => Some("founder-missing"),
-        Observation::Became { .. }
-        | Observation::TermRaised { .. }
-        | Observation::LeaderFound { .. }
-        | Observation::VoteCast { .. }
-        | Observation::VoteReceived { .. }
-        | Observation::Appended { .. }
-        | Observation::Committed { .. }
-        | Observation::Sending { .. }
-        | Observation::StateDiffers { .. }
-        | Observation::TransferStarted { .. } => None,
     }
 }

@@ -10,7 +10,7 @@ use super::{
     backup::{Backups, Parts},
     membership,
     observe::{Events, Readers},
-    operator, scope,
+    scope,
     service::StateDb,
 };
 use crate::{
@@ -20,6 +20,7 @@ use crate::{
     faults::FaultError,
     group::{Command, Op},
     handle::RequestError,
+    operator,
     status::{NodeView, add_figures, named_queues, page_of_queues},
 };
 

@@ -17,7 +17,6 @@ use tracing::info;
 use super::service::StateDb;
 use crate::{
     observe::wall_ms,
-    runtime::disk::flatten,
     status::NodeView,
     storage::{
         BACKUP, Files, STATE, StorageError, backup,
@@ -91,7 +90,7 @@ impl Backup {
         }
         let files = Arc::clone(&self.state_db.files);
         let copied = self.state_db.thread.call(move |conn| backup::copy(conn, &*files)).await;
-        copied.map_err(|error| failed(&flatten(error)))?;
+        copied.map_err(|error| failed(&error.into()))?;
         let (sealed, header) = self.on_disk(|files| backup::seal(files)).await?;
         if header.index < min_index {
             return Err(Status::unavailable("its replica has moved away"));

@@ -30,7 +30,6 @@ use tonic::{Status, Streaming};
 
 use super::{
     operations::{self, Serve, Terms},
-    operator::{self, request_of},
     refusal::unconfirmed,
     service::{JobsService, OPERATION_MAX},
 };
@@ -38,6 +37,7 @@ use crate::{
     access::{Caller, Permit, Resource},
     group::Applied,
     handle::{self, Ask},
+    operator::{self, request_of},
 };
 
 /// Interval at which calls past their deadline are looked for.

@@ -7,10 +7,9 @@ use tonic::{Request, Response, Status};
 
 use super::{
     membership::{CHANGE_MAX, within},
-    operator,
     service::JobsService,
 };
-use crate::{access::Caller, group::Reply};
+use crate::{access::Caller, group::Reply, operator};
 
 #[tonic::async_trait]
 impl Groups for JobsService {

@@ -13,7 +13,6 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     calls::{self, Answers},
     operations::{self, Serve, Terms},
-    operator::{self, request_of},
     refusal::unconfirmed,
     scope,
     service::{JobsService, OPERATION_MAX},
@@ -22,6 +21,7 @@ use crate::{
     access::{Caller, Resource},
     group::Applied,
     handle::Ask,
+    operator::{self, request_of},
 };
 
 impl JobsService {

@@ -21,7 +21,6 @@
 //! | `scope` | confines a user to its sessions and queues |
 //! | `admin` | status, log ranges, faults |
 //! | `observe` | streams of statuses and observations |
-//! | `operator` | records the requests of operators |
 //! | `membership` | members, leadership, compaction |
 //! | `groups` | changes of the placement table |
 //! | `backup` | a copy of the state, as a stream |
@@ -29,7 +28,7 @@
 //! | `refusal` | the errors of all services |
 //!
 //! Nothing is decided here: requests are checked against the limits and handed to the replica, and its replies are
-//! converted. Every limit that gRPC leaves open by default is set in `serve`.
+//! converted.
 
 mod admin;
 mod awaiting;
@@ -44,7 +43,6 @@ mod limits;
 mod membership;
 mod observe;
 mod operations;
-pub(crate) mod operator;
 mod options;
 pub(crate) mod outbox;
 mod reads;
@@ -57,9 +55,8 @@ mod service;
 mod users;
 mod workers;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-pub(crate) use keys::carry_out;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     client::API_MESSAGE_BYTES_MAX,
@@ -71,7 +68,6 @@ use raftdeck_shared::{
 pub(crate) use service::Served;
 pub use service::StateDb;
 use tokio::{net::TcpListener, sync::watch};
-use tonic::transport::Server;
 
 use self::service::JobsService;
 use crate::{
@@ -80,10 +76,6 @@ use crate::{
     listener::{self, Services},
     status::NodeView,
 };
-
-/// Most concurrent requests on one connection. After a stall of the node, the client may have given up as many of them.
-/// By default, 20 of these close the connection, and the other requests lose their answers.
-const STREAMS_MAX: u32 = 1024;
 
 /// Serves the api listener. When `stop` is true, it accepts no more calls, and ends with the last one.
 pub(crate) async fn serve(listener: TcpListener, groups: Arc<[Served]>, gate: Gate, stop: watch::Receiver<bool>) {
@@ -109,22 +101,13 @@ pub(crate) async fn serve(listener: TcpListener, groups: Arc<[Served]>, gate: Ga
             .prepare()
     });
     let services = Services {
-        server: server(),
+        server: listener::for_clients(),
         routes: routes.collect(),
         reserved_for: "/raftdeck.v1.Admin/",
         gate,
         takes_http1: false,
     };
     listener::serve(listener, services, stop).await;
-}
-
-/// The limits of connections to clients.
-pub(crate) fn server() -> Server {
-    Server::builder()
-        .http2_keepalive_interval(Some(Duration::from_secs(5)))
-        .http2_keepalive_timeout(Some(Duration::from_secs(5)))
-        .max_concurrent_streams(STREAMS_MAX)
-        .http2_max_pending_accept_reset_streams(Some(STREAMS_MAX as usize))
 }
 
 /// Reports the job service as healthy while this node knows a leader.

@@ -22,7 +22,6 @@ use crate::{
     group::Applied,
     handle::{Control, RequestError},
     observe::wall_ms,
-    runtime::disk::flatten,
     storage::{JobFilter, JobPart, StateStore, StorageError},
 };
 
@@ -165,7 +164,7 @@ impl JobsService {
     ) -> Result<T, Status> {
         let store = self.state_db.store.clone();
         let read = self.state_db.thread.call(move |conn| read(conn, &store)).await;
-        read.map_err(|e| Status::data_loss(flatten(e).to_string()))
+        read.map_err(|e| Status::data_loss(StorageError::from(e).to_string()))
     }
 }
 

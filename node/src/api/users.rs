@@ -10,7 +10,6 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use super::{
-    operator,
     refusal::unconfirmed,
     service::{JobsService, OPERATION_MAX},
 };
@@ -18,6 +17,7 @@ use crate::{
     access::{Caller, token},
     group,
     observe::wall_ms,
+    operator,
 };
 
 /// Longest lifetime of a token: ten years.

@@ -6,6 +6,7 @@
 //! | file | content |
 //! |---|---|
 //! | `store` | what the services share: operations on keys, whichever node leads |
+//! | `leader` | carries out an operation on the node that leads |
 //! | `convert`, `errors` | conversions between messages and the values of the store |
 //! | `kv`, `lease`, `cluster` | the services for keys, leases, members and maintenance |
 //! | `watch`, `feed` | watches, and the newest changes for them |
@@ -26,6 +27,7 @@ mod errors;
 mod feed;
 mod gateway;
 mod kv;
+mod leader;
 mod lease;
 mod lock;
 mod login;
@@ -49,10 +51,9 @@ use raftdeck_shared::etcd::{
 use tokio::{net::TcpListener, sync::watch as signal};
 use tonic::service::Routes;
 
-pub(crate) use self::store::Store;
+pub(crate) use self::{leader::carry_out, store::Store};
 use crate::{
     access::Gate,
-    api,
     listener::{self, Services},
     metrics::Source,
     status::NodeView,
@@ -91,7 +92,7 @@ pub(crate) async fn serve(
     stop: signal::Receiver<bool>,
 ) {
     let services = Services {
-        server: api::server(),
+        server: listener::for_clients(),
         routes: vec![gateway::add_routes(services(&store), store, metrics).prepare()],
         reserved_for: "/etcdserverpb.Maintenance/",
         gate,

@@ -27,13 +27,14 @@ use tonic::{Code, Request, Status};
 use super::{
     errors::{no_leader, refused, stopped, timed_out, too_many},
     feed::Feed,
+    leader::carry_out,
     login::{Credentials, Logins},
 };
 use crate::{
     access::Caller,
-    api::{carry_out, operator},
     group::Refused,
     handle::{Control, Handle, RequestError},
+    operator,
     status::NodeView,
 };
 

@@ -50,6 +50,10 @@ const CONNECTIONS_MAX: usize = 1024;
 /// Places beyond that.
 const RESERVED: usize = 64;
 
+/// Most concurrent requests on one connection. After a stall of the node, the client may have given up as many of them.
+/// By default, 20 of these close the connection, and the other requests lose their answers.
+const STREAMS_MAX: u32 = 1024;
+
 /// Time for a client to close a connection that has lost its place.
 const CLOSED_WITHIN: Duration = Duration::from_millis(500);
 
@@ -65,6 +69,15 @@ pub(crate) struct Services {
     pub(crate) gate: Gate,
     /// Also serves HTTP/1.1.
     pub(crate) takes_http1: bool,
+}
+
+/// Returns a server with the limits of connections to clients.
+pub(crate) fn for_clients() -> Server {
+    Server::builder()
+        .http2_keepalive_interval(Some(Duration::from_secs(5)))
+        .http2_keepalive_timeout(Some(Duration::from_secs(5)))
+        .max_concurrent_streams(STREAMS_MAX)
+        .http2_max_pending_accept_reset_streams(Some(STREAMS_MAX as usize))
 }
 
 /// Serves a listener. When `stop` is true, accepts nothing more, and ends with the last call.

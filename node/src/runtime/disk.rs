@@ -42,7 +42,7 @@ impl Disk {
     /// Deletes the log and the state of this group. Returns term and vote, which stay.
     pub(super) async fn delete_all(&self) -> Result<HardState, StorageError> {
         let (hard, files) = (self.log.delete_group(self.group).await?, Arc::clone(&self.files));
-        self.state.call(move |conn| snapshot::install_empty(conn, &*files)).await.map_err(flatten)?;
+        self.state.call(move |conn| snapshot::install_empty(conn, &*files)).await?;
         Ok(hard)
     }
 
@@ -67,15 +67,7 @@ impl Disk {
                 }
                 None => store.delete_finished(conn, &*files).map(|()| None),
             });
-            writing.await.map_err(flatten)
+            writing.await.map_err(StorageError::from)
         })
-    }
-}
-
-/// The end of a storage thread is as fatal as any error of the disk.
-pub(crate) fn flatten(error: tokio_rusqlite::Error<StorageError>) -> StorageError {
-    match error {
-        tokio_rusqlite::Error::Error(error) => error,
-        other => StorageError::Damaged(format!("the storage thread ended: {other}")),
     }
 }

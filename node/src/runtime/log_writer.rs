@@ -8,7 +8,6 @@ use std::{
 use raftdeck_raft::{GroupId, HardState, Write};
 use tokio_rusqlite::{Connection, rusqlite};
 
-use super::disk::flatten;
 use crate::{
     faults::Faults,
     latency::Latencies,
@@ -79,6 +78,6 @@ impl LogWriter {
             let failed = || StorageError::Io { file: LOG, source: std::io::Error::other("an earlier write failed") };
             work(conn, store.as_mut().ok_or_else(failed)?).inspect_err(|_| *store = None)
         });
-        done.await.map_err(flatten)
+        done.await.map_err(StorageError::from)
     }
 }

@@ -10,7 +10,7 @@ use raftdeck_shared::wire::MB;
 use tokio_rusqlite::Connection;
 use tracing::{info, warn};
 
-use super::disk::{Disk, flatten};
+use super::disk::Disk;
 use crate::{
     free_space::FreeSpace,
     group::{Input, Machine, Replica},
@@ -155,7 +155,7 @@ async fn take(files: Arc<dyn Files>, state: Connection, free_space: Arc<FreeSpac
     }
     let started = tokio::time::Instant::now();
     let copied = Arc::clone(&files);
-    let made = match state.call(move |conn| snapshot::copy(conn, &*copied)).await.map_err(flatten) {
+    let made = match state.call(move |conn| snapshot::copy(conn, &*copied)).await.map_err(StorageError::from) {
         Ok(()) => blocking(move || snapshot::seal(&*files, snapshot::CHUNK_BYTES)).await,
         Err(error) => Err(error),
     };
@@ -211,7 +211,7 @@ async fn install(
         warn!("the received snapshot as of {index} is damaged; requesting it again");
         return Ok(Done::Report(Input::SnapshotRefused(id)));
     };
-    state.call(move |conn| snapshot::put_in_place(conn, &*files)).await.map_err(flatten)?;
+    state.call(move |conn| snapshot::put_in_place(conn, &*files)).await?;
     info!("installed a snapshot as of {index}: {} bytes", meta.bytes);
     Ok(Done::Report(Input::SnapshotInstalled(meta, Box::new(machine))))
 }

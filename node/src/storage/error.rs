@@ -119,3 +119,13 @@ fn says_damage(error: &rusqlite::Error) -> bool {
         _ => true,
     }
 }
+
+/// The end of a storage thread is as fatal as any error of the disk.
+impl From<tokio_rusqlite::Error<StorageError>> for StorageError {
+    fn from(error: tokio_rusqlite::Error<StorageError>) -> StorageError {
+        match error {
+            tokio_rusqlite::Error::Error(error) => error,
+            other => StorageError::Damaged(format!("the storage thread ended: {other}")),
+        }
+    }
+}

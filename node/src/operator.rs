@@ -32,7 +32,7 @@ pub(crate) fn record<T>(
 }
 
 /// The request of an operator that an operation on jobs is, if it is one.
-pub(super) fn request_of(op: &Op) -> Option<Request> {
+pub(crate) fn request_of(op: &Op) -> Option<Request> {
     match op {
         Op::PauseQueue(pause) if pause.paused => Some(Request::PauseQueue(pause.queue.to_string())),
         Op::PauseQueue(resume) => Some(Request::ResumeQueue(resume.queue.to_string())),
