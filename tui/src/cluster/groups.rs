@@ -44,6 +44,8 @@ pub struct Group {
     pub wanted_leader: Option<NodeId>,
     pub term: u64,
     pub commit: u64,
+    /// The committed entries that the slowest voter lacks, of the voters that answer.
+    pub behind: Option<u64>,
     pub live_jobs: u64,
     /// During a move, those before it.
     pub replicas: Nodes,
@@ -107,6 +109,7 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
         wanted_leader: (row.wanted_leader != 0).then_some(NodeId(row.wanted_leader)),
         term,
         commit: newest.commit,
+        behind: running.iter().map(|(_, own)| newest.commit.saturating_sub(own.last)).max(),
         live_jobs: newest.live_jobs,
         replicas,
         missing,

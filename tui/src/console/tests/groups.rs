@@ -123,3 +123,14 @@ fn the_past_and_a_recording_show_the_group_that_was_selected() {
     console.keys(">");
     assert_eq!(toast(&console), "only g3 was recorded in detail at this moment; press L first");
 }
+
+#[test]
+fn only_replicas_that_answer_count_as_behind() {
+    let mut console = console(6);
+    let mut slow = status(4, 1, 6);
+    (slow.groups[1].commit, slow.groups[1].last) = (1828, 1828);
+    console.status(slow);
+    assert_eq!(console.model.live.groups()[1].behind, Some(12));
+    console.lose(4);
+    assert_eq!(console.model.live.groups()[1].behind, Some(0));
+}

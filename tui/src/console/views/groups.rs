@@ -13,7 +13,7 @@ const COMPACT_ROWS: usize = 4;
 const TABLE_ROWS: usize = 5;
 
 /// Cells of a row beside those of the nodes.
-const TABLE_CELLS: usize = 42;
+const TABLE_CELLS: usize = 49;
 
 pub(super) fn tone(state: State) -> Tone {
     match state {
@@ -101,7 +101,8 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
     };
     canvas.line(
         0,
-        [vec![skin.span(Tone::Dim, " group")], head, vec![skin.span(Tone::Dim, " term commit  jobs  state")]].concat(),
+        [vec![skin.span(Tone::Dim, " group")], head, vec![skin.span(Tone::Dim, " term commit behind  jobs  state")]]
+            .concat(),
     );
     // The worst groups stay in view, and so does the selected one.
     let mut shown: Vec<&Group> = groups.iter().take(canvas.height().saturating_sub(1)).collect();
@@ -126,7 +127,13 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
             (_, Some((from, to))) => format!("{}->{}", world.name(from), world.name(to)),
             (_, None) => String::new(),
         };
-        row.push(Span::raw(format!("{:>5}{:>7}{:>6}  ", group.term, count(group.commit), count(group.live_jobs))));
+        let behind = group.behind.map_or_else(|| "-".to_owned(), count);
+        row.push(Span::raw(format!(
+            "{:>5}{:>7}{behind:>7}{:>6}  ",
+            group.term,
+            count(group.commit),
+            count(group.live_jobs)
+        )));
         row.push(skin.span(tone(group.state), format!("{} {detail}", word(group.state))));
         row
     });
