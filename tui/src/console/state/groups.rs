@@ -3,14 +3,27 @@
 //!
 //! A selection is a fact. So the past and a recording show the group that was selected at the time.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use raftdeck_shared::ids::GroupId;
 
-use super::{Fact, Model, Node, Source, World};
-use crate::cluster::groups::{self, Group};
+use super::{Fact, Model, Node, NodeId, Source, Tone, World};
+use crate::{
+    cluster::{
+        groups::{self, Group},
+        quorum::is_frozen,
+    },
+    text::span_ms,
+};
 
 pub(crate) const ONE_GROUP: &str = "this cluster has one group; `raftdeck up --groups G` creates one with more";
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct GroupLeaders {
+    known: BTreeMap<GroupId, NodeId>,
+    /// Since when at least one group has been without a leader.
+    lost_run_ms: Option<u64>,
+}
 
 impl World {
     pub(crate) fn group(&self) -> GroupId {
@@ -43,6 +56,43 @@ impl World {
     /// Whether a node has a replica of the selected group.
     pub(crate) fn has_replica(&self, node: &Node) -> bool {
         !self.has_groups() || self.is_in(self.group(), node) != Some(false)
+    }
+
+    /// The node of the highest term that reports that it leads, by group. Cheaper than `groups`, as it runs for each status.
+    fn reported_leaders(&self) -> BTreeMap<GroupId, NodeId> {
+        let mut leaders = Vec::new();
+        for status in self.live_statuses().filter(|status| !is_frozen(status)) {
+            let led = status.groups.iter().filter(|own| own.leader == status.node && own.in_touch);
+            leaders.extend(led.map(|own| (own.term, GroupId(own.id), status.id())));
+        }
+        leaders.sort_unstable();
+        leaders.into_iter().map(|(_, group, node)| (group, node)).collect()
+    }
+
+    /// Adds one event for the groups that have just lost the same leader, and one when all groups have a leader again.
+    pub(super) fn track_group_leaders(&mut self) {
+        let (before, leaders) = (std::mem::take(&mut self.group_leaders.known), self.reported_leaders());
+        let mut lost: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+        for (group, node) in before.iter().filter(|(group, _)| !leaders.contains_key(*group)) {
+            lost.entry(*node).or_default().push(*group);
+        }
+        for (node, groups) in lost {
+            self.group_leaders.lost_run_ms.get_or_insert(self.now.run_ms);
+            let text = match groups.as_slice() {
+                [group] => format!("{group} lost its leader {}", self.name(node)),
+                _ => format!("{} groups lost their leader {}", groups.len(), self.name(node)),
+            };
+            self.note(Tone::Warn, text);
+        }
+        let is_complete = self.live_statuses().all(|status| status.groups.len() <= leaders.len());
+        if is_complete
+            && let Some(slowest) = leaders.keys().find(|group| !before.contains_key(*group))
+            && let Some(since) = self.group_leaders.lost_run_ms.take()
+        {
+            let gap = span_ms(self.now.run_ms.saturating_sub(since));
+            self.note(Tone::Good, format!("all groups have a leader again after {gap} (slowest: {slowest})"));
+        }
+        self.group_leaders.known = leaders;
     }
 
     /// Forgets what belongs to the group before.

@@ -19,6 +19,7 @@ use super::{
     event_text::Event,
     events::Line,
     fault,
+    groups::GroupLeaders,
     leadership::{Change, Leadership},
     lost::{Losses, on_the_way},
     outage::Outages,
@@ -42,6 +43,7 @@ pub(crate) struct World {
     pub(crate) events: Events,
     pub(crate) checks: Checks,
     pub(crate) leadership: Leadership,
+    pub(crate) group_leaders: GroupLeaders,
     pub(crate) throughput: Throughput,
     pub(crate) timeline: Timeline,
     pub(crate) losses: Losses,
@@ -228,7 +230,7 @@ impl World {
         }
     }
 
-    fn note(&mut self, tone: Tone, text: String) {
+    pub(super) fn note(&mut self, tone: Tone, text: String) {
         self.events.note(self.fact_at_ms, tone, text);
     }
 
@@ -302,6 +304,7 @@ impl World {
             }
         }
         self.leadership();
+        self.track_group_leaders();
     }
 
     fn disconnected(&mut self, slot: Slot, why: &str) {

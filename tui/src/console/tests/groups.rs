@@ -134,3 +134,21 @@ fn only_replicas_that_answer_count_as_behind() {
     console.lose(4);
     assert_eq!(console.model.live.groups()[1].behind, Some(0));
 }
+
+#[test]
+fn groups_that_lose_the_same_leader_share_their_events() {
+    let mut console = TestConsole::new(5);
+    (1..=5).for_each(|node| console.snapshot(status(node, 1, 7)));
+    console.lose(2);
+    let mut next = status(3, 1, 7);
+    for at in [1, 6] {
+        console.run_ms += 106;
+        (next.groups[at].term, next.groups[at].leader) = (8, 3);
+        console.status(next.clone());
+    }
+    let lines = console.model.live.wanted(false, None).into_iter().map(|line| line.text);
+    assert_eq!(
+        lines.filter(|line| line.contains("groups")).collect::<Vec<_>>(),
+        ["2 groups lost their leader n2", "all groups have a leader again after 212ms (slowest: g7)"]
+    );
+}
