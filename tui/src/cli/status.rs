@@ -48,6 +48,12 @@ struct Report {
     /// A line for each group that is not ok.
     #[serde(skip)]
     group_lines: Vec<String>,
+    /// The learners of group 1 by name, if there are several groups.
+    #[serde(skip)]
+    learners: Vec<String>,
+    /// A line for each node that is draining or dead.
+    #[serde(skip)]
+    node_lines: Vec<String>,
     faults: usize,
     queues: Vec<Value>,
     #[serde(skip)]
@@ -81,7 +87,10 @@ impl View {
         let share = best.map(|node| network.share_of(node)).unwrap_or_default();
         let all = self.groups();
         let not_ok = all.iter().filter(|group| group.state != State::Ok);
+        let first = self.newest().and_then(|status| status.groups.first());
         Report {
+            learners: first.iter().flat_map(|group| &group.learners).map(|id| self.name_of(*id)).collect(),
+            node_lines: self.node_lines(),
             groups: all.iter().map(|group| groups::to_json(self, group)).collect(),
             group_lines: not_ok
                 .map(|group| format!("\ngroup {}: {}", group.id.0, groups::state(self, group)))
@@ -97,6 +106,13 @@ impl View {
             disk_spaces: self.statuses().filter_map(|s| Some((self.name_of(s.node), s.disk_space?))).collect(),
             other_queues: self.most_applied().map_or(0, |status| status.other_queue_count),
         }
+    }
+
+    fn node_lines(&self) -> Vec<String> {
+        let Some(status) = self.most_applied() else { return Vec::new() };
+        let draining = status.draining.iter().map(|id| format!("\n{} is draining", self.name_of(*id)));
+        let dead = status.dead.iter().map(|id| format!("\n{} is marked as dead", self.name_of(*id)));
+        draining.chain(dead).collect()
     }
 
     fn node(&self, row: &Row) -> Value {
@@ -129,6 +145,8 @@ impl Report {
             let mut row = NODES.row(node);
             if node["role"].is_null() {
                 row[4] = "down".to_owned();
+            } else if self.learners.contains(&row[0]) {
+                row[4] = "learner".to_owned();
             }
             if let Some(ms) = node["fsync_p99_ms"].as_f64() {
                 row[10] = format!("{ms}ms");
@@ -153,6 +171,7 @@ impl Report {
             let ok = all - self.group_lines.len();
             words += &format!("\n{ok} of {all} groups are ok (above: group 1; all: `raftdeck groups`)");
             words += &self.group_lines.concat();
+            words += &self.node_lines.concat();
         }
         for node in &self.nodes {
             if let Some(ahead_ms) = node["clock_ahead_ms"].as_i64().filter(|ahead_ms| *ahead_ms != 0) {

@@ -1,6 +1,8 @@
 //! The status report for given replies of the nodes: leader, quorum, JSON and tables.
 
-use raftdeck_shared::wire::{Fault, Latency, LinkState, Membership, NodeStatus, PeerStatus, QueueStatus, Role};
+use raftdeck_shared::wire::{
+    Fault, GroupStatus, Latency, LinkState, Membership, NodeStatus, PeerStatus, QueueStatus, Role,
+};
 
 use super::*;
 use crate::cluster::{Member, view::close_links};
@@ -249,4 +251,16 @@ fn nodes_given_by_address_are_found_by_their_reported_names() {
     assert_eq!(view.row("n2").unwrap().id(), Some(2));
     assert_eq!(view.row("h:2").unwrap().id(), None);
     assert_eq!(view.row("n9").unwrap_err(), "no node \"n9\": the cluster has n2, h:2");
+}
+
+#[test]
+fn learners_and_draining_and_dead_nodes_are_named() {
+    let node = |id, role| {
+        let groups = vec![GroupStatus { id: 1, voters: vec![1], learners: vec![2, 3], ..GroupStatus::default() }];
+        Some(NodeStatus { groups, voters: vec![1], draining: vec![2], dead: vec![3], ..status(id, role, 4, 1) })
+    };
+    let words = view([node(1, Role::Leader), node(2, Role::Follower), None]).report().text(None);
+    let roles: Vec<_> = words.lines().take(4).filter_map(|line| line.split_whitespace().nth(4)).collect();
+    assert_eq!(roles, ["ROLE", "leader", "learner", "down"]);
+    assert!(words.ends_with("\nn2 is draining\nn3 is marked as dead"), "{words}");
 }
