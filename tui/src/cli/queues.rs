@@ -52,6 +52,18 @@ const HANDLERS: Table<9> = Table {
     optional: &[5, 7, 3],
 };
 
+/// The status of a queue in each group that has a part of it.
+type Partitions = BTreeMap<GroupId, QueueStatus>;
+
+/// Formats groups to follow the name of a queue: ` (g2,g3)`. Many groups are only counted.
+fn in_groups(ids: &[Value]) -> String {
+    match ids.len() {
+        0 => String::new(),
+        1..=4 => format!(" ({})", ids.iter().map(|id| format!("g{id}")).collect::<Vec<_>>().join(",")),
+        many => format!(" ({many} groups)"),
+    }
+}
+
 fn handler_to_json(figures: &HandlerFigures, now_ms: u64) -> Value {
     json!({
         "handler": figures.handler,
@@ -73,6 +85,7 @@ fn handlers(queues: &[Value], columns: Option<usize>) -> String {
         for handler in queue["handlers"].as_array().into_iter().flatten() {
             let mut row = HANDLERS.row(handler);
             row[0] = plain(queue["name"].as_str().unwrap_or_default());
+            row[0] += &in_groups(handler.get("group").cloned().as_slice());
             for (column, field) in [2, 5, 6, 7, 8].map(|column| (column, HANDLERS.columns[column].1)) {
                 row[column] = handler[field].as_u64().map_or_else(|| "-".into(), span_ms);
             }
@@ -100,7 +113,14 @@ pub fn to_json(queue: &QueueStatus) -> Value {
 
 /// The table, and below it the blocked and suspended jobs, which most queues do not have.
 pub fn table(queues: &[Value], columns: Option<usize>) -> String {
-    let mut text = TABLE.of(columns, queues);
+    let row = |queue: &Value| {
+        let mut row = TABLE.row(queue);
+        if let Some(groups) = queue["groups"].as_array() {
+            row[0] += &in_groups(groups);
+        }
+        row
+    };
+    let mut text = TABLE.text(columns, &queues.iter().map(row).collect::<Vec<_>>());
     for queue in queues {
         for state in ["blocked", "suspended"].into_iter().filter(|state| queue[state].as_u64() > Some(0)) {
             text += &format!("\n{}: {} {state}", plain(queue["name"].as_str().unwrap_or_default()), queue[state]);
@@ -125,30 +145,62 @@ async fn of_group(target: &Target, view: &View, group: GroupId) -> Result<BTreeM
 }
 
 /// Reads the queues of all groups.
-pub(super) async fn all(target: &Target, view: &View) -> Result<BTreeMap<String, QueueStatus>, Failure> {
-    let mut queues: BTreeMap<String, QueueStatus> = BTreeMap::new();
+pub(super) async fn all(target: &Target, view: &View) -> Result<BTreeMap<String, Partitions>, Failure> {
+    let mut queues: BTreeMap<String, Partitions> = BTreeMap::new();
     for group in GroupSet::all(view.statuses().map(|status| status.groups.len()).fold(1, usize::max)).iter() {
         for (name, part) in of_group(target, view, group).await? {
-            // The counts of partitions add up. Their percentiles do not, so each keeps its rows of handlers.
-            let known = queues.remove(&name).unwrap_or_default();
-            let sum = QueueStatus::new(name.clone(), known.paused || part.paused, |state| {
-                known.count(state) + part.count(state)
-            });
-            queues.insert(name, QueueStatus { handlers: [known.handlers, part.handlers].concat(), ..sum });
+            queues.entry(name).or_default().insert(group, part);
         }
     }
     Ok(queues)
+}
+
+/// Adds up the counts of the partitions of a queue.
+pub(super) fn sum(name: &str, parts: &Partitions) -> Value {
+    let paused = parts.values().any(|part| part.paused);
+    to_json(&QueueStatus::new(name.to_owned(), paused, |state| parts.values().map(|part| part.count(state)).sum()))
+}
+
+/// Describes a queue with its handlers. Percentiles do not add up, so each partition keeps its rows of handlers.
+fn details(name: &str, parts: &Partitions, has_groups: bool, now_ms: u64) -> Value {
+    let (mut queue, mut handlers) = (sum(name, parts), Vec::new());
+    for (group, part) in parts {
+        for figures in &part.handlers {
+            let mut handler = handler_to_json(figures, now_ms);
+            if has_groups {
+                handler["group"] = json!(group.0);
+            }
+            handlers.push(handler);
+        }
+    }
+    queue["handlers"] = Value::Array(handlers);
+    if has_groups {
+        queue["groups"] = parts.keys().map(|group| group.0).collect();
+    }
+    queue
 }
 
 pub async fn list(target: &Target, out: Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
     let queues = all(target, &view).await?;
     let now_ms = view.most_applied().map_or(0, |status| status.at_ms);
-    let with_handlers = |queue: &QueueStatus| {
-        let mut json = to_json(queue);
-        json["handlers"] = queue.handlers.iter().map(|figures| handler_to_json(figures, now_ms)).collect();
-        json
-    };
-    let queues: Vec<Value> = queues.values().map(with_handlers).collect();
+    let has_groups = !view.groups().is_empty();
+    let queues: Vec<Value> = queues.iter().map(|(name, parts)| details(name, parts, has_groups, now_ms)).collect();
     out.print(&json!({ "queues": queues }), || table(&queues, out.columns) + &handlers(&queues, out.columns))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partitioned_queue_names_its_groups() {
+        let part = QueueStatus { handlers: vec![HandlerFigures::default()], ..QueueStatus::default() };
+        let parts = Partitions::from([(GroupId(2), part.clone()), (GroupId(3), part)]);
+        let queues = [details("hot", &parts, true, 0)];
+        assert_eq!(queues[0]["groups"], json!([2, 3]));
+        let text = table(&queues, None) + &handlers(&queues, None);
+        assert!(["hot (g2,g3)", "hot (g2)", "hot (g3)"].into_iter().all(|label| text.contains(label)), "{text}");
+        assert!(!details("hot", &parts, false, 0).to_string().contains("group"));
+    }
 }

@@ -213,7 +213,7 @@ pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
     if !report.groups.is_empty()
         && let Ok(all) = queues::all(target, &view).await
     {
-        report.queues = all.values().take(QUEUES_MAX).map(queues::to_json).collect();
+        report.queues = all.iter().take(QUEUES_MAX).map(|(name, parts)| queues::sum(name, parts)).collect();
         report.other_queues = all.len().saturating_sub(QUEUES_MAX) as u64;
     }
     out.print(&report, || report.text(out.columns))?;
