@@ -68,6 +68,8 @@ pub enum Verb {
         /// Print lines, as always: for scripts that say so
         #[arg(long, hide = true)]
         plain: bool,
+        #[command(flatten)]
+        group: InGroup,
     },
     /// Show node logs, merged by time
     Logs(Logs),

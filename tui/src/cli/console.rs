@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::Out;
 use crate::{
-    cluster::Target,
+    cluster::{InGroup, Target},
     console::{self, ConsoleArgs, Headless},
     failure::Failure,
     text::{count, ms, values},
@@ -27,6 +27,8 @@ pub struct Record {
     /// Stop after this long
     #[arg(long = "for", value_name = "DURATION", value_parser = values::duration)]
     length: Option<Duration>,
+    #[command(flatten)]
+    group: InGroup,
 }
 
 #[derive(Debug, Args)]
@@ -51,6 +53,7 @@ pub struct Replay {
 }
 
 pub async fn record(target: &Target, args: &Record, out: Out) -> Result<(), Failure> {
+    let target = &args.group.select(target.clone()).await?;
     let until = async {
         match args.length {
             Some(length) => tokio::time::sleep(length).await,

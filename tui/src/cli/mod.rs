@@ -160,7 +160,7 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         Verb::Recover(args) => recover::run(cluster_args, args, out).await,
         Verb::Faults => faults::list(&target()?, out).await,
         Verb::Members(group) => members::run(&group.select(target()?).await?, out).await,
-        Verb::Watch { plain: _ } => watch::run(&View::complete(target()?).await, out).await,
+        Verb::Watch { group, .. } => watch::run(&group.select(View::complete(target()?).await).await?, out).await,
         Verb::Scenario(args) => scenario::run(cluster_args, args, out).await,
         Verb::Sim(args) => sim::run(args, console_args, out).await,
     }

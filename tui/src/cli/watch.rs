@@ -72,6 +72,7 @@ impl Streams {
     /// Follows every node of the cluster. The second value adds lines of this program between the others.
     pub(crate) fn open(target: &Target, topics: &'static [Topic]) -> (Streams, EventSender) {
         let (sender, inbox) = console::sender();
+        sender.select(target.group);
         let mut tasks = JoinSet::new();
         for (at, member) in target.members.iter().enumerate() {
             if let Ok(channel) = target.credentials.channel(&member.api) {
@@ -163,8 +164,17 @@ pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_shared::ids::GroupId;
+
     use super::*;
     use crate::console::Time;
+
+    #[tokio::test]
+    async fn the_streams_are_those_of_the_selected_group() {
+        let target = Target { group: Some(GroupId(3)), ..Target::of_addresses(&[]).unwrap() };
+        let (_streams, sender) = Streams::open(&target, &[]);
+        assert_eq!(*sender.group.borrow(), target.group);
+    }
 
     #[tokio::test]
     async fn lines_are_printed_in_the_order_of_their_times() {

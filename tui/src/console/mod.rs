@@ -153,9 +153,13 @@ pub async fn learn_simulated(
 /// facts and of nodes.
 pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()>) -> anyhow::Result<(u64, usize)> {
     let (sender, mut inbox) = sender();
+    sender.select(target.group);
     let rpc = rpc(target, &sender)?;
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let mut model = model(Some(target), &ConsoleArgs::default(), sender.clock.now());
+    if let Some(group) = target.group {
+        model.add_fact(Fact::Group(group));
+    }
     let begun = Writer::begin(file, &model.live, &model.history);
     let mut writer = begun.with_context(|| format!("cannot write {}", file.display()))?;
     let mut until = std::pin::pin!(until);
