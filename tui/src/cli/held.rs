@@ -12,8 +12,8 @@ use std::{
 use raftdeck_node::lock_limit;
 use raftdeck_shared::etcd::etcdserverpb::{
     Compare, KeyValue, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, compare::CompareTarget,
-    compare::TargetUnion, kv_client::KvClient, range_request::SortTarget, request_op::Request,
-    watch_create_request::FilterType,
+    compare::TargetUnion, kv_client::KvClient, range_request::SortOrder, range_request::SortTarget,
+    request_op::Request, watch_create_request::FilterType,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
@@ -188,8 +188,19 @@ async fn take(keys: &Keys, hold: &Hold<'_>, own: &str, lease: i64) -> Result<i64
             return Err(format!("the key {own} was deleted while it waited for {}", hold.what).into());
         }
         let within = if is_reported { WATCH_MAX } else { SILENT_WAIT_MAX };
-        let _ = timeout(within, next_deletion(keys, &request, first.header.unwrap_or_default().revision)).await;
+        // A higher limit would need a watch for each of that many predecessors, so its waiters watch the whole queue.
+        let ahead = if limit == 1 { predecessor(keys, &request, token).await } else { None };
+        let watched = ahead.unwrap_or(request);
+        let _ = timeout(within, next_deletion(keys, &watched, first.header.unwrap_or_default().revision)).await;
     }
+}
+
+/// Returns the last key of a queue that was created before a revision, as a range; none if there is none, or the call fails.
+async fn predecessor(keys: &Keys, queue: &RangeRequest, created: i64) -> Option<RangeRequest> {
+    let last =
+        RangeRequest { sort_order: SortOrder::Descend.into(), max_create_revision: created - 1, ..queue.clone() };
+    let found = keys.range(last).await.ok()?;
+    Some(RangeRequest { key: found.kvs.first()?.key.clone(), ..Default::default() })
 }
 
 fn holders(keys: &[KeyValue]) -> String {
