@@ -83,7 +83,8 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// no leader for any time.
     fn leader_changed(&mut self) {}
 
-    /// See [`Machine::skip`](crate::Machine::skip). Leaves out as many ids, if they are counted.
+    /// Prepares an empty or a restored state for a new cluster, and leaves out `count` ids. See
+    /// [`Machine::skip`](crate::Machine::skip).
     fn begin_new_cluster(&mut self, _count: u64) {}
 
     /// A hash of everything that replicas must agree on, with that of the machine mixed in.

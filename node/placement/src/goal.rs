@@ -3,7 +3,7 @@
 //! Replicas flow from their group through a zone to a node, at the lowest total cost. Moving from the fullest node to
 //! the emptiest is simpler, but it moves some replicas twice, and stops early where only a chain of moves helps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use raftdeck_raft::{GroupId, NodeId};
 

@@ -134,3 +134,21 @@ pub fn report(raft: &Raft, own: &Placement) -> Option<Report> {
     let followed = own.followed().filter(|_| is_settled(raft))?;
     Some(Report { epoch: followed.epoch, has_moved: has_moved(followed, raft.membership()) })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Epoch;
+
+    #[test]
+    fn a_move_that_was_abandoned_too_late_survives_the_loss_of_the_new_disk() {
+        let [n1, n2, from, to] = [1, 2, 3, 4].map(NodeId);
+        let moving = Some(Move { from, to, abandoned: true });
+        let row = Group { replicas: [n1, n2, from].into(), leader: n1, moving, is_pinned: false, epoch: Epoch(1) };
+        for (promote, wanted) in [(true, to), (false, from)] {
+            let now =
+                Membership { learners: [(to, Learner { promote, storage: None })].into(), ..Membership::of([n1, n2]) };
+            assert_eq!(wanted_voters(&row, &now), [n1, n2, wanted].into());
+        }
+    }
+}

@@ -244,3 +244,19 @@ impl Table {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leaving_node_cannot_be_given_a_replica_again() {
+        let (old, new) = (NodeId(1), NodeId(2));
+        let mut table = Table::new(&[(old, Zone(0))].into(), 2, 1).unwrap();
+        table.add(new, Zone(0)).unwrap();
+        table.set_state(new, State::Leaving).unwrap();
+        table.drain(new).unwrap();
+        assert_eq!(table.set_state(new, State::Active), Err(Refusal::Leaving(new)));
+        assert_eq!(table.move_by_hand(GroupId(2), Some(old), new), Err(Refusal::NotActive(new)));
+    }
+}

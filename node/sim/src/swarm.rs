@@ -16,7 +16,7 @@ use std::{
 
 use raftdeck_jobs::JobState;
 use raftdeck_node::group::Event;
-use raftdeck_raft::{Index, Membership, NodeId, Observation, RoleKind, Sending, StorageId, Term, TransferOutcome};
+use raftdeck_raft::{Index, Membership, NodeId, RoleKind, StorageId, Term};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use crate::{
