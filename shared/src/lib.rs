@@ -20,6 +20,7 @@ pub mod calls;
 pub mod certificate;
 pub mod client;
 pub mod cluster;
+mod codec;
 pub mod describe;
 pub mod etcd;
 pub mod faults;

@@ -19,7 +19,7 @@ fn generated_code_matches_proto() {
     let out = tempfile::tempdir().expect("a temporary directory");
     // `bytes` fields become `Bytes`, so that a received payload is passed on without a copy.
     let builder = tonic_prost_build::configure().bytes(".").emit_rerun_if_changed(false).out_dir(&out);
-    recorded(builder, &set).compile_fds(set.clone()).expect("code generation");
+    recorded(builder.codec_path("crate::codec::Codec"), &set).compile_fds(set.clone()).expect("code generation");
     let packages = ["raftdeck.v1.rs", "etcdserverpb.rs", "v3lockpb.rs", "v3electionpb.rs"];
     let code = packages.map(|name| (name, fs::read_to_string(out.path().join(name)).expect("generated code")));
 
