@@ -15,7 +15,7 @@ use crate::{
     Entry, NodeId,
     node::Node,
     progress::Progress,
-    role::{Leader, OwnDisk, Reads},
+    role::{Leader, OwnDisk, Reads, Thrift},
 };
 
 impl Leader {
@@ -30,6 +30,7 @@ impl Leader {
             heartbeat_at: now,
             grace_until: now,
             own_disk: OwnDisk { durable: node.log.durable(), since: now },
+            thrift: Thrift { due: last, is_busy: false },
             reads: Reads::default(),
             new_directories: BTreeMap::new(),
         }
@@ -40,6 +41,7 @@ impl Leader {
         if node.now - self.heartbeat_at >= u64::from(node.config.heartbeat_ticks) {
             self.send_heartbeats(node);
         }
+        self.release_to_spares(node);
         self.send_commit_index(node);
         self.expire_reads(node);
         self.maintain_members(node);
@@ -78,7 +80,7 @@ impl Leader {
 
     /// The progress of a follower, if it counts towards a majority: its disk is whole and is the one that the voter is
     /// bound to.
-    fn counted(&self, node: &Node, voter: NodeId) -> Option<&Progress> {
+    pub(crate) fn counted(&self, node: &Node, voter: NodeId) -> Option<&Progress> {
         let progress = self.followers.get(&voter).filter(|progress| !progress.is_damaged())?;
         let is_bound = progress.storage().is_none_or(|storage| node.membership().counts(voter, storage));
         is_bound.then_some(progress)
@@ -113,6 +115,7 @@ impl Leader {
     pub(crate) fn forget_age(&mut self, node: &Node) {
         (self.elected_at, self.heartbeat_at, self.grace_until) = (0, 0, 0);
         self.own_disk = OwnDisk { durable: node.log.durable(), since: 0 };
+        self.thrift = Thrift { due: node.log.last().0, is_busy: false };
         self.reads.waiting.iter_mut().for_each(|read| read.asked_at = 0);
         let removed_until = 2 * u64::from(node.config.election_ticks_max);
         self.followers.values_mut().for_each(|progress| progress.forget_age(removed_until));

@@ -38,6 +38,7 @@
 //! | `refusal` | messages that no correct node sends |
 //! | `election` | timeouts, pre-votes and votes |
 //! | `replication` | appends, agreement of logs, heartbeats, commitment |
+//! | `thrift` | a busy leader sends at once only to a majority |
 //! | `leader` | what a leader does at each tick, and when it should no longer lead |
 //! | `read` | linearizable reads without a log entry |
 //! | `reconfigure` | changes of the membership, promotion of learners, removed leaders |
@@ -94,6 +95,9 @@ mod replication;
 mod role;
 mod snapshot;
 mod status;
+#[cfg(test)]
+mod test_leader;
+mod thrift;
 mod timer;
 mod transfer;
 

@@ -183,6 +183,11 @@ impl Node {
         }
     }
 
+    /// Whether the same message is about to leave.
+    pub(crate) fn is_in_output(&self, to: NodeId, body: &Body) -> bool {
+        self.output.send_now.iter().any(|sent| (sent.to, sent.term, &sent.body) == (to, self.hard.term, body))
+    }
+
     /// Sends a message that leaves when everything this node has decided so far is on disk.
     pub(crate) fn send_durable(&mut self, to: NodeId, body: Body) {
         let envelope = self.envelope(to, self.hard.term, body);

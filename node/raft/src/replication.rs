@@ -26,9 +26,10 @@ impl Leader {
         self.uncommitted_bytes += node.log.bytes() - bytes_before;
     }
 
-    /// Sends new entries to every follower.
+    /// Sends new entries to every follower that is not a spare.
     pub(crate) fn send_entries(&mut self, node: &mut Node) {
-        for (peer, progress) in &mut self.followers {
+        let spares = self.spares(node);
+        for (peer, progress) in self.followers.iter_mut().filter(|(peer, _)| !spares.contains(peer)) {
             node.send_entries(*peer, progress);
         }
     }
@@ -137,7 +138,11 @@ impl Node {
     pub(crate) fn send_heartbeat(&mut self, peer: NodeId, progress: &mut Progress, read: ReadRound) {
         let commit = progress.known_commit(self.commit);
         progress.sent_commit(commit);
-        self.send_now(peer, Body::Heartbeat { commit, read, state: self.state });
+        let heartbeat = Body::Heartbeat { commit, read, state: self.state };
+        // An idle group gets many ticks at once.
+        if !self.is_in_output(peer, &heartbeat) {
+            self.send_now(peer, heartbeat);
+        }
     }
 
     /// Whether an entry of this node's term is committed. Only then does a new leader know how far the log is
@@ -240,5 +245,17 @@ impl Node {
             self.commit = index;
             self.observe(Observation::Committed { index });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::test_leader::TestLeader;
+
+    #[test]
+    fn ticks_that_come_at_once_send_one_heartbeat_to_each_follower() {
+        let mut leader = TestLeader::new();
+        (0..15).for_each(|_| leader.raft.tick());
+        assert_eq!(Vec::from_iter(leader.raft.take_output().send_now.iter().map(|sent| sent.to.0)), [2, 3]);
     }
 }

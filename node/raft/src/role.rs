@@ -72,6 +72,7 @@ pub(crate) struct Leader {
     /// first.
     pub(crate) grace_until: u64,
     pub(crate) own_disk: OwnDisk,
+    pub(crate) thrift: Thrift,
     pub(crate) reads: Reads,
     /// Members that speak from another data directory than the one they are bound to.
     pub(crate) new_directories: BTreeMap<NodeId, NewDirectory>,
@@ -108,4 +109,12 @@ pub(crate) struct NewDirectory {
     /// The round of heartbeats that it must answer to show that it exists; `None` before it was asked.
     pub(crate) asked: Option<ReadRound>,
     pub(crate) has_answered: bool,
+}
+
+/// What a leader noted at its last tick, for `thrift`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Thrift {
+    /// The end of the log. All followers get the entries up to here without delay.
+    pub(crate) due: Index,
+    pub(crate) is_busy: bool,
 }
