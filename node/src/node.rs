@@ -180,9 +180,12 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         busiest: Arc::default(),
     });
     let client = own_client(&cluster, node.id, own_api.clone(), credentials.clone())?;
-    let (drivers, groups) = assemble_groups(&view, (&directory, opened), inboxes, &outbox, &client, node.joins)?;
+    let OpenedNode { log, log_store, groups } = opened;
+    let log =
+        Arc::new(LogWriter::new(log.into(), log_store, groups.len(), Arc::clone(&faults), Arc::clone(&view.latencies)));
+    let (drivers, groups) = assemble_groups(&view, (&directory, &log, groups), inboxes, &outbox, &client, node.joins)?;
     let (stop_driver, driver_stops) = watch::channel(false);
-    let mut driver = tokio::spawn(run_drivers(drivers, driver_stops));
+    let mut driver = tokio::spawn(run_drivers(drivers, log, driver_stops));
     drop(outbox); // The streams to the peers end with the drivers.
     if groups.len() > 1 {
         for Served { view, .. } in &groups[1..] {
@@ -260,7 +263,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
 /// Makes the driver of each group, and what the api needs of it. `joins`: the cluster file says that this node is no founder.
 fn assemble_groups(
     view: &NodeView,
-    (directory, OpenedNode { log, log_store, groups }): (&Directory, OpenedNode),
+    (directory, log, groups): (&Directory, &Arc<LogWriter>, Vec<OpenedGroup>),
     inboxes: Vec<Inbox>,
     outbox: &Outbox,
     client: &Client,
@@ -271,7 +274,6 @@ fn assemble_groups(
     let storage = membership::storage_id(&view.storage_id).expect("the storage makes its own ids");
     let setup =
         Arc::new(Setup { cluster: Arc::clone(cluster), node: view.node, storage, started: view.started.into() });
-    let log = Arc::new(LogWriter::new(log.into(), log_store, count, Arc::clone(faults), Arc::clone(latencies)));
     let directory: Arc<dyn Files> = Arc::new(directory.clone());
     // The stored table comes first, because the cluster file changes when nodes come and go.
     let table = match groups[0].machine.service().placement.table() {
@@ -294,7 +296,7 @@ fn assemble_groups(
         state_store.retention = Arc::new(cluster.jobs.clone());
         let disk = Disk {
             group,
-            log: Arc::clone(&log),
+            log: Arc::clone(log),
             directory: Arc::clone(&directory),
             state: state.into(),
             state_store,
@@ -313,12 +315,17 @@ fn assemble_groups(
     Ok(GroupId::all(count).zip(groups.into_iter().zip(inboxes)).map(assemble).unzip())
 }
 
-/// Runs each driver as a task, until all have stopped or one fails.
-async fn run_drivers(drivers: Vec<Driver>, stop: watch::Receiver<bool>) -> Result<(), StorageError> {
+/// Runs each driver and the sync of the mark as tasks, until all have stopped or one fails.
+async fn run_drivers(
+    drivers: Vec<Driver>,
+    log: Arc<LogWriter>,
+    stop: watch::Receiver<bool>,
+) -> Result<(), StorageError> {
     let (count, mut tasks) = (drivers.len(), tokio::task::JoinSet::new());
     for (group, driver) in GroupId::all(count).zip(drivers) {
         tasks.spawn(driver.run(stop.clone()).instrument(span(group, count)));
     }
+    tasks.spawn(log.sync_mark(stop));
     while let Some(ended) = tasks.join_next().await {
         joined(ended)?;
     }

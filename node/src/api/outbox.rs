@@ -39,7 +39,7 @@ pub(crate) async fn send_forever(handle: Handle, client: Client, groups: usize) 
             }
         }
         let changed = async {
-            let changed = pulse.changed().await;
+            let changed = pulse.changed().await.and(pulse.wait_for(|pulse| pulse.leads).await.map(drop));
             sleep(LOOK_AFTER).await;
             changed
         };

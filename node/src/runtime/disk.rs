@@ -28,7 +28,6 @@ pub struct Disk {
 }
 
 pub(super) type Writing = Pin<Box<dyn Future<Output = Result<WriteSeq, StorageError>> + Send>>;
-pub(super) type Syncing = Pin<Box<dyn Future<Output = Result<(), StorageError>> + Send>>;
 pub(super) type Persisting = Pin<Box<dyn Future<Output = Result<Option<Box<Changes>>, StorageError>> + Send>>;
 
 impl Disk {
@@ -44,13 +43,6 @@ impl Disk {
         let (hard, files) = (self.log.delete_group(self.group).await?, Arc::clone(&self.files));
         self.state.call(move |conn| snapshot::install_empty(conn, &*files)).await?;
         Ok(hard)
-    }
-
-    /// Syncs the mark, if it is behind the log. Group 1 does that for all groups.
-    pub(super) fn sync_mark(&self) -> Option<Syncing> {
-        let mark = (self.group == GroupId::FIRST && self.log.mark.is_behind()).then(|| Arc::clone(&self.log.mark))?;
-        let syncing = tokio::task::spawn_blocking(move || mark.sync());
-        Some(Box::pin(async { syncing.await.expect("a sync of the mark does not panic") }))
     }
 
     /// Writes the changes of the machine to the state database, if there are any, and deletes finished jobs that are no

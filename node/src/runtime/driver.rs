@@ -20,7 +20,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    disk::{Disk, Persisting, Syncing, Writing},
+    disk::{Disk, Persisting, Writing},
     guard::Guard,
     handle::{Ask, Caller, Control, FromPeer, Inbox, Pulse, Request, SharedTable},
     snapshots::Snapshots,
@@ -161,17 +161,18 @@ impl Driver {
         let mut ticks = Ticks::new(self.setup.started, self.setup.cluster.timing.tick_ms);
         let (mut writing, mut persisting): (Option<Writing>, Option<Persisting>) = (None, None);
         let mut snapshotting = None;
-        let mut syncing: Option<Syncing> = None;
         let mut inputs = Vec::with_capacity(ROUND_MAX);
         inputs.push(Input::StatePersisted(self.persisted));
+        let mut stops = stop.clone();
+        let mut stopped = std::pin::pin!(async move { stops.wait_for(|stop| *stop).await.is_ok() });
         loop {
             if self.faults.holds_replica() {
                 self.wait_while_paused(&mut stop).await;
             }
-            let stride = self.stride();
+            let sleep_ticks = self.sleep_ticks(&ticks);
             tokio::select! {
                 biased;
-                _ = stop.wait_for(|stop| *stop) => break,
+                _ = &mut stopped => break,
                 written = finished(&mut writing) => {
                     inputs.push(Input::Persisted(written?));
                 }
@@ -189,8 +190,7 @@ impl Driver {
                     }
                     inputs.extend(done);
                 }
-                synced = finished(&mut syncing) => synced?,
-                () = ticks.wait(stride) => {}
+                () = ticks.wait(sleep_ticks) => {}
                 Some(message) = self.inbox.peers.recv() => self.hear(message, &mut inputs),
                 Some(request) = self.inbox.requests.recv() => self.take(request, &mut inputs),
                 // The requests that waited for a leader can be answered now.
@@ -198,7 +198,6 @@ impl Driver {
             }
             if let count @ 1.. = ticks.take() {
                 self.tick(count, &mut inputs);
-                syncing = syncing.or_else(|| self.disk.sync_mark());
             }
             self.drain(&mut inputs);
             if !inputs.is_empty() {
@@ -241,9 +240,6 @@ impl Driver {
         if let Some(writing) = writing {
             writing.await?;
         }
-        if let Some(syncing) = syncing {
-            syncing.await?;
-        }
         // The next start has these entries in the log, and removes an incomplete copy.
         let rest = async {
             if let Some(persisting) = persisting {
@@ -265,23 +261,26 @@ impl Driver {
         self.setup.cluster.groups.count > 1
     }
 
-    /// Whether this group only exchanges heartbeats, or has no replica here. Group 1 is never idle, because it syncs the mark.
+    /// Whether this is one of several groups, and only exchanges heartbeats or has no replica here.
     fn is_idle(&self) -> bool {
         let raft = self.replica.raft();
         let is_calm = || raft.role() == RoleKind::Leader || raft.in_touch() || !raft.membership().contains(raft.id());
-        self.disk.group != GroupId::FIRST && raft.log().last().0 == self.persisted && is_calm()
+        self.has_several_groups() && raft.log().last().0 == self.persisted && is_calm()
     }
 
     /// The number of ticks for which the driver may sleep.
-    fn stride(&self) -> u64 {
-        let timing = self.setup.cluster.timing;
-        let ticks = |ms: u64| ms.div_ceil(timing.tick_ms);
-        match self.replica.raft().election_clock() {
-            _ if !self.is_idle() => 1,
-            None => ticks(timing.heartbeat_ms),
-            // Each heartbeat wakes a follower. Its election must not be late, or elections would tie more often.
-            Some((left, _)) if self.replica.raft().in_touch() && left < 4 * ticks(timing.heartbeat_ms) => 1,
-            Some(_) => 4 * ticks(timing.heartbeat_ms),
+    fn sleep_ticks(&self, ticks: &Ticks) -> u64 {
+        if !self.is_idle() {
+            return 1;
+        }
+        let (timing, raft) = (self.setup.cluster.timing, self.replica.raft());
+        let [heartbeat, election] = [timing.heartbeat_ms, timing.election_min_ms].map(|ms| ms.div_ceil(timing.tick_ms));
+        match raft.election_clock() {
+            // An idle leader wakes three times within an election timeout, together with the other leaders of this node.
+            None => ticks.until_multiple_of(heartbeat * (election / heartbeat / 3).max(1)),
+            // Heartbeats wake a follower. Without them it wakes before its timeout: late elections would tie more often.
+            Some((left, _)) if raft.in_touch() => left.min(election).saturating_sub(heartbeat).max(1),
+            Some(_) => ticks.until_multiple_of(election),
         }
     }
 

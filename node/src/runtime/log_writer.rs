@@ -2,10 +2,15 @@
 
 use std::{
     sync::{Arc, Mutex},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use raftdeck_raft::{GroupId, HardState, Write};
+use tokio::{
+    sync::{Notify, oneshot, watch},
+    task::spawn_blocking,
+    time::sleep,
+};
 use tokio_rusqlite::{Connection, rusqlite};
 
 use crate::{
@@ -14,15 +19,29 @@ use crate::{
     storage::{LOG, LogStore, Mark, StorageError},
 };
 
+/// Pause between a write of the log and the sync of its mark. Writes in between share that sync.
+const MARK_SYNCED_AFTER: Duration = Duration::from_millis(10);
+
+type GroupWrites = (GroupId, Vec<Write>);
+
+/// A group that waits for the next transaction.
+#[derive(Debug)]
+struct Waiting {
+    writes: GroupWrites,
+    begun: Instant,
+    written: oneshot::Sender<Result<(), StorageError>>,
+}
+
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     thread: Connection,
     /// Only that thread uses it. `None` after a failure: no group may take its write for durable then.
     store: Mutex<Option<LogStore>>,
     /// The mark is synced on another thread, beside the next writes.
-    pub(super) mark: Arc<Mark>,
-    /// Each group has at most one batch here.
-    waiting: Mutex<Vec<(GroupId, Vec<Write>)>>,
+    mark: Arc<Mark>,
+    mark_written: Notify,
+    /// The writes for the next transaction; `None` while no task writes them.
+    waiting: Mutex<Option<Vec<Waiting>>>,
     has_several_groups: bool,
     faults: Arc<Faults>,
     latencies: Arc<Latencies>,
@@ -37,30 +56,83 @@ impl LogWriter {
         latencies: Arc<Latencies>,
     ) -> LogWriter {
         let (mark, store) = (store.mark(), Mutex::new(Some(store)));
-        LogWriter { thread, store, mark, waiting: Mutex::default(), has_several_groups: groups > 1, faults, latencies }
+        let (mark_written, waiting) = Default::default();
+        LogWriter { thread, store, mark, mark_written, waiting, has_several_groups: groups > 1, faults, latencies }
     }
 
     /// Makes the writes of a group durable. The group must wait for that before it writes again.
     pub(super) async fn write(self: Arc<Self>, group: GroupId, writes: Vec<Write>) -> Result<(), StorageError> {
-        let (begun, writer) = (Instant::now(), Arc::clone(&self));
+        let begun = Instant::now();
         self.latencies.fsync.record([], Some(begun));
         self.faults.before_log_write().await?;
-        self.waiting.lock().expect("no holder panics").push((group, writes));
         if self.has_several_groups {
-            tokio::task::yield_now().await; // Groups that got entries in the same frame add their writes meanwhile.
+            self.enqueue((group, writes), begun).await.unwrap_or_else(|_| Err(earlier_failure()))
+        } else {
+            self.append(vec![(group, writes)], begun).await
         }
-        let written = self.on_thread(move |conn, store| {
-            let mut waiting = writer.waiting.lock().expect("no holder panics");
-            // Otherwise the call of another group has written them.
-            if waiting.iter().any(|(other, _)| *other == group) {
-                let batch = std::mem::take(&mut *waiting);
-                drop(waiting);
-                store.append_groups(conn, &batch)?;
-            }
+    }
+
+    /// Writes one transaction. The log's thread records its end, because a driver may be paused meanwhile.
+    async fn append(self: &Arc<Self>, writes: Vec<GroupWrites>, begun: Instant) -> Result<(), StorageError> {
+        let writer = Arc::clone(self);
+        let appended = self.on_thread(move |conn, store| {
+            store.append_groups(conn, &writes)?;
             writer.latencies.fsync.record([begun.elapsed()], None);
+            writer.mark_written.notify_one();
             Ok(())
         });
-        written.await
+        appended.await
+    }
+
+    /// Syncs the mark shortly after each write, and once more when `stop` is true.
+    pub(crate) async fn sync_mark(self: Arc<Self>, mut stop: watch::Receiver<bool>) -> Result<(), StorageError> {
+        loop {
+            let is_last = tokio::select! {
+                _ = stop.wait_for(|stop| *stop) => true,
+                () = self.mark_written.notified() => false,
+            };
+            if !is_last {
+                sleep(MARK_SYNCED_AFTER).await;
+            }
+            let mark = Arc::clone(&self.mark);
+            spawn_blocking(move || mark.sync()).await.expect("a sync of the mark does not panic")?;
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Adds the writes of a group to the next transaction.
+    fn enqueue(self: &Arc<Self>, writes: GroupWrites, begun: Instant) -> oneshot::Receiver<Result<(), StorageError>> {
+        let (written, outcome) = oneshot::channel();
+        let mut waiting = self.waiting.lock().expect("no holder panics");
+        if waiting.is_none() {
+            tokio::spawn(Arc::clone(self).write_waiting());
+        }
+        waiting.get_or_insert_default().push(Waiting { writes, begun, written });
+        outcome
+    }
+
+    /// Writes transactions until no group waits. The groups of a transaction wake together, so their messages share a frame.
+    async fn write_waiting(self: Arc<Self>) {
+        loop {
+            tokio::task::yield_now().await; // Other groups add their writes meanwhile.
+            let waiting = self.take_waiting();
+            let Some(begun) = waiting.first().map(|first| first.begun) else { return };
+            let (writes, mut groups): (_, Vec<_>) = waiting.into_iter().map(|one| (one.writes, one.written)).unzip();
+            match self.append(writes, begun).await {
+                Ok(()) => groups.into_iter().for_each(|group| drop(group.send(Ok(())))),
+                // One group reports the cause. The others fail because they get no answer.
+                Err(error) => drop(groups.swap_remove(0).send(Err(error))),
+            }
+        }
+    }
+
+    /// Takes the writes that wait. If there are none, the next write starts a new task.
+    fn take_waiting(&self) -> Vec<Waiting> {
+        let mut waiting = self.waiting.lock().expect("no holder panics");
+        waiting.take_if(|writes| writes.is_empty());
+        waiting.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// See [`LogStore::delete_group`].
@@ -75,9 +147,67 @@ impl LogWriter {
         let writer = Arc::clone(self);
         let done = self.thread.call(move |conn| {
             let mut store = writer.store.lock().expect("no holder panics");
-            let failed = || StorageError::Io { file: LOG, source: std::io::Error::other("an earlier write failed") };
-            work(conn, store.as_mut().ok_or_else(failed)?).inspect_err(|_| *store = None)
+            work(conn, store.as_mut().ok_or_else(earlier_failure)?).inspect_err(|_| *store = None)
         });
         done.await.map_err(StorageError::from)
+    }
+}
+
+fn earlier_failure() -> StorageError {
+    StorageError::Io { file: LOG, source: std::io::Error::other("an earlier write failed") }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::try_join_all;
+    use raftdeck_raft::{Entry, EntryKind, Index, NodeId, Term, WriteSeq};
+    use raftdeck_shared::cluster::ClusterFile;
+
+    use super::*;
+    use crate::{
+        address_book::AddressBook,
+        observe::Observer,
+        storage::{Directory, Identity, open_groups},
+    };
+
+    const GROUPS: usize = 3;
+
+    fn open(folder: &std::path::Path) -> Arc<LogWriter> {
+        let (node, path) = (NodeId(1), folder.join("cluster.toml"));
+        let text = "cluster_id = 'x'\n[[nodes]]\nid = 1\napi = '127.0.0.1:1'\npeer = '127.0.0.1:2'";
+        std::fs::write(&path, text).unwrap();
+        let book = AddressBook::of(&ClusterFile::load(&path).unwrap());
+        let faults = Faults::new(false, node, book.into(), Observer::new(node).into());
+        let directory = Directory::open(&folder.join("n1")).unwrap();
+        let opened = open_groups(&directory, GROUPS, &Identity { cluster_id: "x".into(), node }).unwrap();
+        Arc::new(LogWriter::new(opened.log.into(), opened.log_store, GROUPS, faults.into(), Arc::default()))
+    }
+
+    /// Appends an entry to each group.
+    async fn append(log: &Arc<LogWriter>, index: u64) {
+        let hard = HardState { term: Term(1), ..HardState::default() };
+        let entries = vec![Entry { index: Index(index), term: hard.term, kind: EntryKind::Noop }];
+        let write = Write { seq: WriteSeq(index), hard, start: None, from: Index(index), entries };
+        let writes = GroupId::all(GROUPS).map(|group| Arc::clone(log).write(group, vec![write.clone()]));
+        try_join_all(writes).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_mark_is_synced_after_the_last_write() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = open(folder.path());
+        append(&log, 1).await; // A new term syncs the mark at once.
+        append(&log, 2).await;
+        assert!(log.mark.is_behind());
+        let (_stop, stops) = watch::channel(false);
+        tokio::spawn(Arc::clone(&log).sync_mark(stops));
+        for index in 3..6 {
+            let begun = Instant::now();
+            while log.mark.is_behind() {
+                assert!(begun.elapsed() < Duration::from_secs(10), "the mark was not synced");
+                tokio::task::yield_now().await;
+            }
+            append(&log, index).await;
+        }
     }
 }

@@ -28,9 +28,14 @@ impl Ticks {
         }
     }
 
-    /// Waits for the next tick whose number is a multiple of `stride`.
-    pub(super) async fn wait(&mut self, stride: u64) {
-        let next = (self.last + 1).next_multiple_of(stride);
+    /// The number of ticks until the next one whose number is a multiple of `stride`.
+    pub(super) fn until_multiple_of(&self, stride: u64) -> u64 {
+        stride - self.last % stride
+    }
+
+    /// Waits until `count` ticks can be taken.
+    pub(super) async fn wait(&mut self, count: u64) {
+        let next = self.last + count;
         if std::mem::replace(&mut self.next, next) != next {
             self.timer.as_mut().reset(self.origin + Duration::from_millis(next * self.tick_ms));
         }
