@@ -3,7 +3,7 @@
 use futures_util::{StreamExt as _, stream, stream::BoxStream};
 use raftdeck_keys::{Action, Delete, LeaseId, Put, Span, Txn};
 use raftdeck_shared::etcd::v3electionpb::{self as pb, election_server::Election};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::{
     convert::key_value,
@@ -39,7 +39,7 @@ impl Election for Store {
 
     async fn leader(&self, request: Request<pb::LeaderRequest>) -> Result<Response<pb::LeaderResponse>, Status> {
         let store = self.enter(&request).await?;
-        let (revision, leader) = store.first(&request.into_inner().name).await?;
+        let (revision, leader) = store.first(&request.into_inner().name, 0).await?;
         let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
         Ok(Response::new(pb::LeaderResponse { header: store.header(revision), kv: Some(key_value(leader)) }))
     }
@@ -55,10 +55,14 @@ impl Election for Store {
             async move {
                 let mut seen = seen;
                 loop {
-                    if seen > 0 {
-                        store.changed(all(&name), seen).await?;
-                    }
-                    let (revision, leader) = store.first(&name).await?;
+                    let next = if seen > 0 { store.next_change(all(&name), seen).await? } else { None };
+                    let (revision, leader) = match (next, store.first(&name, next.unwrap_or(0)).await) {
+                        (Some(_), Err(compacted)) if compacted.code() == Code::OutOfRange => {
+                            store.first(&name, 0).await?
+                        }
+                        (Some(next), found) => (next, found?.1),
+                        (None, found) => found?,
+                    };
                     seen = revision;
                     if let Some(leader) = leader.filter(|leader| leader.modified != sent) {
                         let sent = leader.modified;

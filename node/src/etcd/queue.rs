@@ -58,25 +58,29 @@ impl Store {
         }
     }
 
-    /// The key that holds.
-    pub(super) async fn first(&self, name: &[u8]) -> Result<(i64, Option<KeyValue>), Status> {
-        let range = Range { limit: 1, sort_by: SortBy::Created, ..Range::of(all(name)) };
+    /// The key that holds as of a revision; 0 is the newest.
+    pub(super) async fn first(&self, name: &[u8], revision: i64) -> Result<(i64, Option<KeyValue>), Status> {
+        let range = Range { revision, limit: 1, sort_by: SortBy::Created, ..Range::of(all(name)) };
         let (revision, found) = self.find(range).await?;
         Ok((revision, found.keys.into_iter().next()))
     }
 
-    /// Waits until one of these keys may have changed after a revision.
-    pub(super) async fn changed(&self, span: Span, revision: i64) -> Result<(), Status> {
+    /// Waits for the first change of these keys after a revision. Returns its revision; `None` if that is compacted.
+    pub(super) async fn next_change(&self, span: Span, revision: i64) -> Result<Option<i64>, Status> {
         let wake = Arc::new(Notify::new());
         let watcher = self.feed.watch(Interest { span, ..Interest::default() }, revision + 1, &wake)?;
         loop {
-            match watcher.take() {
+            let batch = match watcher.take() {
                 Taken::Nothing => tokio::select! {
-                    () = wake.notified() => {}
+                    () = wake.notified() => continue,
                     status = self.moved_away() => return Err(status),
                 },
-                Taken::Some(batch) if batch.events.is_empty() => {}
-                Taken::Some(_) | Taken::TooOld => return Ok(()),
+                Taken::Some(batch) => Ok(batch),
+                Taken::TooOld => self.look(watcher.history_reader()).await?,
+            };
+            let Ok(batch) = batch else { return Ok(None) };
+            if let Some(event) = batch.events.first() {
+                return Ok(Some(event.change.modified));
             }
         }
     }
@@ -114,7 +118,7 @@ impl Place {
                 self.is_held = true;
                 return Ok((revision, self));
             };
-            self.store.changed(Span::one(before.key), revision).await?;
+            self.store.next_change(Span::one(before.key), revision).await?;
         }
     }
 }

@@ -15,6 +15,7 @@ use raftdeck_shared::{
             compare::TargetUnion, kv_client::KvClient, lease_client::LeaseClient, request_op::Request,
             watch_client::WatchClient, watch_request::RequestUnion,
         },
+        v3electionpb::{LeaderRequest, election_client::ElectionClient},
         v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient},
     },
 };
@@ -296,4 +297,22 @@ async fn etcdctl_works() {
     let keys = DeleteRangeRequest { key: "again".into(), ..Default::default() };
     let survivor = usize::from(cluster.file.nodes[0].id.0 == leader.node);
     assert_eq!(KvClient::new(connect(&cluster, survivor)).delete_range(keys).await.unwrap().into_inner().deleted, 1);
+}
+
+#[tokio::test]
+async fn an_observer_of_an_election_gets_every_value() {
+    let cluster = Cluster::with_etcd(1);
+    let mut kv = KvClient::new(connect(&cluster, 0));
+    kv.put(put("boss/1", "")).await.unwrap();
+    let observed = ElectionClient::new(connect(&cluster, 0)).observe(LeaderRequest { name: "boss".into() }).await;
+    let mut leaders = observed.unwrap().into_inner();
+    let mut next_version =
+        async || timeout(WITHIN, leaders.message()).await.unwrap().unwrap().unwrap().kv.unwrap().version;
+    assert_eq!(next_version().await, 1);
+    // Concurrent puts share a log entry, so no read can come between them.
+    let proclaim = async |_| kv.clone().put(put("boss/1", "")).await.unwrap();
+    futures_util::future::join_all((2..20).map(proclaim)).await;
+    for version in 2..20 {
+        assert_eq!(next_version().await, version);
+    }
 }
