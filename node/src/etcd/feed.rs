@@ -1,9 +1,12 @@
 //! Shares the [`Watches`] of this node between the task that feeds them and the streams of clients.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
 
 use raftdeck_keys::{Events, Interest, Keys, Span, Taken, WatchId, Watches};
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::sleep};
 use tonic::Status;
 
 use crate::handle::Handle;
@@ -16,6 +19,14 @@ const CHANGES_MAX: usize = 1_000;
 
 /// Most watches of this node.
 const WATCHES_MAX: usize = 100_000;
+
+/// After waking many watches, the feed pauses for about as long as their responses take. The next changes then share a response,
+/// and the writers of a much-watched key do not wait for its watchers.
+const WATCHES_PER_MS: u64 = 50;
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// The pause while there is no watch.
+const UNWATCHED_PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(crate) struct Feed(Mutex<Watches<Arc<Notify>>>);
@@ -60,9 +71,19 @@ impl Feed {
         (watches.spans().take(most).cloned().collect(), watches.spans().len())
     }
 
-    /// See [`Watches::advance`].
-    pub(super) fn advance(&self, keys: &Keys) -> i64 {
-        self.lock().advance(keys, CHANGES_MAX, |wake| wake.notify_one())
+    /// See [`Watches::advance`]. Also returns how long to pause before the next call.
+    pub(super) fn advance(&self, keys: &Keys) -> (i64, Duration) {
+        let (mut watches, mut woken) = (self.lock(), 0);
+        let unread = watches.advance(keys, CHANGES_MAX, |wake| {
+            woken += 1;
+            wake.notify_one();
+        });
+        let pause = match watches.spans().len() {
+            0 => UNWATCHED_PAUSE,
+            _ if unread <= keys.revision() => Duration::ZERO,
+            _ => Duration::from_millis(woken / WATCHES_PER_MS).min(PAUSE_MAX),
+        };
+        (unread, pause)
     }
 }
 
@@ -93,9 +114,11 @@ pub(super) async fn run(feed: Arc<Feed>, handle: Handle) {
     let (mut revisions, mut next) = (handle.revision(), 1);
     while revisions.wait_for(|revision| *revision >= next).await.is_ok() {
         let feed = Arc::clone(&feed);
-        match handle.look(move |replica, _| feed.advance(&replica.machine().service().keys)).await {
-            Ok(unread) => next = unread,
-            Err(_) => return,
+        let advanced = handle.look(move |replica, _| feed.advance(&replica.machine().service().keys));
+        let Ok((unread, pause)) = advanced.await else { return };
+        next = unread;
+        if !pause.is_zero() {
+            sleep(pause).await;
         }
     }
 }
