@@ -44,10 +44,12 @@ impl History {
 
     /// Adds a change at a new place, behind all others.
     pub(crate) fn add(&mut self, place: u64, change: KeyValue) {
-        self.key_count -= usize::from(self.newest(&change.key).is_some());
+        let places = self.places.entry(change.key.clone()).or_default();
+        let newest = places.back().and_then(|place| self.changes.get(place));
+        self.key_count -= usize::from(newest.is_some_and(|newest| !newest.is_deleted()));
         self.key_count += usize::from(!change.is_deleted());
         self.bytes += change.bytes();
-        self.places.entry(change.key.clone()).or_default().push_back(place);
+        places.push_back(place);
         self.changes.insert(place, change);
     }
 

@@ -68,20 +68,23 @@ pub(crate) fn decode_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, DecodeE
     if rest.is_empty() { Ok(value) } else { Err(DecodeError::Trailing(rest.len())) }
 }
 
-/// Size of a buffer for encoding a value that is only digested. Larger values are encoded again.
-const DIGEST_BYTES: usize = 1024;
+/// Size of a buffer on the stack, which saves growing one on the heap. Larger values are encoded again.
+const SCRATCH_BYTES: usize = 1024;
 
 /// The digest of a value: a hash of its encoding, the same on every platform.
 pub fn digest(value: &impl Serialize) -> u64 {
-    let mut bytes = [0; DIGEST_BYTES];
+    let mut bytes = [0; SCRATCH_BYTES];
     bytes[0] = FORMAT_VERSION;
     match postcard::to_slice(value, &mut bytes[1..]).map(|body| body.len()) {
         Ok(length) => xxh3_64(&bytes[..=length]),
-        Err(_) => xxh3_64(&encode(value, 4 * DIGEST_BYTES)),
+        Err(_) => xxh3_64(&encode(value, 4 * SCRATCH_BYTES)),
     }
 }
 
 /// Encodes the record of a table row, without a version: the table implies it.
 pub fn encode_record(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("plain values always have an encoding")
+    match postcard::to_slice(value, &mut [0; SCRATCH_BYTES]) {
+        Ok(record) => record.to_vec(),
+        Err(_) => postcard::to_allocvec(value).expect("plain values always have an encoding"),
+    }
 }
