@@ -4,9 +4,11 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
+    sync::atomic::{AtomicU32, Ordering},
     time::{Duration, Instant},
 };
 
+use raftdeck::launch::ports;
 use raftdeck_shared::{
     client::{Channel, Client, Credentials, channel},
     cluster::ClusterFile,
@@ -55,6 +57,18 @@ pub(crate) fn node_program() -> PathBuf {
     path
 }
 
+/// Returns a value for `--base-port` that no other test gets. With random ports, a cluster could take those of a node that is down.
+fn base_port() -> u16 {
+    const NODES_MAX: u8 = 20;
+    const BLOCKS: u32 = 175;
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    let next = || (std::process::id() + NEXT.fetch_add(1, Ordering::Relaxed)) % BLOCKS;
+    // Below the random ports. Five blocks fit below their peer ports, which are 100 higher.
+    let first_port = |block| (10_000 + block / 5 * 200 + block % 5 * u32::from(NODES_MAX)) as u16;
+    let mut bases = (0..BLOCKS).map(|_| first_port(next()));
+    bases.find(|base| ports::from_base(*base, NODES_MAX).is_ok()).expect("free ports")
+}
+
 impl Cluster {
     /// Runs a command line that must succeed, and returns its output.
     pub(crate) fn run(&self, line: &str) -> String {
@@ -72,7 +86,7 @@ impl Cluster {
     pub(crate) fn start(nodes: usize, settings: &str) -> Cluster {
         let dir = tempfile::tempdir().unwrap();
         let mut text = String::from("cluster_id = \"test\"\nenable_faults = true\n[executor]\nlease_ms = 1500\n");
-        let ports = raftdeck::launch::ports::free(2 * nodes).unwrap();
+        let ports = ports::from_base(base_port(), 2 * nodes as u8).unwrap();
         for (place, ((api, peer), (metrics, _))) in ports.iter().zip(&ports[nodes..]).enumerate() {
             text += &format!("[[nodes]]\nid = {}\napi = \"{api}\"\npeer = \"{peer}\"\n", place + 1);
             text += &format!("metrics = \"{metrics}\"\n");
@@ -98,7 +112,7 @@ impl Cluster {
     /// Starts nodes with these options of `up`.
     pub(crate) fn with_options(options: &str) -> Cluster {
         let mut cluster = Cluster::empty();
-        cluster.run(&format!("up --bg {options}"));
+        cluster.run(&format!("up --bg --base-port {} {options}", base_port()));
         cluster.reload();
         cluster
     }
@@ -106,11 +120,11 @@ impl Cluster {
     /// Starts nodes that serve clients of etcd, and waits for a leader.
     pub(crate) fn with_etcd(nodes: usize) -> Cluster {
         let mut cluster = Cluster::empty();
-        let nodes = nodes.to_string();
+        let (nodes, base) = (nodes.to_string(), base_port().to_string());
         loop {
             // The ports above may be taken.
-            let port = raftdeck::launch::ports::free(1).unwrap()[0].0.port().to_string();
-            let output = cluster.call(&["up", "--bg", "--nodes", &nodes, "--etcd-port", &port]);
+            let port = ports::free(1).unwrap()[0].0.port().to_string();
+            let output = cluster.call(&["up", "--bg", "--nodes", &nodes, "--base-port", &base, "--etcd-port", &port]);
             if output.code == 0 {
                 cluster.reload();
                 return cluster;
