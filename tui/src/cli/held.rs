@@ -15,7 +15,6 @@ use raftdeck_shared::etcd::etcdserverpb::{
     compare::TargetUnion, kv_client::KvClient, range_request::SortOrder, range_request::SortTarget,
     request_op::Request, watch_create_request::FilterType,
 };
-use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
     process::{Child, Command},
     time::{sleep, timeout},
@@ -27,10 +26,11 @@ use crate::{
         keys::{Keys, end_of_prefix},
     },
     failure::{Failure, print_to_stderr},
+    launch::process::Process,
     signals::Signals,
 };
 
-/// A wait that is longer is reported.
+/// After this time, the user is told that the command waits.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A watch starts again after this time, because its node may be cut off.
@@ -40,7 +40,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// What a command holds while it runs.
 pub struct Hold<'a> {
-    /// The key that exists meanwhile. With a limit, the beginning of the keys of all that hold or wait.
+    /// The key to hold. With a limit, the prefix of the keys of all holders and waiters.
     pub key: &'a str,
     /// How many commands may hold it at the same time; the others wait. Without a limit, none waits: a key that exists is an error.
     pub limit: Option<u32>,
@@ -61,7 +61,7 @@ pub async fn run(target: &Target, hold: &Hold<'_>, command: &[OsString]) -> Resu
         let token = signals.or(&hold.what, take(&keys, hold, &own, lease)).await?;
         let mut running = Running::start(command, token)?;
         let status = tokio::select! {
-            ended = running.0.wait() => ended?,
+            ended = running.child.wait() => ended?,
             () = deleted(&keys, &own, token) => return Err(format!("{} was lost: its key was deleted", hold.what).into()),
             why = signals.next() => {
                 running.stop().await;
@@ -74,7 +74,7 @@ pub async fn run(target: &Target, hold: &Hold<'_>, command: &[OsString]) -> Resu
         done = work => done,
         why = renew(&keys, lease, ttl, asked) => Err(format!("{} was lost: {why}", hold.what).into()),
     };
-    // If that fails, it ends by itself.
+    // If this fails, the lease expires.
     let _ = keys.revoke(lease).await;
     done
 }
@@ -213,37 +213,45 @@ fn holders(keys: &[KeyValue]) -> String {
 
 /// A command that is killed, with all its descendants, when this is dropped. It has no process group of its own, because it
 /// could not read from the terminal then.
-struct Running(Child);
+struct Running {
+    child: Child,
+    /// The processes that got SIGTERM. Once the command has ended, its descendants cannot be found again.
+    terminated: Vec<Process>,
+}
 
 impl Running {
     fn start(command: &[OsString], token: i64) -> Result<Running, Failure> {
         let child = Command::new(&command[0]).args(&command[1..]).env("FENCE_TOKEN", token.to_string()).spawn();
-        child.map(Running).map_err(|error| format!("{}: {error}", command[0].display()).into())
+        let child = child.map_err(|error| format!("{}: {error}", command[0].display()))?;
+        Ok(Running { child, terminated: Vec::new() })
     }
 
     /// Asks the command to end, and gives it some time.
     async fn stop(&mut self) {
-        self.signal(Signal::TERM);
-        let _ = timeout(Duration::from_secs(5), self.0.wait()).await;
-    }
-
-    fn signal(&self, signal: Signal) {
-        let mut tree = Vec::from_iter(self.0.id());
-        let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let parents = Vec::from_iter(processes.filter_map(|process| {
-            let pid: u32 = process.file_name().to_str()?.parse().ok()?;
-            let stat = fs::read_to_string(process.path().join("stat")).ok()?;
-            Some((pid, stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse::<u32>().ok()?))
-        }));
-        while let Some(pid) = tree.pop() {
-            let _ = Pid::from_raw(pid.cast_signed()).map(|pid| kill_process(pid, signal)); // It may have ended.
-            tree.extend(parents.iter().filter(|(_, parent)| *parent == pid).map(|(child, _)| child));
-        }
+        self.terminated = with_descendants(self.child.id());
+        self.terminated.iter().for_each(Process::terminate);
+        let _ = timeout(Duration::from_secs(5), self.child.wait()).await;
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.signal(Signal::KILL);
+        let left = self.terminated.iter().filter(|process| process.is_alive()).map(|process| process.pid);
+        with_descendants(left.chain(self.child.id())).iter().for_each(Process::kill);
     }
+}
+
+fn with_descendants(pids: impl IntoIterator<Item = u32>) -> Vec<Process> {
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let parents = Vec::from_iter(processes.filter_map(|process| {
+        let pid: u32 = process.file_name().to_str()?.parse().ok()?;
+        let stat = fs::read_to_string(process.path().join("stat")).ok()?;
+        Some((pid, stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse::<u32>().ok()?))
+    }));
+    let (mut pids, mut found) = (Vec::from_iter(pids), Vec::new());
+    while let Some(pid) = pids.pop() {
+        found.extend(Process::of(pid));
+        pids.extend(parents.iter().filter(|(_, parent)| *parent == pid).map(|(child, _)| child));
+    }
+    found
 }

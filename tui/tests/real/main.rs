@@ -16,6 +16,7 @@ mod groups;
 mod handlers;
 mod json;
 mod link;
+mod lock;
 mod members;
 mod metrics;
 mod names;

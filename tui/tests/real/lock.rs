@@ -1,0 +1,51 @@
+//! `raftdeck lock` with real commands.
+
+use std::{
+    io::{BufRead as _, BufReader},
+    process::{Child, Stdio},
+};
+
+use raftdeck::launch::process::Process;
+
+use crate::{
+    WITHIN,
+    cluster::{Cluster, wait_for},
+};
+
+fn lock(cluster: &Cluster, script: &str) -> Child {
+    let mut command = cluster.command(&["lock", "name", "--", "sh", "-c", script]);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+fn first_line(output: Option<impl std::io::Read>) -> String {
+    BufReader::new(output.unwrap()).lines().next().expect("a line").unwrap()
+}
+
+#[test]
+fn waiters_get_the_lock_in_their_order() {
+    let cluster = Cluster::with_options("--nodes 1");
+    let mut holder = lock(&cluster, "echo $FENCE_TOKEN; cat");
+    let mut token: u64 = first_line(holder.stdout.take()).parse().unwrap();
+    let waiters = [(); 3].map(|()| {
+        let mut waiter = lock(&cluster, "echo $FENCE_TOKEN; cat");
+        assert!(first_line(waiter.stderr.as_mut()).starts_with("waiting"));
+        waiter
+    });
+    for mut waiter in waiters {
+        assert!(holder.wait().unwrap().success()); // It closes the input of `cat` first.
+        let next = first_line(waiter.stdout.take()).parse().unwrap();
+        assert!(next > token, "token {next} came after {token}");
+        (holder, token) = (waiter, next);
+    }
+    assert!(holder.wait().unwrap().success());
+}
+
+#[tokio::test]
+async fn a_child_that_ignores_sigterm_does_not_outlive_the_lock() {
+    let cluster = Cluster::with_options("--nodes 1");
+    let mut holder = lock(&cluster, r#"sh -c 'trap "" TERM; echo $$; exec sleep 60' & wait"#);
+    let child = Process::of(first_line(holder.stdout.take()).parse().unwrap()).unwrap();
+    Process::of(holder.id()).unwrap().terminate();
+    holder.wait().unwrap();
+    wait_for("the end of the child", WITHIN, async || (!child.is_alive()).then_some(())).await;
+}
