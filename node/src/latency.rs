@@ -78,6 +78,12 @@ impl Latency {
         windows.under_way = under_way;
     }
 
+    /// Records that a time has begun, unless an older one is under way.
+    pub(crate) fn begin(&self, at: Instant) {
+        let under_way = &mut self.0.lock().expect("no holder panics").under_way;
+        *under_way = Some(under_way.map_or(at, |older| older.min(at)));
+    }
+
     /// The figures; none if nothing was measured lately. A time under way counts as if it ended now, so that a disk that hangs is
     /// visible at once.
     #[must_use]

@@ -315,7 +315,7 @@ fn assemble_groups(
     Ok(GroupId::all(count).zip(groups.into_iter().zip(inboxes)).map(assemble).unzip())
 }
 
-/// Runs each driver and the sync of the mark as tasks, until all have stopped or one fails.
+/// Runs each driver as a task, until all have stopped or one fails. The mark is synced until after their last write.
 async fn run_drivers(
     drivers: Vec<Driver>,
     log: Arc<LogWriter>,
@@ -325,11 +325,15 @@ async fn run_drivers(
     for (group, driver) in GroupId::all(count).zip(drivers) {
         tasks.spawn(driver.run(stop.clone()).instrument(span(group, count)));
     }
-    tasks.spawn(log.sync_mark(stop));
-    while let Some(ended) = tasks.join_next().await {
-        joined(ended)?;
-    }
-    Ok(())
+    let (stopped, has_stopped) = watch::channel(false);
+    let drivers = async {
+        while let Some(ended) = tasks.join_next().await {
+            joined(ended)?;
+        }
+        stopped.send_replace(true);
+        Ok(())
+    };
+    tokio::try_join!(drivers, log.sync_mark(has_stopped)).map(drop)
 }
 
 /// Names the group in the node's own log, if there are several.

@@ -12,6 +12,7 @@ use tokio::{
     time::sleep,
 };
 use tokio_rusqlite::{Connection, rusqlite};
+use tracing::error;
 
 use crate::{
     faults::Faults,
@@ -63,7 +64,7 @@ impl LogWriter {
     /// Makes the writes of a group durable. The group must wait for that before it writes again.
     pub(super) async fn write(self: Arc<Self>, group: GroupId, writes: Vec<Write>) -> Result<(), StorageError> {
         let begun = Instant::now();
-        self.latencies.fsync.record([], Some(begun));
+        self.latencies.fsync.begin(begun);
         self.faults.before_log_write().await?;
         if self.has_several_groups {
             self.enqueue((group, writes), begun).await.unwrap_or_else(|_| Err(earlier_failure()))
@@ -76,6 +77,7 @@ impl LogWriter {
     async fn append(self: &Arc<Self>, writes: Vec<GroupWrites>, begun: Instant) -> Result<(), StorageError> {
         let writer = Arc::clone(self);
         let appended = self.on_thread(move |conn, store| {
+            writer.latencies.fsync.begin(begun); // The previous transaction has cleared it.
             store.append_groups(conn, &writes)?;
             writer.latencies.fsync.record([begun.elapsed()], None);
             writer.mark_written.notify_one();
@@ -122,8 +124,11 @@ impl LogWriter {
             let (writes, mut groups): (_, Vec<_>) = waiting.into_iter().map(|one| (one.writes, one.written)).unzip();
             match self.append(writes, begun).await {
                 Ok(()) => groups.into_iter().for_each(|group| drop(group.send(Ok(())))),
-                // One group reports the cause. The others fail because they get no answer.
-                Err(error) => drop(groups.swap_remove(0).send(Err(error))),
+                // The other groups fail because they get no answer, and may end the node first.
+                Err(error) => {
+                    error!("{error}");
+                    drop(groups.swap_remove(0).send(Err(error)));
+                }
             }
         }
     }
