@@ -47,7 +47,7 @@ impl Steward {
     ///
     /// `own` is the state of this group, and `row` is from this node's copy of the table, which may be old.
     pub fn step(&mut self, raft: &Raft, own: &Placement, row: &Group, now_ms: u64) -> Option<Step> {
-        let keeps_up = std::mem::replace(&mut self.commit, raft.commit());
+        let previous_commit = std::mem::replace(&mut self.commit, raft.commit());
         if !is_settled(raft) || raft.hands_over() {
             return None;
         }
@@ -59,45 +59,45 @@ impl Steward {
         };
         let ready = raft.followers().filter(|(_, view)| {
             let is_heard = view.heard_ticks_ago.is_some_and(|ticks| ticks <= self.silent_ticks);
-            is_heard && !view.damaged && view.matched >= keeps_up.max(raft.log().membership_index())
+            is_heard && !view.damaged && view.matched >= previous_commit.max(raft.log().membership_index())
         });
         let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect();
-        let now = raft.membership();
-        let wanted = wanted_voters(row, now);
-        let next = self.next_membership(now, &wanted, &ready);
-        // A leader that is about to lose its vote hands over first, so that its clients get their answers.
+        let current = raft.membership();
+        let wanted = wanted_voters(row, current);
+        let next = self.next_membership(current, &wanted, &ready);
+        // A leader that is about to lose its vote hands over first if it can, so that its clients get their answers.
         let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
-        let is_able = |node: &&NodeId| [&wanted, &ready, &now.voters].iter().all(|set| set.contains(node));
+        let is_able = |node: &&NodeId| [&wanted, &ready, &current.voters].iter().all(|set| set.contains(node));
         let successor = [&row.leader].into_iter().chain(others).find(is_able).filter(|node| **node != raft.id());
         match successor {
             Some(&node) if now_ms >= self.transfer_after_ms => {
                 self.transfer_after_ms = now_ms + TRANSFER_EVERY_MS;
                 Some(Step::Transfer(node))
             }
-            _ => (next != *now).then_some(Step::Change(next)),
+            _ => (next != *current).then_some(Step::Change(next)),
         }
     }
 
-    fn next_membership(&self, now: &Membership, wanted: &BTreeSet<NodeId>, ready: &BTreeSet<NodeId>) -> Membership {
-        let (mut next, keeps_all) = (now.clone(), self.group == GroupId::FIRST);
+    fn next_membership(&self, current: &Membership, wanted: &BTreeSet<NodeId>, ready: &BTreeSet<NodeId>) -> Membership {
+        let (mut next, keeps_all) = (current.clone(), self.group == GroupId::FIRST);
         next.learners.retain(|node, _| keeps_all || wanted.contains(node));
         // The core promotes a voter again after the loss of its disk, unless it is no longer wanted.
         next.learners.iter_mut().for_each(|(node, learner)| learner.promote &= wanted.contains(node));
-        let missing = wanted.iter().filter(|node| !now.contains(**node) && !keeps_all);
+        let missing = wanted.iter().filter(|node| !current.contains(**node) && !keeps_all);
         next.learners.extend(missing.map(|node| (*node, Learner::default())));
 
         let may_vote = |node: &NodeId| {
-            now.voters.contains(node)
-                || (ready.contains(node) && now.learners.get(node).is_some_and(|l| l.storage.is_some()))
+            current.voters.contains(node)
+                || (ready.contains(node) && current.learners.get(node).is_some_and(|l| l.storage.is_some()))
         };
         let voters: BTreeSet<NodeId> = wanted.iter().copied().filter(may_vote).collect();
         let has_quorum = voters.intersection(ready).count() > voters.len() / 2;
-        if has_quorum && voters.len() >= now.voters.len().min(wanted.len()) {
-            for node in voters.difference(&now.voters) {
+        if has_quorum && voters.len() >= current.voters.len().min(wanted.len()) {
+            for node in voters.difference(&current.voters) {
                 next.storages.extend(next.learners.remove(node).and_then(|learner| Some((*node, learner.storage?))));
             }
-            for node in now.voters.difference(&voters).filter(|_| keeps_all) {
-                next.learners.insert(*node, Learner { promote: false, storage: now.storages.get(node).copied() });
+            for node in current.voters.difference(&voters).filter(|_| keeps_all) {
+                next.learners.insert(*node, Learner { promote: false, storage: current.storages.get(node).copied() });
             }
             next.voters = voters;
         }
@@ -106,19 +106,19 @@ impl Steward {
 }
 
 /// A move that was abandoned too late completes anyway.
-fn wanted_voters(row: &Group, now: &Membership) -> BTreeSet<NodeId> {
+fn wanted_voters(row: &Group, current: &Membership) -> BTreeSet<NodeId> {
     let mut row = row.clone();
-    if row.moving.is_some_and(|moving| !moving.abandoned) || has_moved(&row, now) {
+    if row.moving.is_some_and(|moving| !moving.abandoned) || has_moved(&row, current) {
         row.complete_move();
     }
     row.replicas
 }
 
 /// Whether the group has swapped the nodes of its move. That stays true if the new voter loses its disk and is a learner again.
-fn has_moved(row: &Group, now: &Membership) -> bool {
+fn has_moved(row: &Group, current: &Membership) -> bool {
     row.moving.is_some_and(|Move { from, to, .. }| {
-        let was_voter = now.learners.get(&to).is_some_and(|learner| learner.promote);
-        now.voters.contains(&to) || (was_voter && !now.voters.contains(&from))
+        let was_voter = current.learners.get(&to).is_some_and(|learner| learner.promote);
+        current.voters.contains(&to) || (was_voter && !current.voters.contains(&from))
     })
 }
 
@@ -146,9 +146,9 @@ mod tests {
         let moving = Some(Move { from, to, abandoned: true });
         let row = Group { replicas: [n1, n2, from].into(), leader: n1, moving, is_pinned: false, epoch: Epoch(1) };
         for (promote, wanted) in [(true, to), (false, from)] {
-            let now =
+            let current =
                 Membership { learners: [(to, Learner { promote, storage: None })].into(), ..Membership::of([n1, n2]) };
-            assert_eq!(wanted_voters(&row, &now), [n1, n2, wanted].into());
+            assert_eq!(wanted_voters(&row, &current), [n1, n2, wanted].into());
         }
     }
 }

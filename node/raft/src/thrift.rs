@@ -15,7 +15,7 @@ use crate::{
     role::{Leader, Thrift},
 };
 
-/// A leader is busy if it has appended and committed so many entries within one tick. With slow links or disks it never is.
+/// A leader is busy if it has appended and committed at least this many entries within one tick. With slow links or disks it never is.
 const BUSY_ENTRIES: u64 = 2;
 
 impl Leader {
@@ -38,8 +38,8 @@ impl Leader {
         };
         let mut voters = Vec::from_iter(membership.voters.iter().copied());
         voters.sort_by_key(|voter| (Reverse(stored(*voter)), *voter != node.id()));
-        let has_due_entries =
+        let was_sent_all_due =
             |voter: &NodeId| replicating(*voter).is_some_and(|progress| progress.next() > self.thrift.due);
-        voters.into_iter().skip(majority(membership.voters.len())).filter(has_due_entries).collect()
+        voters.into_iter().skip(majority(membership.voters.len())).filter(was_sent_all_due).collect()
     }
 }

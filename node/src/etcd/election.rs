@@ -56,6 +56,7 @@ impl Election for Store {
                 let mut seen = seen;
                 loop {
                     let next = if seen > 0 { store.next_change(all(&name), seen).await? } else { None };
+                    // Read the leader as of that change, or the current one if that revision is compacted.
                     let (revision, leader) = match (next, store.first(&name, next.unwrap_or(0)).await) {
                         (Some(_), Err(compacted)) if compacted.code() == Code::OutOfRange => {
                             store.first(&name, 0).await?

@@ -1,5 +1,5 @@
-//! The queue behind a lock or an election: keys with a common prefix, each of which ends with the lease of its client. The oldest
-//! holds. The others wait for the one before them, so that one end wakes one client.
+//! The queue behind a lock or an election: each client has a key `NAME/LEASE`. The client with the oldest key is the holder.
+//! Every other client watches its predecessor, so a deletion wakes one client.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::{convert::done, store::Store};
 
-/// The time of a lease that a client leaves to the node, in seconds.
+/// The TTL of the lease that the node grants if the client brings none.
 const TTL_S: i64 = 60;
 
 /// A place in the queue. If its client stops waiting, it is given up.
@@ -58,7 +58,7 @@ impl Store {
         }
     }
 
-    /// The key that holds as of a revision; 0 is the newest.
+    /// Returns the oldest key as of a revision; 0 is the current revision.
     pub(super) async fn first(&self, name: &[u8], revision: i64) -> Result<(i64, Option<KeyValue>), Status> {
         let range = Range { revision, limit: 1, sort_by: SortBy::Created, ..Range::of(all(name)) };
         let (revision, found) = self.find(range).await?;

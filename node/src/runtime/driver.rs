@@ -264,8 +264,9 @@ impl Driver {
     /// Whether this is one of several groups, and only exchanges heartbeats or has no replica here.
     fn is_idle(&self) -> bool {
         let raft = self.replica.raft();
-        let is_calm = || raft.role() == RoleKind::Leader || raft.in_touch() || !raft.membership().contains(raft.id());
-        self.has_several_groups() && raft.log().last().0 == self.persisted && is_calm()
+        let needs_no_election =
+            || raft.role() == RoleKind::Leader || raft.in_touch() || !raft.membership().contains(raft.id());
+        self.has_several_groups() && raft.log().last().0 == self.persisted && needs_no_election()
     }
 
     /// The number of ticks for which the driver may sleep.
@@ -280,6 +281,7 @@ impl Driver {
             None => ticks.until_multiple_of(heartbeat * (election / heartbeat / 3).max(1)),
             // Heartbeats wake a follower. Without them it wakes before its timeout: late elections would tie more often.
             Some((left, _)) if raft.in_touch() => left.min(election).saturating_sub(heartbeat).max(1),
+            // This node is not a member, so it starts no election.
             Some(_) => ticks.until_multiple_of(election),
         }
     }

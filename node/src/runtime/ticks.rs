@@ -42,8 +42,8 @@ impl Ticks {
         self.timer.as_mut().await;
     }
 
-    /// Takes the ticks that have passed, but none beyond the timer: a node that was stopped for a while must hear its peers
-    /// before it believes that they are silent.
+    /// Returns the number of ticks that have passed. Those beyond the timer are discarded: a node that was stopped for a while
+    /// must hear its peers before it believes that they are silent.
     pub(super) fn take(&mut self) -> u64 {
         let now = u64::try_from(self.origin.elapsed().as_millis()).unwrap_or(u64::MAX) / self.tick_ms;
         let last = std::mem::replace(&mut self.last, now);
