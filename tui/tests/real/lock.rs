@@ -13,7 +13,8 @@ use crate::{
 };
 
 fn lock(cluster: &Cluster, script: &str) -> Child {
-    let mut command = cluster.command(&["lock", "name", "--", "sh", "-c", script]);
+    let mut command = cluster.command(&["lock", "name"]);
+    command.args(["--", "sh", "-c", script]);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
