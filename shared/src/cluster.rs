@@ -17,7 +17,7 @@
 //! # joins = true               # a node that was added later: it becomes a member by the log
 //!
 //! [log]
-//! keep_entries = 10000         # a node that lags by more gets a snapshot
+//! keep_entries = 10000         # a node that lags by more may get a snapshot
 //!
 //! [disk]
 //! free_min_mb = 500            # submits are refused when a majority of the nodes has less free disk space

@@ -15,12 +15,16 @@ use super::{
     input::Ticket,
 };
 
+/// A compaction ends this far below the limits of the log. The log's thread reads every page that it deletes and acknowledges
+/// nothing meanwhile, on all nodes at once: 64 MiB take about a second if they are not cached.
+const STEP_ENTRIES: u64 = 1_000;
+const STEP_BYTES: usize = 1 << 20;
+
 /// How much of the log is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// Most entries that are kept. The log is compacted when it has twice as many entries or bytes.
+    /// Compaction keeps at least this many entries, or `bytes`, whichever is less. It runs when the log has twice as much.
     pub entries: u64,
-    /// Most bytes of the entries that are kept.
     pub bytes: usize,
     /// The state database has everything up to this index on disk.
     pub(super) persisted: Index,
@@ -42,8 +46,10 @@ impl Retention {
         if entries < 2 * self.entries && bytes < 2 * self.bytes {
             return;
         }
-        let by_entries = Index(last.0.saturating_sub(self.entries));
-        raft.compact(by_entries.max(log.first_within(self.bytes)).min(self.compactable(raft)));
+        let kept_entries = 2 * self.entries - self.entries.min(STEP_ENTRIES);
+        let kept_bytes = 2 * self.bytes - self.bytes.min(STEP_BYTES);
+        let by_entries = Index(last.0.saturating_sub(kept_entries));
+        raft.compact(by_entries.max(log.first_within(kept_bytes)).min(self.compactable(raft)));
     }
 
     /// The last entry that may be removed.
@@ -86,5 +92,48 @@ pub(super) fn snapshot_taken(raft: &mut Raft, taken: Option<(Index, u64, u128)>)
     match meta {
         Some(meta) => raft.snapshot_taken(meta),
         None => raft.snapshot_failed(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use raftdeck_raft::{Config, Membership, NodeId, Restart, StorageId};
+
+    use super::*;
+
+    /// Commits entries one by one on a single node, and returns how many each compaction removes.
+    fn removed(mut retention: Retention, entries: usize, entry_bytes: usize) -> Vec<u64> {
+        let config = Config::new(NodeId(1), StorageId(1), Membership::of([NodeId(1)]), 1);
+        let (mut raft, payload) = (Raft::new(config, Restart::default()), Bytes::from(vec![0; entry_bytes]));
+        let store = |raft: &mut Raft| {
+            while let Some(write) = raft.take_output().write {
+                raft.persisted(write.seq);
+            }
+        };
+        while raft.role() != RoleKind::Leader {
+            raft.tick();
+            store(&mut raft);
+        }
+        let append = |_| {
+            raft.propose(vec![payload.clone()]).unwrap();
+            store(&mut raft);
+            let (start, commit) = (raft.log().start().index, raft.commit());
+            retention.state_persisted(&mut raft, commit);
+            raft.log().start().index.0 - start.0
+        };
+        (0..entries).map(append).filter(|removed| *removed > 0).collect()
+    }
+
+    #[test]
+    fn a_long_log_is_compacted_in_small_steps() {
+        assert_eq!(removed(Retention::default(), 22_000, 1), [1_000; 3]);
+        let large = removed(Retention::default(), 1_400, 100 << 10);
+        assert!(large.len() > 5 && large.iter().all(|entries| *entries <= 12), "{large:?}");
+    }
+
+    #[test]
+    fn a_short_log_keeps_as_many_entries_as_configured() {
+        assert_eq!(removed(Retention::new(10, 1 << 20), 40, 1), [10; 3]);
     }
 }
