@@ -122,9 +122,6 @@ impl Which {
     }
 }
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Runs the replica and all network traffic on one thread, because passing each message to another thread would cost a
 /// wake-up. The log and the state database have a thread each.
 #[tokio::main(flavor = "current_thread")]

@@ -15,16 +15,17 @@ use super::{
     input::Ticket,
 };
 
-/// A compaction ends this far below the limits of the log. The log's thread reads every page that it deletes and acknowledges
-/// nothing meanwhile, on all nodes at once: 64 MiB take about a second if they are not cached.
+/// A compaction shortens the log to twice its [`Retention`], less this step. The step is small because the log's thread reads
+/// every page that it deletes, at about 64 MiB a second without the cache, and writes nothing meanwhile.
 const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: usize = 1 << 20;
 
 /// How much of the log is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// Compaction keeps at least this many entries, or `bytes`, whichever is less. It runs when the log has twice as much.
+    /// The log is compacted when it has twice this many entries, and keeps at least this many unless `bytes` is reached first.
     pub entries: u64,
+    /// The log is also compacted when it has twice this many bytes.
     pub bytes: usize,
     /// The state database has everything up to this index on disk.
     pub(super) persisted: Index,

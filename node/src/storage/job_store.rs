@@ -166,7 +166,7 @@ fn write_jobs(tx: &Connection, jobs: &[Arc<Job>]) -> rusqlite::Result<()> {
     let mut live_row = tx.prepare_cached("insert or replace into live values (?, ?, ?)")?;
     let mut live_gone = tx.prepare_cached("delete from live where id = ?")?;
     let mut finished_row = tx.prepare_cached("insert or replace into finished values (?, ?, ?, ?, ?, ?)")?;
-    // A job that finishes before its first write has no live row to delete. Under load, most jobs do.
+    // Under load, most jobs finish before their first write, and so have no live row to delete.
     let newest_live: i64 = tx.prepare_cached("select ifnull(max(id), 0) from live")?.query_row([], |row| row.get(0))?;
     for job in jobs {
         let (id, record) = (job.id.0.cast_signed(), compress(job.encode()));

@@ -46,7 +46,7 @@ impl Timing {
 }
 
 /// How much of the log each node keeps behind its state database. A follower that lags by less gets entries, one that lags
-/// by more may get a snapshot. The log holds up to twice as much.
+/// by more may get a snapshot. The log usually holds twice as much.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LogSettings {
