@@ -166,15 +166,11 @@ fn write_jobs(tx: &Connection, jobs: &[Arc<Job>]) -> rusqlite::Result<()> {
     let mut live_row = tx.prepare_cached("insert or replace into live values (?, ?, ?)")?;
     let mut live_gone = tx.prepare_cached("delete from live where id = ?")?;
     let mut finished_row = tx.prepare_cached("insert or replace into finished values (?, ?, ?, ?, ?, ?)")?;
-    // Under load, most jobs finish before their first write, and so have no live row to delete.
-    let newest_live: i64 = tx.prepare_cached("select ifnull(max(id), 0) from live")?.query_row([], |row| row.get(0))?;
     for job in jobs {
         let (id, record) = (job.id.0.cast_signed(), compress(job.encode()));
         let crc = crc32fast::hash(&record);
         if job.state.is_final() {
-            if id <= newest_live {
-                live_gone.execute([id])?;
-            }
+            live_gone.execute([id])?;
             let (queue, handler) = (job.queue.as_str(), job.handler.as_str());
             finished_row.execute(params![id, job.state.number(), queue, handler, record, crc])?;
             deletion::add(tx, job)?;
