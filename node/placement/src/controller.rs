@@ -1,40 +1,10 @@
 //! The controller: the next few moves towards the best placement.
 
-use std::collections::BTreeMap;
+use raftdeck_raft::{NodeId, Term};
 
-use raftdeck_raft::{GroupId, NodeId, Term};
-
-use crate::{Epoch, Group, Move, Order, State, Table, goal};
+use crate::{Group, Move, Observed, Order, State, Table, goal};
 
 const MOVES_PER_NODE: usize = 2;
-
-/// What the leader of a group reports while its membership is committed and not joint.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
-    /// The [`Group::epoch`] that the group follows. It must never act on an older one again, even under a new leader.
-    pub epoch: Epoch,
-    /// The group has completed the move of that epoch.
-    pub has_moved: bool,
-}
-
-/// What the controller has seen. A new controller asks every node once before it plans.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Observed {
-    /// The nodes that do not answer, and for how long. A new controller counts from 0.
-    pub silent_ms: BTreeMap<NodeId, u64>,
-    /// Reports may be old or missing.
-    pub reports: BTreeMap<GroupId, Report>,
-}
-
-impl Observed {
-    pub(crate) fn answers(&self, node: NodeId) -> bool {
-        !self.silent_ms.contains_key(&node)
-    }
-
-    pub(crate) fn has_quorum(&self, group: &Group) -> bool {
-        group.replicas.iter().filter(|node| self.answers(**node)).count() > group.replicas.len() / 2
-    }
-}
 
 /// Why a replica moves, the most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

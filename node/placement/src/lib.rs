@@ -13,15 +13,18 @@
 mod compare;
 mod controller;
 mod flow;
+mod founding;
 mod goal;
 mod hashing;
+mod observed;
 mod service;
 mod steward;
 mod survey;
 mod table;
 
 pub use compare::{Change, Comparison, Load, compare, compare_running};
-pub use controller::{Observed, Report, plan};
+pub use controller::plan;
+pub use observed::{Observed, Report};
 pub use service::{Op, Placement};
 pub use steward::{Step, Steward, report};
 pub use survey::{Patience, Survey};

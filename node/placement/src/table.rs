@@ -5,11 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_raft::{GroupId, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
-use crate::{Observed, goal};
-
-const MAX_GROUPS: usize = 64;
-const MAX_REPLICAS: usize = 9;
-
 /// The nodes that have the replicas of each group.
 pub(crate) type Layout = BTreeMap<GroupId, BTreeSet<NodeId>>;
 
@@ -128,33 +123,13 @@ pub(crate) fn check_range(what: &'static str, value: usize, limit: usize) -> Res
 pub struct Table {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) groups: BTreeMap<GroupId, Group>,
-    founders: BTreeMap<GroupId, BTreeSet<NodeId>>,
+    pub(crate) founders: BTreeMap<GroupId, BTreeSet<NodeId>>,
     pub(crate) epoch: Epoch,
     /// The term of the newest controller.
     pub(crate) term: Term,
 }
 
 impl Table {
-    /// Places the groups of a new cluster.
-    pub fn new(nodes: &BTreeMap<NodeId, Zone>, groups: usize, replicas: usize) -> Result<Table, Refusal> {
-        check_range("groups", groups, MAX_GROUPS)?;
-        if replicas > nodes.len() {
-            return Err(Refusal::TooFewNodes { what: "replicas", value: replicas, nodes: nodes.len() });
-        }
-        check_range("replicas", replicas, MAX_REPLICAS.min(nodes.len()))?;
-        let nodes = nodes.iter().map(|(&id, &zone)| (id, Node { zone, state: State::Active })).collect();
-        let mut table =
-            Table { nodes, groups: BTreeMap::new(), founders: BTreeMap::new(), epoch: Epoch(0), term: Term(0) };
-        table.founders = goal::initial(&table, groups, replicas);
-        for (id, replicas) in table.founders.clone() {
-            let leader = *replicas.first().expect("a group has a replica");
-            table.groups.insert(id, Group { replicas, leader, moving: None, is_pinned: false, epoch: table.epoch });
-        }
-        let leaders = goal::leaders(&table, &Observed::default());
-        table.groups.iter_mut().for_each(|(id, group)| group.leader = leaders[id]);
-        Ok(table)
-    }
-
     pub fn nodes(&self) -> &BTreeMap<NodeId, Node> {
         &self.nodes
     }

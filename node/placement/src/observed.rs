@@ -1,0 +1,35 @@
+//! What the controller knows about nodes and groups, beside the table.
+
+use std::collections::BTreeMap;
+
+use raftdeck_raft::{GroupId, NodeId};
+
+use crate::{Epoch, Group};
+
+/// What the leader of a group reports while its membership is committed and not joint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The [`Group::epoch`] that the group follows. It must never act on an older one again, even under a new leader.
+    pub epoch: Epoch,
+    /// The group has completed the move of that epoch.
+    pub has_moved: bool,
+}
+
+/// What the controller has seen. A new controller asks every node once before it plans.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Observed {
+    /// The nodes that do not answer, and for how long. A new controller counts from 0.
+    pub silent_ms: BTreeMap<NodeId, u64>,
+    /// Reports may be old or missing.
+    pub reports: BTreeMap<GroupId, Report>,
+}
+
+impl Observed {
+    pub(crate) fn answers(&self, node: NodeId) -> bool {
+        !self.silent_ms.contains_key(&node)
+    }
+
+    pub(crate) fn has_quorum(&self, group: &Group) -> bool {
+        group.replicas.iter().filter(|node| self.answers(**node)).count() > group.replicas.len() / 2
+    }
+}
