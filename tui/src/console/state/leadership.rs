@@ -3,6 +3,7 @@
 //! It is measured with the clocks of the nodes. The time without a leader begins when the old leader was last heard by so many
 //! followers that they are a majority with it. The status of a follower has that time, and so has a connection that broke. A
 //! follower that is cut off together with its leader hears it for longer, but does not count. The time ends with the election.
+//! After a transfer, it begins when the successor becomes a candidate: the old leader has a majority until then.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +22,8 @@ pub(crate) struct Leadership {
     heard_at_ms: BTreeMap<NodeId, u64>,
     /// The newest election that was observed, and its time.
     elected: Option<(Term, NodeId, u64)>,
+    /// The newest term that began with a transfer, and its time.
+    transferred: Option<(Term, u64)>,
     /// Where the log of each candidate ended when it asked for votes in a term.
     pub(crate) logs: BTreeMap<(Term, NodeId), (Term, Index)>,
     /// Since when there is no leader, by the console's clock.
@@ -38,6 +41,11 @@ impl Leadership {
     /// A node observed that it was elected.
     pub(crate) fn elected(&mut self, term: Term, id: NodeId, at_ms: u64) {
         self.elected = self.elected.max(Some((term, id, at_ms)));
+    }
+
+    /// A node became a candidate because the leader transferred leadership to it.
+    pub(crate) fn transferred(&mut self, term: Term, at_ms: u64) {
+        self.transferred = self.transferred.max(Some((term, at_ms)));
     }
 
     /// A node asks for votes in a term, or whether it would get them.
@@ -94,6 +102,8 @@ impl Leadership {
         let by_majority_at_ms = heard_at_ms.values().copied().filter(by_majority).max();
         let elected = self.elected.filter(|(of, node, _)| (*of, *node) == (term, id));
         let elected_at_ms = elected.map_or(leader.at_ms, |(_, _, at_ms)| at_ms);
-        Some(Change { leader: id, term, without_ms: elected_at_ms.saturating_sub(by_majority_at_ms?) })
+        let lost_at_ms =
+            self.transferred.filter(|(of, _)| *of == term).map(|(_, at_ms)| at_ms).or(by_majority_at_ms)?;
+        Some(Change { leader: id, term, without_ms: elected_at_ms.saturating_sub(lost_at_ms) })
     }
 }

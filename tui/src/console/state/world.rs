@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use raftdeck_shared::{
     ids::GroupId,
-    wire::{Job, ListReply, Observation, QueueStatus, Role, observation::What},
+    wire::{Job, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
 };
 use raftdeck_sim::ActionKind;
 
@@ -399,7 +399,12 @@ impl World {
                     self.checks.leader(term, id, &self.name(id));
                     self.leadership.elected(term, id, o.at_ms);
                 }
-                Role::Candidate | Role::PreCandidate => self.expect_answers(o),
+                Role::Candidate | Role::PreCandidate => {
+                    if changed.cause.is_some_and(|cause| cause.reason() == Reason::Transfer) {
+                        self.leadership.transferred(term, o.at_ms);
+                    }
+                    self.expect_answers(o);
+                }
                 Role::Follower | Role::Unspecified => {}
             },
             Some(What::VoteCast(vote)) => self.losses.answered(o, vote),

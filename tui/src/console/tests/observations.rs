@@ -158,6 +158,18 @@ fn the_time_without_a_leader_starts_when_its_connections_break() {
     assert_eq!(events(&console).last().map(String::as_str), Some("n3 elected in T8 after 40ms without a leader"));
 }
 
+/// The last statuses of the followers are 400 ms old, but the old leader had a majority until the transfer.
+#[test]
+fn the_time_without_a_leader_starts_with_a_transfer() {
+    let mut console = TestConsole::healthy();
+    let cause = wire::Cause { reason: wire::Reason::Transfer.into(), ..Default::default() };
+    console.observe(seen(1, 3, UNIX_MS + 400, 8, role(wire::Role::Candidate, Some(cause))));
+    console.observe(seen(2, 3, UNIX_MS + 412, 8, role(wire::Role::Leader, None)));
+    console.status(wire::NodeStatus { role: wire::Role::Leader.into(), term: 8, at_ms: UNIX_MS + 500, ..status(3) });
+    let events = events(&console);
+    assert!(events.iter().any(|event| event == "n3 elected in T8 after 12ms without a leader"), "{events:?}");
+}
+
 #[test]
 fn the_status_of_a_node_of_another_cluster_is_ignored() {
     let mut console = TestConsole::new(3);
