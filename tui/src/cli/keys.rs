@@ -4,7 +4,7 @@ use std::{ffi::OsString, time::Duration};
 
 use clap::{Args, Subcommand};
 use raftdeck_shared::etcd::etcdserverpb::{
-    DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, WatchCreateRequest, event::EventType, kv_client::KvClient,
+    DeleteRangeRequest, KeyValue, PutRequest, WatchCreateRequest, event::EventType, kv_client::KvClient,
 };
 use serde_json::{Value, json};
 
@@ -134,19 +134,17 @@ fn text(bytes: &[u8]) -> String {
 
 async fn get(keys: &Keys, range: &Range, out: Out) -> Result<(), Failure> {
     let (key, range_end) = range.bounds();
-    let request = RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
-    let found = keys.range(request).await?;
-    if found.kvs.is_empty() && !range.prefix {
+    let (found, revision) = keys.read_all(key, range_end).await?;
+    if found.is_empty() && !range.prefix {
         return Err(format!("there is no key {:?}", range.key).into());
     }
-    let revision = found.header.unwrap_or_default().revision;
-    let all: Vec<Value> = found.kvs.iter().map(to_json).collect();
+    let all: Vec<Value> = found.iter().map(to_json).collect();
     out.print(&json!({ "keys": all, "revision": revision }), || {
         let line = |key: &KeyValue| match range.prefix {
             true => format!("{} = {}", text(&key.key), text(&key.value)),
             false => text(&key.value),
         };
-        found.kvs.iter().map(line).collect::<Vec<_>>().join("\n")
+        found.iter().map(line).collect::<Vec<_>>().join("\n")
     })
 }
 
@@ -186,13 +184,12 @@ async fn watch(keys: &Keys, range: &Range, mut from: i64, out: Out) -> Result<()
 /// Lists the services that are there.
 pub async fn services(target: &Target, out: Out) -> Result<(), Failure> {
     let (key, end) = (SERVICES.as_bytes().to_vec(), end_of_prefix(SERVICES.as_bytes()));
-    let request = RangeRequest { key: key.into(), range_end: end.into(), ..Default::default() };
-    let found = Keys::of(target)?.range(request).await?;
+    let (found, _) = Keys::of(target)?.read_all(key, end).await?;
     let service = |key: &KeyValue| {
         let path = text(&key.key[SERVICES.len()..]);
         let (service, instance) = path.split_once('/').unwrap_or((&path, ""));
         json!({ "service": service, "instance": instance, "address": text(&key.value) })
     };
-    let services: Vec<Value> = found.kvs.iter().map(service).collect();
+    let services: Vec<Value> = found.iter().map(service).collect();
     out.print(&json!({ "services": services }), || TABLE.of(out.columns, &services))
 }

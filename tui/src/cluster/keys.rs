@@ -13,8 +13,8 @@ use std::{
 use raftdeck_shared::{
     client::{Channel, describe, never_sent},
     etcd::etcdserverpb::{
-        AuthPasswordRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest, RangeResponse,
-        WatchCreateRequest, WatchRequest, WatchResponse, auth_client::AuthClient, kv_client::KvClient,
+        AuthPasswordRequest, KeyValue, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest,
+        RangeResponse, WatchCreateRequest, WatchRequest, WatchResponse, auth_client::AuthClient, kv_client::KvClient,
         lease_client::LeaseClient, watch_client::WatchClient, watch_request::RequestUnion,
     },
     ids::GroupId,
@@ -31,6 +31,9 @@ use crate::failure::Failure;
 
 /// A node that does not answer within this time is left for the next one.
 const NODE_WITHIN: Duration = Duration::from_secs(6);
+
+/// Most keys in one reply of [`Keys::read_all`].
+const PAGE_KEYS: i64 = 10_000;
 
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -114,7 +117,26 @@ impl Keys {
     }
 
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
-        self.call(async |node| KvClient::new(node).range(request.clone()).await).await
+        let client = |node| KvClient::new(node).max_decoding_message_size(usize::MAX); // The node limits its replies.
+        self.call(async |node| client(node).range(request.clone()).await).await
+    }
+
+    /// Reads all keys from `key` to `end` in pages, as of one revision. Returns them with that revision.
+    pub async fn read_all(&self, key: Vec<u8>, end: Vec<u8>) -> Result<(Vec<KeyValue>, i64), Failure> {
+        let mut request =
+            RangeRequest { key: key.into(), range_end: end.into(), limit: PAGE_KEYS, ..Default::default() };
+        let mut keys = Vec::new();
+        loop {
+            let page = self.range(request.clone()).await?;
+            if request.revision == 0 {
+                request.revision = page.header.unwrap_or_default().revision;
+            }
+            keys.extend(page.kvs);
+            match keys.last() {
+                Some(last) if page.more => request.key = [&last.key[..], b"\0"].concat().into(),
+                _ => return Ok((keys, request.revision)),
+            }
+        }
     }
 
     /// Begins to watch. The stream breaks with its node.
