@@ -19,14 +19,10 @@ struct Budget<'a> {
 /// Checks an action against the limits. `now` is the revision before it.
 pub(crate) fn check(action: &Action, history: &History, now: i64) -> Result<(), Refusal> {
     match action {
-        // These visit each key at most once, and no replica keeps a large reply to them.
-        Action::Range(_) | Action::Put(_) => Ok(()),
+        // No replica keeps a large reply to these. `Scan` limits a read, and `Keys::check_delete` a delete.
+        Action::Put(_) => Ok(()),
         Action::Delete(delete) if !delete.returns_previous => Ok(()),
-        Action::Txn(txn)
-            if txn.compares.is_empty() && matches!(txn.success[..], [Action::Range(_)]) && action.only_reads() =>
-        {
-            Ok(())
-        }
+        _ if action.sole_range().is_some() => Ok(()),
         _ => {
             let mut budget =
                 Budget { history, now, keys_left: VISITED_KEYS_MAX, bytes_left: REPLY_BYTES_MAX, puts: Vec::new() };
@@ -41,9 +37,8 @@ impl<'a> Budget<'a> {
         let all_if = |are_returned| if are_returned { usize::MAX } else { 0 };
         match action {
             Action::Range(range) => {
-                let limit = usize::try_from(range.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
                 let revision = if range.revision == 0 { self.now } else { range.revision };
-                self.visit(&range.span, revision, limit.min(all_if(!range.count_only)), range.keys_only)
+                self.visit(&range.span, revision, range.keys_max().min(all_if(!range.count_only)), range.keys_only)
             }
             Action::Put(put) => {
                 self.visit(&Span::one(put.key.clone()), self.now, all_if(put.returns_previous), false)?;

@@ -77,6 +77,11 @@ impl History {
         range.into_iter().flatten().map(move |(_, places)| self.existing(places, revision))
     }
 
+    /// The key that has `count` others of a range before it. Deleted keys count, too.
+    pub(crate) fn nth_key(&self, span: &Span, count: usize) -> Option<&Bytes> {
+        self.places.range::<[u8], _>(span.bounds()?).nth(count).map(|(key, _)| key)
+    }
+
     /// The newest change of each key, in the order of the keys.
     pub(crate) fn newest_changes(&self) -> impl Iterator<Item = &KeyValue> {
         self.places.values().filter_map(|places| self.changes.get(places.back()?))

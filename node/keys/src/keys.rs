@@ -8,7 +8,7 @@ use crate::{
     Reply, Span, cost,
     history::History,
     leases::{LeaseRef, Leases},
-    limits::{ALMOST_FULL_BYTES, BYTES_MAX, LEASES_MAX, TICK_CHANGES_MAX, TICK_LEASES_MAX},
+    limits::{ALMOST_FULL_BYTES, BYTES_MAX, LEASES_MAX, TICK_CHANGES_MAX, TICK_LEASES_MAX, VISITED_KEYS_MAX},
     restrictions::Restrictions,
 };
 
@@ -140,6 +140,16 @@ impl Keys {
             }
             _ => Admission::Propose,
         }
+    }
+
+    /// Checks the size of a delete before it is proposed. Every replica deletes all its keys in one step.
+    ///
+    /// # Errors
+    /// The range has too many keys.
+    pub fn check_delete(&self, span: &Span) -> Result<(), Refusal> {
+        let is_large =
+            self.len() > VISITED_KEYS_MAX && self.history.read(span, i64::MAX).nth(VISITED_KEYS_MAX).is_some();
+        if is_large { Err(Refusal::TooCostly) } else { Ok(()) }
     }
 
     /// The limit that is reached, if there is one.
@@ -288,6 +298,14 @@ impl Keys {
         }
     }
 
+    /// Splits a range after `count` keys. The second part is `None` if the range has no more than that.
+    pub fn split(&self, span: Span, count: usize) -> (Span, Option<Span>) {
+        match self.history.nth_key(&span, count) {
+            Some(key) => (Span { key: span.key, end: key.clone() }, Some(Span { key: key.clone(), end: span.end })),
+            None => (span, None),
+        }
+    }
+
     /// The keys of a range now.
     pub fn find(&self, span: Span) -> Found {
         Range::of(span).read(&self.history)
@@ -370,15 +388,14 @@ impl Keys {
         self.history.bytes
     }
 
-    /// A hash of the keys as of a revision: the same on all replicas, whatever they have cleaned up.
+    /// A hash of a range as of a revision: the same on all replicas, whatever they have cleaned up. It is the wrapping sum of
+    /// the hashes of its parts.
     ///
     /// # Errors
     /// The revision cannot be read.
-    pub fn content_hash(&self, revision: i64) -> Result<u64, Refusal> {
+    pub fn content_hash(&self, span: &Span, revision: i64) -> Result<u64, Refusal> {
         self.is_readable(revision)?;
-        let revision = if revision == 0 { self.revision() } else { revision };
-        let keys = self.history.read(&Span::prefix(""), revision);
-        Ok(keys.fold(digest(&revision), |sum, key| sum.wrapping_add(digest(key))))
+        Ok(self.history.read(span, revision).map(digest).fold(0, u64::wrapping_add))
     }
 
     pub fn lease(&self, lease: LeaseId) -> Option<LeaseView> {

@@ -17,7 +17,7 @@
 //! | `keys` | the store: applies an operation |
 //! | `history` | the changes of all keys, by revision |
 //! | `key_value`, `span` | a key with its value; a range of keys |
-//! | `range` | reads: which keys, in which order |
+//! | `range`, `scan` | reads: which keys, in which order; large reads in pieces |
 //! | `txn` | transactions |
 //! | `leases` | leases and their keys |
 //! | `watches`, `event` | the watches of a node, and what they receive |
@@ -38,6 +38,7 @@ mod ops;
 mod range;
 mod refusal;
 mod restrictions;
+mod scan;
 mod span;
 mod txn;
 mod validation;
@@ -56,6 +57,7 @@ pub use ops::{Action, Delete, Done, Op, Outcome, Put, Reply};
 pub use range::{Bounds, Found, Range, SortBy};
 pub use refusal::Refusal;
 pub use restrictions::{Alarm, AlarmKind};
+pub use scan::Scan;
 pub use span::Span;
 pub use txn::{Compare, Relation, Target, Txn};
 pub use watches::{Interest, Taken, WatchId, Watches};

@@ -26,9 +26,13 @@ pub(crate) const TICK_LEASES_MAX: usize = 500;
 /// Most bytes of all users and roles together.
 pub(crate) const AUTH_BYTES_MAX: usize = 256 << 10;
 
-/// Most keys that a transaction visits, and most bytes that it returns.
+/// Most keys that a transaction visits or a delete removes, and most bytes that either returns.
 pub(crate) const VISITED_KEYS_MAX: usize = 100_000;
 pub(crate) const REPLY_BYTES_MAX: usize = 5 << 20;
+
+/// Most keys and bytes in the reply to a single read. The node encodes a reply in one step, and does nothing else meanwhile.
+pub(crate) const READ_KEYS_MAX: usize = 100_000;
+pub(crate) const READ_BYTES_MAX: usize = 64 << 20;
 
 /// From this size on, the history is compacted early.
 pub const ALMOST_FULL_BYTES: u64 = 3 << 28;

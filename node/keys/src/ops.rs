@@ -134,6 +134,18 @@ impl Action {
         }
     }
 
+    /// The range, if the action reads it and does nothing else. Some clients wrap such a read in a transaction.
+    pub(crate) fn sole_range(&self) -> Option<&Range> {
+        match self {
+            Self::Range(range) => Some(range),
+            Self::Txn(txn) if txn.compares.is_empty() && self.only_reads() => match &txn.success[..] {
+                [Self::Range(range)] => Some(range),
+                _ => None,
+            },
+            Self::Put(_) | Self::Delete(_) | Self::Txn(_) => None,
+        }
+    }
+
     fn puts(&self) -> bool {
         match self {
             Self::Put(_) => true,

@@ -60,13 +60,18 @@ impl Range {
         Self { span, ..Self::default() }
     }
 
+    /// Most keys in the reply.
+    pub(crate) fn keys_max(&self) -> usize {
+        usize::try_from(self.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
+    }
+
     pub(crate) fn read(&self, history: &History) -> Found {
         let revision = if self.revision == 0 { i64::MAX } else { self.revision };
         let all = history.read(&self.span, revision);
         if self.count_only {
             return Found { count: length(all.count()), ..Found::default() };
         }
-        let limit = usize::try_from(self.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        let limit = self.keys_max();
         let is_sorted = self.sort_by == SortBy::Key && !self.descending;
         // Without an order of its own, a list is complete when the limit is reached; the other keys are only counted.
         let kept_max = if is_sorted { limit.saturating_add(1) } else { usize::MAX };
@@ -82,7 +87,7 @@ impl Range {
         }
         let more = keys.len() > limit;
         keys.truncate(limit);
-        Found { keys: keys.into_iter().map(|key| self.shown(key)).collect(), more, count }
+        Found { keys: keys.into_iter().map(|key| self.shown(key.clone())).collect(), more, count }
     }
 
     fn sort(&self, keys: &mut [&KeyValue]) {
@@ -98,8 +103,8 @@ impl Range {
         }
     }
 
-    fn shown(&self, key: &KeyValue) -> KeyValue {
-        let mut key = key.clone();
+    /// A key as the reply has it.
+    pub(crate) fn shown(&self, mut key: KeyValue) -> KeyValue {
         if self.keys_only {
             key.value.clear();
         }

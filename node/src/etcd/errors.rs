@@ -31,7 +31,7 @@ pub(super) fn refused(refusal: Refusal) -> Status {
         LeaseExists | AuthNotEnabled | NoUser | UserExists | NoRole | RoleExists | RoleNotGranted
         | PermissionNotGranted | NoRootUser | NoRootRole => Code::FailedPrecondition,
         NoKey | EmptyKey | HasValue | HasLease | TooManyActions | DuplicateKey | WrongPassword | EmptyUser
-        | EmptyRole | NoPermissionGiven | RootIsNeeded | TooCostly => Code::InvalidArgument,
+        | EmptyRole | NoPermissionGiven | RootIsNeeded | TooCostly | ReplyTooLarge => Code::InvalidArgument,
     };
     Status::new(code, refusal.to_string())
 }

@@ -7,19 +7,20 @@ use std::{convert::Infallible, sync::LazyLock};
 
 use axum::{
     Router,
-    body::{Body, to_bytes},
+    body::{Body, Bytes, to_bytes},
     extract::{Path, State},
     http::{HeaderMap, Request as HttpRequest, StatusCode, header::CONTENT_TYPE, uri::PathAndQuery},
     response::{IntoResponse, Response},
     routing::{get, post},
 };
 use futures_util::{StreamExt as _, stream};
-use prost::Message as _;
+use prost::{Message as _, bytes::Buf as _};
 use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
 use raftdeck_shared::wire::DESCRIPTORS;
 use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
 use tonic::{
     Code, Request, Status, Streaming,
     client::Grpc,
@@ -27,7 +28,7 @@ use tonic::{
     service::Routes,
 };
 
-use super::{VERSION, store::Store};
+use super::{VERSION, errors::stopped, store::Store};
 use crate::{
     access::Caller,
     metrics::{self, Source},
@@ -35,6 +36,9 @@ use crate::{
 
 /// Most bytes of a request: values are a third longer in JSON.
 const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// A larger reply is converted to JSON on another thread, so that it does not delay heartbeats.
+const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// Most messages in a request to a stream. The parser scans the body again after each.
 const MESSAGES_MAX: usize = 32;
@@ -167,12 +171,15 @@ impl Gateway {
         let mut grpc = Grpc::new(self.grpc.clone()).max_decoding_message_size(usize::MAX);
         let Ok(()) = grpc.ready().await;
         let rpc = PathAndQuery::try_from(rpc).map_err(|error| Status::internal(error.to_string()))?;
-        let mut replies = grpc.streaming(call, rpc, Dynamic(method.output())).await?.into_inner();
+        let mut replies = grpc.streaming(call, rpc, Dynamic).await?.into_inner();
         if method.is_server_streaming() {
-            return Ok(lines(replies));
+            return Ok(lines(method.output(), replies));
         }
         let reply = replies.message().await?.ok_or_else(|| Status::internal("a call without a reply"))?;
-        Ok(([(CONTENT_TYPE, "application/json")], to_json(&reply)).into_response())
+        let is_large = reply.len() > INLINE_BYTES_MAX;
+        let convert = move || to_json(method.output(), reply);
+        let json = if is_large { spawn_blocking(convert).await.map_err(|_| stopped())? } else { convert() }?;
+        Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
     }
 }
 
@@ -199,10 +206,10 @@ fn add_headers<T>(call: &mut Request<T>, headers: &HeaderMap) {
 }
 
 /// One reply a line, as long as there are more.
-fn lines(replies: Streaming<DynamicMessage>) -> Response {
-    let lines = replies.map(|reply| {
-        let line = match reply {
-            Ok(reply) => [&b"{\"result\":"[..], &to_json(&reply), b"}\n"].concat(),
+fn lines(descriptor: MessageDescriptor, replies: Streaming<Bytes>) -> Response {
+    let lines = replies.map(move |reply| {
+        let line = match reply.and_then(|reply| to_json(descriptor.clone(), reply)) {
+            Ok(json) => [&b"{\"result\":"[..], &json, b"}\n"].concat(),
             Err(status) => format!("{}\n", json!({ "error": error(&status) })).into_bytes(),
         };
         Ok::<_, Infallible>(line)
@@ -210,20 +217,21 @@ fn lines(replies: Streaming<DynamicMessage>) -> Response {
     ([(CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response()
 }
 
-fn to_json(message: &DynamicMessage) -> Vec<u8> {
+fn to_json(descriptor: MessageDescriptor, reply: Bytes) -> Result<Vec<u8>, Status> {
+    let message = DynamicMessage::decode(descriptor, reply).map_err(|error| Status::internal(error.to_string()))?;
     let mut json = Vec::new();
     let options = SerializeOptions::new().use_proto_field_name(true);
     let written = message.serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options);
     written.expect("messages have no value that JSON cannot hold");
-    json
+    Ok(json)
 }
 
-/// Encodes messages by their descriptors.
-struct Dynamic(MessageDescriptor);
+/// Encodes requests by their descriptors, and leaves replies encoded.
+struct Dynamic;
 
 impl Codec for Dynamic {
     type Encode = DynamicMessage;
-    type Decode = DynamicMessage;
+    type Decode = Bytes;
     type Encoder = Writer;
     type Decoder = Reader;
 
@@ -232,7 +240,7 @@ impl Codec for Dynamic {
     }
 
     fn decoder(&mut self) -> Reader {
-        Reader(self.0.clone())
+        Reader
     }
 }
 
@@ -247,14 +255,13 @@ impl Encoder for Writer {
     }
 }
 
-struct Reader(MessageDescriptor);
+struct Reader;
 
 impl Decoder for Reader {
-    type Item = DynamicMessage;
+    type Item = Bytes;
     type Error = Status;
 
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<DynamicMessage>, Status> {
-        let message = DynamicMessage::decode(self.0.clone(), buffer);
-        message.map(Some).map_err(|error| Status::internal(error.to_string()))
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 }

@@ -3,6 +3,7 @@
 use raftdeck_jobs::{SessionCall, SessionRefusal};
 use raftdeck_keys::{Op, Refusal, Reply};
 
+use super::reader;
 use crate::{
     group::{self, Refused},
     handle::{Control, Handle, RequestError},
@@ -16,8 +17,7 @@ pub(crate) async fn carry_out(
 ) -> Result<Result<Reply, SessionRefusal>, RequestError> {
     if op.only_reads() {
         handle.control(Control::Read).await?;
-        let reply = handle.look(move |replica, _| replica.machine().service().keys.read(&op)).await?;
-        return Ok(Ok(reply.expect("it only reads")));
+        return reader::read(handle, op).await.map(Ok);
     }
     match handle.request_other(op.into(), session).await.map(|applied| applied.reply) {
         Ok(group::Reply::Keys(reply)) => Ok(Ok(*reply)),

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `store` | what the services share: operations on keys, whichever node leads |
 //! | `leader` | carries out an operation on the node that leads |
+//! | `reader` | reads the keys of this node in pieces |
 //! | `convert`, `errors` | conversions between messages and the values of the store |
 //! | `kv`, `lease`, `cluster` | the services for keys, leases, members and maintenance |
 //! | `watch`, `feed` | watches, and the newest changes for them |
@@ -32,6 +33,7 @@ mod lease;
 mod lock;
 mod login;
 mod queue;
+mod reader;
 mod snapshot;
 mod store;
 pub(crate) mod summary;

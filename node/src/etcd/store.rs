@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_keys::{Keys, LeaseId, Op, Refusal, Reply, Rights, Sender, limits::REQUEST_BYTES_MAX};
+use raftdeck_keys::{Action, Delete, Keys, LeaseId, Op, Refusal, Reply, Rights, Sender, limits::REQUEST_BYTES_MAX};
 use raftdeck_machine::{decode, digest, encode};
 use raftdeck_placement::Table;
 use raftdeck_raft::GroupId;
@@ -29,6 +29,7 @@ use super::{
     feed::Feed,
     leader::carry_out,
     login::{Credentials, Logins},
+    reader,
 };
 use crate::{
     access::Caller,
@@ -205,6 +206,12 @@ impl Store {
             Box::pin(self.catch_up()).await?;
             check()?;
         }
+        if let Op::Do(Action::Delete(Delete { span, .. })) = op.split().1
+            && span.single().is_none()
+        {
+            let span = span.clone();
+            self.look(move |keys| keys.check_delete(&span)).await?.map_err(refused)?;
+        }
         let here = if self.leads() { self.run_here(op.clone()).await? } else { None };
         accepted(match here {
             Some(reply) => reply,
@@ -215,7 +222,7 @@ impl Store {
     /// Answers a read from the state of this node, which may be behind the leader.
     pub(super) async fn read_here(&self, op: Op) -> Result<Reply, Status> {
         let op = self.prepare(op)?;
-        accepted(self.look(move |keys| keys.read(&op)).await?.expect("the operation only reads"))
+        accepted(reader::read(self.handle(), op).await.map_err(|_| stopped())?)
     }
 
     /// Calls a function with the keys of this node. It checks no permission.

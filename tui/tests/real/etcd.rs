@@ -150,6 +150,22 @@ async fn a_key_ends_with_its_lease_and_a_lock_with_its_client() {
     assert_eq!(left.unwrap().into_inner().count, 0);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_range_is_read_in_pieces_and_pages() {
+    let cluster = Cluster::with_etcd(1);
+    let names = Vec::from_iter((0..10_100).map(|number| format!("k{number:05}")));
+    let mut client = KvClient::new(connect(&cluster, 0));
+    for names in names.chunks(100) {
+        let success = names.iter().map(|name| RequestOp { request: Some(Request::RequestPut(put(name, "v"))) });
+        client.txn(TxnRequest { success: success.collect(), ..Default::default() }).await.unwrap();
+    }
+    let found = client.range(RangeRequest { range_end: "l".into(), ..read("k") }).await.unwrap().into_inner();
+    assert!(found.kvs.iter().map(|key| &key.key).eq(&names));
+    let (_, json) = http(&cluster, 0, "POST /v3/kv/range", r#"{"key": "aw==", "range_end": "bA=="}"#).await;
+    assert_eq!(serde_json::from_str::<Value>(&json).unwrap()["kvs"].as_array().unwrap().len(), names.len());
+    assert!(cluster.run("keys get k --prefix").lines().eq(names.iter().map(|name| format!("{name} = v"))));
+}
+
 /// Makes a request of HTTP/1.0, so that the reply has no chunks. Returns the status line and the body.
 async fn http(cluster: &Cluster, node: usize, request: &str, body: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address(cluster, node)).await.unwrap();

@@ -4,10 +4,13 @@ mod model;
 mod random;
 mod restrictions;
 mod rules;
+mod scan;
+
+use std::ops::ControlFlow;
 
 use raftdeck_machine::{At, Key, TableChanges};
 
-use crate::{Keys, Op, Reply};
+use crate::{Keys, Op, Reply, Scan};
 
 /// A store, and the rows that storage has of it.
 #[derive(Default)]
@@ -27,6 +30,20 @@ impl Store {
     fn apply(&mut self, op: &Op) -> Reply {
         let at = self.at();
         self.keys.apply(op, at)
+    }
+
+    /// Reads in pieces of this many keys.
+    fn scan(&self, op: &Op, piece_keys: usize) -> Reply {
+        self.finish(Scan::new(op.clone()), piece_keys)
+    }
+
+    fn finish(&self, mut scan: Scan, piece_keys: usize) -> Reply {
+        loop {
+            match scan.step(&self.keys, piece_keys) {
+                ControlFlow::Continue(rest) => scan = rest,
+                ControlFlow::Break(reply) => return reply,
+            }
+        }
     }
 
     /// Lets time pass, with a tick whenever one is due.

@@ -114,7 +114,9 @@ proptest! {
                 Step::Apply(op) if op.validate().is_err() => {}
                 Step::Apply(op) => {
                     let read = store.keys.read(&op);
+                    let scanned = op.only_reads().then(|| store.scan(&op, limit));
                     let reply = store.apply(&op);
+                    prop_assert!(scanned.is_none_or(|scanned| scanned == reply), "read in pieces: {op:?}");
                     prop_assert_eq!(&reply, &model.apply(&op, store.now_ms), "{:?}", op);
                     prop_assert!(read.is_none_or(|read| read == reply), "read without the log: {op:?}");
                 }
