@@ -2,9 +2,9 @@
 //! would do that work and keep its reply.
 
 use crate::{
-    Action, Put, Refusal, Span,
+    Action, Put, Refusal, SortBy, Span, Target,
     history::History,
-    limits::{REPLY_BYTES_MAX, VISITED_KEYS_MAX},
+    limits::{TXN_REPLY_BYTES_MAX, VISITED_KEYS_MAX},
 };
 
 struct Budget<'a> {
@@ -19,13 +19,14 @@ struct Budget<'a> {
 /// Checks an action against the limits. `now` is the revision before it.
 pub(crate) fn check(action: &Action, history: &History, now: i64) -> Result<(), Refusal> {
     match action {
-        // No replica keeps a large reply to these. `Scan` limits a read, and `Keys::check_delete` a delete.
+        // These actions need no budget. A put returns at most one key. `Keys::check_delete` limits a delete before it is
+        // proposed, and `Scan` limits a single read.
         Action::Put(_) => Ok(()),
         Action::Delete(delete) if !delete.returns_previous => Ok(()),
         _ if action.sole_range().is_some() => Ok(()),
         _ => {
             let mut budget =
-                Budget { history, now, keys_left: VISITED_KEYS_MAX, bytes_left: REPLY_BYTES_MAX, puts: Vec::new() };
+                Budget { history, now, keys_left: VISITED_KEYS_MAX, bytes_left: TXN_REPLY_BYTES_MAX, puts: Vec::new() };
             budget.spend(action).ok_or(Refusal::TooCostly)
         }
     }
@@ -38,7 +39,11 @@ impl<'a> Budget<'a> {
         match action {
             Action::Range(range) => {
                 let revision = if range.revision == 0 { self.now } else { range.revision };
-                self.visit(&range.span, revision, range.keys_max().min(all_if(!range.count_only)), range.keys_only)
+                self.visit(&range.span, revision, range.keys_max().min(all_if(!range.count_only)), range.keys_only)?;
+                if range.sort_by == SortBy::Value {
+                    self.compare_values(&range.span, revision, usize::MAX)?;
+                }
+                Some(())
             }
             Action::Put(put) => {
                 self.visit(&Span::one(put.key.clone()), self.now, all_if(put.returns_previous), false)?;
@@ -47,10 +52,22 @@ impl<'a> Budget<'a> {
             }
             Action::Delete(delete) => self.visit(&delete.span, self.now, all_if(delete.returns_previous), false),
             Action::Txn(txn) => {
-                txn.compares.iter().try_for_each(|compare| self.visit(&compare.span, self.now, 0, true))?;
+                for compare in &txn.compares {
+                    self.visit(&compare.span, self.now, 0, true)?;
+                    if let Target::Value(value) = &compare.target {
+                        self.compare_values(&compare.span, self.now, value.len())?;
+                    }
+                }
                 txn.branch(txn.succeeds(self.history, self.now)).iter().try_for_each(|action| self.spend(action))
             }
         }
+    }
+
+    /// Charges for comparing at most `length` bytes of each value in a range.
+    fn compare_values(&mut self, span: &Span, revision: i64, length: usize) -> Option<()> {
+        let bytes = self.history.read(span, revision).map(|kv| kv.value.len().min(length)).sum();
+        self.bytes_left = self.bytes_left.checked_sub(bytes)?;
+        Some(())
     }
 
     /// Charges for each key of a range, and for an upper bound on the bytes of `returned` of them.

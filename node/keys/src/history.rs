@@ -77,9 +77,16 @@ impl History {
         range.into_iter().flatten().map(move |(_, places)| self.existing(places, revision))
     }
 
-    /// The key that has `count` others of a range before it. Deleted keys count, too.
-    pub(crate) fn nth_key(&self, span: &Span, count: usize) -> Option<&Bytes> {
-        self.places.range::<[u8], _>(span.bounds()?).nth(count).map(|(key, _)| key)
+    /// The first key of a range after a piece of `count` keys; see [`crate::Keys::split_span`].
+    pub(crate) fn key_after_piece(&self, span: &Span, revision: i64, mut count: usize) -> Option<&Bytes> {
+        for (key, places) in self.places.range::<[u8], _>(span.bounds()?) {
+            if count == 0 {
+                return Some(key);
+            }
+            let bytes = key.len() + self.existing(places, revision).map_or(0, |kv| kv.value.len());
+            count = count.saturating_sub(1 + bytes / 1024);
+        }
+        None
     }
 
     /// The newest change of each key, in the order of the keys.

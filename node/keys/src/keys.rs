@@ -298,9 +298,10 @@ impl Keys {
         }
     }
 
-    /// Splits a range after `count` keys. The second part is `None` if the range has no more than that.
-    pub fn split(&self, span: Span, count: usize) -> (Span, Option<Span>) {
-        match self.history.nth_key(&span, count) {
+    /// Splits a range into a piece of `count` keys and the rest, if there is any. Deleted keys count, too. A large key counts
+    /// once more for each KiB that it has as of `revision`.
+    pub fn split_span(&self, span: Span, revision: i64, count: usize) -> (Span, Option<Span>) {
+        match self.history.key_after_piece(&span, revision, count) {
             Some(key) => (Span { key: span.key, end: key.clone() }, Some(Span { key: key.clone(), end: span.end })),
             None => (span, None),
         }

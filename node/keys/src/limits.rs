@@ -1,5 +1,5 @@
-//! Limits on requests, and on the store. The leader checks the public ones. The others are checked when an entry is applied,
-//! so they must be the same on all replicas.
+//! Limits on requests, and on the store. The leader checks the public ones. The others must be the same on all replicas,
+//! because most of them are checked when an entry is applied.
 
 /// Most bytes of a request.
 pub const REQUEST_BYTES_MAX: usize = 3 << 19;
@@ -26,13 +26,15 @@ pub(crate) const TICK_LEASES_MAX: usize = 500;
 /// Most bytes of all users and roles together.
 pub(crate) const AUTH_BYTES_MAX: usize = 256 << 10;
 
-/// Most keys that a transaction visits or a delete removes, and most bytes that either returns.
+/// Most keys that a transaction visits, or a delete removes.
 pub(crate) const VISITED_KEYS_MAX: usize = 100_000;
-pub(crate) const REPLY_BYTES_MAX: usize = 5 << 20;
+
+/// Most bytes that a transaction returns and compares, or a delete returns.
+pub(crate) const TXN_REPLY_BYTES_MAX: usize = 5 << 20;
 
 /// Most keys and bytes in the reply to a single read. The node encodes a reply in one step, and does nothing else meanwhile.
-pub(crate) const READ_KEYS_MAX: usize = 100_000;
-pub(crate) const READ_BYTES_MAX: usize = 64 << 20;
+pub(crate) const RANGE_REPLY_KEYS_MAX: usize = 100_000;
+pub(crate) const RANGE_REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// From this size on, the history is compacted early.
 pub const ALMOST_FULL_BYTES: u64 = 3 << 28;

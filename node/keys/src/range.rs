@@ -60,6 +60,11 @@ impl Range {
         Self { span, ..Self::default() }
     }
 
+    /// Whether the reply has the order in which the keys are stored.
+    pub(crate) fn is_in_key_order(&self) -> bool {
+        self.sort_by == SortBy::Key && !self.descending
+    }
+
     /// Most keys in the reply.
     pub(crate) fn keys_max(&self) -> usize {
         usize::try_from(self.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
@@ -72,7 +77,7 @@ impl Range {
             return Found { count: length(all.count()), ..Found::default() };
         }
         let limit = self.keys_max();
-        let is_sorted = self.sort_by == SortBy::Key && !self.descending;
+        let is_sorted = self.is_in_key_order();
         // Without an order of its own, a list is complete when the limit is reached; the other keys are only counted.
         let kept_max = if is_sorted { limit.saturating_add(1) } else { usize::MAX };
         let (mut keys, mut count) = (Vec::new(), 0);
@@ -87,7 +92,7 @@ impl Range {
         }
         let more = keys.len() > limit;
         keys.truncate(limit);
-        Found { keys: keys.into_iter().map(|key| self.shown(key.clone())).collect(), more, count }
+        Found { keys: keys.into_iter().map(|key| self.apply_keys_only(key.clone())).collect(), more, count }
     }
 
     fn sort(&self, keys: &mut [&KeyValue]) {
@@ -103,8 +108,8 @@ impl Range {
         }
     }
 
-    /// A key as the reply has it.
-    pub(crate) fn shown(&self, mut key: KeyValue) -> KeyValue {
+    /// Removes the value if the client asks only for keys.
+    pub(crate) fn apply_keys_only(&self, mut key: KeyValue) -> KeyValue {
         if self.keys_only {
             key.value.clear();
         }

@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{AUTH_BYTES_MAX, READ_BYTES_MAX, READ_KEYS_MAX, REPLY_BYTES_MAX, VISITED_KEYS_MAX};
+use crate::limits::{
+    AUTH_BYTES_MAX, RANGE_REPLY_BYTES_MAX, RANGE_REPLY_KEYS_MAX, TXN_REPLY_BYTES_MAX, VISITED_KEYS_MAX,
+};
 
 /// Why an operation did nothing. Clients of etcd recognise these texts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -70,8 +72,8 @@ pub enum Refusal {
     RootIsNeeded,
     #[error("users and roles would exceed their limit of {} KB", AUTH_BYTES_MAX >> 10)]
     AuthTooLarge,
-    #[error("the request would visit more than {VISITED_KEYS_MAX} keys or return more than {} MB; split it", REPLY_BYTES_MAX >> 20)]
+    #[error("the request would visit more than {VISITED_KEYS_MAX} keys, or return and compare more than {} MB; split it", TXN_REPLY_BYTES_MAX >> 20)]
     TooCostly,
-    #[error("the reply would have more than {READ_KEYS_MAX} keys or {} MB; set a limit and read in pages", READ_BYTES_MAX >> 20)]
+    #[error("the reply would have more than {RANGE_REPLY_KEYS_MAX} keys or {} MB; set a limit and read in pages", RANGE_REPLY_BYTES_MAX >> 20)]
     ReplyTooLarge,
 }

@@ -10,10 +10,10 @@
 //! - only a report of its group ends a move, so a group without a move has the voters that the table lists;
 //! - while the nodes stay as they are, each move brings the table closer to a best placement, so the moves end.
 
+mod bootstrap;
 mod compare;
 mod controller;
 mod flow;
-mod founding;
 mod goal;
 mod hashing;
 mod observed;

@@ -1,4 +1,4 @@
-//! What the controller knows about nodes and groups, beside the table.
+//! What the controller knows about nodes and groups, in addition to the placement table.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use raftdeck_raft::{GroupId, NodeId};
 
 use crate::{Epoch, Group};
 
-/// What the leader of a group reports while its membership is committed and not joint.
+/// What the leader of a group reports while its membership is committed and not in joint consensus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The [`Group::epoch`] that the group follows. It must never act on an older one again, even under a new leader.
+    /// The [`Group::epoch`] that the group follows. The group must never act on an older epoch, even under a new leader.
     pub epoch: Epoch,
     /// The group has completed the move of that epoch.
     pub has_moved: bool,
@@ -18,7 +18,7 @@ pub struct Report {
 /// What the controller has seen. A new controller asks every node once before it plans.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
-    /// The nodes that do not answer, and for how long. A new controller counts from 0.
+    /// The nodes that do not answer, and for how long. A new controller starts these times at 0.
     pub silent_ms: BTreeMap<NodeId, u64>,
     /// Reports may be old or missing.
     pub reports: BTreeMap<GroupId, Report>,

@@ -1,9 +1,6 @@
 //! Members, the state of this node, and maintenance.
 
-use std::ops::ControlFlow;
-
-use raftdeck_keys::{Alarm, AlarmKind, Op, Outcome, Span};
-use raftdeck_machine::digest;
+use raftdeck_keys::{Alarm, AlarmKind, Op, Outcome, Refusal};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::etcd::etcdserverpb::{
     self as pb, AlarmType, alarm_request::AlarmAction, cluster_server::Cluster, maintenance_server::Maintenance,
@@ -14,8 +11,7 @@ use tonic::{Request, Response, Status};
 use super::{
     VERSION, bolt,
     errors::{refused, stopped, timed_out},
-    reader::{PIECE_KEYS, in_pieces},
-    snapshot,
+    reader, snapshot,
     store::{REQUEST_MAX, Store},
 };
 use crate::{
@@ -45,18 +41,14 @@ impl Store {
 
     /// Returns the current revision, the hash of all keys as of `revision`, and the revision of the last compaction.
     async fn hash(&self, revision: i64) -> Result<(i64, u32, i64), Status> {
-        let (now, compacted) = self.look(|keys| (keys.revision(), keys.compacted())).await?;
-        let revision = if revision == 0 { now } else { revision };
-        let start = (Span::prefix(""), digest(&revision));
-        let hash = in_pieces(self.handle(), start, move |(span, sum), keys| {
-            let (piece, rest) = keys.split(span, PIECE_KEYS);
-            match (keys.content_hash(&piece, revision).map(|hash| hash.wrapping_add(sum)), rest) {
-                (Ok(sum), Some(rest)) => ControlFlow::Continue((rest, sum)),
-                (result, _) => ControlFlow::Break(result),
+        loop {
+            let (now, compacted) = self.look(|keys| (keys.revision(), keys.compacted())).await?;
+            let as_of = if revision == 0 { now } else { revision };
+            match reader::hash(self.handle(), as_of).await.map_err(|_| stopped())? {
+                Err(Refusal::Compacted) if revision == 0 => {} // The compaction came between two pieces.
+                hash => return Ok((now, u32::try_from(hash.map_err(refused)? >> 32).unwrap_or(0), compacted)),
             }
-        });
-        let hash = hash.await.map_err(|_| stopped())?.map_err(refused)?;
-        Ok((now, u32::try_from(hash >> 32).unwrap_or(0), compacted))
+        }
     }
 
     /// Lists the alarms that operators have raised, and one for this node if the store is full.

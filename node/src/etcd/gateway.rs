@@ -13,7 +13,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use prost::{Message as _, bytes::Buf as _};
 use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
@@ -176,9 +176,7 @@ impl Gateway {
             return Ok(lines(method.output(), replies));
         }
         let reply = replies.message().await?.ok_or_else(|| Status::internal("a call without a reply"))?;
-        let is_large = reply.len() > INLINE_BYTES_MAX;
-        let convert = move || to_json(method.output(), reply);
-        let json = if is_large { spawn_blocking(convert).await.map_err(|_| stopped())? } else { convert() }?;
+        let json = to_json(method.output(), reply).await?;
         Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
     }
 }
@@ -207,8 +205,9 @@ fn add_headers<T>(call: &mut Request<T>, headers: &HeaderMap) {
 
 /// One reply a line, as long as there are more.
 fn lines(descriptor: MessageDescriptor, replies: Streaming<Bytes>) -> Response {
-    let lines = replies.map(move |reply| {
-        let line = match reply.and_then(|reply| to_json(descriptor.clone(), reply)) {
+    let replies = replies.and_then(move |reply| to_json(descriptor.clone(), reply));
+    let lines = replies.map(|json| {
+        let line = match json {
             Ok(json) => [&b"{\"result\":"[..], &json, b"}\n"].concat(),
             Err(status) => format!("{}\n", json!({ "error": error(&status) })).into_bytes(),
         };
@@ -217,7 +216,14 @@ fn lines(descriptor: MessageDescriptor, replies: Streaming<Bytes>) -> Response {
     ([(CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response()
 }
 
-fn to_json(descriptor: MessageDescriptor, reply: Bytes) -> Result<Vec<u8>, Status> {
+async fn to_json(descriptor: MessageDescriptor, reply: Bytes) -> Result<Vec<u8>, Status> {
+    if reply.len() <= INLINE_BYTES_MAX {
+        return convert(descriptor, reply);
+    }
+    spawn_blocking(|| convert(descriptor, reply)).await.map_err(|_| stopped())?
+}
+
+fn convert(descriptor: MessageDescriptor, reply: Bytes) -> Result<Vec<u8>, Status> {
     let message = DynamicMessage::decode(descriptor, reply).map_err(|error| Status::internal(error.to_string()))?;
     let mut json = Vec::new();
     let options = SerializeOptions::new().use_proto_field_name(true);

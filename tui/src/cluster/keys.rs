@@ -117,8 +117,7 @@ impl Keys {
     }
 
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
-        let client = |node| KvClient::new(node).max_decoding_message_size(usize::MAX); // The node limits its replies.
-        self.call(async |node| client(node).range(request.clone()).await).await
+        self.call(async |node| KvClient::new(node).range(request.clone()).await).await
     }
 
     /// Reads all keys from `key` to `end` in pages, as of one revision. Returns them with that revision.
@@ -127,7 +126,10 @@ impl Keys {
             RangeRequest { key: key.into(), range_end: end.into(), limit: PAGE_KEYS, ..Default::default() };
         let mut keys = Vec::new();
         loop {
-            let page = self.range(request.clone()).await?;
+            let Some(page) = self.page(&request).await? else {
+                request.limit /= 2;
+                continue;
+            };
             if request.revision == 0 {
                 request.revision = page.header.unwrap_or_default().revision;
             }
@@ -139,7 +141,19 @@ impl Keys {
         }
     }
 
-    /// Begins to watch. The stream breaks with its node.
+    /// Reads a page. Returns `None` if the node refuses it, and a page with fewer keys may be small enough.
+    async fn page(&self, request: &RangeRequest) -> Result<Option<RangeResponse>, Failure> {
+        let read = async |node| {
+            let mut client = KvClient::new(node).max_decoding_message_size(usize::MAX); // The node limits its replies.
+            match client.range(request.clone()).await {
+                Err(status) if status.code() == Code::InvalidArgument && request.limit > 1 => Ok(Response::new(None)),
+                reply => reply.map(|reply| reply.map(Some)),
+            }
+        };
+        self.call(read).await
+    }
+
+    /// Begins to watch. The stream ends if its node fails.
     pub async fn watch(&self, request: WatchCreateRequest) -> Result<Streaming<WatchResponse>, Failure> {
         // A stream reports a missing login too late to repeat the call, so a read finds out first.
         self.range(RangeRequest {

@@ -1,11 +1,11 @@
-//! Large reads and deletes. `random` compares reads in pieces with the reference.
+//! Large reads and deletes. The property test in `random.rs` also compares reads in pieces with the reference model.
 
 use bytes::Bytes;
 
 use super::Store;
 use crate::{
-    Action, Delete, Done, Op, Outcome, Put, Range, Refusal, Scan, SortBy, Span, Txn,
-    limits::{READ_BYTES_MAX, READ_KEYS_MAX},
+    Action, Compare, Delete, Done, Op, Outcome, Put, Range, Refusal, Relation, Scan, SortBy, Span, Target, Txn,
+    limits::{RANGE_REPLY_BYTES_MAX, RANGE_REPLY_KEYS_MAX},
 };
 
 fn put(store: &mut Store, key: impl Into<Bytes>, value: Bytes) {
@@ -45,30 +45,62 @@ fn all_pieces_are_read_as_of_one_revision() {
 }
 
 #[test]
-fn a_read_is_refused_if_its_revision_is_compacted_meanwhile() {
+fn a_compaction_restarts_a_read_of_the_current_keys_and_refuses_one_of_an_old_revision() {
     let mut store = store_with(5, &"old".into());
-    let scan = Scan::new(Op::Do(Action::Range(all()))).step(&store.keys, 2).continue_value().expect("keys are left");
+    let ops = [0, store.keys.revision()].map(|revision| Op::Do(Action::Range(Range { revision, ..all() })));
+    let [current, old] =
+        ops.clone().map(|op| Scan::new(op).step(&store.keys, 2).continue_value().expect("keys are left"));
     put(&mut store, "k000003", "new".into());
     store.apply(&Op::Compact { revision: store.keys.revision() });
-    assert_eq!(store.finish(scan, 2).outcome, Err(Refusal::Compacted));
+    assert_eq!(store.finish(current, 2), store.keys.read(&ops[0]).unwrap());
+    assert_eq!(store.finish(old, 2).outcome, Err(Refusal::Compacted));
+}
+
+#[test]
+fn a_piece_has_fewer_keys_if_they_are_large() {
+    let store = store_with(10, &vec![0; 400 << 10].into());
+    let (piece, _) = store.keys.split_span(all().span, store.keys.revision(), 1_000);
+    assert_eq!(piece.end, "k000003");
+}
+
+#[test]
+fn a_transaction_pays_for_the_values_that_it_compares() {
+    let value = Bytes::from(vec![0; 1 << 20]);
+    let store = store_with(6, &value);
+    let outcome = |txn| store.keys.read(&Op::Do(Action::Txn(txn))).unwrap().outcome.map(drop);
+    let sorted = |sort_by| {
+        let range = Action::Range(Range { sort_by, limit: 1, keys_only: true, ..all() });
+        Txn { success: vec![range; 2], ..Txn::default() }
+    };
+    assert_eq!(outcome(sorted(SortBy::Modified)), Ok(()));
+    assert_eq!(outcome(sorted(SortBy::Value)), Err(Refusal::TooCostly));
+    let compared = |value| {
+        let compare = Compare { span: all().span, relation: Relation::Equal, target: Target::Value(value) };
+        Txn { compares: vec![compare], ..Txn::default() }
+    };
+    assert_eq!(outcome(compared("short".into())), Ok(()));
+    assert_eq!(outcome(compared(value)), Err(Refusal::TooCostly));
 }
 
 #[test]
 fn too_many_keys_can_be_counted_and_paged_but_not_returned_or_deleted_at_once() {
-    let mut store = store_with(READ_KEYS_MAX, &Bytes::new());
-    assert_eq!(counts(&store, all()), Ok((READ_KEYS_MAX, READ_KEYS_MAX)));
+    let mut store = store_with(RANGE_REPLY_KEYS_MAX, &Bytes::new());
+    assert_eq!(counts(&store, all()), Ok((RANGE_REPLY_KEYS_MAX, RANGE_REPLY_KEYS_MAX)));
     assert_eq!(store.keys.check_delete(&all().span), Ok(()));
     put(&mut store, "k9", Bytes::new());
     assert_eq!(counts(&store, all()), Err(Refusal::ReplyTooLarge));
-    assert_eq!(counts(&store, Range { count_only: true, ..all() }), Ok((0, READ_KEYS_MAX + 1)));
-    assert_eq!(counts(&store, Range { limit: 3, sort_by: SortBy::Modified, ..all() }), Ok((3, READ_KEYS_MAX + 1)));
+    assert_eq!(counts(&store, Range { count_only: true, ..all() }), Ok((0, RANGE_REPLY_KEYS_MAX + 1)));
+    assert_eq!(
+        counts(&store, Range { limit: 3, sort_by: SortBy::Modified, ..all() }),
+        Ok((3, RANGE_REPLY_KEYS_MAX + 1))
+    );
     assert_eq!(store.keys.check_delete(&all().span), Err(Refusal::TooCostly));
     assert_eq!(store.keys.check_delete(&Span::prefix("k0")), Ok(()));
 }
 
 #[test]
 fn a_reply_has_a_limit_on_its_bytes() {
-    let keys = READ_BYTES_MAX >> 20;
+    let keys = RANGE_REPLY_BYTES_MAX >> 20;
     let store = store_with(keys, &vec![0; 1 << 20].into());
     assert_eq!(counts(&store, all()), Err(Refusal::ReplyTooLarge));
     assert_eq!(counts(&store, Range { limit: 10, ..all() }), Ok((10, keys)));

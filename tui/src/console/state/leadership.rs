@@ -3,7 +3,7 @@
 //! It is measured with the clocks of the nodes. The time without a leader begins when the old leader was last heard by so many
 //! followers that they are a majority with it. The status of a follower has that time, and so has a connection that broke. A
 //! follower that is cut off together with its leader hears it for longer, but does not count. The time ends with the election.
-//! After a transfer, it begins when the successor becomes a candidate: the old leader has a majority until then.
+//! In a transfer, the time begins when the successor becomes a candidate, because the old leader has a majority until then.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub(crate) struct Leadership {
     /// The newest election that was observed, and its time.
     elected: Option<(Term, NodeId, u64)>,
     /// The newest term that began with a transfer, and its time.
-    transferred: Option<(Term, u64)>,
+    last_transfer: Option<(Term, u64)>,
     /// Where the log of each candidate ended when it asked for votes in a term.
     pub(crate) logs: BTreeMap<(Term, NodeId), (Term, Index)>,
     /// Since when there is no leader, by the console's clock.
@@ -44,8 +44,8 @@ impl Leadership {
     }
 
     /// A node became a candidate because the leader transferred leadership to it.
-    pub(crate) fn transferred(&mut self, term: Term, at_ms: u64) {
-        self.transferred = self.transferred.max(Some((term, at_ms)));
+    pub(crate) fn transfer_began(&mut self, term: Term, at_ms: u64) {
+        self.last_transfer = self.last_transfer.max(Some((term, at_ms)));
     }
 
     /// A node asks for votes in a term, or whether it would get them.
@@ -103,7 +103,7 @@ impl Leadership {
         let elected = self.elected.filter(|(of, node, _)| (*of, *node) == (term, id));
         let elected_at_ms = elected.map_or(leader.at_ms, |(_, _, at_ms)| at_ms);
         let lost_at_ms =
-            self.transferred.filter(|(of, _)| *of == term).map(|(_, at_ms)| at_ms).or(by_majority_at_ms)?;
+            self.last_transfer.filter(|(of, _)| *of == term).map(|(_, at_ms)| at_ms).or(by_majority_at_ms)?;
         Some(Change { leader: id, term, without_ms: elected_at_ms.saturating_sub(lost_at_ms) })
     }
 }

@@ -401,7 +401,7 @@ impl World {
                 }
                 Role::Candidate | Role::PreCandidate => {
                     if changed.cause.is_some_and(|cause| cause.reason() == Reason::Transfer) {
-                        self.leadership.transferred(term, o.at_ms);
+                        self.leadership.transfer_began(term, o.at_ms);
                     }
                     self.expect_answers(o);
                 }
