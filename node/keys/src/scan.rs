@@ -3,7 +3,7 @@
 //! All pieces are read as of the same revision, so the reply is that of a single read. If that revision is compacted
 //! meanwhile, a read of the current keys starts again, and a read of an older revision is refused.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{cmp::Reverse, collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 
@@ -21,7 +21,8 @@ pub struct Scan {
     op: Op,
     /// The revision of the store at the first piece, and the keys that are left. `None` before the first piece.
     progress: Option<(i64, Span)>,
-    found: BTreeMap<SortKey, KeyValue>,
+    /// Reversed, because keys mostly arrive in ascending order, and a `BTreeMap` inserts fastest at its front.
+    found: BTreeMap<Reverse<SortKey>, KeyValue>,
     more: bool,
     count: i64,
 }
@@ -63,10 +64,10 @@ impl Scan {
     /// Adds a piece, and drops the keys beyond the limit of the range.
     fn add(&mut self, range: &Range, piece: Found) {
         self.count += piece.count;
-        self.found.extend(piece.keys.into_iter().map(|kv| (sort_key(range.sort_by, &kv), kv)));
+        self.found.extend(piece.keys.into_iter().map(|kv| (Reverse(sort_key(range.sort_by, &kv)), kv)));
         self.more |= piece.more || self.found.len() > range.keys_max();
         while self.found.len() > range.keys_max() {
-            drop(if range.descending { self.found.pop_first() } else { self.found.pop_last() });
+            drop(if range.descending { self.found.pop_last() } else { self.found.pop_first() });
         }
     }
 
@@ -76,7 +77,7 @@ impl Scan {
         if keys.len() > RANGE_REPLY_KEYS_MAX || bytes > RANGE_REPLY_BYTES_MAX {
             return Err(Refusal::ReplyTooLarge);
         }
-        if range.descending {
+        if !range.descending {
             keys.reverse();
         }
         let done = Done::Range(Found { keys, more: self.more, count: self.count });
