@@ -39,7 +39,8 @@ cp "$new" "$work/new"
 mv "$work/new" "$RAFTDECK_NODE_PROGRAM"
 # A new leader of two old followers must keep new operations out of the log.
 raftdeck restart n1
-until raftdeck status --json | grep '"leader":"n1"' >/dev/null; do
+# The summary counts: followers may still name n1 as the leader that it was before its restart.
+until raftdeck status | grep '^leader n1 ' >/dev/null; do
     kill -0 $load
     raftdeck transfer n1 || true # It may still catch up.
 done
