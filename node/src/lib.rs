@@ -17,11 +17,13 @@
 //! - `etcd`: the services for clients of etcd;
 //! - [`executor`]: the worker in every node, which runs jobs;
 //! - `controller`: moves the replicas of several groups between nodes;
-//! - [`node`] and `setup` put all of it together, and `planned_stop` takes it apart.
+//! - [`node`] and `setup` put all of it together, and `planned_stop` takes it apart;
+//! - [`cli`]: the command line of the program.
 
 pub mod access;
 pub mod address_book;
 pub mod api;
+pub mod cli;
 pub mod codec;
 pub(crate) mod controller;
 pub(crate) mod counters;

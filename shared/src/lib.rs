@@ -14,7 +14,8 @@
 //! - [`calls`]: the limits of a stream of calls;
 //! - [`client`]: connections to nodes, and the client that follows the leader;
 //! - [`worker`]: claims jobs and runs them, in a node or in a program of your own;
-//! - [`plain`]: makes text from jobs and other nodes safe to print.
+//! - [`plain`]: makes text from jobs and other nodes safe to print;
+//! - [`version`]: the version of the running program.
 
 pub mod calls;
 pub mod certificate;
@@ -32,5 +33,6 @@ pub mod operations;
 pub mod plain;
 pub mod states;
 pub mod summary;
+pub mod version;
 pub mod wire;
 pub mod worker;

@@ -34,7 +34,7 @@ use crate::{
 
 /// Run, inspect and break a Raftdeck cluster. Without a command, opens the console.
 #[derive(Debug, Parser)]
-#[command(name = "raftdeck", version, arg_required_else_help = false)]
+#[command(name = "raftdeck", version = raftdeck_shared::version::with_commit(), arg_required_else_help = false)]
 pub struct Cli {
     #[command(flatten)]
     pub cluster_args: ClusterArgs,

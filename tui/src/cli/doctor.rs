@@ -72,7 +72,7 @@ fn machine() -> String {
     let first = |path: &str, count: usize| read(path).lines().take(count).collect::<Vec<_>>().join("\n");
     let cores = available_parallelism().map_or(0, usize::from);
     [
-        format!("raftdeck {}", env!("CARGO_PKG_VERSION")),
+        format!("raftdeck {}", raftdeck_shared::version::with_commit()),
         first("/proc/version", 1),
         first("/etc/os-release", 1),
         format!("{cores} cores"),
