@@ -1,8 +1,6 @@
 //! The API of a node that runs in this process.
 
-#[path = "api/lossy.rs"]
 mod lossy;
-#[path = "api/stalled.rs"]
 mod stalled;
 
 use std::{net::SocketAddr, time::Duration};

@@ -9,7 +9,7 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
 use tonic_prost_build::Builder;
 
-const REGENERATE: &str = "RAFTDECK_WRITE_DOCS=1 cargo test -p raftdeck-shared --test generated";
+const REGENERATE: &str = "RAFTDECK_WRITE_DOCS=1 cargo test --workspace --test shared generated::";
 
 #[test]
 fn generated_code_matches_proto() {

@@ -1,13 +1,10 @@
 //! The node's own storage code on a simulated disk, with crashes after every operation and with other faults.
 
-mod disk {
-    mod groups;
-    pub(crate) mod script;
-}
+mod groups;
+mod script;
 
 use std::{fs, path::Path};
 
-use disk::script::{Location, Script, run};
 use raftdeck_jobs::{NewJob, Op, Submit};
 use raftdeck_node::storage::{Opened, StorageError};
 use raftdeck_raft::NodeId;
@@ -16,6 +13,7 @@ use raftdeck_sim::{
     vfs::{Drive, Image, Operation, Survivors},
 };
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+use script::{Location, Script, run};
 
 /// A kind of crash, by the part of the unsynced writes that survives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,7 +32,7 @@ fn every_scenario_gives_the_transcript_in_its_file() {
     assert!(failed.is_empty(), "scenarios that failed:\n{}", failed.join("\n"));
     assert!(
         changed.is_empty(),
-        "transcripts that changed; UPDATE_SCENARIOS=1 cargo test -p raftdeck-sim writes them again:\n{}",
+        "transcripts that changed; UPDATE_SCENARIOS=1 cargo test --workspace --test sim scenarios:: writes them again:\n{}",
         changed.join("\n")
     );
 }

@@ -12,7 +12,7 @@ use raftdeck_node::storage::{Directory, Files, MarkFile, StorageError, open};
 use raftdeck_raft::{LogStart, Write};
 use tokio_rusqlite::rusqlite::Connection;
 
-use crate::{
+use super::{
     home::{entries, entry, identity, persist, start, with_entries, write},
     snapshots::{install, taken},
 };

@@ -11,7 +11,7 @@ use raftdeck_node::{
 };
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 
-use crate::home::{Home, append, entries, finish, finish_jobs, start, write};
+use super::home::{Home, append, entries, finish, finish_jobs, start, write};
 
 #[test]
 fn a_missing_job_that_was_not_deleted_is_reported_as_damage() {

@@ -8,7 +8,7 @@ use raftdeck_node::group::Command;
 use raftdeck_raft::{Entry, EntryKind, Index, Term};
 use raftdeck_test_support::process::{free_addresses, node};
 
-use crate::home::{Home, append, start, write};
+use super::home::{Home, append, start, write};
 
 /// The state hash that `raftdeck status` of that release printed before the kill.
 const STATE_HASH: u64 = 0x0eae_82a9_2d6a_d4fa;

@@ -4,7 +4,7 @@ use raftdeck_jobs::{NewJob, Op, Reply, SessionCall, Submit, limits::SESSION_TTL_
 use raftdeck_machine::Answer;
 use raftdeck_node::group::{Command, Reply as AnyReply};
 
-use crate::home::{Home, append, entries, start, write};
+use super::home::{Home, append, entries, start, write};
 
 #[test]
 fn sessions_survive_a_restart() {

@@ -8,7 +8,7 @@ use raftdeck_node::storage::{
 };
 use raftdeck_raft::{Chunk, SnapshotMeta, Write};
 
-use crate::home::{Home, append, entries, entry, finish_jobs, persist, start, with_entries, write};
+use super::home::{Home, append, entries, entry, finish_jobs, persist, start, with_entries, write};
 
 /// A snapshot from which chunks are read.
 pub(crate) struct Source {

@@ -4,7 +4,7 @@ use std::fs;
 
 use raftdeck_shared::wire::{BackupHeader, BackupPart, Member, backup_part::Part};
 
-use crate::{call, call_at, error, fake::FakeNode};
+use super::{call, call_at, error, fake::FakeNode};
 
 #[tokio::test]
 async fn a_backup_that_breaks_off_leaves_no_file() {

@@ -5,7 +5,7 @@ use raftdeck_shared::wire::{
     OneWayCutFault, PauseFault, fault_spec::Fault as Kind,
 };
 
-use crate::{
+use super::{
     call_at, error,
     fake::{FakeNode, Script},
     ok,

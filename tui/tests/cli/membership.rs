@@ -6,7 +6,7 @@ use raftdeck_shared::{
 };
 use tonic::{Code, Status, metadata::MetadataMap};
 
-use crate::{
+use super::{
     call_at, error,
     fake::{FakeNode, Script},
     ok,

@@ -1,6 +1,6 @@
 //! `raftdeck placement`, which needs no cluster.
 
-use crate::{call, error};
+use super::{call, error};
 
 fn placement(options: &str) -> (i32, String, String) {
     call(&["placement"].into_iter().chain(options.split(' ')).collect::<Vec<_>>())

@@ -2,7 +2,7 @@
 
 use raftdeck_shared::wire::{HandlerFigures, Job, JobState, ListReply, QueueStatus, RetryReply};
 
-use crate::{call_at, error, fake::FakeNode, ok};
+use super::{call_at, error, fake::FakeNode, ok};
 
 fn retried(state: JobState, changed: bool, refused: &str) -> RetryReply {
     RetryReply { state: state.into(), index: 60, changed, refused: refused.into() }

@@ -10,7 +10,7 @@ use std::{
 
 use raftdeck::launch::{folder::Folder, process};
 
-use crate::{raftdeck, result_of};
+use super::{raftdeck, result_of};
 
 /// Writes a script that is run instead of the node.
 fn program(dir: &Path, script: &str) -> String {

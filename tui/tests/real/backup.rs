@@ -18,7 +18,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::process::{Process, node};
 
-use crate::cluster::{CallOutput, Cluster, kill_9, node_program, wait_for};
+use super::cluster::{CallOutput, Cluster, kill_9, node_program, wait_for};
 
 const WITHIN: Duration = Duration::from_secs(20);
 

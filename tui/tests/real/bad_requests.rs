@@ -7,7 +7,7 @@ use raftdeck_shared::{
 };
 use tonic::Code;
 
-use crate::{WITHIN, cluster::Cluster};
+use super::{WITHIN, cluster::Cluster};
 
 const YEAR_MS: u64 = 365 * 86_400_000;
 

@@ -12,7 +12,7 @@ use raftdeck::launch::process::Process;
 use raftdeck_shared::wire::ClaimRequest;
 use serde_json::Value;
 
-use crate::cluster::{CallOutput, node_program};
+use super::cluster::{CallOutput, node_program};
 
 /// A benchmark that creates its cluster in a folder below `dir`.
 fn bench(dir: &Path, arguments: &[&str]) -> Command {
@@ -84,7 +84,7 @@ fn an_interrupted_bench_stops_its_nodes_and_removes_its_folder() {
 
 #[test]
 fn bench_leaves_no_unfinished_jobs_on_a_running_cluster() {
-    let cluster = crate::cluster::Cluster::start(1, "[handlers.load]\nexternal = true\n");
+    let cluster = super::cluster::Cluster::start(1, "[handlers.load]\nexternal = true\n");
     let api = cluster.file.nodes[0].api.to_string();
     let dir = tempfile::tempdir().unwrap();
     let output = CallOutput::of(&bench(dir.path(), &["--connect", &api, "--seconds", "1", "--json"]).output().unwrap());
@@ -107,7 +107,7 @@ fn bench_leaves_no_unfinished_jobs_on_a_running_cluster() {
 /// Another worker claims jobs and does not run them. When the leases end, the benchmark completes these jobs.
 #[tokio::test(flavor = "multi_thread")]
 async fn bench_does_not_count_a_job_as_lost_when_its_lease_ends() {
-    let cluster = crate::cluster::Cluster::start(1, "[handlers.load]\nexternal = true\n");
+    let cluster = super::cluster::Cluster::start(1, "[handlers.load]\nexternal = true\n");
     let api = cluster.file.nodes[0].api.to_string();
     let arguments = ["--connect", &api, "--workload", "w3", "--seconds", "1", "--handler", "load", "--json"];
     let dir = tempfile::tempdir().unwrap();

@@ -79,7 +79,7 @@ impl Cluster {
 
     /// Runs a command line again and again until its output has a text, and returns that output.
     pub(crate) async fn until(&self, line: &str, text: &str) -> String {
-        wait_for(text, crate::WITHIN, async || Some(self.run(line)).filter(|out| out.contains(text))).await
+        wait_for(text, super::WITHIN, async || Some(self.run(line)).filter(|out| out.contains(text))).await
     }
 
     /// Starts nodes with these additional settings (TOML) and short leases, and waits for a leader.

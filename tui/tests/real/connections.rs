@@ -6,7 +6,7 @@ use raftdeck_shared::{
     wire::{GetRequest, NewJob, ObserveRequest, admin_client::AdminClient, jobs_client::JobsClient},
 };
 
-use crate::{
+use super::{
     WITHIN,
     cluster::{Cluster, kill_9, wait_for},
 };

@@ -9,7 +9,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::cluster::{Cluster, kill_9, wait_for};
+use super::cluster::{Cluster, kill_9, wait_for};
 
 const WITHIN: Duration = Duration::from_secs(30);
 

@@ -9,7 +9,7 @@ use raftdeck_shared::{
 };
 use tonic::Code;
 
-use crate::{
+use super::{
     WITHIN,
     cluster::{Cluster, wait_for},
 };

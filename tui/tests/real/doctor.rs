@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 
 #[test]
 fn a_report_has_the_state_and_the_logs_but_no_secrets() {

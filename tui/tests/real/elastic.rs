@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! cargo build --release --workspace
-//! RAFTDECK_BINARIES=$PWD/target/release cargo test --workspace --test real elastic -- --ignored --nocapture
+//! RAFTDECK_BINARIES=$PWD/target/release cargo test --workspace --test tui real::elastic -- --ignored --nocapture
 //! ```
 //!
 //! Each group has a client that pauses for `RAFTDECK_PAUSE_MS` between two requests, 50 by default. A stall is the time that one
@@ -28,7 +28,7 @@ use raftdeck_shared::{
 };
 use tokio::{task::JoinSet, time::sleep};
 
-use crate::{
+use super::{
     WITHIN,
     cluster::{Cluster, wait_for},
     groups::replicas,

@@ -27,7 +27,7 @@ use tokio::{
 };
 use tonic::{Code, Streaming};
 
-use crate::cluster::{CallOutput, Cluster, kill_9, wait_for};
+use super::cluster::{CallOutput, Cluster, kill_9, wait_for};
 
 const WITHIN: Duration = Duration::from_secs(20);
 

@@ -11,7 +11,7 @@ use raftdeck_shared::{
 };
 use serde_json::Value;
 
-use crate::{
+use super::{
     WITHIN,
     cluster::{CallOutput, Cluster, wait_for},
     members::{Load, check},

@@ -5,7 +5,7 @@ use std::{fs, time::Duration};
 use raftdeck::cluster::groups::{self, Group, State};
 use raftdeck_shared::ids::NodeId;
 
-use crate::{
+use super::{
     cluster::{Cluster, kill_9, wait_for},
     metrics::{get, names},
 };

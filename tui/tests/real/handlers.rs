@@ -6,7 +6,7 @@ use std::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::{
+use super::{
     WITHIN,
     cluster::{Cluster, kill_9, wait_for},
 };

@@ -9,7 +9,7 @@ use std::{
 use raftdeck_shared::wire::RegisterRequest;
 use serde_json::Value;
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 
 /// The types of each field, by its path: `nodes[].pid`.
 type Fields = BTreeMap<String, BTreeSet<&'static str>>;
@@ -84,7 +84,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
         run(line);
     }
     let worker = RegisterRequest { worker: "w".into(), handlers: vec!["h".into()], ..Default::default() };
-    cluster.client(None).call(worker, crate::WITHIN).await.unwrap();
+    cluster.client(None).call(worker, super::WITHIN).await.unwrap();
     for line in ["workers", "quiet w", "submit h", "suspend 5", "unsuspend 5", "terminate 5"] {
         run(line);
     }

@@ -17,7 +17,7 @@ use raftdeck_shared::{
     wire::{self, NewJob, Role, fault_spec::Fault},
 };
 
-use crate::{
+use super::{
     WITHIN,
     cluster::{CallOutput, Cluster, wait_for},
 };
@@ -254,7 +254,7 @@ async fn a_snapshot_resumes_after_a_cut_and_causes_no_election() {
     a_learner_joins_over_a_link_that_is_cut_twice(32).await;
 }
 
-/// `cargo build --release && cargo test --release -p raftdeck --test real -- --ignored --nocapture link::a_large`
+/// `cargo build --release && cargo test --release --workspace --test tui -- --ignored --nocapture link::a_large`
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "256 MiB: takes minutes in a debug build"]
 async fn a_large_snapshot_resumes_after_a_cut_and_causes_no_election() {

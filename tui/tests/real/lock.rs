@@ -7,7 +7,7 @@ use std::{
 
 use raftdeck::launch::process::Process;
 
-use crate::{
+use super::{
     WITHIN,
     cluster::{Cluster, wait_for},
 };

@@ -16,7 +16,7 @@ use raftdeck_shared::{
 };
 use serde_json::Value;
 
-use crate::{
+use super::{
     WITHIN,
     cluster::{CallOutput, Cluster, kill_9, wait_for},
 };

@@ -8,7 +8,7 @@ use std::{
     path::Path,
 };
 
-use crate::{
+use super::{
     WITHIN,
     cluster::{Cluster, kill_9, wait_for},
 };

@@ -19,7 +19,7 @@ use raftdeck_shared::{
 };
 use serde_json::Value;
 
-use crate::cluster::{Cluster, kill_9, wait_for};
+use super::cluster::{Cluster, kill_9, wait_for};
 
 const WITHIN: Duration = Duration::from_secs(20);
 

@@ -12,7 +12,7 @@ use raftdeck_shared::{
 use tokio::sync::Mutex;
 use tonic::{Code, Request};
 
-use crate::{
+use super::{
     WITHIN,
     cluster::{Cluster, kill_9, wait_for},
 };

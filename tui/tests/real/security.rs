@@ -30,7 +30,7 @@ use tokio::{
 use tonic::{Code, Request, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-use crate::{
+use super::{
     cluster::{Cluster, wait_for},
     users::add_user,
 };

@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, client::Grpc};
 use tonic_prost::ProstCodec;
 
-use crate::cluster::{CallOutput, Cluster, wait_for};
+use super::cluster::{CallOutput, Cluster, wait_for};
 
 /// Adds a user, and returns a token for it.
 pub(crate) fn add_user(cluster: &Cluster, name: &str, role: &str, queues: &[&str]) -> String {

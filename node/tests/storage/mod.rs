@@ -21,7 +21,7 @@ use raftdeck_node::{
 use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Write, WriteSeq};
 use tokio_rusqlite::rusqlite::{Connection, params};
 
-use crate::home::{Home, append, damage, entries, entry, hard, persist, start, with_entries, write};
+use self::home::{Home, append, damage, entries, entry, hard, persist, start, with_entries, write};
 
 #[test]
 fn the_log_survives_a_restart() {

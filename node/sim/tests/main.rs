@@ -1,0 +1,12 @@
+//! The integration tests of the simulator, in one executable. To run a part:
+//! `cargo test --workspace --test sim answers::`.
+
+mod answers;
+mod disk;
+mod flushes;
+mod pitfalls;
+mod scenarios;
+mod sessions;
+mod snapshots;
+mod swarm;
+mod waiting;

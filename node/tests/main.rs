@@ -1,0 +1,10 @@
+//! The integration tests of the node, in one executable. To run a part:
+//! `cargo test --workspace --test node api::`.
+
+mod api;
+mod full_disk;
+mod members;
+mod names;
+mod process;
+mod refill;
+mod storage;

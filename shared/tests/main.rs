@@ -1,0 +1,6 @@
+//! The integration tests of the client library, in one executable. To run a part:
+//! `cargo test --workspace --test shared client::`.
+
+mod client;
+mod describe;
+mod generated;
