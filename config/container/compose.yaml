@@ -2,7 +2,7 @@
 name: raftdeck
 
 x-node: &node
-  build: { context: ../.., dockerfile: config/container/Dockerfile }
+  build: { context: ../.., dockerfile: config/container/Dockerfile, args: { PROFILE: "${RAFTDECK_PROFILE:-release}" } }
   image: raftdeck
   restart: unless-stopped
   stop_grace_period: 15s
