@@ -82,6 +82,12 @@ enum LogFormat {
     Json,
 }
 
+/// Returns the parser of the command line.
+#[must_use]
+pub fn parser() -> clap::Command {
+    Run::augment_args(Arguments::command()).args(options())
+}
+
 /// The options of the cluster file, for this node.
 fn options() -> impl Iterator<Item = Arg> {
     SETTINGS.into_iter().map(|(option, value, help)| {
@@ -127,7 +133,7 @@ impl Which {
 /// wake-up. The log and the state database have a thread each.
 #[tokio::main(flavor = "current_thread")]
 pub async fn main() {
-    let matches = Run::augment_args(Arguments::command()).args(options()).get_matches();
+    let matches = parser().get_matches();
     let Arguments { tool } = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let given = given(&matches);
     let status = match tool {
