@@ -195,7 +195,12 @@ impl Files for Directory {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(source) => return Err(StorageError::Io { file: "data directory", source }),
         }
-        Connection::open(path).map_err(|source| StorageError::Sqlite { file: "data directory", source })
+        let error = |source| StorageError::Sqlite { file: "data directory", source };
+        let conn = Connection::open(path).map_err(error)?;
+        // On macOS, a plain fsync leaves the data in the cache of the drive. Rust's `sync_all` and `sync_data` flush that cache;
+        // SQLite does so only with these. They change nothing on Linux.
+        conn.execute_batch("pragma fullfsync = on; pragma checkpoint_fullfsync = on").map_err(error)?;
+        Ok(conn)
     }
 
     fn mark(&self) -> Result<Box<dyn MarkFile>, StorageError> {
@@ -296,4 +301,29 @@ pub(super) fn put_aside(files: &dyn Files, name: &str) -> Result<(), StorageErro
         }
     }
     files.remove(&format!("{name}-journal")).map_err(error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::sqlite::prepare;
+
+    #[test]
+    fn every_connection_flushes_the_drive() {
+        let folder = tempfile::tempdir().unwrap();
+        let conn = Directory::open(&folder.path().join("data")).unwrap().connect(LOG).unwrap();
+        let flags =
+            || ["fullfsync", "checkpoint_fullfsync"].map(|flag| conn.pragma_query_value(None, flag, |row| row.get(0)));
+        assert_eq!(flags(), [Ok(true), Ok(true)]);
+        prepare(&conn, LOG, "FULL").unwrap();
+        assert_eq!(flags(), [Ok(true), Ok(true)]);
+    }
+
+    /// The caller must find the damage itself, to know which file has it.
+    #[test]
+    fn connecting_does_not_read_the_file() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join(LOG), [0xff; 4096]).unwrap();
+        Directory::open(folder.path()).unwrap().connect(LOG).unwrap();
+    }
 }
