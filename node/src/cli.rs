@@ -14,13 +14,15 @@ use std::{
 };
 
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
-use raftdeck_shared::cluster::{ClusterFile, Given, NodeEntry, SETTINGS, SWITCH};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use raftdeck_shared::{
+    cluster::{ClusterFile, Given, NodeEntry, SETTINGS, SWITCH},
+    system,
+};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,
 };
-use tracing::error;
+use tracing::{error, warn};
 use tracing_subscriber::{
     Layer as _,
     filter::Targets,
@@ -201,19 +203,16 @@ fn start_again() -> io::Error {
 
 async fn start(run: Run, given: &[Given]) -> anyhow::Result<()> {
     start_log(run.log_file, run.log_format)?;
-    raise_descriptor_limit();
+    // Systems begin with a limit that is below the number of connections that a node serves.
+    if let Err(error) = system::raise_open_files_limit() {
+        warn!("the limit of open files cannot be raised: {error}");
+    }
     let (cluster, node) = run.which.load(given)?;
     #[cfg(feature = "otel")]
     crate::traces::start(&node.name)?;
     let (stop, stops) = watch::channel(false);
     tokio::spawn(wait_for_signal(stop)?);
     Ok(node::run(Options { cluster, node, data: run.data }, stops).await?)
-}
-
-/// Lets this process open as many files as the system allows: many systems begin with 1024, fewer than connections.
-fn raise_descriptor_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }); // The node works without.
 }
 
 /// Logs to stderr, and to `file` if given. `RUST_LOG` sets the level, also for each target: `info,raftdeck=debug`.

@@ -89,6 +89,8 @@ pub enum NodeError {
     NewerEntry { data: PathBuf, index: Index },
     #[error("{0}")]
     Certificate(String),
+    #[error("handler {0}: limits need prlimit, which only Linux has; remove them, or set them in its command")]
+    HandlerLimits(String),
     #[error("groups: {0}")]
     Placement(#[from] raftdeck_placement::Refusal),
     /// The executor's client.
@@ -108,6 +110,9 @@ pub fn run(options: Options, stop: watch::Receiver<bool>) -> BoxFuture<'static, 
 async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), NodeError> {
     let started = Instant::now();
     let Options { cluster, node, data } = options;
+    if let Some(handler) = executor::unenforceable(&cluster.handlers, raftdeck_shared::system::HAS_PRLIMIT) {
+        return Err(NodeError::HandlerLimits(handler.to_owned()));
+    }
     let cluster = Arc::new(cluster);
     // The ports come first: if one is in use, the disk is not touched.
     let api_listener = bind("api", &node.api, node.listen_api, cluster.is_remote_allowed()).await?;

@@ -5,13 +5,11 @@
 
 use std::{
     env, io,
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::net::{SocketAddr, UnixDatagram},
-    },
+    os::unix::net::{SocketAddr, UnixDatagram},
     sync::Arc,
 };
 
+use raftdeck_shared::system;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -45,7 +43,7 @@ pub(crate) fn notify(state: &str) {
 
 fn send(socket: &[u8], state: &str) -> io::Result<()> {
     let address = match socket {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        [b'@', name @ ..] => system::abstract_socket(name)?,
         path => SocketAddr::from_pathname(<std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(path))?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address).map(drop)

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use crate::{
     group::{Machine, Replica, Retention, State},
-    memory,
     observe::wall_ms,
 };
 
@@ -36,7 +35,8 @@ impl Setup {
         let ClusterFile { timing, log, groups, nodes, .. } = &*self.cluster;
         // The replicas of a node share its memory evenly.
         let replicas_here = (groups.count * groups.replicas).div_ceil(nodes.len()).min(groups.count);
-        let live_bytes_max = memory::limit_bytes().map_or(LIVE_BYTES_MAX, |bytes| bytes / 100 * LIVE_PERCENT);
+        let live_bytes_max =
+            raftdeck_shared::system::memory_limit_bytes().map_or(LIVE_BYTES_MAX, |bytes| bytes / 100 * LIVE_PERCENT);
         machine.take_settings(&State {
             jobs: Jobs::with_live_bytes_max(live_bytes_max / replicas_here as u64),
             ..State::default()

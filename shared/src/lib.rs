@@ -33,6 +33,8 @@ pub mod operations;
 pub mod plain;
 pub mod states;
 pub mod summary;
+#[doc(hidden)]
+pub mod system;
 pub mod version;
 pub mod wire;
 pub mod worker;

@@ -39,9 +39,6 @@ use crate::observe::wall_ms;
 /// Time limit of a request if its handler has none.
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
 
-/// The authorities for `https`, unless `SSL_CERT_FILE` names others.
-const CA_FILE_DEFAULT: &str = "/etc/ssl/certs/ca-certificates.crt";
-
 pub(super) async fn run(handler: &Handler, url: &str, job: &Job, output_bytes_max: usize) -> Outcome {
     tokio::select! {
         outcome = post(url, handler.secret_file.as_deref(), job, output_bytes_max) => outcome,
@@ -91,8 +88,9 @@ fn sign(secret: &[u8], id: &str, timestamp: u64, body: &[u8]) -> Result<String, 
     Ok(format!("v1,{}", BASE64_STANDARD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), &signed))))
 }
 
+/// Trusts the authorities of the system, unless `SSL_CERT_FILE` names others.
 fn load_tls() -> Result<TlsConnector, String> {
-    let file = env::var("SSL_CERT_FILE").unwrap_or_else(|_| CA_FILE_DEFAULT.into());
+    let file = env::var("SSL_CERT_FILE").unwrap_or_else(|_| raftdeck_shared::system::CA_FILE.into());
     let certificates = CertificateDer::pem_file_iter(&file).map_err(|error| format!("{file}: {error}"))?;
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates.map_while(Result::ok));

@@ -43,6 +43,7 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use self::output::Tail;
+pub(crate) use self::sandbox::unenforceable;
 
 /// Claims and runs jobs until `shutdown` turns true or its sender is dropped, then ends the running programs and returns
 /// their jobs to the queue. Takes at most three seconds for that, whether the cluster answers or not.

@@ -47,6 +47,7 @@ use futures_util::{
 use raftdeck_jobs::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
 use raftdeck_shared::{
     cluster::Handler,
+    system::public_temp_dir,
     wire,
     worker::{Job, JobError, Outcome},
 };
@@ -251,7 +252,7 @@ impl Drop for Group {
 
 /// Empties the folder for working directories. A node that was killed did not remove them.
 pub(super) fn sweep(folder: &Path) -> io::Result<()> {
-    let temporary = fs::read_dir(env::temp_dir()).into_iter().flatten().flatten();
+    let temporary = fs::read_dir(public_temp_dir()).into_iter().flatten().flatten();
     for left in temporary.filter(|entry| entry.file_name().to_string_lossy().starts_with(&temporary_prefix(folder))) {
         let _ = fs::remove_dir_all(left.path()); // The node works without.
     }
@@ -277,7 +278,7 @@ impl Scratch {
         let name = format!("job-{}-{}", job.id, uuid::Uuid::new_v4().simple());
         // Another user cannot enter the data directory.
         let path =
-            if owner.is_some() { env::temp_dir().join(temporary_prefix(folder) + &name) } else { folder.join(name) };
+            if owner.is_some() { public_temp_dir().join(temporary_prefix(folder) + &name) } else { folder.join(name) };
         fs::DirBuilder::new().mode(0o700).create(&path)?;
         let scratch = Scratch { path };
         if let Some(Account { uid, gid }) = owner {

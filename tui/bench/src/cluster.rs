@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -91,15 +91,4 @@ fn payload(bytes: usize) -> Bytes {
         (x >> 32) as u8
     };
     (0..bytes).map(|_| next()).collect()
-}
-
-/// Whether a path is on a file system in memory, where an fsync costs nothing. Known on Linux only.
-pub(crate) fn in_memory(path: &Path) -> bool {
-    let Ok(mounts) = std::fs::read_to_string("/proc/self/mounts") else { return false };
-    let mount = mounts.lines().filter_map(|line| {
-        let mut words = line.split(' ').skip(1);
-        Some((words.next()?, words.next()?))
-    });
-    let nearest = mount.filter(|(at, _)| path.starts_with(at)).max_by_key(|(at, _)| at.len());
-    nearest.is_some_and(|(_, kind)| matches!(kind, "tmpfs" | "ramfs"))
 }

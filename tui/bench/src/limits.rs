@@ -9,13 +9,10 @@ use std::{
 };
 
 use hdrhistogram::Histogram;
-use raftdeck_shared::client;
+use raftdeck_shared::{client, system};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-use crate::{
-    Error,
-    cluster::{Cluster, in_memory},
-};
+use crate::{Error, cluster::Cluster};
 
 /// Length of each measurement.
 const LENGTH: Duration = Duration::from_secs(1);
@@ -35,7 +32,7 @@ impl Limits {
     pub(crate) async fn measure(cluster: &dyn Cluster) -> Result<Limits, Error> {
         // The data of a running cluster may be elsewhere; its disk is assumed to be like that of temporary files.
         let dir = cluster.data_dir().unwrap_or_else(std::env::temp_dir);
-        if in_memory(&dir) {
+        if system::is_in_memory(&dir) {
             eprintln!("{} is in memory: an fsync costs nothing there", dir.display());
         }
         Ok(Limits { fsync_us: fsync_us(&dir)?, round_trip_us: round_trip_us(cluster).await? })

@@ -88,7 +88,7 @@ async fn nodes_bytes(cluster: &dyn Cluster) -> Result<BTreeMap<String, u64>, Err
     let mut all = Usage::now(&cluster.pids()).rss_bytes();
     all.remove(OWN);
     if all.is_empty() {
-        return Err(Error::Failed("the memory of a process is known on Linux only".to_owned()));
+        return Err(Error::Failed("the memory of the nodes is known only if they run on this machine".to_owned()));
     }
     Ok(all)
 }

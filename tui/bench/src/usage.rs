@@ -1,6 +1,8 @@
-//! Cores and memory that processes use. Known on Linux only; elsewhere the results do not have them.
+//! Cores and memory that processes use.
 
-use std::{collections::BTreeMap, fs, time::Instant};
+use std::{collections::BTreeMap, time::Instant};
+
+use raftdeck_shared::system;
 
 /// Name of this process among those of the nodes.
 pub(crate) const OWN: &str = "bench";
@@ -19,11 +21,10 @@ impl Usage {
     pub(crate) fn now(nodes: &BTreeMap<String, u32>) -> Usage {
         let own = (OWN.to_owned(), std::process::id());
         let all = || nodes.iter().map(|(name, pid)| (name.clone(), *pid)).chain([own.clone()]);
-        let read = |pid: u32, what: &str| fs::read_to_string(format!("/proc/{pid}/{what}")).ok();
         Usage {
             at: Instant::now(),
-            busy_s: all().filter_map(|(name, pid)| Some((name, busy_s(&read(pid, "stat")?)?))).collect(),
-            rss_bytes: all().filter_map(|(name, pid)| Some((name, rss_bytes(&read(pid, "status")?)?))).collect(),
+            busy_s: all().filter_map(|(name, pid)| Some((name, system::cpu_seconds(pid)?))).collect(),
+            rss_bytes: all().filter_map(|(name, pid)| Some((name, system::resident_bytes(pid)?))).collect(),
         }
     }
 
@@ -43,31 +44,9 @@ impl Usage {
     }
 }
 
-/// Adds fields 14 and 15 of `/proc/PID/stat`, counted from the end of the program's name, which may contain anything.
-fn busy_s(stat: &str) -> Option<f64> {
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
-    let mut ticks = || fields.next()?.parse::<u64>().ok();
-    Some((ticks()? + ticks()?) as f64 / rustix::param::clock_ticks_per_second() as f64)
-}
-
-fn rss_bytes(status: &str) -> Option<u64> {
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.trim().strip_suffix("kB")?;
-    Some(kib.trim().parse::<u64>().ok()? << 10)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn time_and_memory_are_read_for_any_program_name() {
-        let stat = "42 (a) b) 1 S) S 1 42 42 0 -1 4194304 100 0 0 0 250 150 7 7 20 0 4 0 99 1 1 1";
-        let ticks = rustix::param::clock_ticks_per_second() as f64;
-        assert_eq!(busy_s(stat), Some(400.0 / ticks));
-        assert_eq!(busy_s("42 (x) S 1"), None);
-        assert_eq!(rss_bytes("Name:\tx\nVmRSS:\t    1536 kB\nThreads: 1\n"), Some(1_572_864));
-        assert_eq!(rss_bytes("Name:\tx\n"), None);
-    }
 
     #[test]
     fn cores_are_counted_between_two_samples() {

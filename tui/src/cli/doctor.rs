@@ -2,10 +2,10 @@
 //!
 //! Law: no file has a payload or a result of a job, a private key, or an argument of a handler, which may be a password.
 
-use std::{env, fs, path::PathBuf, process::Stdio, thread::available_parallelism};
+use std::{env, fs, path::PathBuf, process::Stdio};
 
 use clap::Args;
-use raftdeck_shared::cluster::ClusterFile;
+use raftdeck_shared::{cluster::ClusterFile, system, version};
 use serde_json::json;
 use tokio::process::Command;
 
@@ -68,19 +68,7 @@ pub async fn run(target: &Target, args: &Doctor, out: Out) -> Result<(), Failure
 }
 
 fn machine() -> String {
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let first = |path: &str, count: usize| read(path).lines().take(count).collect::<Vec<_>>().join("\n");
-    let cores = available_parallelism().map_or(0, usize::from);
-    [
-        format!("raftdeck {}", raftdeck_shared::version::with_commit()),
-        first("/proc/version", 1),
-        first("/etc/os-release", 1),
-        format!("{cores} cores"),
-        first("/proc/meminfo", 3),
-        first("/proc/loadavg", 1),
-    ]
-    .join("\n")
-        + "\n"
+    format!("raftdeck {}\n{}\n", version::with_commit(), system::describe().join("\n"))
 }
 
 fn without_secrets(mut file: ClusterFile) -> ClusterFile {

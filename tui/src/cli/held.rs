@@ -5,7 +5,6 @@
 
 use std::{
     ffi::OsString,
-    fs,
     time::{Duration, Instant},
 };
 
@@ -242,16 +241,5 @@ impl Drop for Running {
 }
 
 fn with_descendants(pids: impl IntoIterator<Item = u32>) -> Vec<Process> {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let parents = Vec::from_iter(processes.filter_map(|process| {
-        let pid: u32 = process.file_name().to_str()?.parse().ok()?;
-        let stat = fs::read_to_string(process.path().join("stat")).ok()?;
-        Some((pid, stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse::<u32>().ok()?))
-    }));
-    let (mut pids, mut found) = (Vec::from_iter(pids), Vec::new());
-    while let Some(pid) = pids.pop() {
-        found.extend(Process::of(pid));
-        pids.extend(parents.iter().filter(|(_, parent)| *parent == pid).map(|(child, _)| child));
-    }
-    found
+    raftdeck_shared::system::with_descendants(pids).into_iter().filter_map(Process::of).collect()
 }

@@ -48,8 +48,7 @@ pub struct Elect {
 
 /// This process, as others see it: `HOST:PID`.
 fn own_name() -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    format!("{}:{}", host.trim(), std::process::id())
+    format!("{}:{}", raftdeck_shared::system::host_name().unwrap_or_default(), std::process::id())
 }
 
 pub async fn lock(target: &Target, args: &Lock) -> Result<(), Failure> {

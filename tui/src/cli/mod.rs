@@ -55,6 +55,9 @@ use crate::{
 
 pub fn main() -> ExitCode {
     completions::complete();
+    if raftdeck_shared::system::HAS_FEW_OPEN_FILES {
+        let _ = raftdeck_shared::system::raise_open_files_limit(); // Most commands work without.
+    }
     // Without this, the error for a missing subcommand is the whole help.
     let parser = help::parser(std::env::args().skip(1)).mut_subcommands(|verb| verb.arg_required_else_help(false));
     let parsed = parser.try_get_matches();

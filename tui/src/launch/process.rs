@@ -4,7 +4,7 @@
 
 use std::{
     fmt,
-    fs::{self, OpenOptions},
+    fs::OpenOptions,
     io,
     path::Path,
     process::{Command, Stdio},
@@ -13,6 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raftdeck_shared::system;
+pub use raftdeck_shared::system::program;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The process is not a child of this one, so its end must be polled.
@@ -27,16 +29,7 @@ pub struct Process {
 impl Process {
     /// Returns the process with this pid, unless it has ended.
     pub fn of(pid: u32) -> Option<Process> {
-        Process::parse_stat(pid, &fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
-    }
-
-    fn parse_stat(pid: u32, stat: &str) -> Option<Process> {
-        // The second field is the program's name in parentheses and may contain anything, so fields are counted from its end.
-        let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-        let [state, threads, started] = [3, 20, 22].map(|number| fields.get(number - 3).copied());
-        // The state is that of the main thread. Another one may still be in an fsync, and keeps all ports and locks until then.
-        let has_ended = matches!(state?, "Z" | "X") && matches!(threads?, "0" | "1");
-        started.filter(|_| !has_ended).map(|started| Process { pid, started: started.to_owned() })
+        system::started(pid).map(|started| Process { pid, started })
     }
 
     pub fn is_alive(&self) -> bool {
@@ -88,11 +81,6 @@ impl FromStr for Process {
     }
 }
 
-/// Returns the name of the program that runs with this pid.
-pub fn program(pid: u32) -> Option<String> {
-    fs::read_to_string(format!("/proc/{pid}/comm")).ok().map(|name| name.trim().to_owned())
-}
-
 /// Starts a program that outlives this one. It has its own process group, so that an interrupt in the terminal does not reach
 /// it, no stdin, and appends its output to `log`.
 pub fn start_detached(command: &[String], dir: &Path, log: &Path) -> io::Result<Process> {
@@ -109,7 +97,7 @@ pub fn start_detached(command: &[String], dir: &Path, log: &Path) -> io::Result<
         .stderr(err)
         .process_group(0)
         .spawn()?;
-    // The child was not waited for yet, so it has a start time even if it has ended.
+    // The child was not waited for yet, so its pid cannot belong to another process.
     let process = Process::of(child.id()).unwrap_or(Process { pid: child.id(), started: "ended".into() });
     // Without this, an ended node would stay a zombie while the console or the demo runs.
     thread::spawn(move || child.wait());
@@ -119,13 +107,6 @@ pub fn start_detached(command: &[String], dir: &Path, log: &Path) -> io::Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_zombie_has_not_ended_while_one_of_its_threads_runs() {
-        let stat = |threads| format!("7 (a) b) Z 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 4711 0");
-        assert_eq!(Process::parse_stat(7, &stat(2)), "7 4711".parse().ok());
-        assert_eq!(Process::parse_stat(7, &stat(1)), None);
-    }
 
     #[test]
     fn a_process_is_identified_by_pid_and_start() {

@@ -167,6 +167,7 @@ async fn background_processes_end_with_their_program() {
 }
 
 #[tokio::test]
+#[cfg_attr(target_os = "macos", ignore = "needs setsid")]
 async fn a_process_that_left_the_group_does_not_delay_the_result() {
     let start = Instant::now();
     // The script ends after its child has left the process group.
@@ -342,6 +343,7 @@ async fn a_node_stops_in_time_although_the_cluster_does_not_answer() {
 }
 
 #[tokio::test]
+#[cfg_attr(target_os = "macos", ignore = "needs prlimit")]
 async fn a_program_cannot_exceed_or_raise_its_limits() {
     let limits =
         HandlerLimits { file_mb: 1.try_into().ok(), open_files: 20.try_into().ok(), ..HandlerLimits::default() };

@@ -1,0 +1,205 @@
+//! Linux, through `/proc` and `/sys`.
+
+use std::{
+    env, fs, io,
+    os::{linux::net::SocketAddrExt as _, unix::net::SocketAddr},
+    path::{Path, PathBuf},
+    process,
+};
+
+use rustix::param::clock_ticks_per_second;
+
+/// The public certificate authorities.
+pub const CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
+
+/// `prlimit` of util-linux sets the limits of another program.
+pub const HAS_PRLIMIT: bool = true;
+
+/// A process begins with a limit of 1,024 open files, which is enough for the console.
+pub const HAS_FEW_OPEN_FILES: bool = false;
+
+/// Only the hard limit bounds the limit of open files.
+pub(super) const OPEN_FILES_MAX: Option<u64> = None;
+
+fn read(pid: u32, file: &str) -> Option<String> {
+    // In a namespace, `/proc` may know this process by another number.
+    let pid = if pid == process::id() { "self".to_owned() } else { pid.to_string() };
+    fs::read_to_string(format!("/proc/{pid}/{file}")).ok()
+}
+
+/// A field of `/proc/PID/stat`, by its number in the manual.
+fn field(stat: &str, number: usize) -> Option<&str> {
+    // The second field is the program's name in parentheses and may contain anything, so fields are counted from its end.
+    stat.rsplit_once(')')?.1.split_whitespace().nth(number - 3)
+}
+
+/// When a process was started, in clock ticks since the boot, unless it has ended. Pid files hold this text.
+#[must_use]
+pub fn started(pid: u32) -> Option<String> {
+    started_in(&read(pid, "stat")?).map(str::to_owned)
+}
+
+fn started_in(stat: &str) -> Option<&str> {
+    let [state, threads, started] = [3, 20, 22].map(|number| field(stat, number));
+    // The state is that of the main thread. Another one may still be in an fsync, and keeps all ports and locks until then.
+    let has_ended = matches!(state?, "Z" | "X") && matches!(threads?, "0" | "1");
+    started.filter(|_| !has_ended)
+}
+
+/// The name of the program of a process: its first 15 bytes.
+#[must_use]
+pub fn program(pid: u32) -> Option<String> {
+    read(pid, "comm").map(|name| name.trim().to_owned())
+}
+
+/// Each process with its parent.
+pub(super) fn parents() -> Vec<(u32, u32)> {
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = processes.filter_map(|process| process.file_name().to_str()?.parse().ok());
+    pids.filter_map(|pid| Some((pid, field(&read(pid, "stat")?, 4)?.parse().ok()?))).collect()
+}
+
+/// User and system time since the start of a process.
+#[must_use]
+pub fn cpu_seconds(pid: u32) -> Option<f64> {
+    Some(ticks_in(&read(pid, "stat")?)? as f64 / clock_ticks_per_second() as f64)
+}
+
+fn ticks_in(stat: &str) -> Option<u64> {
+    [14, 15].into_iter().map(|number| field(stat, number)?.parse::<u64>().ok()).sum()
+}
+
+/// The resident memory of a process.
+#[must_use]
+pub fn resident_bytes(pid: u32) -> Option<u64> {
+    bytes_in(&read(pid, "status")?, "VmRSS:")
+}
+
+/// Reads the line `NAME: NUMBER kB`.
+fn bytes_in(text: &str, name: &str) -> Option<u64> {
+    let kib = text.lines().find_map(|line| line.strip_prefix(name))?.trim().strip_suffix("kB")?;
+    Some(kib.trim().parse::<u64>().ok()? << 10)
+}
+
+/// How many files and connections this process has open.
+#[must_use]
+pub fn open_files() -> Option<usize> {
+    fs::read_dir("/proc/self/fd").ok().map(Iterator::count)
+}
+
+/// How much memory this process may use: the smallest of the memory of the machine, the limits of the control groups of this
+/// process, and its limit on address space.
+#[must_use]
+pub fn memory_limit_bytes() -> Option<u64> {
+    limit_under(Path::new("/"))
+}
+
+fn limit_under(root: &Path) -> Option<u64> {
+    let read = |path: &str| fs::read_to_string(root.join(path.trim_start_matches('/'))).unwrap_or_default();
+    let number = |text: &str| text.trim().parse::<u64>().ok();
+    let (info, limits, groups) = (read("proc/meminfo"), read("proc/self/limits"), read("proc/self/cgroup"));
+    let address_space =
+        limits.lines().find_map(|line| line.strip_prefix("Max address space")?.split_whitespace().next());
+    // A group is limited by those above it, too. In a container, only the mounted part of the path exists.
+    let group = groups.lines().filter_map(|line| {
+        let (_, group) = line.split_once(':')?;
+        let (controllers, path) = group.split_once(':')?;
+        let (folder, file) = match controllers {
+            "" => ("", "memory.max"),
+            "memory" => ("/memory", "memory.limit_in_bytes"),
+            _ => return None,
+        };
+        let groups =
+            Path::new(path).ancestors().map(|group| format!("sys/fs/cgroup{folder}{}/{file}", group.display()));
+        groups.filter_map(|file| number(&read(&file))).min()
+    });
+    group.chain(bytes_in(&info, "MemTotal:")).chain(address_space.and_then(number)).min()
+}
+
+/// The name of this machine.
+#[must_use]
+pub fn host_name() -> Option<String> {
+    fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned())
+}
+
+/// Lines for a bug report: kernel, system, cores, memory and load.
+#[must_use]
+pub fn describe() -> [String; 5] {
+    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+    let first = |path: &str, count: usize| read(path).lines().take(count).collect::<Vec<_>>().join("\n");
+    [
+        first("/proc/version", 1),
+        first("/etc/os-release", 1),
+        super::cores(),
+        first("/proc/meminfo", 3),
+        first("/proc/loadavg", 1),
+    ]
+}
+
+/// Whether a path is known to be on a file system in memory, where an fsync costs nothing.
+#[must_use]
+pub fn is_in_memory(path: &Path) -> bool {
+    let Ok(mounts) = fs::read_to_string("/proc/self/mounts") else { return false };
+    let mount = mounts.lines().filter_map(|line| {
+        let mut words = line.split(' ').skip(1);
+        Some((words.next()?, words.next()?))
+    });
+    let nearest = mount.filter(|(at, _)| path.starts_with(at)).max_by_key(|(at, _)| at.len());
+    nearest.is_some_and(|(_, kind)| matches!(kind, "tmpfs" | "ramfs"))
+}
+
+/// A folder for temporary files that every user can enter.
+#[must_use]
+pub fn public_temp_dir() -> PathBuf {
+    env::temp_dir()
+}
+
+/// The address of a socket that has no path.
+///
+/// # Errors
+/// The name is too long.
+pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_zombie_has_not_ended_while_one_of_its_threads_runs() {
+        let stat = |threads| format!("7 (a) b) Z 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 4711 0");
+        assert_eq!(started_in(&stat(2)), Some("4711"));
+        assert_eq!(started_in(&stat(1)), None);
+    }
+
+    #[test]
+    fn time_and_memory_are_read_for_any_program_name() {
+        let stat = "42 (a) b) 1 S) S 1 42 42 0 -1 4194304 100 0 0 0 250 150 7 7 20 0 4 0 99 1 1 1";
+        assert_eq!(ticks_in(stat), Some(400));
+        assert_eq!(ticks_in("42 (x) S 1"), None);
+        assert_eq!(bytes_in("Name:\tx\nVmRSS:\t    1536 kB\nThreads: 1\n", "VmRSS:"), Some(1_572_864));
+        assert_eq!(bytes_in("Name:\tx\n", "VmRSS:"), None);
+    }
+
+    #[test]
+    fn the_smallest_limit_applies() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |path: &str, text: &str| {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        };
+        assert_eq!(limit_under(root.path()), None);
+        write("proc/meminfo", "MemTotal:       16000 kB\nMemFree:        9000 kB\n");
+        assert_eq!(limit_under(root.path()), Some(16_384_000));
+        write("proc/self/cgroup", "4:memory:/a/b\n0::/c\n");
+        write("sys/fs/cgroup/memory/a/memory.limit_in_bytes", "9000000\n");
+        write("sys/fs/cgroup/c/memory.max", "max\n");
+        assert_eq!(limit_under(root.path()), Some(9_000_000));
+        write("sys/fs/cgroup/c/memory.max", "8000000\n");
+        assert_eq!(limit_under(root.path()), Some(8_000_000));
+        write("proc/self/limits", "Max address space         7000000              unlimited            bytes\n");
+        assert_eq!(limit_under(root.path()), Some(7_000_000));
+    }
+}

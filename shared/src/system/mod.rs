@@ -1,0 +1,53 @@
+//! What depends on the operating system. It is for the programs of Raftdeck, and no part of the client's API.
+//!
+//! `linux.rs` and `macos.rs` have the same names, and the same tests apply to both. A figure that the system does not tell is `None`.
+
+#[cfg_attr(target_os = "linux", path = "linux.rs")]
+#[cfg_attr(target_os = "macos", path = "macos.rs")]
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+mod os;
+#[cfg(test)]
+mod tests;
+
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+compile_error!("Raftdeck runs on Linux and macOS");
+
+use std::io;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+pub use self::os::*;
+
+/// Returns these processes and all their descendants, each after its parent.
+pub fn with_descendants(pids: impl IntoIterator<Item = u32>) -> Vec<u32> {
+    let parents = parents();
+    let (mut pids, mut found) = (Vec::from_iter(pids), Vec::new());
+    while let Some(pid) = pids.pop() {
+        found.push(pid);
+        pids.extend(parents.iter().filter(|(_, parent)| *parent == pid).map(|(child, _)| child));
+    }
+    found
+}
+
+/// How many files and connections this process may have open. `None` if there is no limit.
+#[must_use]
+pub fn open_files_limit() -> Option<u64> {
+    getrlimit(Resource::Nofile).current
+}
+
+/// Lets this process, and those that it starts, open as many files as the system allows.
+///
+/// # Errors
+/// The system refuses; the limit has not changed.
+pub fn raise_open_files_limit() -> io::Result<()> {
+    let limit = getrlimit(Resource::Nofile);
+    let most = limit.maximum.into_iter().chain(OPEN_FILES_MAX).min();
+    if limit.current.unwrap_or(u64::MAX) < most.unwrap_or(u64::MAX) {
+        setrlimit(Resource::Nofile, Rlimit { current: most, ..limit })?;
+    }
+    Ok(())
+}
+
+fn cores() -> String {
+    format!("{} cores", std::thread::available_parallelism().map_or(0, usize::from))
+}
