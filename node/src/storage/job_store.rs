@@ -131,7 +131,7 @@ pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
          create index if not exists finished_badly on finished (state, id) where state > {COMPLETED};"
     ))?;
     if conn.table_exists(None, "jobs")? {
-        // Version 0.1.0 had all jobs in one table.
+        // Builds before release 0.1.0 had all jobs in one table.
         conn.execute_batch(&format!(
             "begin immediate;
              insert into live select id, record, crc from jobs where state < {COMPLETED};

@@ -26,7 +26,7 @@ pub(super) const FORMAT: i64 = 2;
 /// Bits of the index in the key of an entry.
 const INDEX_BITS: u32 = 48;
 
-/// The tables of format 1, which version 0.1.0 made. [`migrate`] adds the columns of format 2.
+/// The tables of format 1, from before release 0.1.0. [`migrate`] adds the columns of format 2.
 const SCHEMA: &str = "
     create table if not exists identity (
         one integer primary key check (one = 1), format integer not null, cluster_id text not null,
@@ -286,7 +286,7 @@ fn migrate(conn: &mut Connection) -> Result<(), StorageError> {
     tx.commit().map_err(&error)
 }
 
-/// The checksum of term, vote and damage. Without damage it equals that of version 0.1.0.
+/// The checksum of term, vote and damage. Without damage it equals that of format 1.
 pub(super) fn hard_checksum(group: GroupId, hard: HardState) -> u32 {
     let mut numbers = vec![group.0, hard.term.0, hard.voted_for.map_or(0, |n| n.0)];
     if let Some(Damage { until, term }) = hard.damage {

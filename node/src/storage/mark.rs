@@ -32,7 +32,7 @@ const BODY_BYTES: usize = 8 + 8 + 8 + 8 + 8 + 16 + 8 + 8 + 8 + 8;
 /// A body with its checksum.
 const RECORD_BYTES: usize = BODY_BYTES + 4;
 
-/// The format of version 0.1.0. It has no damage, because a damaged node did not start.
+/// Format 1, from before release 0.1.0. It has no damage, because a damaged node did not start.
 const MAGIC_1: [u8; 8] = *b"RDMARK\0\x01";
 const BODY_BYTES_1: usize = BODY_BYTES - 16;
 
@@ -359,7 +359,7 @@ mod tests {
         assert_eq!(decode_slot(&encode_slot(2, &[end(2), end(1)]), 2), Some((2, vec![end(2), end(1)])));
     }
 
-    /// A slot as version 0.1.0 wrote it.
+    /// A slot of format 1.
     #[test]
     fn an_old_slot_is_read() {
         let mut bytes = MAGIC_1.to_vec();

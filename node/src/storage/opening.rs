@@ -343,7 +343,7 @@ pub(super) fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
             let applied = Index(state.machine.applied());
             let leads_there = match (&state.position, read.term_at(applied)) {
                 (Some(position), Some(term)) => position.start.term == term,
-                // Version 0.1.0 did not store the term, but its logs begin at the first entry.
+                // Builds before release 0.1.0 did not store the term, but their logs begin at the first entry.
                 (None, term) => term.is_some(),
                 (Some(_), None) => false,
             };

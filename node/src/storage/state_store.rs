@@ -71,7 +71,7 @@ struct PositionRecord {
 pub(super) struct StateRead {
     /// The storage id of the log it was written beside; `None` if it was never written.
     pub(super) owner: Option<String>,
-    /// `None` if it was never written, or by version 0.1.0.
+    /// `None` if it was never written, or by a build before release 0.1.0.
     pub(super) position: Option<Position>,
     pub(super) machine: Machine,
 }

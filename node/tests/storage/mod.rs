@@ -91,9 +91,9 @@ fn a_snapshot_replaces_a_log_that_does_not_contain_it() {
     }
 }
 
-/// The directory is created with the SQL of version 0.1.0.
+/// The directory is created with the SQL of format 1, from before release 0.1.0.
 #[test]
-fn a_directory_of_version_0_1_0_is_migrated() {
+fn a_directory_of_format_1_is_migrated() {
     let home = Home::new();
     fs::create_dir(home.data()).unwrap();
     let id = "0123456789abcdef0123456789abcdef";
