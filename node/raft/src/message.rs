@@ -95,7 +95,7 @@ pub struct StateHash {
     /// The last entry that was applied.
     pub index: Index,
     pub hash: u64,
-    /// Identifies the release that computed the hash.
+    /// The format of the hash. Releases that compute the same hashes may share one.
     pub release: u64,
     /// A majority of the voters has this hash.
     pub is_common: bool,

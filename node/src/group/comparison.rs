@@ -16,11 +16,17 @@
 //!   The leader adds entries until it has passed it, and then the hashes differ;
 //! - one whose committed entries differ from the leader's. It refuses the leader's messages (`raftdeck_raft::MessageRefusal`).
 //!   When it has applied nothing else for a while, and the leader says that a majority has its state, the node starts over, too.
+//!
+//! Hashes of different formats ([`HASH_FORMAT`]) are never compared, and count towards no majority. The two cases above rest on
+//! the logs, which are the same in all releases, so they are found whatever the formats are.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use raftdeck_machine::{Machine, Service, digest};
+use raftdeck_machine::{Machine, Service};
 use raftdeck_raft::{Index, NodeId, Raft, RoleKind, StateHash, StorageId};
+
+/// Raised by a release that computes another hash after the same entries. Release 0.2.0 sends a digest of `"0.1.0"` in its place.
+const HASH_FORMAT: u64 = 1;
 
 /// Ticks between two comparisons.
 const EVERY_TICKS: u64 = 100;
@@ -137,6 +143,10 @@ impl Comparison {
             }
             return false;
         }
+        if said.release != HASH_FORMAT {
+            // No hash of this follower can take back an earlier difference.
+            self.differing.remove(&from);
+        }
         let Some(own) = self.own.filter(|own| own.is_comparable(said)) else { return false };
         if said.hash == own.hash {
             self.differing.remove(&from);
@@ -166,7 +176,8 @@ impl Comparison {
 }
 
 fn hash<S: Service>(machine: &Machine<S>) -> StateHash {
-    // Another release may compute another hash of the same state.
-    let release = digest(&env!("CARGO_PKG_VERSION"));
-    StateHash { index: Index(machine.applied()), hash: machine.state_hash(), release, is_common: false }
+    StateHash { index: Index(machine.applied()), hash: machine.state_hash(), release: HASH_FORMAT, is_common: false }
 }
+
+#[cfg(test)]
+mod tests;

@@ -5,8 +5,8 @@ use raftdeck_machine::{
     SessionRefusal, SessionReply, decode, encode,
 };
 use raftdeck_raft::{
-    Config, Entry, EntryKind, Envelope, GroupId, HardState, Index, Membership, NodeId, Restart, RoleKind, StorageId,
-    Term,
+    Body, Config, Entry, EntryKind, Envelope, GroupId, HardState, Index, Membership, NodeId, Restart, RoleKind,
+    StorageId, Term,
 };
 use raftdeck_shared::wire::DiskSpace;
 use serde::{Deserialize, Serialize};
@@ -212,9 +212,12 @@ impl Group {
 }
 
 /// Three nodes whose writes complete at once, and whose messages take a tick.
+#[derive(Default)]
 struct Nodes {
     up: Vec<Replica<Number>>,
     sent: Vec<Envelope>,
+    /// Nodes whose hashes have another format than those of the rest.
+    old: Vec<NodeId>,
 }
 
 impl Nodes {
@@ -234,7 +237,15 @@ impl Nodes {
 
     /// Lets a tick pass, in which the leader gets some requests. Returns the node that finds its state wrong.
     fn tick(&mut self, requests: u64) -> Option<NodeId> {
-        let arrived = std::mem::take(&mut self.sent);
+        let mut arrived = std::mem::take(&mut self.sent);
+        for message in &mut arrived {
+            if self.old.contains(&message.from) != self.old.contains(&message.to)
+                && let Body::Heartbeat { state: Some(state), .. } | Body::HeartbeatReply { state: Some(state), .. } =
+                    &mut message.body
+            {
+                state.release = raftdeck_machine::digest(&"0.1.0");
+            }
+        }
         for replica in &mut self.up {
             let id = replica.raft().id();
             let messages = arrived.iter().filter(|message| message.to == id).cloned().map(Input::Message);
@@ -261,14 +272,14 @@ impl Nodes {
 
 #[test]
 fn a_wrong_state_is_found_while_entries_arrive_all_the_time() {
-    let mut nodes = Nodes { up: Vec::new(), sent: Vec::new() };
+    let mut nodes = Nodes::default();
     [0, 0, 7].into_iter().for_each(|number| nodes.start(&[], number));
     assert_eq!(nodes.wrong(1000, 3), Some(NodeId(3)));
 }
 
 #[test]
 fn a_node_whose_committed_entries_contradict_the_others_starts_over() {
-    let mut nodes = Nodes { up: Vec::new(), sent: Vec::new() };
+    let mut nodes = Nodes::default();
     nodes.start(&[1, 1, 2], 0);
     nodes.start(&[1, 1, 2], 0);
     nodes.start(&[1, 1, 1, 1, 1], 0);
@@ -277,7 +288,7 @@ fn a_node_whose_committed_entries_contradict_the_others_starts_over() {
 
 #[test]
 fn a_node_that_has_more_than_the_leader_is_reported_and_starts_over() {
-    let mut nodes = Nodes { up: Vec::new(), sent: Vec::new() };
+    let mut nodes = Nodes::default();
     nodes.start(&[1, 1], 0);
     nodes.start(&[1, 1], 0);
     assert_eq!(nodes.wrong(200, 0), None);
@@ -288,6 +299,31 @@ fn a_node_that_has_more_than_the_leader_is_reported_and_starts_over() {
         assert_eq!(nodes.tick(0), None);
     }
     assert_eq!(nodes.wrong(1000, 0), Some(NodeId(3)));
+}
+
+#[test]
+fn hashes_of_different_formats_are_not_compared() {
+    // One of the three leads, and each is the minority once, with another hash.
+    for (odd, requests) in (1..=3).flat_map(|odd| [(odd, 0), (odd, 3)]) {
+        let mut nodes = Nodes { old: vec![NodeId(odd)], ..Nodes::default() };
+        (1..=3).for_each(|id| nodes.start(&[], u64::from(id == odd)));
+        for _ in 0..400 {
+            assert_eq!(nodes.tick(requests), None);
+            assert!(nodes.up.iter().all(|replica| replica.differing().is_empty()));
+        }
+        assert!(nodes.up.iter().any(|replica| replica.raft().role() == RoleKind::Leader));
+    }
+}
+
+#[test]
+fn a_difference_is_forgotten_when_the_follower_has_another_format() {
+    // Two nodes have no majority for either hash, so neither starts over.
+    let mut nodes = Nodes::default();
+    [0, 7].into_iter().for_each(|number| nodes.start(&[1], number));
+    let differs = |nodes: &Nodes| nodes.up.iter().any(|replica| !replica.differing().is_empty());
+    assert_eq!((nodes.wrong(400, 0), differs(&nodes)), (None, true));
+    nodes.old.push(NodeId(2));
+    assert_eq!((nodes.wrong(200, 0), differs(&nodes)), (None, false));
 }
 
 #[test]

@@ -1,0 +1,99 @@
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_jobs::{
+    Ack, AckBatch, CatchUp, Claim, ClockChange, Cron, Deliver, IfExists, JobId, JobOption, LeaseToken, Message,
+    MessageKind, NewJob, Op as JobOp, Overlap, PauseQueue, Purge, QueueLimits, Rate, Register, Schedule, SetLimits,
+    SetSchedule, Submit, SubmitWith, Unique, Until, limits::TICK_MOVES_MAX,
+};
+use raftdeck_keys::{Action, Alarm, AlarmKind, LeaseId, Op as KeyOp, Put};
+use raftdeck_machine::digest;
+use raftdeck_placement::{Op as PlacementOp, Table, Zone};
+
+use super::*;
+use crate::group::{Command, Machine, Op};
+
+/// Operations that put a row into every table, one a second. The first job is claimed by entry 3.
+fn operations() -> Vec<Op> {
+    let job =
+        |queue: &str| NewJob { queue: queue.into(), handler: "h".into(), payload: "p".into(), ..NewJob::default() };
+    let keyed = NewJob { idempotency_key: Some("i".into()), ..job("a") };
+    let unique = Unique { key: "u".into(), until: Until::Time { period_ms: 60_000 }, if_exists: IfExists::default() };
+    let weight = JobOption::Weight { weight: 2, turn: 0 };
+    let options = vec![JobOption::Unique(unique), JobOption::Key("k".into()), weight, JobOption::Batch("b".into())];
+    let limits = QueueLimits { rate: Some(Rate { jobs: 9, period_ms: 60_000 }), ..QueueLimits::default() };
+    let claim = Claim {
+        worker: "w".into(),
+        queues: vec!["a".into()],
+        handlers: vec!["h".into()],
+        max_jobs: 1,
+        lease_ms: 60_000,
+    };
+    let after = JobOption::After { job: JobId(1), if_failed: Default::default() };
+    // A signal is stored only if one entry cannot bring it to all children.
+    let children = TICK_MOVES_MAX as usize + 1;
+    let watch = Message { kind: MessageKind::Watch, parent: JobId(1), child: JobId(u64::MAX), state: None };
+    let schedule = Schedule {
+        expression: "* * * * * *".into(),
+        cron: Cron::parse("* * * * * *").unwrap(),
+        zone: raftdeck_jobs::Zone::default(),
+        clock_change: ClockChange::default(),
+        job: job("s"),
+        overlap: Overlap::default(),
+        catch_up: CatchUp::default(),
+        catch_up_ms: 60_000,
+        jitter_ms: 0,
+        start_ms: None,
+        end_ms: None,
+    };
+    let jobs = [
+        JobOp::SetLimits(SetLimits { queue: "a".into(), limits }),
+        JobOp::SubmitWith(SubmitWith { jobs: vec![(keyed, options)] }),
+        JobOp::Claim(claim),
+        JobOp::SubmitWith(SubmitWith { jobs: vec![(job("c"), vec![after]); children] }),
+        JobOp::Deliver(Deliver(vec![watch])),
+        JobOp::Ack(AckBatch { acks: vec![Ack { job: JobId(1), token: LeaseToken(3), result: "r".into() }] }),
+        JobOp::SetSchedule(SetSchedule { name: "s".into(), schedule: Box::new(schedule), replace: false }),
+        JobOp::Tick,
+        JobOp::Submit(Submit { jobs: vec![job("d")] }),
+        JobOp::PauseQueue(PauseQueue { queue: "c".into(), paused: true }),
+        JobOp::Register(Register {
+            worker: "w".into(),
+            handlers: vec!["h".into()],
+            labels: BTreeMap::new(),
+            stopping: false,
+        }),
+        JobOp::Purge(Purge { queue: None, state: None, older_than_ms: 0 }),
+        JobOp::OpenSession,
+    ];
+    let keys = [
+        KeyOp::Grant { lease: LeaseId(5), ttl_s: 60 },
+        KeyOp::Do(Action::Put(Put { key: "k".into(), value: "v".into(), lease: LeaseId(5), ..Put::default() })),
+        KeyOp::Alarm { alarm: Alarm { member: 1, kind: AlarmKind::NoSpace }, is_raised: true },
+    ];
+    let change = raftdeck_access::Change::Set { role: raftdeck_access::Role::Worker, queues: ["a".into()].into() };
+    let table = Table::new(&[1, 2, 3].map(|id| (NodeId(id), Zone(id))).into(), 2, 3).unwrap();
+    let others =
+        [Op::Users(Box::new(raftdeck_access::Op { user: "u".into(), change })), PlacementOp::Create(table).into()];
+    jobs.into_iter().map(Op::from).chain(keys.map(Op::from)).chain(others).collect()
+}
+
+#[test]
+fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
+    let mut machine = Machine::new();
+    let mut unused: BTreeSet<&str> = machine.tables().iter().map(|table| table.schema().table).collect();
+    let mut hashes = Vec::new();
+    for (index, op) in (1..).zip(operations()) {
+        machine.apply(index, &Command::of(index * 1000, op, None));
+        hashes.push(hash(&machine).hash);
+        for changes in machine.take_changes().tables.iter().filter(|changes| !changes.put.is_empty()) {
+            unused.remove(changes.schema.table);
+        }
+    }
+    assert!(unused.is_empty(), "append operations that use the tables {unused:?}");
+    assert_eq!(
+        (hash(&machine).release, digest(&hashes)),
+        (1, 6_343_452_789_019_088_927),
+        "Beside an older node, a node of this build would be declared diverged. Raise HASH_FORMAT, unless you have only \
+         appended operations to this test. Then put the new pair here."
+    );
+}
