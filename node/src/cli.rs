@@ -31,7 +31,7 @@ use tracing_subscriber::{
 };
 
 use crate::{
-    free_space, health,
+    free_space, health, legacy,
     node::{self, NodeError, Options},
     storage::StorageError,
 };
@@ -73,7 +73,7 @@ struct Which {
     #[arg(long, env = "RAFTDECK_CLUSTER")]
     cluster: PathBuf,
     /// The node, by name or number
-    #[arg(long, env = "RAFTDECK_NODE")]
+    #[arg(long, env = legacy::name_variable(env::var_os("RAFTDECK_NODE").as_deref()))]
     node: String,
 }
 

@@ -17,6 +17,7 @@
 //! - `etcd`: the services for clients of etcd;
 //! - [`executor`]: the worker in every node, which runs jobs;
 //! - `controller`: moves the replicas of several groups between nodes;
+//! - `legacy`: what programs written for release 0.1.0 expect;
 //! - [`node`] and `setup` put all of it together, and `planned_stop` takes it apart;
 //! - [`cli`]: the command line of the program.
 
@@ -34,6 +35,7 @@ pub mod free_space;
 pub mod group;
 pub mod health;
 pub mod latency;
+pub(crate) mod legacy;
 pub(crate) mod listener;
 pub mod metrics;
 pub mod node;

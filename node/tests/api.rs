@@ -252,7 +252,7 @@ async fn observations_have_no_gap_and_can_be_resumed() {
     assert!(seen.iter().all(|o| o.boot_id == snapshot.boot_id));
 
     let resume =
-        wire::ObserveRequest { from_seq: Some(seen[10].seq), boot_id: snapshot.boot_id.clone(), topics: Vec::new() };
+        wire::ObserveRequest { from_seq: Some(seen[10].seq), boot_id: snapshot.boot_id.clone(), ..Default::default() };
     let mut resumed = admin.observe(resume).await.unwrap().into_inner();
     assert!(matches!(next(&mut resumed).await, Event::Snapshot(_)));
     let mut again = Vec::new();
@@ -261,7 +261,8 @@ async fn observations_have_no_gap_and_can_be_resumed() {
     }
     assert_eq!(again[..10], seen[10..20]);
     // A client that knows another run of the node gets all observations of this one.
-    let other_run = wire::ObserveRequest { from_seq: Some(seen[10].seq), boot_id: "other".into(), topics: Vec::new() };
+    let other_run =
+        wire::ObserveRequest { from_seq: Some(seen[10].seq), boot_id: "other".into(), ..Default::default() };
     let mut from_start = admin.observe(other_run).await.unwrap().into_inner();
     assert!(matches!(next(&mut from_start).await, Event::Snapshot(_)));
     assert_eq!(next_observations(&mut from_start).await[0].seq, 1);
@@ -276,7 +277,7 @@ async fn past_observations_are_sent_at_once_on_an_idle_node() {
     let newest = admin.status(wire::StatusRequest::default()).await.unwrap().into_inner();
     let observe = |from_seq| {
         let request =
-            wire::ObserveRequest { from_seq: Some(from_seq), boot_id: newest.boot_id.clone(), topics: Vec::new() };
+            wire::ObserveRequest { from_seq: Some(from_seq), boot_id: newest.boot_id.clone(), ..Default::default() };
         let mut admin = admin.clone();
         async move {
             let mut events = admin.observe(request).await.unwrap().into_inner();

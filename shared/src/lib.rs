@@ -2,6 +2,7 @@
 //!
 //! - [`ids`]: typed ids and the conversions from bare numbers of the wire;
 //! - [`wire`]: the generated messages of `proto/`, the only contract between processes;
+//! - [`legacy`]: the fields that an observation has in release 0.1.0;
 //! - [`cluster`]: the cluster file that every binary reads;
 //! - [`identity`], [`certificate`]: the identity of a caller, and the files that prove it;
 //! - [`describe`]: the text of an observation;
@@ -29,6 +30,7 @@ pub mod groups;
 pub mod identity;
 pub mod ids;
 pub mod job_events;
+pub mod legacy;
 pub mod operations;
 pub mod plain;
 pub mod states;

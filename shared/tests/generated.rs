@@ -11,6 +11,13 @@ use tonic_prost_build::Builder;
 
 const REGENERATE: &str = "RAFTDECK_WRITE_DOCS=1 cargo test --workspace --test shared generated::";
 
+/// Takes the place of the fields that [`without_legacy_fields`] removes.
+const LEGACY_FIELD: &str = r#"    /// The fields of release 0.1.0, unless the reader has set `typed_only`.
+    #[prost(oneof = "crate::legacy::Legacy", tags = "8, 9, 11, 12, 13, 14, 15, 16, 17, 18, 19")]
+    #[serde(skip)]
+    pub legacy: ::core::option::Option<crate::legacy::Legacy>,
+"#;
+
 #[test]
 fn generated_code_matches_proto() {
     let shared = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -19,9 +26,13 @@ fn generated_code_matches_proto() {
     let out = tempfile::tempdir().expect("a temporary directory");
     // `bytes` fields become `Bytes`, so that a received payload is passed on without a copy.
     let builder = tonic_prost_build::configure().bytes(".").emit_rerun_if_changed(false).out_dir(&out);
-    recorded(builder.codec_path("crate::codec::Codec"), &set).compile_fds(set.clone()).expect("code generation");
+    recorded(builder.codec_path("crate::codec::Codec"), &set)
+        .compile_fds(without_legacy_fields(set.clone()))
+        .expect("code generation");
     let packages = ["raftdeck.v1.rs", "etcdserverpb.rs", "v3lockpb.rs", "v3electionpb.rs"];
     let code = packages.map(|name| (name, fs::read_to_string(out.path().join(name)).expect("generated code")));
+    let observation = "pub struct Observation {\n";
+    let code = code.map(|(name, code)| (name, code.replace(observation, &format!("{observation}{LEGACY_FIELD}"))));
 
     for (name, wanted) in code.into_iter().chain([("descriptors.rs", descriptors(&set))]) {
         let file = shared.join("src/generated").join(name);
@@ -41,6 +52,14 @@ fn descriptor_set_has_every_file() {
     assert_eq!(names, sources());
 }
 
+/// Removes the fields of release 0.1.0 from `Observation`, which they would make half as large again.
+fn without_legacy_fields(mut set: FileDescriptorSet) -> FileDescriptorSet {
+    let mut messages = set.file.iter_mut().flat_map(|file| &mut file.message_type);
+    let observation = messages.find(|message| message.name() == "Observation").expect("the message");
+    observation.field.retain(|field| !matches!(field.number(), 8 | 9 | 11..=19));
+    set
+}
+
 /// Observations, statuses and jobs are written to recordings as JSON. Thousands of observations are kept in memory, so the large and
 /// rare ones are boxed.
 fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
@@ -48,6 +67,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         builder = builder.boxed(format!(".raftdeck.v1.Observation.what.{large}"));
     }
     builder = builder.boxed(".raftdeck.v1.NewJob.fence").boxed(".raftdeck.v1.Job.progress");
+    builder = builder.field_attribute(".raftdeck.v1.Fault.ended", "#[serde(skip)]");
     for (field, names) in [
         ("RoleChanged.role", "role"),
         ("Cause.reason", "reason"),

@@ -19,6 +19,7 @@ use tonic::Status;
 use crate::{
     access::Permit,
     handle::{Pulse, RequestError},
+    legacy,
     observe::{Page, wall_ms},
     status::NodeView,
 };
@@ -221,7 +222,8 @@ impl Reader {
                 [0, self.view.group.0].contains(&o.group)
                     && (topics.is_empty() || o.what.as_ref().is_some_and(|what| topics.contains(&kind(what).1.into())))
             };
-            let list: Vec<_> = observations.into_iter().filter(is_wanted).collect();
+            let wanted = observations.into_iter().filter(is_wanted);
+            let list: Vec<_> = wanted.filter_map(|o| legacy::for_reader(o, &self.request)).collect();
             if !list.is_empty() && !self.send(Event::Observations(wire::Observations { list })).await {
                 return false;
             }

@@ -21,6 +21,7 @@ use crate::{
     access::Caller,
     group::Applied,
     handle::{Control, RequestError},
+    legacy,
     observe::wall_ms,
     storage::{JobFilter, JobPart, StateStore, StorageError},
 };
@@ -66,30 +67,10 @@ impl JobsService {
             n if n <= LIST_MAX => n,
             n => return Err(Status::invalid_argument(format!("{n} jobs were asked for, the limit is {LIST_MAX}"))),
         } as usize;
-        let mut summary = request.summary.then(wire::JobSummary::default);
-        let mut filter = filter(request)?;
-        let (mut jobs, until) = (Vec::new(), Instant::now() + LIST_WITHIN);
-        let applied = loop {
-            // One more than the page has, to know whether there are others.
-            let wanted = if summary.is_some() { LIST_MAX as usize } else { limit + 1 - jobs.len() };
-            let (part, applied) = self.next_jobs(filter.clone(), wanted).await?;
-            filter.before = part.next;
-            match &mut summary {
-                Some(summary) => part.jobs.iter().for_each(|job| summary.add(group_of(job))),
-                None => jobs.extend(part.jobs),
-            }
-            if part.next.is_none() || jobs.len() > limit || Instant::now() >= until {
-                break applied;
-            }
-        };
-        if jobs.len() > limit {
-            jobs.truncate(limit);
-            filter.before = jobs.last().map(|job| job.id);
-        }
+        let next = |filter, wanted| self.next_jobs(filter, wanted);
+        let page = page(request, limit, Instant::now() + LIST_WITHIN, next).await?;
         let discarded = self.read_state_db(|conn, store| store.count_discarded(conn, DISCARDED_MAX)).await?;
-        let jobs = jobs.iter().map(|job| job_to_wire(job, false)).collect();
-        let next_before = filter.before.map_or(0, |job| job.0);
-        Ok(wire::ListReply { jobs, applied, more: next_before > 0, next_before, discarded, summary })
+        Ok(wire::ListReply { discarded, ..page })
     }
 
     /// The next jobs that match, and the index up to which they were read. The replica and the state database wait while they are
@@ -168,6 +149,39 @@ impl JobsService {
     }
 }
 
+/// Reads parts with `next` until the page is full, or `until` has passed and the caller can continue after the page.
+async fn page<Part: Future<Output = Result<(JobPart, u64), Status>>>(
+    request: wire::ListRequest,
+    limit: usize,
+    until: Instant,
+    next: impl Fn(JobFilter, usize) -> Part,
+) -> Result<wire::ListReply, Status> {
+    let may_be_empty = legacy::takes_empty_page(&request);
+    let mut summary = request.summary.then(wire::JobSummary::default);
+    let (mut filter, mut jobs) = (filter(request)?, Vec::new());
+    let applied = loop {
+        // One more than the page has, to know whether there are others.
+        let wanted = if summary.is_some() { LIST_MAX as usize } else { limit + 1 - jobs.len() };
+        let (part, applied) = next(filter.clone(), wanted).await?;
+        filter.before = part.next;
+        match &mut summary {
+            Some(summary) => part.jobs.iter().for_each(|job| summary.add(group_of(job))),
+            None => jobs.extend(part.jobs),
+        }
+        let is_due = Instant::now() >= until && (may_be_empty || !jobs.is_empty());
+        if part.next.is_none() || jobs.len() > limit || is_due {
+            break applied;
+        }
+    };
+    if jobs.len() > limit {
+        jobs.truncate(limit);
+        filter.before = jobs.last().map(|job| job.id);
+    }
+    let jobs = jobs.iter().map(|job| job_to_wire(job, false)).collect();
+    let next_before = filter.before.map_or(0, |job| job.0);
+    Ok(wire::ListReply { jobs, applied, more: next_before > 0, next_before, discarded: 0, summary })
+}
+
 fn no_job(id: JobId) -> Status {
     Status::not_found(format!("there is no job {id}"))
 }
@@ -214,4 +228,40 @@ fn filter(request: wire::ListRequest) -> Result<JobFilter, Status> {
         before: (request.before_id > 0).then_some(JobId(request.before_id)),
         ..JobFilter::default()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_jobs::{Command, Machine, NewJob, Op, Submit};
+
+    use super::*;
+
+    /// The first page of 100 jobs, of which 7 and 40 are in the queue `rare`. Each part has one job, and the time is up at once.
+    async fn late_page(request: wire::ListRequest) -> (Vec<u64>, bool) {
+        let job = |id| NewJob { queue: if matches!(id, 7 | 40) { "rare" } else { "mail" }.into(), ..NewJob::default() };
+        let mut machine = Machine::new();
+        machine.apply(1, &Command::of(1, Op::Submit(Submit { jobs: (1..=100).map(job).collect() }), None));
+        let next = |filter: JobFilter, _| {
+            let job = machine.service().held_before(filter.before.unwrap_or(JobId(u64::MAX)), &[]).next();
+            let jobs = job.into_iter().filter(|job| filter.takes(job)).cloned().collect();
+            std::future::ready(Ok((JobPart { jobs, next: job.map(|job| job.id) }, 1)))
+        };
+        let page = page(request, 50, Instant::now(), next).await.unwrap();
+        (page.jobs.iter().map(|job| job.id).collect(), page.more)
+    }
+
+    #[tokio::test]
+    async fn paging_by_the_last_id_finds_every_job() {
+        let after = |before_id| wire::ListRequest { queue: "rare".into(), before_id, ..Default::default() };
+        assert_eq!(late_page(after(0)).await, (vec![40], true));
+        assert_eq!(late_page(after(40)).await, (vec![7], true));
+        assert_eq!(late_page(after(7)).await, (vec![], false));
+    }
+
+    #[tokio::test]
+    async fn a_caller_that_knows_next_before_gets_its_page_in_time() {
+        let rare = wire::ListRequest { queue: "rare".into(), ..Default::default() };
+        assert_eq!(late_page(wire::ListRequest { allow_empty: true, ..rare.clone() }).await, (vec![], true));
+        assert_eq!(late_page(wire::ListRequest { words: vec!["rare".into()], ..rare }).await, (vec![], true));
+    }
 }

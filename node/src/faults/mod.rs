@@ -37,6 +37,7 @@ use tracing::warn;
 use self::link::Random;
 use crate::{
     address_book::AddressBook,
+    legacy,
     observe::{Observer, wall_ms},
 };
 
@@ -111,6 +112,7 @@ impl Active {
             left_ms: millis(self.until.saturating_duration_since(now)),
             label: self.label.clone(),
             effect: Some(self.effect(now)),
+            ended: String::new(),
             end: FaultEnd::Unspecified.into(),
         }
     }
@@ -303,7 +305,7 @@ impl State {
         let over: Vec<wire::Fault> = over
             .map(|(id, mut active)| {
                 active.end_stall(now);
-                wire::Fault { end: how.into(), ..active.to_wire(id, now) }
+                wire::Fault { end: how.into(), ended: legacy::fault_end(how).into(), ..active.to_wire(id, now) }
             })
             .collect();
         self.ended.extend(over.iter().cloned());

@@ -48,7 +48,7 @@ impl Client {
         let limit = if request.limit == 0 { LIMIT_DEFAULT } else { request.limit as usize };
         let parts = Vec::from_iter(groups.iter().map(|group| {
             let before_id = cursor.before.get(&group).copied().unwrap_or(0);
-            let request = ListRequest { before_id, min_index: 0, ..request.clone() };
+            let request = ListRequest { before_id, min_index: 0, allow_empty: true, ..request.clone() };
             self.of(group).list_older(request, cursor.last, limit, deadline)
         }));
         let mut page = ListReply::default();

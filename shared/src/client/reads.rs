@@ -24,7 +24,7 @@ impl Client {
         Ok(client.read(request, Deadline::after(within), |mut c, r| async move { c.get(r).await }).await?)
     }
 
-    /// Lists jobs, newest first. A page may be incomplete: see `next_before` of the reply.
+    /// Lists jobs, newest first. A page may have fewer jobs than the limit: see `next_before` of the reply.
     ///
     /// # Errors
     /// See [`ClientError`].

@@ -585,6 +585,10 @@ pub struct Fault {
     pub label: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
     pub effect: ::core::option::Option<FaultEffect>,
+    /// `end` as release 0.1.0 has it: "healed", "ran out" or "replaced"; empty while it is active
+    #[prost(string, tag = "6")]
+    #[serde(skip)]
+    pub ended: ::prost::alloc::string::String,
     #[prost(enumeration = "FaultEnd", tag = "7")]
     #[serde(with = "end")]
     pub end: i32,
@@ -617,7 +621,7 @@ pub struct FaultEffect {
     pub stalled_ms: u64,
     #[prost(uint64, tag = "9")]
     pub longest_stall_ms: u64,
-    /// how often the wrong clock, or the wrong free space, was read
+    /// how often the wrong clock, or the wrong free space, was read; `stamps` in release 0.1.0
     #[prost(uint64, tag = "10")]
     pub readings: u64,
 }
@@ -2140,6 +2144,9 @@ pub struct ListRequest {
     /// counts the jobs instead of listing them
     #[prost(bool, tag = "11")]
     pub summary: bool,
+    /// the caller continues at `next_before`, so the node need not search until it has a job
+    #[prost(bool, tag = "12")]
+    pub allow_empty: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -2152,8 +2159,8 @@ pub struct ListReply {
     pub applied: u64,
     #[prost(bool, tag = "3")]
     pub more: bool,
-    /// `before_id` of the next page. A node looks through millions of jobs in parts: a page may have few jobs, or none, and be
-    /// followed by others.
+    /// `before_id` of the next page; the id of the last job works too. A node looks through millions of jobs in parts, so a page
+    /// with `more` may have fewer jobs than the limit. It has at least one, unless the request has one of the fields 7 to 12.
     #[prost(uint64, tag = "4")]
     pub next_before: u64,
     /// jobs that failed for good and were not deleted, of all queues; at most 100000 are counted
@@ -4912,7 +4919,7 @@ pub struct HeartbeatReply {
     #[prost(message, optional, tag = "3")]
     pub state: ::core::option::Option<StateHash>,
 }
-/// Replicas that have applied the same entries must have the same hash, if they run the same release.
+/// Replicas that have applied the same entries must have the same hash, if the hashes have the same format.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StateHash {
     /// the last entry applied
@@ -4920,7 +4927,7 @@ pub struct StateHash {
     pub index: u64,
     #[prost(fixed64, tag = "2")]
     pub hash: u64,
-    /// identifies the release
+    /// the format of the hash; release 0.2.0 sends a digest of "0.1.0"
     #[prost(fixed64, tag = "3")]
     pub release: u64,
     /// a majority of the voters has this hash: a node with another one starts over
@@ -5352,6 +5359,10 @@ pub mod peer_server {
 #[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Observation {
+    /// The fields of release 0.1.0, unless the reader has set `typed_only`.
+    #[prost(oneof = "crate::legacy::Legacy", tags = "8, 9, 11, 12, 13, 14, 15, 16, 17, 18, 19")]
+    #[serde(skip)]
+    pub legacy: ::core::option::Option<crate::legacy::Legacy>,
     /// without gaps within one boot
     #[prost(uint64, tag = "1")]
     pub seq: u64,
@@ -5791,6 +5802,99 @@ pub struct PeerDisconnected {
     /// empty: closed, as the peer is no longer a member
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
+}
+/// The kinds of release 0.1.0, and the fields of `Observation` that each uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ObservationKind {
+    /// release 0.1.0 has no kind for it; `cause` describes it
+    Unspecified = 0,
+    /// role; peer caused it
+    Role = 1,
+    /// peer caused it
+    Term = 2,
+    /// peer leads
+    Leader = 3,
+    /// to peer: granted, pre
+    VoteCast = 4,
+    /// from peer: granted, pre
+    VoteReceived = 5,
+    /// index to last_index
+    Appended = 6,
+    /// index and all later entries
+    Truncated = 7,
+    /// up to index
+    Committed = 8,
+    /// of peer; granted: streaming
+    Progress = 9,
+    /// to peer; granted: connected
+    Link = 10,
+    /// by entry index; `cause` names the jobs
+    Job = 11,
+    /// fault, towards peer; effect if it has ended
+    Fault = 12,
+    /// `cause` is "started" or "stopping"
+    Node = 13,
+    /// of entry index
+    Membership = 14,
+    /// to peer; granted: done
+    Transfer = 15,
+    /// up to index; granted: installed, else compacted
+    Snapshot = 16,
+    /// up to index; granted: repaired
+    Damage = 17,
+}
+impl ObservationKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "OBSERVATION_KIND_UNSPECIFIED",
+            Self::Role => "OBSERVATION_KIND_ROLE",
+            Self::Term => "OBSERVATION_KIND_TERM",
+            Self::Leader => "OBSERVATION_KIND_LEADER",
+            Self::VoteCast => "OBSERVATION_KIND_VOTE_CAST",
+            Self::VoteReceived => "OBSERVATION_KIND_VOTE_RECEIVED",
+            Self::Appended => "OBSERVATION_KIND_APPENDED",
+            Self::Truncated => "OBSERVATION_KIND_TRUNCATED",
+            Self::Committed => "OBSERVATION_KIND_COMMITTED",
+            Self::Progress => "OBSERVATION_KIND_PROGRESS",
+            Self::Link => "OBSERVATION_KIND_LINK",
+            Self::Job => "OBSERVATION_KIND_JOB",
+            Self::Fault => "OBSERVATION_KIND_FAULT",
+            Self::Node => "OBSERVATION_KIND_NODE",
+            Self::Membership => "OBSERVATION_KIND_MEMBERSHIP",
+            Self::Transfer => "OBSERVATION_KIND_TRANSFER",
+            Self::Snapshot => "OBSERVATION_KIND_SNAPSHOT",
+            Self::Damage => "OBSERVATION_KIND_DAMAGE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OBSERVATION_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "OBSERVATION_KIND_ROLE" => Some(Self::Role),
+            "OBSERVATION_KIND_TERM" => Some(Self::Term),
+            "OBSERVATION_KIND_LEADER" => Some(Self::Leader),
+            "OBSERVATION_KIND_VOTE_CAST" => Some(Self::VoteCast),
+            "OBSERVATION_KIND_VOTE_RECEIVED" => Some(Self::VoteReceived),
+            "OBSERVATION_KIND_APPENDED" => Some(Self::Appended),
+            "OBSERVATION_KIND_TRUNCATED" => Some(Self::Truncated),
+            "OBSERVATION_KIND_COMMITTED" => Some(Self::Committed),
+            "OBSERVATION_KIND_PROGRESS" => Some(Self::Progress),
+            "OBSERVATION_KIND_LINK" => Some(Self::Link),
+            "OBSERVATION_KIND_JOB" => Some(Self::Job),
+            "OBSERVATION_KIND_FAULT" => Some(Self::Fault),
+            "OBSERVATION_KIND_NODE" => Some(Self::Node),
+            "OBSERVATION_KIND_MEMBERSHIP" => Some(Self::Membership),
+            "OBSERVATION_KIND_TRANSFER" => Some(Self::Transfer),
+            "OBSERVATION_KIND_SNAPSHOT" => Some(Self::Snapshot),
+            "OBSERVATION_KIND_DAMAGE" => Some(Self::Damage),
+            _ => None,
+        }
+    }
 }
 /// Topics by which a reader selects observations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -6402,9 +6506,15 @@ pub struct ObserveRequest {
     /// if the node has restarted since, all observations of its present boot are sent
     #[prost(string, tag = "2")]
     pub boot_id: ::prost::alloc::string::String,
+    /// the filter of release 0.1.0; empty: all
+    #[prost(enumeration = "ObservationKind", repeated, tag = "3")]
+    pub kinds: ::prost::alloc::vec::Vec<i32>,
     /// empty: all
     #[prost(enumeration = "Topic", repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<i32>,
+    /// leaves out the fields of `Observation` that repeat `what` for release 0.1.0
+    #[prost(bool, tag = "5")]
+    pub typed_only: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ObserveEvent {

@@ -145,8 +145,12 @@ pub async fn list(target: &Target, args: &ListArgs, out: Out) -> Result<(), Fail
     if args.summary {
         return out.outcome(selection::summarize(&client, &args.filter).await?);
     }
-    let mut request =
-        wire::ListRequest { before_id: args.before.unwrap_or(0), limit: args.limit, ..args.filter.request() };
+    let mut request = wire::ListRequest {
+        before_id: args.before.unwrap_or(0),
+        limit: args.limit,
+        allow_empty: true,
+        ..args.filter.request()
+    };
     // A node looks at millions of jobs in parts, of which some have no match.
     let mut reply = client.list(request.clone(), CALL_WITHIN).await?;
     while reply.more && reply.jobs.len() < args.limit as usize && reply.next_before > 0 {

@@ -87,7 +87,7 @@ fn purge_request(filter: &JobFilter) -> Option<PurgeRequest> {
 
 async fn purge_matching(client: &Client, filter: &JobFilter) -> Result<Outcome, Failure> {
     let mut purged = 0;
-    let mut request = ListRequest { limit: PAGE, ..filter.request() };
+    let mut request = ListRequest { limit: PAGE, allow_empty: true, ..filter.request() };
     loop {
         let page = client.list(request.clone(), CALL_WITHIN).await?;
         let ids: Vec<u64> = page.jobs.iter().map(|job| job.id).collect();

@@ -174,7 +174,7 @@ impl Bulk {
     ) -> Result<Outcome, Failure> {
         let (mut done, mut skipped, mut begun) = (0_u64, 0_u64, 0_u32);
         let start = Instant::now();
-        let mut request = ListRequest { limit: PAGE, ..filter.request() };
+        let mut request = ListRequest { limit: PAGE, allow_empty: true, ..filter.request() };
         loop {
             let page = client.list(request.clone(), CALL_WITHIN).await?;
             if begun == 0 {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::future::join;
-use raftdeck_shared::{client::Client, cluster::NodeEntry, ids::JobId};
+use raftdeck_shared::{client::Client, cluster::NodeEntry, ids::JobId, wire::ListRequest};
 use tokio::{sync::watch, task::AbortHandle};
 
 use crate::{
@@ -93,7 +93,7 @@ impl Rpc {
                 rpc.in_folder(node, tab).await
             }),
             Cmd::List(request) => self.answer(async move {
-                let listed = rpc.jobs.list(request, CALL_MAX).await;
+                let listed = rpc.jobs.list(ListRequest { allow_empty: true, ..request }, CALL_MAX).await;
                 Body::Jobs(
                     listed.map(|reply| Arc::new(jobs::clean_page(reply))).map_err(|e| clean(&format!("jobs: {e}"))),
                 )

@@ -178,8 +178,12 @@ impl Watch {
     /// Receives one stream from its beginning to its end. Returns why it ended.
     async fn session(&mut self, mut client: AdminClient<Channel>) -> String {
         let from_seq = if self.earlier_upto == UNKNOWN { Some(0) } else { self.from_seq };
-        let request =
-            self.sender.request(wire::ObserveRequest { from_seq, boot_id: self.boot_id.clone(), topics: Vec::new() });
+        let request = self.sender.request(wire::ObserveRequest {
+            from_seq,
+            boot_id: self.boot_id.clone(),
+            typed_only: true,
+            ..Default::default()
+        });
         let opening = async {
             let mut stream = client.observe(request).await?.into_inner();
             let first = stream.message().await?;

@@ -1,0 +1,177 @@
+//! What programs written for release 0.1.0 expect of a node. They compare the texts below, so these never change.
+
+use std::ffi::OsStr;
+
+use raftdeck_shared::{
+    describe::describe,
+    faults,
+    ids::{NodeId, Term},
+    job_events,
+    legacy::{Fields, Legacy},
+    wire::{
+        Cause, FaultEnd, JobsChanged, ListRequest, Observation, ObservationKind as Kind, ObserveRequest, Reason,
+        Replication, VoteRefusal, fault_spec::Fault, jobs_changed::Event, observation::What,
+    },
+};
+
+/// The variable with the name of this node, unless its value is a path: that names the program, for `raftdeck`.
+pub(crate) fn name_variable(value: Option<&OsStr>) -> Option<&'static str> {
+    value.is_none_or(|value| !value.as_encoded_bytes().contains(&b'/')).then_some("RAFTDECK_NODE")
+}
+
+/// Whether a caller knows `next_before`; otherwise it continues after the last job of a page. Searches and summaries came with
+/// `next_before`, and their callers of release 0.2.0 give up on a page after two seconds.
+pub(crate) fn takes_empty_page(request: &ListRequest) -> bool {
+    let ListRequest { allow_empty, summary, words, error, older_than_ms, newer_than_ms, .. } = request;
+    *allow_empty || *summary || !words.is_empty() || !error.is_empty() || *older_than_ms > 0 || *newer_than_ms > 0
+}
+
+/// Applies the filter `kinds`, and adds the old fields unless the reader has declined them.
+pub(crate) fn for_reader(observation: Observation, request: &ObserveRequest) -> Option<Observation> {
+    if request.typed_only && request.kinds.is_empty() {
+        return Some(observation);
+    }
+    let fields = fields(&observation)?;
+    let is_wanted = request.kinds.is_empty() || request.kinds.contains(&fields.kind);
+    is_wanted.then(|| Observation { legacy: (!request.typed_only).then(|| Legacy(Box::new(fields))), ..observation })
+}
+
+pub(crate) fn fault_end(end: FaultEnd) -> &'static str {
+    match end {
+        FaultEnd::Unspecified => "",
+        FaultEnd::Healed => "healed",
+        FaultEnd::Expired => "ran out",
+        FaultEnd::Replaced => "replaced",
+    }
+}
+
+fn of(kind: Kind, cause: impl Into<String>) -> Fields {
+    Fields { kind: kind.into(), cause: cause.into(), ..Fields::default() }
+}
+
+fn fields(observation: &Observation) -> Option<Fields> {
+    let at = |index, kind, cause: &str| Fields { index, ..of(kind, cause) };
+    let about = |peer, granted, kind, cause: &str| Fields { peer, granted, ..of(kind, cause) };
+    Some(match observation.what.as_ref()? {
+        What::RoleChanged(changed) => Fields { role: changed.role, ..caused(Kind::Role, changed.cause) },
+        What::TermChanged(changed) => caused(Kind::Term, changed.cause),
+        What::LeaderFound(found) => about(found.leader, false, Kind::Leader, ""),
+        What::VoteCast(vote) => {
+            let asked = Term(vote.asked_term);
+            let why = refusal(vote.refusal(), vote.refused_for, asked);
+            let (granted, cause) = (why.is_none(), why.unwrap_or_else(|| format!("for {asked}")));
+            Fields { pre: vote.pre, ..about(vote.candidate, granted, Kind::VoteCast, &cause) }
+        }
+        What::VoteReceived(vote) => {
+            let why = refusal(vote.refusal(), vote.refused_for, Term(observation.term));
+            Fields { pre: vote.pre, ..about(vote.voter, why.is_none(), Kind::VoteReceived, &why.unwrap_or_default()) }
+        }
+        What::Appended(entries) => Fields { last_index: entries.last, ..at(entries.first, Kind::Appended, "") },
+        What::Discarded(entries) => {
+            at(entries.from, Kind::Truncated, "the leader of this term has other entries there")
+        }
+        What::Committed(entries) => at(entries.index, Kind::Committed, ""),
+        What::ReplicationChanged(changed) => {
+            let granted = changed.replication() == Replication::Streaming;
+            Fields { peer: changed.peer, granted, ..caused(Kind::Progress, changed.cause) }
+        }
+        What::MembershipChanged(changed) => {
+            let is_joint = changed.membership.as_ref().is_some_and(|members| !members.outgoing.is_empty());
+            at(changed.index, Kind::Membership, if is_joint { "joint: two majorities must agree" } else { "in force" })
+        }
+        What::TransferStarted(transfer) => {
+            let cause = if transfer.disk_stalled { "begun, as its own disk stands still" } else { "begun" };
+            about(transfer.target, false, Kind::Transfer, cause)
+        }
+        What::TransferEnded(transfer) => {
+            let (leader, is_done) = (NodeId(transfer.leader), transfer.leader == transfer.target);
+            let cause = match transfer.leader {
+                0 => "failed: it took longer than an election timeout".into(),
+                _ if is_done => format!("{leader} leads"),
+                _ => format!("failed: {leader} leads"),
+            };
+            about(transfer.target, is_done, Kind::Transfer, &cause)
+        }
+        What::Compacted(log) => at(log.index, Kind::Snapshot, "entries up to here left the log: the state has them"),
+        What::SnapshotInstalled(snapshot) => {
+            Fields { granted: true, ..at(snapshot.index, Kind::Snapshot, "a snapshot took the place of log and state") }
+        }
+        What::DiskDamaged(damage) => {
+            let cause = "the disk lost entries that were acknowledged: no vote until they are here again";
+            at(damage.until, Kind::Damage, cause)
+        }
+        What::DiskRepaired(repair) => {
+            Fields { granted: true, ..at(repair.index, Kind::Damage, "what was lost is here again") }
+        }
+        What::NodeStarted(_) => of(Kind::Node, "started"),
+        What::NodeStopping(_) => of(Kind::Node, "stopping"),
+        What::PeerConnected(link) => about(link.peer, true, Kind::Link, ""),
+        What::PeerDisconnected(link) => about(link.peer, false, Kind::Link, &link.error),
+        What::FaultStarted(fault) | What::FaultEnded(fault) => {
+            let (spec, has_ended) = (fault.spec?.fault?, fault.end() != FaultEnd::Unspecified);
+            let cause = if has_ended { fault_end(fault.end()).into() } else { fault_text(&spec) };
+            let (peer, effect) = (faults::peer(&spec).unwrap_or_default(), fault.effect.filter(|_| has_ended));
+            Fields { peer, fault: fault.id, effect, ..of(Kind::Fault, cause) }
+        }
+        What::Job(changed) => at(changed.index, Kind::Job, &job_text(changed).unwrap_or_default()),
+        // Newer kinds are sent too, because `seq` has no gaps.
+        _ => of(Kind::Unspecified, describe(observation, &|node| node.to_string()).unwrap_or_default()),
+    })
+}
+
+fn caused(kind: Kind, cause: Option<Cause>) -> Fields {
+    let cause = cause.unwrap_or_default();
+    let node = NodeId(cause.node);
+    let by_node = |text: &str| Fields { peer: cause.node, ..of(kind, format!("{node} {text}")) };
+    match cause.reason() {
+        Reason::Unspecified => of(kind, ""),
+        Reason::ElectionTimeout => of(kind, format!("heard no leader for {} ms", cause.silent_ms)),
+        Reason::LeaderGone => of(kind, format!("the process of {node} is gone")),
+        Reason::PreVoteWon => of(kind, format!("{} would vote for it", cause.votes)),
+        Reason::ElectionWon => of(kind, format!("{} votes", cause.votes)),
+        Reason::ElectionLost => of(kind, "too many refused"),
+        Reason::HigherTerm => by_node("knows a higher term"),
+        Reason::OtherLeader => by_node("leads this term"),
+        Reason::Transfer => by_node("hands over"),
+        Reason::MajoritySilent => of(kind, "it heard no majority"),
+        Reason::Removed => of(kind, "it was removed"),
+        Reason::Answer => of(kind, "by its answer"),
+        Reason::NoAnswer => of(kind, "what was in flight is taken for lost"),
+        Reason::NewLeader => of(kind, "a new leader knows nothing of it yet"),
+        Reason::NewMember => of(kind, "a new member"),
+        Reason::LogCompacted => of(kind, "it needs entries that are no longer in the log"),
+    }
+}
+
+fn refusal(refusal: VoteRefusal, node: u64, term: Term) -> Option<String> {
+    Some(match refusal {
+        VoteRefusal::None => return None,
+        VoteRefusal::StaleTerm => format!("{term} is over"),
+        VoteRefusal::AlreadyVoted => format!("already voted for {} in {term}", NodeId(node)),
+        VoteRefusal::LogBehind => "the candidate's log is behind".into(),
+        VoteRefusal::LeaderAlive => format!("the leader {} is alive", NodeId(node)),
+        VoteRefusal::Damaged => "the voter's disk is damaged".into(),
+    })
+}
+
+fn fault_text(fault: &Fault) -> String {
+    match fault {
+        Fault::Cut(_) | Fault::OneWayCut(_) | Fault::Pause(_) => faults::kind(fault).into(),
+        Fault::DiskStall(stall) => format!("disk stall of {} ms a write", stall.write_ms),
+        Fault::Clock(clock) if clock.offset_ms < 0 => format!("clock {} ms behind", clock.offset_ms.unsigned_abs()),
+        Fault::Clock(clock) => format!("clock {} ms ahead", clock.offset_ms),
+        _ => faults::words(fault),
+    }
+}
+
+fn job_text(changed: &JobsChanged) -> Option<String> {
+    match changed.event.as_ref()? {
+        Event::CancelRequested(ids) => Some(format!("job {} asked to stop", ids.first)),
+        Event::Retried(ids) => Some(format!("job {} retried now", ids.first)),
+        Event::Due(moved) => Some(format!("time moved {moved} jobs on")),
+        _ => job_events::describe(changed),
+    }
+}
+
+#[cfg(test)]
+mod tests;
