@@ -7,6 +7,7 @@
 //! - [`launch`]: nodes as processes of this machine: in tabs, in panes, in the background;
 //! - [`cluster`]: a running cluster as seen from outside: its nodes, members and quorum;
 //! - [`load`]: jobs that are submitted and followed to their end;
+//! - `legacy`: what scripts written for release 0.1.0 expect;
 //! - [`text`]: what people type and read;
 //! - [`failure`], [`signals`]: how a command ends.
 
@@ -16,6 +17,7 @@ pub mod commands;
 pub mod console;
 pub mod failure;
 pub mod launch;
+mod legacy;
 pub mod load;
 pub mod scenario;
 pub mod signals;

@@ -134,9 +134,11 @@ pub enum Verb {
     /// Wait to be elected, then run a command as the leader
     Elect(Elect),
     /// Read, write and watch coordination keys
+    ///
+    /// Without a command, lists the key bindings of the console, as `bindings` does.
     Keys {
         #[command(subcommand)]
-        command: KeysCommand,
+        command: Option<KeysCommand>,
         #[command(flatten)]
         group: InGroup,
     },

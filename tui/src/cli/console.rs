@@ -1,4 +1,4 @@
-//! The console, live or as a recording: `raftdeck` without a command, `record`, `replay` and `keys`.
+//! The console, live or as a recording: `raftdeck` without a command, `record`, `replay` and `bindings`.
 
 use std::{
     fs::File,

@@ -67,6 +67,6 @@ fn to_json(view: &View, node: &str, fault: &Fault, has_ended: bool) -> Option<Va
         "ended": has_ended.then(|| fault_end(fault.end())),
         "label": plain(&fault.label),
         "effect": effect,
-        "measured": measured,
+        "measured": crate::legacy::measured(measured),
     }))
 }

@@ -51,6 +51,7 @@ pub use self::{out::Out, watch::Streams};
 use crate::{
     cluster::{ClusterArgs, Target, View},
     failure::{self, Failure},
+    legacy,
 };
 
 pub fn main() -> ExitCode {
@@ -94,7 +95,7 @@ fn run(call: &Cli) -> Result<(), Failure> {
 fn changes_cluster(verb: &Verb, cluster_args: &ClusterArgs) -> bool {
     match verb {
         Verb::Schedule(schedule) => schedule.changes_cluster(),
-        Verb::Keys { command, .. } => command.changes_cluster(),
+        Verb::Keys { command, .. } => command.as_ref().is_some_and(keys::KeysCommand::changes_cluster),
         Verb::Bench(_) => cluster_args.name_running(),
         Verb::User(command) => !matches!(command, user::User::List),
         Verb::Up(_)
@@ -130,7 +131,8 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         Verb::Record(args) => console::record(&View::complete(target()?).await, args, out).await,
         Verb::Replay(args) => console::replay(args, console_args, out).await,
         Verb::Bindings => console::keys(console_args, out),
-        Verb::Keys { command, group } => keys::run(&group.select(target()?).await?, command, out).await,
+        Verb::Keys { command: None, .. } => legacy::keys(console_args, out),
+        Verb::Keys { command: Some(command), group } => keys::run(&group.select(target()?).await?, command, out).await,
         Verb::Services(group) => keys::services(&group.select(target()?).await?, out).await,
         Verb::Lock(args) => lock::lock(&target()?, args).await,
         Verb::Elect(args) => lock::elect(&target()?, args).await,

@@ -69,7 +69,7 @@ async fn retry(client: &Client, id: u64) -> Result<Outcome, String> {
     match reply.state() {
         WireState::Available => {
             let text = format!("job {id} {}", if changed { "is available now" } else { "was available already" });
-            Ok(Outcome::new(&json!({ "id": id, "state": job_state(state), "index": index }), text))
+            Ok(Outcome::new(&json!({ "id": id, "state": job_state(state), "index": index, "retry_of": null }), text))
         }
         WireState::Completed => Err(format!("{refused}: there is nothing to retry")),
         _ => Err(refused.clone()),

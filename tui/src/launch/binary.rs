@@ -6,22 +6,29 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::legacy;
+
 pub const NAME: &str = "raftdeck-node";
 
 pub const VARIABLE: &str = "RAFTDECK_NODE_PROGRAM";
 
-/// Looks in RAFTDECK_NODE_PROGRAM, beside this program, one folder above, and in PATH.
+/// Looks in RAFTDECK_NODE_PROGRAM, in RAFTDECK_NODE if that is a path, beside this program, one folder above, and in PATH.
 pub fn find() -> Result<PathBuf, String> {
     let own = env::current_exe().ok().and_then(|exe| exe.parent().map(Path::to_owned));
-    search(env::var_os(VARIABLE), own.as_deref(), env::var_os("PATH").as_deref())
+    let named = env::var_os(VARIABLE).filter(|named| !named.is_empty()).map(|named| (VARIABLE, named));
+    search(
+        named.or_else(|| legacy::node_program(&|name| env::var_os(name))),
+        own.as_deref(),
+        env::var_os("PATH").as_deref(),
+    )
 }
 
-fn search(named: Option<OsString>, own: Option<&Path>, path: Option<&OsStr>) -> Result<PathBuf, String> {
-    if let Some(named) = named.filter(|named| !named.is_empty()) {
+fn search(named: Option<(&str, OsString)>, own: Option<&Path>, path: Option<&OsStr>) -> Result<PathBuf, String> {
+    if let Some((variable, named)) = named {
         let named = PathBuf::from(named);
         return match std::path::absolute(&named) {
             Ok(whole) if runnable(&whole) => Ok(whole),
-            Ok(_) | Err(_) => Err(format!("{VARIABLE}={} is not an executable file", named.display())),
+            Ok(_) | Err(_) => Err(format!("{variable}={} is not an executable file", named.display())),
         };
     }
     let near = [own, own.and_then(Path::parent)].into_iter().flatten().map(Path::to_owned);
@@ -33,7 +40,7 @@ fn search(named: Option<OsString>, own: Option<&Path>, path: Option<&OsStr>) -> 
     Err(format!("{NAME} not found{near}, one folder above or in PATH; set {VARIABLE} to its path"))
 }
 
-fn runnable(file: &Path) -> bool {
+pub(crate) fn runnable(file: &Path) -> bool {
     use std::os::unix::fs::PermissionsExt as _;
     file.metadata().is_ok_and(|about| about.is_file() && about.permissions().mode() & 0o111 != 0)
 }
@@ -61,12 +68,12 @@ mod tests {
         let own = dir.path().join("target/deps");
         let bin = dir.path().join("bin");
         let path = Some(bin.as_os_str());
-        assert_eq!(search(Some(named.clone().into()), Some(&own), path), Ok(named.clone()));
+        assert_eq!(search(Some((VARIABLE, named.clone().into())), Some(&own), path), Ok(named.clone()));
         assert_eq!(search(None, Some(&own), path), Ok(near.clone()));
         place("target", 0o644);
         assert_eq!(search(None, Some(&own), path), Ok(installed));
         place("named", 0o644);
-        let error = search(Some(named.clone().into()), None, None).unwrap_err();
+        let error = search(Some((VARIABLE, named.clone().into())), None, None).unwrap_err();
         assert_eq!(error, format!("RAFTDECK_NODE_PROGRAM={} is not an executable file", named.display()));
         let error = search(None, Some(Path::new("/x/y")), None).unwrap_err();
         assert_eq!(

@@ -147,7 +147,7 @@ pub const KINDS: [Kind; 4] = [
 
 impl Kind {
     pub fn named(name: &str) -> Result<&'static Kind, String> {
-        KINDS.iter().find(|kind| kind.name == name).ok_or_else(|| {
+        KINDS.iter().chain([&crate::legacy::WEZTERM]).find(|kind| kind.name == name).ok_or_else(|| {
             let names: Vec<&str> = KINDS.iter().map(|kind| kind.name).collect();
             format!("unknown terminal {name:?}: expected one of {}, background", names.join(", "))
         })

@@ -3,6 +3,7 @@
 mod backup;
 mod fake;
 mod faults;
+mod legacy;
 mod membership;
 mod placement;
 mod queues;

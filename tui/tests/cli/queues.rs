@@ -13,7 +13,7 @@ async fn a_retry_makes_a_waiting_job_available_and_is_refused_for_other_states()
     let fake = FakeNode::start(|script| script.retried = retried(JobState::Available, true, "")).await;
     let set_reply = |reply| fake.script.lock().unwrap().retried = reply;
     assert_eq!(call_at(&fake, &["retry", "7"]).await, ok("job 7 is available now"));
-    let json = r#"{"id":7,"state":"available","index":60}"#;
+    let json = r#"{"id":7,"state":"available","index":60,"retry_of":null}"#;
     assert_eq!(call_at(&fake, &["retry", "7", "--json"]).await, ok(json));
     set_reply(retried(JobState::Available, false, ""));
     assert_eq!(call_at(&fake, &["retry", "7"]).await, ok("job 7 was available already"));

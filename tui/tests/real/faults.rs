@@ -210,6 +210,7 @@ async fn a_leader_whose_clock_is_wrong_hands_over_and_delays_keep_their_length()
     let replaced = || async { (cluster.wait_for_leader().await.name != leader.name).then_some(()) };
     wait_for("another leader", WITHIN, replaced).await;
     assert!(measured(&cluster, "clock", "readings") > 0);
+    assert!(measured(&cluster, "clock", "stamps") > 0, "the name of release 0.1.0");
     let soon = client.submit(after(500), WITHIN).await.unwrap();
     let state = async |id| client.get(JobId(id), 0, WITHIN).await.ok()?.job.map(|job| job.state());
     let ran = || async { (state(soon.id).await == Some(JobState::Completed)).then_some(()) };
