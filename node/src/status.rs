@@ -113,6 +113,7 @@ impl NodeView {
         status.storage_id.clone_from(&self.storage_id);
         status.pid = std::process::id();
         status.version = env!("CARGO_PKG_VERSION").to_owned();
+        status.unoptimized = cfg!(debug_assertions);
         status.at_ms = wall_ms();
         status.uptime_ms = millis(self.started.elapsed());
         status.disk_space = Some(self.free_space.now());

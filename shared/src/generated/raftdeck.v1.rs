@@ -6269,6 +6269,9 @@ pub struct NodeStatus {
     pub uptime_ms: u64,
     #[prost(bool, tag = "10")]
     pub faults_enabled: bool,
+    /// a debug build, whose speed says little
+    #[prost(bool, tag = "11")]
+    pub unoptimized: bool,
     #[prost(uint64, tag = "20")]
     pub group: u64,
     #[prost(enumeration = "Role", tag = "21")]

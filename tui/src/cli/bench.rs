@@ -34,12 +34,15 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Args, out: Out) -> Result<()
 }
 
 async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path>, out: Out) -> Result<(), Failure> {
-    let mut violations = 0;
+    let (mut violations, mut is_first) = (0, true);
     let mut measure = async |case: &Case| -> Result<Measured, Failure> {
         let site = match running {
             Some(target) => Site::of_running(target).await?,
             None => Site::start(case, parent).await?,
         };
+        if std::mem::take(&mut is_first) {
+            warn_if_unoptimized(&site.view);
+        }
         let measured = raftdeck_bench::measure(case, &site).await.map_err(|error| error.to_string())?;
         violations += measured.violations();
         Ok(measured)
@@ -68,6 +71,18 @@ async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path
         return Err(format!("bench: {violations} acknowledged jobs were lost or completed twice").into());
     }
     Ok(())
+}
+
+fn warn_if_unoptimized(view: &View) {
+    let nodes = view.rows.iter().filter(|row| row.status.as_ref().is_some_and(|status| status.unoptimized));
+    let names: Vec<String> =
+        nodes.map(|row| row.name()).chain(cfg!(debug_assertions).then(|| "bench".into())).collect();
+    if !names.is_empty() {
+        eprintln!(
+            "warning: not optimized, so these figures are far too slow: {}; build with --release or --profile dist",
+            names.join(", ")
+        );
+    }
 }
 
 /// The cluster that a case is measured on.
