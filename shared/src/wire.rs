@@ -1,6 +1,6 @@
 //! The messages and services of `proto/`, package `raftdeck.v1`.
 //!
-//! The contract is the `.proto` files: read those. `shared/tests/generated.rs` keeps the generated code current.
+//! The contract is the `.proto` files: read those. `cargo proto` generates this code from them.
 //! [`crate::ids`] gives the numbers of the wire their types.
 #![allow(missing_docs, unreachable_pub, rust_2018_idioms, clippy::all, clippy::pedantic)]
 
