@@ -8,17 +8,16 @@ use std::{net::SocketAddr, time::Duration};
 use raftdeck_node::node::{self, NodeError, Options};
 use raftdeck_shared::{
     client::{API_MESSAGE_BYTES_MAX, Channel, Client, ClientError, channel},
-    cluster::{ClusterFile, ExecutorSettings, NodeEntry, Timing},
+    cluster::{ClusterFile, ExecutorSettings, Timing},
     ids::{JobId, LeaseToken},
     wire::{self, JobState, ObserveEvent, admin_client::AdminClient, fault_spec, observe_event::Event},
 };
-use tempfile::TempDir;
-use tokio::{
-    net::TcpListener,
-    sync::watch,
-    task::JoinHandle,
-    time::{Instant, timeout},
+use raftdeck_test_support::{
+    ports::Ports,
+    wait::{wait_for, wanted},
 };
+use tempfile::TempDir;
+use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tonic::{Code, Streaming};
 
 const WITHIN: Duration = Duration::from_secs(10);
@@ -29,34 +28,14 @@ struct Node {
     stop: watch::Sender<bool>,
     task: JoinHandle<Result<(), NodeError>>,
     _data: TempDir,
-}
-
-async fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
+    _ports: Ports,
 }
 
 impl Node {
-    /// Starts a node and waits until it answers. Tries other ports if another test took one of those that were free.
+    /// Starts a node and waits until it answers.
     async fn start(concurrency: u32) -> Node {
-        loop {
-            let mut node = Node::begin(concurrency).await;
-            let mut admin = node.admin();
-            let answers = async {
-                while admin.status(wire::StatusRequest::default()).await.is_err() {
-                    tokio::task::yield_now().await;
-                }
-            };
-            tokio::select! {
-                ended = &mut node.task => assert!(matches!(ended.unwrap(), Err(NodeError::Bind { .. }))),
-                () = answers => return node,
-            }
-        }
-    }
-
-    async fn begin(concurrency: u32) -> Node {
-        let data = tempfile::tempdir().unwrap();
-        let (api, peer) = (free_address().await, free_address().await);
-        let node = NodeEntry::new(1, api, peer);
+        let (data, ports) = (tempfile::tempdir().unwrap(), Ports::reserve());
+        let node = ports.node(1);
         let cluster = ClusterFile {
             cluster_id: "test".into(),
             timing: Timing { election_min_ms: 150, election_max_ms: 200, ..Timing::default() },
@@ -67,7 +46,13 @@ impl Node {
         let (stop, stops) = watch::channel(false);
         let options = Options { cluster, node, data: data.path().to_owned() };
         let task = tokio::spawn(node::run(options, stops));
-        Node { api, stop, task, _data: data }
+        let node = Node { api: ports.api(1), stop, task, _data: data, _ports: ports };
+        wait_for("an answer", WITHIN, async || {
+            assert!(!node.task.is_finished(), "the node ended");
+            Ok(node.admin().status(wire::StatusRequest::default()).await?)
+        })
+        .await;
+        node
     }
 
     fn client(&self) -> Client {
@@ -210,16 +195,11 @@ async fn jobs_of_the_benchmark_need_no_handler_in_the_cluster_file() {
     let submitted = client.submit(job("bench", "x"), WITHIN).await.unwrap();
     // The executor of the node leaves them to the workers of the benchmark.
     client.submit(job("echo", ""), WITHIN).await.unwrap();
-    let states = vec![JobState::Completed.into()];
-    while client
-        .list(wire::ListRequest { states: states.clone(), ..Default::default() }, WITHIN)
-        .await
-        .unwrap()
-        .jobs
-        .is_empty()
-    {
-        tokio::task::yield_now().await;
-    }
+    let completed = wire::ListRequest { states: vec![JobState::Completed.into()], ..Default::default() };
+    wait_for("a completed job", WITHIN, async || {
+        wanted(client.list(completed.clone(), WITHIN).await.unwrap().jobs, |jobs| !jobs.is_empty())
+    })
+    .await;
     let claim = wire::ClaimRequest {
         worker: "w".into(),
         handlers: vec!["bench".into()],
@@ -331,7 +311,7 @@ async fn the_number_of_observers_is_limited() {
     assert_eq!(refusal.message(), "this node has 256 observers, the limit");
     node.client().submit(job("echo", "x"), WITHIN).await.expect("others are served");
     drop(observers);
-    while admin.observe(wire::ObserveRequest::default()).await.is_err() {}
+    wait_for("a free place", WITHIN, async || Ok(admin.observe(wire::ObserveRequest::default()).await?)).await;
     node.stop().await;
 }
 
@@ -379,16 +359,11 @@ async fn health_and_reflection_are_served() {
     let node = Node::start(0).await;
     let open = channel(&node.api.to_string()).unwrap();
     let mut health = HealthClient::new(open.clone());
-    let until = Instant::now() + WITHIN;
-    loop {
-        let service = "raftdeck.v1.Jobs".to_owned();
-        let answer = health.check(HealthCheckRequest { service }).await.map(|r| r.into_inner().status());
-        if matches!(answer, Ok(ServingStatus::Serving)) {
-            break;
-        }
-        assert!(Instant::now() < until, "{answer:?}");
-        tokio::task::yield_now().await;
-    }
+    wait_for("the node to serve", WITHIN, async || {
+        let reply = health.check(HealthCheckRequest { service: "raftdeck.v1.Jobs".into() }).await?;
+        wanted(reply.into_inner().status(), |status| *status == ServingStatus::Serving)
+    })
+    .await;
     let request = ServerReflectionRequest {
         host: String::new(),
         message_request: Some(MessageRequest::ListServices(String::new())),

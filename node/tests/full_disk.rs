@@ -9,11 +9,14 @@ use std::{
 };
 
 use raftdeck_shared::{
-    client::{Client, ClientError},
+    client::ClientError,
     ids::{JobId, LeaseToken},
     wire::{ClaimRequest, NewJob, PurgeRequest},
 };
-use raftdeck_test_support::process::{Process, WITHIN, free_addresses, node, wait_for};
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{WITHIN, wait_for},
+};
 use tempfile::TempDir;
 use tonic::Code;
 
@@ -40,29 +43,28 @@ impl Drop for Mount {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
-    let home = tempfile::tempdir().unwrap();
     let Some(disk) = Mount::new("size=180m") else {
         eprintln!("skipped: no file system can be mounted here");
         return;
     };
     fs::create_dir(disk.path().join("n1")).unwrap();
-    std::os::unix::fs::symlink(disk.path().join("n1"), home.path().join("n1")).unwrap();
-    let [api, peer] = free_addresses();
-    let file = format!(
-        "cluster_id = \"full\"\n[disk]\nfree_min_mb = 45\n[log]\nkeep_bytes = 1000000\n[executor]\nconcurrency = 0\n\
-         [handlers.later]\nexternal = true\n[[nodes]]\nid = 1\napi = \"{api}\"\npeer = \"{peer}\"\n"
-    );
-    fs::write(home.path().join("cluster.toml"), file).unwrap();
-    let reserve = home.path().join("n1/reserve");
-    let client = Client::new([api.to_string()]).unwrap();
+    let mut cluster = Cluster::of_file(|ports| {
+        let (api, peer) = (ports.api(1), ports.peer(1));
+        format!(
+            "cluster_id = \"full\"\n[disk]\nfree_min_mb = 45\n[log]\nkeep_bytes = 1000000\n[executor]\nconcurrency = 0\n\
+             [handlers.later]\nexternal = true\n[[nodes]]\nid = 1\napi = \"{api}\"\npeer = \"{peer}\"\n"
+        )
+    });
+    std::os::unix::fs::symlink(disk.path().join("n1"), cluster.data(0)).unwrap();
+    let reserve = cluster.data(0).join("reserve");
+    let client = cluster.client(None);
     let submit = async |within| {
         let payload = raftdeck_test_support::noise(400_000).into();
         client.submit(NewJob { handler: "later".into(), payload, ..Default::default() }, within).await
     };
 
-    let start = || Process::start(&mut node(env!("CARGO_BIN_EXE_raftdeck-node"), home.path(), "n1"));
-    let first = start();
-    wait_for("the reserve", async || reserve.exists().then_some(())).await;
+    cluster.spawn(0);
+    wait_for("the reserve", WITHIN, async || Ok(fs::metadata(&reserve)?)).await;
     for _ in 0..50 {
         submit(WITHIN).await.unwrap();
         let claim = ClaimRequest {
@@ -75,15 +77,15 @@ async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
         let job = client.claim(claim).await.unwrap().jobs.remove(0);
         client.ack(JobId(job.id), LeaseToken(job.token), Default::default(), WITHIN).await.unwrap();
     }
-    drop(first);
+    cluster.kill(0);
 
     // Another program takes all that is left.
     let filler = disk.path().join("filler");
     io::copy(&mut io::repeat(7).take(1 << 30), &mut File::create(&filler).unwrap()).unwrap_err();
-    let _second = start();
-    let refusal = wait_for("a refusal", async || match submit(Duration::from_millis(500)).await {
-        Err(ClientError::Refused { code, message }) => Some((code, message)),
-        Err(_) => None,
+    cluster.spawn(0);
+    let refusal = wait_for("a refusal", WITHIN, async || match submit(Duration::from_millis(500)).await {
+        Err(ClientError::Refused { code, message }) => Ok((code, message)),
+        Err(other) => Err(other.into()),
         Ok(job) => panic!("{job:?} was accepted"),
     });
     let (code, message) = refusal.await;
@@ -94,5 +96,5 @@ async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
     client.call(PurgeRequest::default(), WITHIN).await.unwrap();
     submit(WITHIN).await.expect("the space of the purged jobs is free");
     fs::remove_file(filler).unwrap();
-    wait_for("the reserve", async || reserve.exists().then_some(())).await;
+    wait_for("the reserve", WITHIN, async || Ok(fs::metadata(&reserve)?)).await;
 }

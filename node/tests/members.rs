@@ -1,10 +1,6 @@
 //! Membership changes and transfers of leadership, with nodes that run in this process.
 
-use std::{
-    net::{SocketAddr, TcpListener},
-    sync::atomic::{AtomicU32, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use raftdeck_node::node::{self, NodeError, Options};
 use raftdeck_shared::{
@@ -13,7 +9,10 @@ use raftdeck_shared::{
     ids::JobId,
     wire::{self, MemberRole, admin_client::AdminClient, fault_spec, jobs_client::JobsClient},
 };
-use raftdeck_test_support::process::wait_for;
+use raftdeck_test_support::{
+    ports::Ports,
+    wait::{self, Seen, wait_for, wanted},
+};
 use tempfile::TempDir;
 use tokio::{sync::watch, task::JoinHandle};
 use tonic::{Code, Status};
@@ -27,21 +26,9 @@ struct Node {
     _data: TempDir,
 }
 
-/// Returns each port once. They are below the ephemeral ports, which outgoing connections of other tests use.
-fn free_address() -> SocketAddr {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let port = 10_000 + (std::process::id().wrapping_mul(97) + NEXT.fetch_add(1, Ordering::Relaxed)) % 6_000;
-        let address = SocketAddr::from(([127, 0, 0, 1], u16::try_from(port).unwrap()));
-        if TcpListener::bind(address).is_ok() {
-            return address;
-        }
-    }
-}
-
-fn entry(id: u64, joins: bool) -> NodeEntry {
-    let (api, peer) = (free_address(), free_address());
-    NodeEntry { joins, ..NodeEntry::new(id, api, peer) }
+/// The first node of a cluster, and one that joins it.
+fn first_and_new(ports: &Ports) -> (NodeEntry, NodeEntry) {
+    (ports.node(1), NodeEntry { joins: true, ..ports.node(2) })
 }
 
 impl Node {
@@ -60,9 +47,9 @@ impl Node {
         let options = Options { cluster, node: entry.clone(), data: data.path().to_owned() };
         let task = tokio::spawn(node::run(options, stops));
         let node = Node { entry: entry.clone(), stop, task, _data: data };
-        wait_for("an answer", async || {
+        wait_for("an answer", wait::WITHIN, async || {
             assert!(!node.task.is_finished(), "the node ended");
-            node.admin().status(wire::StatusRequest::default()).await.ok()
+            Ok(node.admin().status(wire::StatusRequest::default()).await?)
         })
         .await;
         node
@@ -104,18 +91,19 @@ impl Node {
         &self,
         ask: impl AsyncFn(AdminClient<Channel>) -> Result<tonic::Response<T>, Status>,
     ) -> Result<T, Status> {
-        wait_for("an answer", async || match ask(self.admin()).await {
-            Err(status) if status.code() == Code::FailedPrecondition => None,
-            answer => Some(answer.map(tonic::Response::into_inner)),
+        wait_for("an answer", wait::WITHIN, async || match ask(self.admin()).await {
+            Err(status) if status.code() == Code::FailedPrecondition => Err(status.into()),
+            answer => Ok(answer.map(tonic::Response::into_inner)),
         })
         .await
     }
 
     /// Waits until a node is a voter and no change is pending.
     async fn wait_for_voter(&self, node: u64) {
-        wait_for("a voter", async || {
-            let members = self.members().await.ok().filter(|m| m.settled)?;
-            members.members.iter().any(|m| m.node == node && m.role() == MemberRole::Voter).then_some(())
+        wait_for("a voter", wait::WITHIN, async || {
+            wanted(self.members().await?, |reply| {
+                reply.settled && reply.members.iter().any(|m| m.node == node && m.role() == MemberRole::Voter)
+            })
         })
         .await;
     }
@@ -136,7 +124,8 @@ fn header<'a>(status: &'a Status, name: &str) -> &'a str {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_node_becomes_leader_and_replaces_the_first_one() {
-    let (one, two) = (entry(1, false), entry(2, true));
+    let ports = Ports::reserve();
+    let (one, two) = first_and_new(&ports);
     // Neither node has the other in its file.
     let n1 = Node::start(&one, std::slice::from_ref(&one)).await;
     let n2 = Node::start(&two, std::slice::from_ref(&two)).await;
@@ -168,9 +157,8 @@ async fn a_new_node_becomes_leader_and_replaces_the_first_one() {
     let refusal = n1.members().await.unwrap_err();
     assert_eq!(header(&refusal, LEADER_HEADER), n2.api());
     n2.remove(1).await.unwrap();
-    wait_for("the removal of the first node", async || {
-        let members = n2.members().await.ok().filter(|m| m.settled)?;
-        (members.members.iter().map(|m| m.node).eq([2])).then_some(())
+    wait_for("the removal of the first node", wait::WITHIN, async || {
+        wanted(n2.members().await?, |reply| reply.settled && reply.members.iter().map(|m| m.node).eq([2]))
     })
     .await;
     // The client followed the leader and no longer needs the first node.
@@ -182,7 +170,8 @@ async fn a_new_node_becomes_leader_and_replaces_the_first_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_has_no_vote_and_does_not_lead() {
-    let (one, two) = (entry(1, false), entry(2, true));
+    let ports = Ports::reserve();
+    let (one, two) = first_and_new(&ports);
     let n1 = Node::start(&one, std::slice::from_ref(&one)).await;
     let n2 = Node::start(&two, &[one.clone(), two.clone()]).await;
     let job = n1.client().submit(echo(), WITHIN).await.unwrap();
@@ -190,9 +179,9 @@ async fn a_learner_has_no_vote_and_does_not_lead() {
     let status = n2.admin().status(wire::StatusRequest::default()).await.unwrap().into_inner();
     assert_eq!((status.voters.len(), status.known.len()), (0, 2));
     n1.add(&two, true).await.unwrap();
-    wait_for("the learner to catch up", async || {
-        let status = n2.admin().status(wire::StatusRequest::default()).await.ok()?.into_inner();
-        (status.applied >= job.index).then_some(())
+    wait_for("the learner to catch up", wait::WITHIN, async || {
+        let status = n2.admin().status(wire::StatusRequest::default()).await?.into_inner();
+        wanted(status, |status| status.applied >= job.index)
     })
     .await;
     let members = n1.members().await.unwrap();
@@ -203,9 +192,10 @@ async fn a_learner_has_no_vote_and_does_not_lead() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_changes_are_refused_in_one_line() {
-    let (one, two) = (entry(1, false), entry(2, true));
+    let ports = Ports::reserve();
+    let (one, two) = first_and_new(&ports);
     let n1 = Node::start(&one, std::slice::from_ref(&one)).await;
-    wait_for("a leader", async || n1.members().await.ok()).await;
+    wait_for("a leader", wait::WITHIN, async || Ok(n1.members().await?)).await;
     let (api, peer) = (two.api.to_string(), two.peer.to_string());
     let good = wire::AddMemberRequest { node: 2, name: "n2".into(), peer, api: api.clone(), learner_only: false };
     let own_api = n1.api();
@@ -235,14 +225,15 @@ async fn invalid_changes_are_refused_in_one_line() {
 /// A leader that has just lost its links does not know it yet. It must not answer reads.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_waits_for_a_majority() {
-    let (one, two) = (entry(1, false), entry(2, false));
+    let ports = Ports::reserve();
+    let (one, two) = (ports.node(1), ports.node(2));
     let file = [one.clone(), two.clone()];
     let (n1, n2) = tokio::join!(Node::start(&one, &file), Node::start(&two, &file));
     let job = n1.client().submit(echo(), WITHIN).await.unwrap();
-    let (leader, peer) = wait_for("a leader", async || match (n1.members().await, n2.members().await) {
-        (Ok(_), _) => Some((&n1, 2)),
-        (_, Ok(_)) => Some((&n2, 1)),
-        _ => None,
+    let (leader, peer) = wait_for("a leader", wait::WITHIN, async || match (n1.members().await, n2.members().await) {
+        (Ok(_), _) => Ok((&n1, 2)),
+        (_, Ok(_)) => Ok((&n2, 1)),
+        refusals => Err(refusals.into()),
     })
     .await;
     let mut jobs = JobsClient::new(channel(&leader.api()).unwrap());
@@ -273,7 +264,8 @@ async fn submit_until_refused(node: String) -> (u64, Status) {
 
 #[tokio::test]
 async fn a_stopping_leader_hands_over_and_answers_every_call() {
-    let file: Vec<NodeEntry> = (1..=3).map(|id| entry(id, false)).collect();
+    let ports = Ports::reserve();
+    let file: Vec<NodeEntry> = (1..=3).map(|id| ports.node(id)).collect();
     let [one, two, three] = futures_util::future::join_all(file.iter().map(|node| Node::start(node, &file)))
         .await
         .try_into()
@@ -282,9 +274,9 @@ async fn a_stopping_leader_hands_over_and_answers_every_call() {
     // Only the leader answers.
     let answers = async || {
         let asked = futures_util::future::join_all(nodes.iter().map(Node::members)).await;
-        asked.iter().position(Result::is_ok)
+        asked.iter().position(Result::is_ok).ok_or_else(|| Seen::from(asked))
     };
-    let leader = wait_for("a leader", answers).await;
+    let leader = wait_for("a leader", wait::WITHIN, answers).await;
     let leader = nodes.remove(leader);
     let callers: Vec<_> = (0..8).map(|_| tokio::spawn(submit_until_refused(leader.api()))).collect();
     nodes[0].client().submit(echo(), WITHIN).await.unwrap();
@@ -297,6 +289,7 @@ async fn a_stopping_leader_hands_over_and_answers_every_call() {
         assert!(matches!(last.code(), Code::FailedPrecondition | Code::Unavailable), "{last:?}");
     }
     leader.task.await.unwrap().unwrap();
-    let jobs = wait_for("a new leader", async || nodes[0].client().submit(echo(), WITHIN).await.ok()).await;
+    let jobs =
+        wait_for("a new leader", wait::WITHIN, async || Ok(nodes[0].client().submit(echo(), WITHIN).await?)).await;
     assert_eq!(jobs.id, accepted + 1, "every accepted job, and no other");
 }

@@ -12,53 +12,47 @@ use raftdeck_shared::{
     cluster::ALLOWS_REMOTE,
     wire::{Role, StatusRequest, admin_client::AdminClient},
 };
-use raftdeck_test_support::process::{Process, free_addresses, node, wait_for};
-use tempfile::TempDir;
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{WITHIN, wait_for, wanted},
+};
 
-struct Cluster {
-    home: TempDir,
-    ports: [u16; 4],
-}
-
-impl Cluster {
-    /// Two nodes, `one` and `two`, on any of this machine's loopback addresses.
-    fn new(settings: &str) -> Cluster {
-        let home = tempfile::tempdir().unwrap();
-        let ports @ [a, b, c, d] = free_addresses().map(|address| address.port());
-        let file = format!(
+/// Two nodes, `one` and `two`, on any of this machine's loopback addresses.
+fn named(settings: &str) -> Cluster {
+    Cluster::of_file(|ports| {
+        let [a, b, c, d] = [ports.api(1), ports.peer(1), ports.api(2), ports.peer(2)].map(|address| address.port());
+        format!(
             "{settings}cluster_id = \"names\"\n[[nodes]]\nid = 1\napi = \"one:{a}\"\npeer = \"one:{b}\"\n\
              [[nodes]]\nid = 2\napi = \"two:{c}\"\npeer = \"two:{d}\"\n"
-        );
-        fs::write(home.path().join("cluster.toml"), file).unwrap();
-        Cluster { home, ports }
-    }
+        )
+    })
+}
 
-    fn names(&self, one: &str, two: &str) {
-        fs::write(self.home.path().join("hosts"), format!("{one} one\n{two} two\n")).unwrap();
-    }
+fn set_hosts(cluster: &Cluster, one: &str, two: &str) {
+    fs::write(cluster.path("hosts"), format!("{one} one\n{two} two\n")).unwrap();
+}
 
-    /// The command of a node that looks names up in the file `hosts`.
-    fn command(&self, name: &str) -> Command {
-        let node = node(env!("CARGO_BIN_EXE_raftdeck-node"), self.home.path(), name);
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", "mount --bind \"$0\" /etc/hosts && exec \"$@\""]);
-        command.arg(self.home.path().join("hosts")).arg(node.get_program()).args(node.get_args());
-        command
-    }
+/// The command of a node that looks names up in the file `hosts`.
+fn command(cluster: &Cluster, place: usize) -> Command {
+    let node = cluster.node_command(place);
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", "mount --bind \"$0\" /etc/hosts && exec \"$@\""]);
+    command.arg(cluster.path("hosts")).arg(node.get_program()).args(node.get_args());
+    command
+}
 
-    fn start(&self, node: &str) -> Process {
-        Process::start(&mut self.command(node))
-    }
+fn start(cluster: &mut Cluster, place: usize) {
+    cluster.spawn_as(place, &mut command(cluster, place));
+}
 
-    /// Waits until the node at this address is in one of these roles.
-    async fn wait_for(&self, ip: &str, port: usize, roles: &[Role]) {
-        wait_for("the node", async || {
-            let mut admin = AdminClient::new(channel(&format!("{ip}:{}", self.ports[port])).unwrap());
-            let status = admin.status(StatusRequest::default()).await.ok()?.into_inner();
-            (roles.contains(&status.role()) && status.leader != 0).then_some(())
-        })
-        .await;
-    }
+/// Waits until a node answers at this IP address, and leads or follows a leader.
+async fn wait_for_node(cluster: &Cluster, place: usize, ip: &str) {
+    let address = format!("{ip}:{}", cluster.file.nodes[place].api.port());
+    wait_for(&address, WITHIN, async || {
+        let status = AdminClient::new(channel(&address).unwrap()).status(StatusRequest::default()).await?.into_inner();
+        wanted(status, |status| matches!(status.role(), Role::Leader | Role::Follower) && status.leader != 0)
+    })
+    .await;
 }
 
 fn can_mount() -> bool {
@@ -77,17 +71,16 @@ async fn a_node_that_comes_back_with_another_address_is_found() {
     if !can_mount() {
         return;
     }
-    let cluster = Cluster::new("");
-    cluster.names("127.0.0.1", "127.0.0.2");
-    let either = [Role::Leader, Role::Follower];
-    let _one = cluster.start("n1");
-    let two = cluster.start("n2");
-    cluster.wait_for("127.0.0.1", 0, &either).await;
-    cluster.wait_for("127.0.0.2", 2, &either).await;
-    drop(two);
-    cluster.names("127.0.0.1", "127.0.0.3");
-    let _two = cluster.start("n2");
-    cluster.wait_for("127.0.0.3", 2, &either).await;
+    let mut cluster = named("");
+    set_hosts(&cluster, "127.0.0.1", "127.0.0.2");
+    start(&mut cluster, 0);
+    start(&mut cluster, 1);
+    wait_for_node(&cluster, 0, "127.0.0.1").await;
+    wait_for_node(&cluster, 1, "127.0.0.2").await;
+    cluster.kill(1);
+    set_hosts(&cluster, "127.0.0.1", "127.0.0.3");
+    start(&mut cluster, 1);
+    wait_for_node(&cluster, 1, "127.0.0.3").await;
 }
 
 #[test]
@@ -95,11 +88,12 @@ fn a_name_of_another_machine_is_refused_unless_it_is_allowed() {
     if !can_mount() {
         return;
     }
-    let cluster = Cluster::new("");
-    cluster.names("192.0.2.1", "127.0.0.1");
-    let Output { status, stderr, .. } = cluster.command("n1").output().unwrap();
+    let cluster = named("");
+    set_hosts(&cluster, "192.0.2.1", "127.0.0.1");
+    let Output { status, stderr, .. } = command(&cluster, 0).output().unwrap();
     let error = String::from_utf8(stderr).unwrap();
-    let line = format!("error: api address one:{}: 192.0.2.1 is not loopback; {ALLOWS_REMOTE}", cluster.ports[0]);
+    let line =
+        format!("error: api address one:{}: 192.0.2.1 is not loopback; {ALLOWS_REMOTE}", cluster.ports.api(1).port());
     assert!(status.code() == Some(1) && error.lines().any(|found| found == line), "{error}");
 }
 
@@ -108,12 +102,13 @@ async fn a_node_listens_on_another_address_than_it_tells() {
     if !can_mount() {
         return;
     }
-    let cluster = Cluster::new("allow_remote = true\nallow_plaintext = true\n");
-    cluster.names("127.0.0.1", "127.0.0.2");
-    let file = cluster.home.path().join("cluster.toml");
-    let (api, peer) = (cluster.ports[2], cluster.ports[3]);
+    let mut cluster = named("allow_remote = true\nallow_plaintext = true\n");
+    set_hosts(&cluster, "127.0.0.1", "127.0.0.2");
+    let file = cluster.path("cluster.toml");
+    let (api, peer) = (cluster.ports.api(2).port(), cluster.ports.peer(2).port());
     let text = fs::read_to_string(&file).unwrap();
     fs::write(&file, format!("{text}listen_api = \"0.0.0.0:{api}\"\nlisten_peer = \"0.0.0.0:{peer}\"\n")).unwrap();
-    let (_one, _two) = (cluster.start("n1"), cluster.start("n2"));
-    cluster.wait_for("127.0.0.9", 2, &[Role::Leader, Role::Follower]).await;
+    start(&mut cluster, 0);
+    start(&mut cluster, 1);
+    wait_for_node(&cluster, 1, "127.0.0.9").await;
 }

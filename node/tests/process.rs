@@ -7,19 +7,20 @@ use std::{
     process::{Child, Command, Output, Stdio},
 };
 
-use raftdeck_test_support::process::{WITHIN, free_addresses, node, wait_for};
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{WITHIN, wait_for, wanted},
+};
 use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_raftdeck-node");
 
 /// A folder with the cluster file of one node.
-fn home() -> TempDir {
-    let home = tempfile::tempdir().unwrap();
-    let [api, peer] = free_addresses();
-    let file = format!("cluster_id = \"one\"\n[[nodes]]\nid = 1\napi = \"{api}\"\npeer = \"{peer}\"\n");
-    fs::write(home.path().join("cluster.toml"), file).unwrap();
-    home
+fn home() -> Cluster {
+    Cluster::of_file(|ports| {
+        let (api, peer) = (ports.api(1), ports.peer(1));
+        format!("cluster_id = \"one\"\n[[nodes]]\nid = 1\napi = \"{api}\"\npeer = \"{peer}\"\n")
+    })
 }
 
 fn call(arguments: &[&str], file: &Path) -> (i32, String, String) {
@@ -36,7 +37,7 @@ fn stop(mut node: Child) {
 #[test]
 fn a_cluster_file_is_checked_without_a_start() {
     let home = home();
-    let file = home.path().join("cluster.toml");
+    let file = home.path("cluster.toml");
     let name = file.display();
     assert_eq!(call(&["check"], &file), (0, format!("{name}: no mistakes\n"), String::new()));
     let text = fs::read_to_string(&file).unwrap();
@@ -45,7 +46,7 @@ fn a_cluster_file_is_checked_without_a_start() {
     let lines: Vec<&str> = mistakes.lines().map(|line| line.split(',').next().unwrap()).collect();
     let expected = [format!("{name}:6: unknown field `port`"), format!("{name}:7: invalid type: integer `2`")];
     assert_eq!((code, lines), (1, expected.iter().map(String::as_str).collect()), "{mistakes}");
-    assert_eq!(call(&["check"], &home.path().join("missing")).0, 2);
+    assert_eq!(call(&["check"], &home.path("missing")).0, 2);
     assert_eq!(call(&["check", "one", "two"], &file).0, 2);
 }
 
@@ -53,7 +54,7 @@ fn a_cluster_file_is_checked_without_a_start() {
 fn a_wrong_setting_is_reported_with_its_origin() {
     let home = home();
     let error = |change: &dyn Fn(&mut Command)| {
-        let mut command = node(PROGRAM, home.path(), "n1");
+        let mut command = home.node_command(0);
         change(&mut command);
         let Output { status, stderr, .. } = command.output().unwrap();
         assert_eq!(status.code(), Some(1));
@@ -77,18 +78,19 @@ fn a_wrong_setting_is_reported_with_its_origin() {
 
 #[tokio::test]
 async fn a_service_manager_learns_when_the_node_is_ready_and_whether_it_leads() {
-    let home = home();
-    let path = home.path().join("notify");
+    let mut home = home();
+    let file = home.path("cluster.toml");
+    let path = home.path("notify");
     let manager = UnixDatagram::bind(&path).unwrap();
     manager.set_read_timeout(Some(WITHIN)).unwrap();
     let health = || {
         let mut command = Command::new(PROGRAM);
-        command.args(["health", "--node", "n1", "--cluster"]).arg(home.path().join("cluster.toml"));
+        command.args(["health", "--node", "n1", "--cluster"]).arg(&file);
         command.stderr(Stdio::null()).status().unwrap().code()
     };
     assert_eq!(health(), Some(1));
-    let mut command = node(PROGRAM, home.path(), "n1");
-    let node = command.env("NOTIFY_SOCKET", &path).stderr(Stdio::null()).spawn().unwrap();
+    let mut command = home.node_command(0);
+    home.spawn_as(0, command.env("NOTIFY_SOCKET", &path));
     let heard = || {
         let mut bytes = [0; 100];
         let length = manager.recv(&mut bytes).unwrap();
@@ -96,7 +98,7 @@ async fn a_service_manager_learns_when_the_node_is_ready_and_whether_it_leads() 
     };
     assert_eq!(heard(), "READY=1");
     while heard() != "STATUS=Leads" {}
-    wait_for("the node to be healthy", async || (health() == Some(0)).then_some(())).await;
-    stop(node);
+    wait_for("the node to be healthy", WITHIN, async || wanted(health(), |code| *code == Some(0))).await;
+    stop(home.take_child(0));
     while heard() != "STOPPING=1" {}
 }

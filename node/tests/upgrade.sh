@@ -32,7 +32,12 @@ raftdeck up --bg
 expect "$old"
 raftdeck load --rate 50 --for "${SECONDS_OF_LOAD:-30}s" --json >"$work/load" &
 load=$!
-until [ -s "$work/load" ]; do kill -0 $load; done
+deadline=$((SECONDS + 30))
+until [ -s "$work/load" ]; do
+    kill -0 $load
+    ((SECONDS < deadline)) || { echo "the load printed nothing in 30 s"; exit 1; }
+    sleep 0.05
+done
 
 # A running program cannot be overwritten, but replaced.
 cp "$new" "$work/new"
@@ -40,9 +45,12 @@ mv "$work/new" "$RAFTDECK_NODE_PROGRAM"
 # A new leader of two old followers must keep new operations out of the log.
 raftdeck restart n1
 # The summary counts: followers may still name n1 as the leader that it was before its restart.
+deadline=$((SECONDS + 30))
 until raftdeck status | grep '^leader n1 ' >/dev/null; do
     kill -0 $load
+    ((SECONDS < deadline)) || { echo "n1 does not lead after 30 s"; raftdeck status; exit 1; }
     raftdeck transfer n1 || true # It may still catch up.
+    sleep 0.1
 done
 refusal=$(raftdeck --connect 127.0.0.1:$((port + 1)) limit mail --running 1 2>&1) || true
 [[ $refusal == *"runs an older release"* ]] || { echo "expected a refusal, got: $refusal"; exit 1; }

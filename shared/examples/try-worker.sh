@@ -7,5 +7,8 @@ trap 'kill $(jobs -p) 2>/dev/null || true; raftdeck down >/dev/null; rm -rf "$fo
 
 raftdeck up --bg --nodes 1 >/dev/null
 target/debug/examples/worker "$(sed -n 's/^api = "\(.*\)"/\1/p' "$folder/cluster.toml")" &
-until [[ $(raftdeck workers) == *shout* ]]; do ((SECONDS < 30)); done
+until [[ $(raftdeck workers) == *shout* ]]; do
+    ((SECONDS < 30)) || { echo "the worker has not registered after 30 s"; raftdeck workers; exit 1; }
+    sleep 0.1
+done
 raftdeck submit shout hello --wait | grep HELLO

@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     sync::{
-        Arc, Mutex,
+        Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -14,7 +14,10 @@ use raftdeck_shared::{
     ids::JobId,
     wire::{self, JobState, answer::Outcome, call},
 };
-use raftdeck_test_support::{FakeJobs, not_scripted, serve};
+use raftdeck_test_support::{
+    fake::{Answers, FakeNode, not_scripted},
+    wait::{wait_for, wanted},
+};
 use tonic::{
     Code, Status,
     metadata::{MetadataMap, MetadataValue},
@@ -31,9 +34,9 @@ enum Answer {
     Expired,
 }
 
-/// A fake node that gives one answer after the other, and repeats the last one.
+/// A script that gives one answer after the other, and repeats the last one.
 #[derive(Default)]
-struct Node {
+struct Script {
     answers: Mutex<VecDeque<Answer>>,
     attempts: AtomicUsize,
     /// Attempts to open a session have an unknown outcome.
@@ -43,18 +46,17 @@ struct Node {
     calls: Mutex<Vec<(u64, u64)>>,
 }
 
-impl Node {
-    async fn client(answers: impl IntoIterator<Item = Answer>) -> (Arc<Node>, Client) {
-        let (node, address) = Node::serve(answers).await;
-        (node, Client::new([address]).unwrap())
-    }
+fn node(answers: impl IntoIterator<Item = Answer>) -> FakeNode<Script> {
+    FakeNode::start(Script { answers: Mutex::new(answers.into_iter().collect()), ..Script::default() })
+}
 
-    async fn serve(answers: impl IntoIterator<Item = Answer>) -> (Arc<Node>, String) {
-        let node = Arc::new(Node { answers: Mutex::new(answers.into_iter().collect()), ..Node::default() });
-        let address = serve(&node).await.to_string();
-        (node, address)
-    }
+fn with_client(answers: impl IntoIterator<Item = Answer>) -> (FakeNode<Script>, Client) {
+    let node = node(answers);
+    let client = Client::new([node.api.to_string()]).unwrap();
+    (node, client)
+}
 
+impl Script {
     fn attempts(&self) -> usize {
         self.attempts.load(Ordering::Relaxed)
     }
@@ -69,7 +71,7 @@ impl Node {
     }
 }
 
-impl FakeJobs for Node {
+impl Answers for Script {
     async fn open_session(&self) -> Result<wire::OpenSessionReply, Status> {
         if self.opens_no_session.load(Ordering::Relaxed) {
             return Err(Status::unknown("no majority confirmed it"));
@@ -120,24 +122,24 @@ async fn outcome(client: &Client, within: Duration) -> Result<u64, ClientError> 
 
 #[tokio::test]
 async fn a_request_that_another_leader_replaced_is_sent_again() {
-    let (node, client) = Node::client([Answer::Error(Code::Aborted), Answer::Ok]).await;
+    let (node, client) = with_client([Answer::Error(Code::Aborted), Answer::Ok]);
     assert_eq!(outcome(&client, LONG).await.unwrap(), 7);
     assert_eq!(node.attempts(), 2);
-    let (_, client) = Node::client([Answer::Error(Code::Aborted)]).await;
+    let (_node, client) = with_client([Answer::Error(Code::Aborted)]);
     let error = outcome(&client, SHORT).await.unwrap_err();
     assert!(matches!(error, ClientError::NotDone(_)), "{error:?}");
 }
 
 #[tokio::test]
 async fn a_request_is_repeated_until_a_full_cluster_accepts_it() {
-    let (node, client) = Node::client([Answer::Error(Code::ResourceExhausted), Answer::Ok]).await;
+    let (node, client) = with_client([Answer::Error(Code::ResourceExhausted), Answer::Ok]);
     assert_eq!(outcome(&client, LONG).await.unwrap(), 7);
     assert_eq!(node.attempts(), 2);
 }
 
 #[tokio::test]
 async fn a_request_fails_if_the_cluster_stays_full() {
-    let (node, client) = Node::client([Answer::Error(Code::ResourceExhausted)]).await;
+    let (node, client) = with_client([Answer::Error(Code::ResourceExhausted)]);
     match outcome(&client, SHORT).await.unwrap_err() {
         ClientError::Refused { code: Code::ResourceExhausted, message } => assert_eq!(message, "as scripted"),
         other => panic!("{other:?}"),
@@ -148,7 +150,7 @@ async fn a_request_fails_if_the_cluster_stays_full() {
 #[tokio::test]
 async fn the_outcome_is_unknown_if_an_earlier_attempt_may_have_succeeded() {
     for first in [Answer::Error(Code::Unknown), Answer::Silence] {
-        let (node, client) = Node::client([first, Answer::Error(Code::ResourceExhausted)]).await;
+        let (node, client) = with_client([first, Answer::Error(Code::ResourceExhausted)]);
         // The silent attempt is given up after two seconds.
         let within = if matches!(first, Answer::Silence) { Duration::from_secs(2) + SHORT } else { SHORT };
         let error = outcome(&client, within).await.unwrap_err();
@@ -159,7 +161,7 @@ async fn the_outcome_is_unknown_if_an_earlier_attempt_may_have_succeeded() {
 
 #[tokio::test]
 async fn the_outcome_is_unknown_if_the_user_is_locked_out_after_an_attempt() {
-    let (_node, client) = Node::client([Answer::Error(Code::Unknown), Answer::Error(Code::Unauthenticated)]).await;
+    let (_node, client) = with_client([Answer::Error(Code::Unknown), Answer::Error(Code::Unauthenticated)]);
     assert!(matches!(outcome(&client, LONG).await, Err(ClientError::Unknown(_))));
 }
 
@@ -183,14 +185,14 @@ async fn only_an_interactive_call_fails_at_once_if_every_node_refuses_the_connec
 
 #[tokio::test]
 async fn an_interactive_call_waits_while_one_node_answers() {
-    let (_, address) = Node::serve([Answer::Error(Code::Aborted), Answer::Error(Code::Aborted), Answer::Ok]).await;
-    let client = Client::new(closed_ports().into_iter().chain([address])).unwrap().interactive(|_| {});
+    let node = node([Answer::Error(Code::Aborted), Answer::Error(Code::Aborted), Answer::Ok]);
+    let client = Client::new(closed_ports().into_iter().chain([node.api.to_string()])).unwrap().interactive(|_| {});
     assert_eq!(outcome(&client, LONG).await.unwrap(), 7);
 }
 
 #[tokio::test]
 async fn any_other_refusal_ends_the_call_at_once() {
-    let (node, client) = Node::client([Answer::Error(Code::InvalidArgument), Answer::Ok]).await;
+    let (node, client) = with_client([Answer::Error(Code::InvalidArgument), Answer::Ok]);
     let error = outcome(&client, LONG).await.unwrap_err();
     assert!(matches!(error, ClientError::Refused { code: Code::InvalidArgument, .. }), "{error:?}");
     assert_eq!(node.attempts(), 1);
@@ -198,9 +200,9 @@ async fn any_other_refusal_ends_the_call_at_once() {
 
 #[tokio::test]
 async fn a_new_member_is_found_although_no_node_names_a_leader() {
-    let (later, address) = Node::serve([Answer::Ok]).await;
-    let named: &'static str = format!("127.0.0.1:1,{address}").leak();
-    let (_first, client) = Node::client([Answer::Members(named)]).await;
+    let later = node([Answer::Ok]);
+    let named: &'static str = format!("127.0.0.1:1,{}", later.api).leak();
+    let (_first, client) = with_client([Answer::Members(named)]);
     assert_eq!(outcome(&client, LONG).await.unwrap(), 7);
     assert_eq!(later.attempts(), 1);
 }
@@ -208,7 +210,7 @@ async fn a_new_member_is_found_although_no_node_names_a_leader() {
 #[tokio::test]
 async fn all_attempts_have_the_same_call_number() {
     let lost = Answer::Error(Code::Unknown);
-    let (node, client) = Node::client([lost, Answer::Error(Code::Aborted), Answer::Ok]).await;
+    let (node, client) = with_client([lost, Answer::Error(Code::Aborted), Answer::Ok]);
     outcome(&client, LONG).await.unwrap();
     assert_eq!(node.calls(), [(1, 1); 3]);
     outcome(&client, LONG).await.unwrap();
@@ -218,20 +220,18 @@ async fn all_attempts_have_the_same_call_number() {
 /// The lost reply may have leased jobs. If the client gave up, no worker would get them until the leases end.
 #[tokio::test]
 async fn a_claim_without_a_reply_is_sent_again_as_the_same_call() {
-    let (node, client) = Node::client([Answer::Silence, Answer::Ok]).await;
+    let (node, client) = with_client([Answer::Silence, Answer::Ok]);
     let claimed = client.claim(wire::ClaimRequest { max_jobs: 1, ..wire::ClaimRequest::default() }).await.unwrap();
     assert_eq!((claimed.jobs.len(), node.calls()), (1, vec![(1, 1), (1, 1)]));
 }
 
 #[tokio::test]
 async fn a_session_has_one_call_at_a_time_even_if_its_caller_stopped_waiting() {
-    let (node, client) = Node::client([Answer::Silence, Answer::Ok, Answer::Ok, Answer::Expired, Answer::Ok]).await;
+    let (node, client) = with_client([Answer::Silence, Answer::Ok, Answer::Ok, Answer::Expired, Answer::Ok]);
     let mut silent = Box::pin(outcome(&client, LONG));
-    while node.attempts() == 0 {
-        tokio::select! {
-            _ = &mut silent => panic!("this call gets no answer"),
-            () = tokio::task::yield_now() => {}
-        }
+    tokio::select! {
+        _ = &mut silent => panic!("this call gets no answer"),
+        _ = wait_for("its attempt", LONG, async || wanted(node.attempts(), |attempts| *attempts > 0)) => {}
     }
     outcome(&client, LONG).await.unwrap();
     assert_eq!(node.calls(), [(1, 1), (2, 1)]);
@@ -246,7 +246,7 @@ async fn a_session_has_one_call_at_a_time_even_if_its_caller_stopped_waiting() {
 
 #[tokio::test]
 async fn a_call_that_was_not_executed_is_repeated_in_a_new_session() {
-    let (node, client) = Node::client([Answer::Ok, Answer::Error(Code::Aborted), Answer::Expired, Answer::Ok]).await;
+    let (node, client) = with_client([Answer::Ok, Answer::Error(Code::Aborted), Answer::Expired, Answer::Ok]);
     outcome(&client, LONG).await.unwrap();
     assert_eq!(outcome(&client, LONG).await.unwrap(), 7);
     assert_eq!(node.calls(), [(1, 1), (1, 2), (1, 2), (2, 1)]);
@@ -254,7 +254,7 @@ async fn a_call_that_was_not_executed_is_repeated_in_a_new_session() {
 
 #[tokio::test]
 async fn the_outcome_is_unknown_if_the_session_expired_after_an_attempt() {
-    let (node, client) = Node::client([Answer::Error(Code::Unavailable), Answer::Expired, Answer::Ok]).await;
+    let (node, client) = with_client([Answer::Error(Code::Unavailable), Answer::Expired, Answer::Ok]);
     let error = outcome(&client, LONG).await.unwrap_err();
     assert!(matches!(error, ClientError::Unknown(_)), "{error:?}");
     assert!(error.to_string().ends_with("session 1 has expired"), "{error}");
@@ -265,14 +265,14 @@ async fn the_outcome_is_unknown_if_the_session_expired_after_an_attempt() {
 
 #[tokio::test]
 async fn the_client_pauses_between_sessions_that_expire_at_once() {
-    let (node, client) = Node::client([Answer::Expired]).await;
+    let (node, client) = with_client([Answer::Expired]);
     outcome(&client, SHORT).await.unwrap_err();
     assert!(node.attempts() <= 12, "there must be a pause between attempts: {}", node.attempts());
 }
 
 #[tokio::test]
 async fn a_call_is_not_sent_without_a_session() {
-    let (node, client) = Node::client([Answer::Ok]).await;
+    let (node, client) = with_client([Answer::Ok]);
     node.opens_no_session.store(true, Ordering::Relaxed);
     let error = outcome(&client, SHORT).await.unwrap_err();
     assert!(matches!(error, ClientError::NotDone(_)), "{error:?}");

@@ -102,6 +102,7 @@ fn write_all(folder: &Path, mut file: File, waiting: &Receiver<Observation>) {
 #[cfg(test)]
 mod tests {
     use raftdeck_shared::wire::{OperatorRequest, observation::What, operator_request::Request};
+    use raftdeck_test_support::wait::{WITHIN, block_for, wanted};
 
     use super::*;
 
@@ -115,9 +116,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let audit = Audit::open(folder.path()).unwrap();
         (1..=3).for_each(|number| audit.record(request(number)));
-        while audit.last(9).unwrap().len() < 3 {
-            thread::yield_now();
-        }
+        block_for("three lines", WITHIN, || wanted(audit.last(9)?, |lines| lines.len() >= 3));
         drop(audit);
         open(folder.path()).unwrap().write_all(b"{\"at_ms\":4").unwrap();
         let audit = Audit::open(folder.path()).unwrap();

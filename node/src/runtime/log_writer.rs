@@ -167,6 +167,7 @@ mod tests {
     use futures_util::future::try_join_all;
     use raftdeck_raft::{Entry, EntryKind, Index, NodeId, Term, WriteSeq};
     use raftdeck_shared::cluster::ClusterFile;
+    use raftdeck_test_support::wait::{wait_for, wanted};
 
     use super::*;
     use crate::{
@@ -207,11 +208,10 @@ mod tests {
         let (_stop, stops) = watch::channel(false);
         tokio::spawn(Arc::clone(&log).sync_mark(stops));
         for index in 3..6 {
-            let begun = Instant::now();
-            while log.mark.is_behind() {
-                assert!(begun.elapsed() < Duration::from_secs(10), "the mark was not synced");
-                tokio::task::yield_now().await;
-            }
+            wait_for("the mark to catch up", Duration::from_secs(10), async || {
+                wanted(log.mark.is_behind(), |is_behind| !is_behind)
+            })
+            .await;
             append(&log, index).await;
         }
     }

@@ -1,15 +1,12 @@
 //! Lost replies: the client sends its call again, and the cluster executes it once.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use raftdeck_shared::{
     client::{SESSION_EXPIRED, SESSION_HEADER, jobs},
     wire::{answer::Outcome, call, jobs_client::JobsClient},
 };
-use raftdeck_test_support::{FakeJobs, forward, serve};
+use raftdeck_test_support::fake::{Answers, FakeNode, forward};
 use tonic::{Response, Status};
 
 use super::*;
@@ -21,15 +18,12 @@ struct Proxy {
 }
 
 impl Proxy {
-    async fn before(node: &Node) -> (Arc<Proxy>, Client) {
+    async fn before(node: &Node) -> (FakeNode<Proxy>, Client) {
         // A node that does not lead yet would redirect the client past the proxy.
-        let until = Instant::now() + WITHIN;
-        while let Err(status) = node.admin().members(wire::MembersRequest {}).await {
-            assert!(Instant::now() < until, "no leader: {status}");
-        }
+        wait_for("a leader", WITHIN, async || Ok(node.admin().members(wire::MembersRequest {}).await?)).await;
         let node = jobs(channel(&node.api.to_string()).unwrap());
-        let proxy = Arc::new(Proxy { node, lose: AtomicBool::new(false) });
-        let address = serve(&proxy).await.to_string();
+        let proxy = FakeNode::start(Proxy { node, lose: AtomicBool::new(false) });
+        let address = proxy.api.to_string();
         (proxy, Client::new([address]).unwrap())
     }
 
@@ -38,7 +32,7 @@ impl Proxy {
     }
 }
 
-impl FakeJobs for Proxy {
+impl Answers for Proxy {
     async fn call(&self, request: call::Request) -> Result<Outcome, Status> {
         let outcome = forward(&self.node, request).await;
         let is_lost = self.lose.swap(false, Ordering::Relaxed);
@@ -138,14 +132,11 @@ async fn a_call_that_breaks_the_order_of_its_session_is_refused() {
         })
     };
     let refused = |code: &str, message: &str| Err((code.to_owned(), message.to_owned()));
-    let until = Instant::now() + WITHIN;
-    let opened = loop {
+    let opened = wait_for("a leader", WITHIN, async || {
         let mut jobs = JobsClient::new(channel(&node.api.to_string()).unwrap());
-        match jobs.open_session(wire::OpenSessionRequest {}).await {
-            Ok(reply) => break reply.into_inner(),
-            Err(status) => assert!(Instant::now() < until, "no leader: {status}"),
-        }
-    };
+        Ok(jobs.open_session(wire::OpenSessionRequest {}).await?.into_inner())
+    })
+    .await;
     let id = opened.session;
     assert_eq!(opened.idle_ms_max, 3_600_000);
     assert_eq!(submit(id, 2, "x").await, Ok(1));

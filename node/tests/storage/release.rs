@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 use raftdeck_jobs::{JobId, JobState, Op, PauseQueue};
 use raftdeck_node::group::Command;
 use raftdeck_raft::{Entry, EntryKind, Index, Term};
-use raftdeck_test_support::process::{free_addresses, node};
+use raftdeck_test_support::cluster::Cluster;
 
 use super::home::{Home, append, start, write};
 
@@ -68,10 +68,14 @@ fn an_entry_of_a_newer_release_stops_the_start_with_an_error() {
     let home = Home::new();
     let newer = Entry { index: Index(1), term: Term(1), kind: EntryKind::Command(vec![99].into()) };
     append(&mut home.open(), &[write(1, vec![newer], 1)]);
-    let [api, peer] = free_addresses();
-    let file = format!("cluster_id = 'test'\n[[nodes]]\nid = 1\napi = '{api}'\npeer = '{peer}'\n");
-    fs::write(home.0.path().join("cluster.toml"), file).unwrap();
-    let output = node(env!("CARGO_BIN_EXE_raftdeck-node"), home.0.path(), "n1").output().unwrap();
+    let cluster = Cluster::of_file(|ports| {
+        let (api, peer) = (ports.api(1), ports.peer(1));
+        format!("cluster_id = 'test'\n[[nodes]]\nid = 1\napi = '{api}'\npeer = '{peer}'\n")
+    });
+    for file in fs::read_dir(home.0.path()).unwrap().map(|file| file.unwrap()) {
+        fs::rename(file.path(), cluster.path(file.file_name().to_str().unwrap())).unwrap();
+    }
+    let output = cluster.node_command(0).output().unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{error}");
     assert!(error.contains("entry 1 of the log was written by a newer release"), "{error}");

@@ -12,11 +12,11 @@
 //! |---|---|
 //! | `frames` | time of a frame: full redraw, and a typical change |
 //! | `program` | the program in a terminal: start, CPU, latency, memory |
-//! | `nodes` | gRPC servers of fake nodes |
-//! | `fake_node` | statuses and observations of a busy node |
+//! | `nodes` | fake nodes that send the events of busy ones |
+//! | `busy` | statuses and observations of a busy node |
 //! | `memory` | memory after an hour |
 
-mod fake_node;
+mod busy;
 mod frames;
 mod memory;
 mod nodes;

@@ -12,7 +12,7 @@ use ratatui::{Terminal, backend::TestBackend};
 
 use crate::{
     Figure,
-    fake_node::{EVENTS_PER_S, FakeNode, STATUSES_PER_S},
+    busy::{BusyNode, EVENTS_PER_S, STATUSES_PER_S},
     program::resident_mb,
 };
 
@@ -41,12 +41,12 @@ fn figure(count: u64) -> Figure {
 }
 
 /// Creates a console that has received the first status of each node.
-pub(crate) fn headless(count: u64) -> (Headless, Vec<FakeNode>) {
+pub(crate) fn headless(count: u64) -> (Headless, Vec<BusyNode>) {
     let apis: Vec<String> = (1..=count).map(|id| format!("127.0.0.1:{}", 7_100 + id)).collect();
     let target = Target::of_addresses(&apis).expect("valid addresses");
     let mut headless =
         Headless::watching(Some(&target), &ConsoleArgs { config: Some("/dev/null".into()), ..ConsoleArgs::default() });
-    let nodes = FakeNode::all(apis);
+    let nodes = BusyNode::all(apis);
     for (at, node) in nodes.iter().enumerate() {
         headless.receive(0, at, node.snapshot(0));
     }
@@ -54,7 +54,7 @@ pub(crate) fn headless(count: u64) -> (Headless, Vec<FakeNode>) {
 }
 
 /// Sends the events of all nodes between two times.
-pub(crate) fn send_events(headless: &mut Headless, nodes: &mut [FakeNode], from_ms: u64, to_ms: u64) {
+pub(crate) fn send_events(headless: &mut Headless, nodes: &mut [BusyNode], from_ms: u64, to_ms: u64) {
     let per_node_s = EVENTS_PER_S / nodes.len() as u64;
     for ms in from_ms..to_ms {
         let due = |per_s: u64| (ms + 1) * per_s / 1_000 - ms * per_s / 1_000;

@@ -17,7 +17,7 @@ use rustix::{
     termios::{Winsize, tcsetwinsize},
 };
 
-use crate::{Figure, fake_node::EVENTS_PER_S, nodes::Nodes};
+use crate::{Figure, busy::EVENTS_PER_S, nodes::Nodes};
 
 /// Starts each frame.
 const FRAME: &str = "\x1b[?2026h";
@@ -133,9 +133,8 @@ impl Drop for Program {
     fn drop(&mut self) {
         let _ = self.keys.write_all(b"\x03");
         let end = Instant::now() + Duration::from_secs(2);
-        while Instant::now() < end && matches!(self.child.try_wait(), Ok(None)) {
-            thread::yield_now();
-        }
+        // The reader drops its sender when the program has ended.
+        while self.written.recv_timeout(end.saturating_duration_since(Instant::now())).is_ok() {}
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

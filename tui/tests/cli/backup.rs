@@ -4,13 +4,13 @@ use std::fs;
 
 use raftdeck_shared::wire::{BackupHeader, BackupPart, Member, backup_part::Part};
 
-use super::{call, call_at, error, fake::FakeNode};
+use super::{call, call_at, error, fake::fake_leader};
 
 #[tokio::test]
 async fn a_backup_that_breaks_off_leaves_no_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("b").display().to_string();
-    let fake = FakeNode::start(|_| ()).await;
+    let fake = fake_leader(|_| ());
     {
         let mut script = fake.script.lock().unwrap();
         let member = Member { node: 1, name: "n1".into(), api: fake.api.to_string(), ..Member::default() };

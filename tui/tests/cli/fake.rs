@@ -1,22 +1,17 @@
-//! A fake node with scripted replies.
+//! The script of the fake node that the commands call.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, Mutex},
+use std::sync::Mutex;
+
+use futures_util::{
+    StreamExt as _,
+    stream::{self, BoxStream},
 };
+use raftdeck_shared::wire::{self, NodeStatus, Role, answer::Outcome, call, observe_event::Event};
+use raftdeck_test_support::fake::{Answers, FakeNode, not_scripted};
+use tokio::sync::Notify;
+use tonic::Status;
 
-use raftdeck_shared::wire::{
-    self, NodeStatus, Role,
-    admin_server::{Admin, AdminServer},
-    answer::Outcome,
-    call,
-};
-use raftdeck_test_support::{FakeJobs, not_scripted, service};
-use tokio::{net::TcpListener, sync::Notify};
-use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Request, Response, Status, transport::Server};
-
-type Answer<T> = Result<Response<T>, Status>;
+type Answer<T> = Result<T, Status>;
 
 /// The replies of the node, and the requests that it has received.
 #[derive(Debug, Default)]
@@ -56,52 +51,34 @@ pub(crate) struct Script {
     pub unknown: bool,
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct FakeNode {
-    pub api: SocketAddr,
-    pub script: Arc<Mutex<Script>>,
-    end: Arc<Notify>,
+#[derive(Debug)]
+pub(crate) struct Scripted {
+    pub script: Mutex<Script>,
+    end: Notify,
 }
 
-impl FakeNode {
-    /// Starts the leader of a cluster with one node.
-    pub(crate) async fn start(change: impl FnOnce(&mut Script)) -> FakeNode {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let status = NodeStatus {
-            node: 1,
-            name: "n1".into(),
-            boot_id: "first".into(),
-            cluster_id: "fake".into(),
-            pid: 4242,
-            faults_enabled: true,
-            role: Role::Leader.into(),
-            term: 3,
-            leader: 1,
-            voters: vec![1],
-            ..NodeStatus::default()
-        };
-        let result = bytes::Bytes::from_static(b"done");
-        let mut script = Script { status, states: vec![wire::JobState::Completed], result, ..Script::default() };
-        change(&mut script);
-        let fake = FakeNode {
-            api: listener.local_addr().unwrap(),
-            script: Arc::new(Mutex::new(script)),
-            end: Arc::new(Notify::new()),
-        };
-        let served = fake.clone();
-        tokio::spawn(async move {
-            let server = Server::builder()
-                .add_service(AdminServer::new(served.clone()))
-                .add_service(service(&Arc::new(served.clone())))
-                .serve_with_incoming(TcpListenerStream::new(listener));
-            tokio::select! {
-                served = server => served.unwrap(),
-                () = served.end.notified() => {}
-            }
-        });
-        fake
-    }
+/// Starts the leader of a cluster with one node.
+pub(crate) fn fake_leader(change: impl FnOnce(&mut Script)) -> FakeNode<Scripted> {
+    let status = NodeStatus {
+        node: 1,
+        name: "n1".into(),
+        boot_id: "first".into(),
+        cluster_id: "fake".into(),
+        pid: 4242,
+        faults_enabled: true,
+        role: Role::Leader.into(),
+        term: 3,
+        leader: 1,
+        voters: vec![1],
+        ..NodeStatus::default()
+    };
+    let result = bytes::Bytes::from_static(b"done");
+    let mut script = Script { status, states: vec![wire::JobState::Completed], result, ..Script::default() };
+    change(&mut script);
+    FakeNode::start(Scripted { script: Mutex::new(script), end: Notify::new() })
+}
 
+impl Scripted {
     fn take_refusal(&self) -> Result<(), Status> {
         self.script.lock().unwrap().refusal.take().map_or(Ok(()), Err)
     }
@@ -136,102 +113,92 @@ impl FakeNode {
     }
 }
 
-#[tonic::async_trait]
-impl Admin for FakeNode {
-    type ObserveStream = tokio_stream::Iter<std::vec::IntoIter<Result<wire::ObserveEvent, Status>>>;
-
-    async fn status(&self, _: Request<wire::StatusRequest>) -> Answer<NodeStatus> {
-        Ok(Response::new(self.script.lock().unwrap().status.clone()))
+impl Answers for Scripted {
+    async fn closes_listener(&self) {
+        self.end.notified().await;
     }
 
-    async fn observe(&self, _: Request<wire::ObserveRequest>) -> Answer<Self::ObserveStream> {
+    async fn status(&self, _: wire::StatusRequest) -> Answer<NodeStatus> {
+        Ok(self.script.lock().unwrap().status.clone())
+    }
+
+    fn observe(&self, _: wire::ObserveRequest) -> Answer<BoxStream<'static, Event>> {
         let mut script = self.script.lock().unwrap();
-        let mut events = vec![wire::observe_event::Event::Snapshot(script.status.clone())];
-        let list = script.observations.drain(..).collect();
-        events.push(wire::observe_event::Event::Observations(wire::Observations { list }));
-        let events: Vec<_> = events.into_iter().map(|event| Ok(wire::ObserveEvent { event: Some(event) })).collect();
-        Ok(Response::new(tokio_stream::iter(events)))
+        let observations = wire::Observations { list: script.observations.drain(..).collect() };
+        Ok(stream::iter([Event::Snapshot(script.status.clone()), Event::Observations(observations)]).boxed())
     }
 
-    async fn log_range(&self, _: Request<wire::LogRangeRequest>) -> Answer<wire::LogRangeReply> {
-        Err(Status::unimplemented("not used by the command line"))
-    }
-
-    async fn inject_fault(&self, request: Request<wire::InjectFaultRequest>) -> Answer<wire::Fault> {
+    async fn inject_fault(&self, request: wire::InjectFaultRequest) -> Answer<wire::Fault> {
         let mut script = self.script.lock().unwrap();
         if !script.status.faults_enabled {
             return Err(Status::permission_denied("faults are not enabled on n1"));
         }
-        script.faults.push(request.into_inner());
+        script.faults.push(request);
         if script.exits_when_killed {
             self.end.notify_one();
             return Err(Status::unavailable("gone"));
         }
-        Ok(Response::new(wire::Fault { id: script.faults.len() as u64, ..Default::default() }))
+        Ok(wire::Fault { id: script.faults.len() as u64, ..Default::default() })
     }
 
-    async fn heal_faults(&self, request: Request<wire::HealFaultsRequest>) -> Answer<wire::HealFaultsReply> {
+    async fn heal_faults(&self, request: wire::HealFaultsRequest) -> Answer<wire::HealFaultsReply> {
         let mut script = self.script.lock().unwrap();
-        script.heals.push(request.into_inner().ids);
+        script.heals.push(request.ids);
         let healed = vec![wire::Fault::default(); script.healed];
-        Ok(Response::new(wire::HealFaultsReply { healed }))
+        Ok(wire::HealFaultsReply { healed })
     }
 
-    type BackupStream = tokio_stream::Iter<std::vec::IntoIter<Result<wire::BackupPart, Status>>>;
-
-    async fn backup(&self, _: Request<wire::BackupRequest>) -> Answer<Self::BackupStream> {
-        Ok(Response::new(tokio_stream::iter(std::mem::take(&mut self.script.lock().unwrap().backup))))
+    fn backup(&self) -> Vec<Answer<wire::BackupPart>> {
+        std::mem::take(&mut self.script.lock().unwrap().backup)
     }
 
-    async fn members(&self, _: Request<wire::MembersRequest>) -> Answer<wire::MembersReply> {
+    async fn members(&self, _: wire::MembersRequest) -> Answer<wire::MembersReply> {
         self.take_refusal()?;
         let script = self.script.lock().unwrap();
         if script.election {
             return Err(Status::failed_precondition("n1 knows no leader"));
         }
-        Ok(Response::new(script.members.clone()))
+        Ok(script.members.clone())
     }
 
-    async fn add_member(&self, request: Request<wire::AddMemberRequest>) -> Answer<wire::ChangeReply> {
-        self.script.lock().unwrap().requests.push(format!("{:?}", request.into_inner()));
+    async fn add_member(&self, request: wire::AddMemberRequest) -> Answer<wire::ChangeReply> {
+        self.script.lock().unwrap().requests.push(format!("{request:?}"));
         self.take_refusal()?;
-        Ok(Response::new(wire::ChangeReply { index: 7 }))
+        Ok(wire::ChangeReply { index: 7 })
     }
 
-    async fn remove_member(&self, request: Request<wire::RemoveMemberRequest>) -> Answer<wire::ChangeReply> {
+    async fn remove_member(&self, request: wire::RemoveMemberRequest) -> Answer<wire::ChangeReply> {
         let mut script = self.script.lock().unwrap();
-        let id = request.into_inner().node;
+        let id = request.node;
         script.requests.push(format!("remove {id}"));
         if std::mem::take(&mut script.unknown) {
             return Err(Status::unknown("connection reset"));
         }
         script.members.members.retain(|m| m.node != id);
-        Ok(Response::new(wire::ChangeReply { index: 7 }))
+        Ok(wire::ChangeReply { index: 7 })
     }
 
     async fn transfer_leadership(
         &self,
-        request: Request<wire::TransferLeadershipRequest>,
+        request: wire::TransferLeadershipRequest,
     ) -> Answer<wire::TransferLeadershipReply> {
-        self.script.lock().unwrap().requests.push(format!("transfer {}", request.into_inner().node));
+        self.script.lock().unwrap().requests.push(format!("transfer {}", request.node));
         let unknown = self.script.lock().unwrap().unknown;
         Err(if unknown { Status::unknown("connection reset") } else { Status::aborted("as scripted") })
     }
 
-    async fn summarize_keys(&self, _: Request<wire::SummarizeKeysRequest>) -> Answer<wire::KeysSummary> {
-        Ok(Response::new(wire::KeysSummary::default()))
+    async fn summarize_keys(&self, _: wire::SummarizeKeysRequest) -> Answer<wire::KeysSummary> {
+        Ok(wire::KeysSummary::default())
     }
 
-    async fn audit(&self, _: Request<wire::AuditRequest>) -> Answer<wire::AuditReply> {
-        Ok(Response::new(wire::AuditReply::default()))
+    async fn audit(&self, _: wire::AuditRequest) -> Answer<wire::AuditReply> {
+        Ok(wire::AuditReply::default())
     }
 
-    async fn snapshot(&self, _: Request<wire::SnapshotRequest>) -> Answer<wire::SnapshotReply> {
-        Ok(Response::new(wire::SnapshotReply { first: 41, cut: 40 }))
+    async fn snapshot(&self, _: wire::SnapshotRequest) -> Answer<wire::SnapshotReply> {
+        Ok(wire::SnapshotReply { first: 41, cut: 40 })
     }
-}
 
-impl FakeJobs for FakeNode {
     async fn call(&self, request: call::Request) -> Result<Outcome, Status> {
         Ok(match request {
             call::Request::Submit(wire::SubmitRequest { job, .. }) => {

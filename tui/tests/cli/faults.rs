@@ -4,14 +4,15 @@ use raftdeck_shared::wire::{
     ClockFault, DiskFullFault, DiskStallFault, Fault, FaultEffect, FaultEnd, FaultSpec, LinkFault, LowDiskFault,
     OneWayCutFault, PauseFault, fault_spec::Fault as Kind,
 };
+use raftdeck_test_support::fake::FakeNode;
 
 use super::{
     call_at, error,
-    fake::{FakeNode, Script},
+    fake::{Script, Scripted, fake_leader},
     ok,
 };
 
-async fn three_nodes() -> ([FakeNode; 3], String) {
+fn three_nodes() -> ([FakeNode<Scripted>; 3], String) {
     let member = |id: u64| {
         move |script: &mut Script| {
             (script.status.node, script.status.name) = (id, format!("n{id}"));
@@ -19,13 +20,13 @@ async fn three_nodes() -> ([FakeNode; 3], String) {
             script.healed = 1;
         }
     };
-    let nodes = [FakeNode::start(member(1)).await, FakeNode::start(member(2)).await, FakeNode::start(member(3)).await];
+    let nodes = [fake_leader(member(1)), fake_leader(member(2)), fake_leader(member(3))];
     let connect = nodes.iter().map(|node| node.api.to_string()).collect::<Vec<_>>().join(",");
     (nodes, connect)
 }
 
 /// Takes the faults that each node has received.
-fn injected(nodes: &[FakeNode; 3]) -> [Vec<Kind>; 3] {
+fn injected(nodes: &[FakeNode<Scripted>; 3]) -> [Vec<Kind>; 3] {
     nodes.each_ref().map(|node| {
         let faults = std::mem::take(&mut node.script.lock().unwrap().faults);
         faults.into_iter().map(|fault| fault.spec.unwrap().fault.unwrap()).collect()
@@ -34,7 +35,7 @@ fn injected(nodes: &[FakeNode; 3]) -> [Vec<Kind>; 3] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_fault_is_injected_on_the_affected_node() {
-    let (nodes, connect) = three_nodes().await;
+    let (nodes, connect) = three_nodes();
     let call = async |words: &str| {
         let words = format!("{words} --connect {connect}");
         call_at(&nodes[0], &words.split(' ').collect::<Vec<_>>()).await
@@ -91,7 +92,7 @@ async fn each_fault_is_injected_on_the_affected_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn faults_are_listed_with_their_effect_and_healed_by_id() {
-    let (nodes, connect) = three_nodes().await;
+    let (nodes, connect) = three_nodes();
     let call = async |words: &str| {
         let words = format!("{words} --connect {connect}");
         call_at(&nodes[0], &words.split(' ').collect::<Vec<_>>()).await

@@ -8,7 +8,7 @@ use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{
     call_at, error,
-    fake::{FakeNode, Script},
+    fake::{Script, fake_leader},
     ok,
 };
 
@@ -44,9 +44,9 @@ fn not_the_leader(leader: &str, members: &str) -> Status {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_read_from_the_leader_that_a_follower_names() {
-    let leader = FakeNode::start(four_members).await;
+    let leader = fake_leader(four_members);
     let api = leader.api.to_string();
-    let first = FakeNode::start(|script| script.refusal = Some(not_the_leader(&api, "127.0.0.1:1"))).await;
+    let first = fake_leader(|script| script.refusal = Some(not_the_leader(&api, "127.0.0.1:1")));
     let (code, stdout, stderr) = call_at(&first, &["members", "--json"]).await;
     assert_eq!((code, stderr.as_str()), (0, ""));
     let n1 = concat!(
@@ -69,13 +69,12 @@ async fn members_are_read_from_the_leader_that_a_follower_names() {
 /// Regression: without a leader the commands waited for 30 s, even with an unknown node name.
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_leader_the_last_known_members_are_used() {
-    let fake = FakeNode::start(|script| {
+    let fake = fake_leader(|script| {
         script.election = true;
         (script.status.role, script.status.leader) = (Role::Follower.into(), 0);
         script.status.membership = Some(Membership { voters: vec![1, 2], ..Membership::default() });
         script.status.known = vec![MemberAddress { node: 2, name: "n2".into(), peer: "h:1".into(), api: "h:2".into() }];
-    })
-    .await;
+    });
     let start = std::time::Instant::now();
     for command in ["transfer", "remove"] {
         let (code, _, stderr) = call_at(&fake, &[command, "n9"]).await;
@@ -92,7 +91,7 @@ async fn without_a_leader_the_last_known_members_are_used() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transfer_is_sent_once_and_its_outcome_is_reported() {
-    let fake = FakeNode::start(four_members).await;
+    let fake = fake_leader(four_members);
     assert_eq!(call_at(&fake, &["transfer", "n1"]).await, error(1, "n1 is already the leader"));
     assert_eq!(call_at(&fake, &["transfer", "n4"]).await, error(1, "n4 is a learner: only a voter can lead"));
     assert!(fake.script.lock().unwrap().requests.is_empty());
@@ -105,7 +104,7 @@ async fn a_transfer_is_sent_once_and_its_outcome_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removal_that_loses_the_majority_requires_force() {
-    let fake = FakeNode::start(four_members).await;
+    let fake = fake_leader(four_members);
     // Only n1 can be reached, and n2 is damaged: without n3, one of two voters is up.
     let line = "removing n3 would leave 1 of 2 voters, 2 are needed; --force removes it anyway";
     assert_eq!(call_at(&fake, &["remove", "n3"]).await, error(1, line));
@@ -122,7 +121,7 @@ async fn a_removal_that_loses_the_majority_requires_force() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_reports_the_first_entry_of_the_log() {
-    let fake = FakeNode::start(four_members).await;
+    let fake = fake_leader(four_members);
     assert_eq!(call_at(&fake, &["snapshot", "n1", "--json"]).await, ok(r#"{"node":"n1","first":41,"cut":40}"#));
     assert_eq!(call_at(&fake, &["snapshot", "n1"]).await, ok("n1: compacted 40 entries; log now starts at 41"));
 }

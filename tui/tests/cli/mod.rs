@@ -15,8 +15,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fake::{FakeNode, Script};
+use fake::{Script, Scripted, fake_leader};
 use raftdeck_shared::wire::{JobState, LeaderFound, Observation, fault_spec::Fault, observation::What};
+use raftdeck_test_support::fake::FakeNode;
 
 /// A command in the folder for temporary files, without a cluster in its environment.
 pub(crate) fn raftdeck(arguments: &[&str]) -> Command {
@@ -38,7 +39,7 @@ pub(crate) fn call(arguments: &[&str]) -> (i32, String, String) {
 }
 
 /// Runs the program with a fake node, on a thread for blocking calls.
-async fn call_at(fake: &FakeNode, arguments: &[&str]) -> (i32, String, String) {
+async fn call_at(fake: &FakeNode<Scripted>, arguments: &[&str]) -> (i32, String, String) {
     let mut command = raftdeck(arguments);
     command.env("RAFTDECK_CONNECT", fake.api.to_string());
     tokio::task::spawn_blocking(move || result_of(&command.output().unwrap())).await.unwrap()
@@ -213,7 +214,7 @@ fn an_unreachable_cluster_is_reported_at_once_with_its_addresses() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wait_for_a_leader_is_reported() {
     // The client sends its request again after 40 ms.
-    let fake = FakeNode::start(|script| script.leaderless = 40).await;
+    let fake = fake_leader(|script| script.leaderless = 40);
     let (code, stdout, stderr) = call_at(&fake, &["job", "17"]).await;
     assert!(code == 0 && stdout.starts_with("job 17 completed: "), "{stdout}{stderr}");
     assert_eq!(stderr, format!("waiting, up to 10 s in all: {}: n1 knows no leader\n", fake.api));
@@ -221,7 +222,7 @@ async fn a_wait_for_a_leader_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_prints_exact_json() {
-    let fake = FakeNode::start(|_| {}).await;
+    let fake = fake_leader(|_| {});
     let expected = format!(
         concat!(
             r#"{{"nodes":[{{"id":"n1","name":"n1","api":"{}","peer":null,"pid":4242,"up":true,"role":"leader","term":3,"#,
@@ -236,7 +237,7 @@ async fn status_prints_exact_json() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_submit_sends_its_options_and_prints_the_id() {
-    let fake = FakeNode::start(|_| {}).await;
+    let fake = fake_leader(|_| {});
     assert_eq!(call_at(&fake, &["submit", "echo", "-7"]).await, ok("17"));
     let all =
         ["submit", "echo", "--json", "--queue", "q", "--priority", "0", "--delay", "5s", "--idempotency-key", "k"];
@@ -259,7 +260,7 @@ async fn a_submit_sends_its_options_and_prints_the_id() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_payload_from_stdin_has_a_size_limit() {
-    let fake = FakeNode::start(|_| {}).await;
+    let fake = fake_leader(|_| {});
     for (bytes, expected) in [
         (1 << 20, ok("17")),
         ((1 << 20) + 1, error(1, "payload is 1048577 bytes, the limit is 1048576")),
@@ -280,7 +281,7 @@ async fn a_payload_from_stdin_has_a_size_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_are_submitted_in_bulk_unless_one_is_too_large() {
-    let fake = FakeNode::start(|_| {}).await;
+    let fake = fake_leader(|_| {});
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     std::fs::write(path("b"), "two").unwrap();
@@ -303,7 +304,7 @@ async fn files_are_submitted_in_bulk_unless_one_is_too_large() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_submit_with_wait_fails_unless_the_job_completes() {
     use JobState::{Available, Completed, Discarded, Running};
-    let fake = FakeNode::start(|script| script.states = vec![Available, Running, Completed]).await;
+    let fake = fake_leader(|script| script.states = vec![Available, Running, Completed]);
     let json = r#"{"id":17,"state":"completed","index":42,"result":"done","error":null,"attempt":2}"#;
     assert_eq!(call_at(&fake, &["submit", "echo", "--wait", "--json"]).await, ok(json));
     fake.script.lock().unwrap().states = vec![Running, Discarded];
@@ -323,7 +324,7 @@ async fn a_submit_with_wait_fails_unless_the_job_completes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_are_listed_shown_and_cancelled() {
-    let fake = FakeNode::start(|_| {}).await;
+    let fake = fake_leader(|_| {});
     let listed = concat!(
         r#"{"jobs":[{"id":17,"state":"completed","index":42,"queue":"","handler":"","priority":0,"attempt":2,"#,
         r#""max_attempts":25,"submitted_at_ms":0,"started_at_ms":null,"ended_at_ms":null,"finished_at_ms":null,"#,
@@ -343,7 +344,7 @@ async fn jobs_are_listed_shown_and_cancelled() {
 async fn a_job_is_shown_as_an_escaped_excerpt_and_its_payload_is_written_unchanged() {
     let payload: Vec<u8> = [&b"\x1b[2Jone\n\xfftwo\n"[..], &b"x".repeat(1 << 20)].concat();
     let scripted = payload.clone();
-    let fake = FakeNode::start(|script| script.payload = scripted.into()).await;
+    let fake = fake_leader(|script| script.payload = scripted.into());
     let (code, stdout, stderr) = call_at(&fake, &["job", "17"]).await;
     assert_eq!((code, stderr.as_str()), (0, ""));
     let lines: Vec<&str> = stdout.lines().skip(1).collect();
@@ -371,7 +372,7 @@ async fn a_job_is_shown_as_an_escaped_excerpt_and_its_payload_is_written_unchang
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kill_succeeds_when_the_node_has_stopped() {
-    let fake = FakeNode::start(|script| script.exits_when_killed = true).await;
+    let fake = fake_leader(|script| script.exits_when_killed = true);
     let json = r#"{"node":"n1","killed":true,"pid":4242}"#;
     assert_eq!(call_at(&fake, &["kill", "n1", "--json"]).await, ok(json));
     let lines = format!("no node \"n1\": the cluster has {}", fake.api);
@@ -380,7 +381,7 @@ async fn a_kill_succeeds_when_the_node_has_stopped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_fault_prints_the_error_of_the_node() {
-    let fake = FakeNode::start(|script| script.status.faults_enabled = false).await;
+    let fake = fake_leader(|script| script.status.faults_enabled = false);
     assert_eq!(call_at(&fake, &["kill", "n1"]).await, error(1, "n1: faults are not enabled on n1"));
     assert_eq!(call_at(&fake, &["kill", "n7"]).await, error(1, "no node \"n7\": the cluster has n1"));
 }
@@ -394,7 +395,7 @@ async fn a_cut_is_injected_at_both_ends_and_healed() {
             script.healed = 2;
         }
     };
-    let nodes = [FakeNode::start(member(1)).await, FakeNode::start(member(2)).await, FakeNode::start(member(3)).await];
+    let nodes = [fake_leader(member(1)), fake_leader(member(2)), fake_leader(member(3))];
     let connect = nodes.iter().map(|node| node.api.to_string()).collect::<Vec<_>>().join(",");
     let cut = ["cut", "n1", "/", "n2,n3", "--for", "30s", "--json", "--connect", &connect];
     let effect = r#""n1: 1 of 3 voters, no quorum","n2,n3: 2 of 3 voters, quorum""#;
@@ -433,7 +434,7 @@ async fn watch_ends_without_an_error_when_its_reader_closes_the_pipe() {
         what: Some(What::LeaderFound(LeaderFound { leader: 2 })),
         ..Observation::default()
     };
-    let fake = FakeNode::start(|script| script.observations = (1..=20_000).map(observation).collect()).await;
+    let fake = fake_leader(|script| script.observations = (1..=20_000).map(observation).collect());
     let mut command = raftdeck(&["watch", "--plain"]);
     command.env("RAFTDECK_CONNECT", fake.api.to_string()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let watched = tokio::task::spawn_blocking(move || {

@@ -2,7 +2,7 @@
 
 use raftdeck_shared::wire::{HandlerFigures, Job, JobState, ListReply, QueueStatus, RetryReply};
 
-use super::{call_at, error, fake::FakeNode, ok};
+use super::{call_at, error, fake::fake_leader, ok};
 
 fn retried(state: JobState, changed: bool, refused: &str) -> RetryReply {
     RetryReply { state: state.into(), index: 60, changed, refused: refused.into() }
@@ -10,7 +10,7 @@ fn retried(state: JobState, changed: bool, refused: &str) -> RetryReply {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_makes_a_waiting_job_available_and_is_refused_for_other_states() {
-    let fake = FakeNode::start(|script| script.retried = retried(JobState::Available, true, "")).await;
+    let fake = fake_leader(|script| script.retried = retried(JobState::Available, true, ""));
     let set_reply = |reply| fake.script.lock().unwrap().retried = reply;
     assert_eq!(call_at(&fake, &["retry", "7"]).await, ok("job 7 is available now"));
     let json = r#"{"id":7,"state":"available","index":60,"retry_of":null}"#;
@@ -34,12 +34,11 @@ async fn a_retry_by_filter_goes_through_all_pages() {
         next_before,
         ..ListReply::default()
     };
-    let fake = FakeNode::start(|script| {
+    let fake = fake_leader(|script| {
         script.retried = retried(JobState::Available, true, "");
         // After the first page, the jobs are counted. The middle of a long list has no match.
         script.pages = vec![page(&[9, 8], 8), page(&[], 0), page(&[], 5), page(&[3], 0)];
-    })
-    .await;
+    });
     let json = r#"{"retried":3,"skipped":0}"#;
     assert_eq!(call_at(&fake, &["retry", "--handler", "mail", "--rate", "1000", "--json"]).await, ok(json));
     let mut requests = fake.script.lock().unwrap().requests.clone();
@@ -52,8 +51,7 @@ async fn a_retry_by_filter_goes_through_all_pages() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_of_several_jobs_reports_all_refusals_in_one_line() {
-    let fake =
-        FakeNode::start(|script| script.retried = retried(JobState::Completed, false, "job 7 is completed")).await;
+    let fake = fake_leader(|script| script.retried = retried(JobState::Completed, false, "job 7 is completed"));
     let line = "job 7 is completed: there is nothing to retry; job 7 is completed: there is nothing to retry";
     assert_eq!(call_at(&fake, &["retry", "7", "8"]).await, error(1, line));
     assert_eq!(fake.script.lock().unwrap().requests, ["retry 7", "retry 8"]);
@@ -61,7 +59,7 @@ async fn a_retry_of_several_jobs_reports_all_refusals_in_one_line() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pausing_a_node_name_suggests_freeze() {
-    let fake = FakeNode::start(|_| {}).await;
+    let fake = fake_leader(|_| {});
     let line = "n1 is a node, and no queue has this name; to freeze the node, use `raftdeck freeze n1`";
     assert_eq!(call_at(&fake, &["pause", "n1"]).await, error(1, line));
     assert!(fake.script.lock().unwrap().requests.is_empty());
@@ -69,7 +67,7 @@ async fn pausing_a_node_name_suggests_freeze() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queues_are_paused_resumed_and_listed() {
-    let fake = FakeNode::start(|script| {
+    let fake = fake_leader(|script| {
         let mail = QueueStatus { name: "mail".into(), available: 12, paused: true, ..QueueStatus::default() };
         let figures = HandlerFigures {
             handler: "send".into(),
@@ -80,8 +78,7 @@ async fn queues_are_paused_resumed_and_listed() {
         };
         let busy = QueueStatus { name: "a".into(), running: 1, handlers: vec![figures], ..QueueStatus::default() };
         script.status.queues = vec![busy, mail];
-    })
-    .await;
+    });
     let paused = "queue mail paused; running jobs finish";
     assert_eq!(call_at(&fake, &["pause", "mail"]).await, ok(paused));
     assert_eq!(call_at(&fake, &["pause", "mail"]).await, ok("queue mail is already paused"));

@@ -5,10 +5,10 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::Path,
     process::{Command, Output},
-    time::{Duration, Instant},
 };
 
 use raftdeck::launch::{folder::Folder, process};
+use raftdeck_test_support::wait::{WITHIN, block_for, wanted};
 
 use super::{raftdeck, result_of};
 
@@ -76,9 +76,7 @@ fn a_node_that_never_answers_can_be_killed() {
         raftdeck(&["up", "--nodes", "1"]).current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).spawn().unwrap();
     // The program runs as soon as its pid is recorded. It never answers, so the test does not wait for `up`.
     let pid = dir.path().join(".raftdeck/n1/pid");
-    while !fs::read_to_string(&pid).is_ok_and(|text| text.ends_with('\n')) {
-        std::thread::yield_now();
-    }
+    block_for("a pid", WITHIN, || wanted(fs::read_to_string(&pid)?, |text| text.ends_with('\n')));
     up.kill().unwrap();
     up.wait().unwrap();
     let (code, _, stderr) = call(dir.path(), &node, &["restart", "n2"]);
@@ -134,24 +132,11 @@ fn up_prints_the_error_of_a_node_in_a_tab_and_down_closes_the_tab() {
     assert!(!data.join("tab").exists() && panes().stdout.is_empty());
 }
 
-/// Polls until `look` returns a value.
-fn wait_for<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    loop {
-        match look() {
-            Some(found) => return found,
-            None => assert!(Instant::now() < deadline, "timed out waiting for {what}"),
-        }
-        std::thread::yield_now();
-    }
-}
-
 /// Runs a command that starts n1, and returns the new pid line. The script never answers, so the command is then killed.
 fn pid_after(mut call: Command, home: &Path, before: &str) -> String {
     let mut call = call.spawn().unwrap();
-    let pid = wait_for("a pid", || {
-        let pid = fs::read_to_string(home.join("pid")).ok()?;
-        (pid.ends_with('\n') && pid != before).then_some(pid)
+    let pid = block_for("a pid", WITHIN, || {
+        wanted(fs::read_to_string(home.join("pid"))?, |pid| pid.ends_with('\n') && pid != before)
     });
     call.kill().unwrap();
     call.wait().unwrap();
@@ -200,7 +185,9 @@ fn inside_tmux_a_node_keeps_its_tab_when_it_restarts() {
     let (code, _, stderr) = result_of(&call(&["kill", "n1", "--hard"]).output().unwrap());
     assert_eq!((code, stderr.as_str()), (0, ""), "{second}");
     let pane = || String::from_utf8(tmux.run(&["capture-pane", "-p", "-t", "n1"]).unwrap().stdout).unwrap();
-    wait_for("the exit status", || pane().contains("n1 ended with status 137; enter closes this").then_some(()));
+    block_for("the exit status", WITHIN, || {
+        wanted(pane(), |pane| pane.contains("n1 ended with status 137; enter closes this"))
+    });
     let folder = Folder::open(&dir.path().join(".raftdeck")).unwrap();
     let n1 = folder.node("n1").unwrap();
     assert_eq!(folder.show_tab(n1), Ok("it is in tmux".into()));
@@ -258,7 +245,7 @@ fn a_node_runs_in_a_tab_of_kitty_until_it_has_ended() {
     let launched = fs::read_to_string(home.join("launched")).unwrap();
     assert_eq!(first.split(' ').next(), Some(launched.trim()));
     let own = launched.trim().parse().unwrap();
-    wait_for("the program", || (process::program(own)? == "sleep").then_some(()));
+    block_for("the program", WITHIN, || wanted(process::program(own), |name| name.as_deref() == Some("sleep")));
     let record = fs::read_to_string(home.join("tab")).unwrap();
     assert!(record.starts_with("kitty tab ") && record.ends_with(" 7\n"), "{record}");
     // A restart ends the node, then its tab, and opens another.

@@ -16,9 +16,10 @@ use raftdeck_shared::{
     ids::JobId,
     wire::{ClaimRequest, Job, JobState, NewJob, NodeStatus, Role},
 };
-use raftdeck_test_support::process::{Process, node};
-
-use super::cluster::{CallOutput, Cluster, kill_9, node_program, wait_for};
+use raftdeck_test_support::{
+    cluster::{CallOutput, Cluster, kill_9, node_program},
+    wait::{wait_for, wanted},
+};
 
 const WITHIN: Duration = Duration::from_secs(20);
 
@@ -61,7 +62,7 @@ async fn a_backup_under_load_has_every_job_that_was_acknowledged_before() {
             })
         })
         .collect();
-    wait_for("some load", WITHIN, || async { (acknowledged.lock().unwrap().len() >= 200).then_some(()) }).await;
+    wait_for("some load", WITHIN, async || wanted(acknowledged.lock().unwrap().len(), |jobs| *jobs >= 200)).await;
     let before = acknowledged.lock().unwrap().clone();
     let leader = old.leader().await.unwrap();
     let file = old.path("jobs.backup");
@@ -93,8 +94,8 @@ async fn a_backup_under_load_has_every_job_that_was_acknowledged_before() {
     let queues = new.call(&["queues", "--json"]).json();
     assert!(queues["queues"].as_array().unwrap().iter().any(|q| q["name"] == "mail" && q["paused"] == true));
     // The worker is gone with the old cluster: its lease ends, and another one gets the job.
-    wait_for("the lease to end", WITHIN, || async {
-        (job(&new, leased.id).await.state() != JobState::Running).then_some(())
+    wait_for("the lease to end", WITHIN, async || {
+        wanted(job(&new, leased.id).await, |job| job.state() != JobState::Running)
     })
     .await;
 
@@ -122,7 +123,7 @@ async fn the_last_node_of_three_becomes_a_new_cluster_that_grows() {
     let output = cluster.call(&["recover", "n1", "--accept-data-loss"]);
     assert_eq!((output.code, output.err.as_str()), (1, "error: n1: the data directory is in use by another process\n"));
     kill_9(statuses.iter().filter(|status| status.name == "n1").map(|status| status.pid));
-    wait_for("all to be gone", WITHIN, || async { cluster.statuses().await.is_empty().then_some(()) }).await;
+    cluster.statuses_until("all to be gone", <[_]>::is_empty).await;
 
     let output = cluster.call(&["recover", "n1"]);
     let last = statuses[0].last;
@@ -150,9 +151,9 @@ async fn the_last_node_of_three_becomes_a_new_cluster_that_grows() {
         .unwrap();
     let old = raftdeck_shared::cluster::ClusterFile::load(&cluster.path("old.toml")).unwrap();
     let api = old.node("n2").unwrap().api.to_string();
-    let returned = wait_for("n2 to ask for votes", WITHIN, || async {
-        let status = raftdeck::cluster::ask::status(&Credentials::None, &api, WITHIN).await.ok()?;
-        (status.role() == Role::PreCandidate).then_some(status)
+    let returned = wait_for("n2 to ask for votes", WITHIN, async || {
+        let status = raftdeck::cluster::ask::status(&Credentials::None, &api, WITHIN).await?;
+        wanted(status, |status| status.role() == Role::PreCandidate)
     })
     .await;
     lost.kill().unwrap();
@@ -160,12 +161,8 @@ async fn the_last_node_of_three_becomes_a_new_cluster_that_grows() {
     assert_eq!((returned.leader, returned.term), (0, statuses[0].term));
     cluster.reload();
     // Not the same logs: n4 began with a snapshot.
-    let now = wait_for("equal states", WITHIN, || async {
-        let now = cluster.statuses().await;
-        let state = |status: &NodeStatus| (status.applied, status.state_hash, status.voters.clone());
-        (now.len() == 2 && state(&now[0]) == state(&now[1])).then_some(now)
-    })
-    .await;
+    let state = |status: &NodeStatus| (status.applied, status.state_hash, status.voters.clone());
+    let now = cluster.statuses_until("equal states", |now| now.len() == 2 && state(&now[0]) == state(&now[1])).await;
     assert_eq!(now[0].voters, [1, 4]);
 }
 
@@ -180,9 +177,10 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
     let backup = old.path("jobs.backup").to_str().unwrap().to_owned();
     old.call(&["backup", &backup, "--json"]).json();
 
-    let home = tempfile::tempdir().unwrap();
-    let path = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
-    let addresses = raftdeck::launch::ports::free(2).unwrap();
+    let mut new = Cluster::empty();
+    let home = new.path("");
+    let path = |name: &str| home.join(name).to_str().unwrap().to_owned();
+    let addresses = [1, 2].map(|id| (new.ports.api(id), new.ports.peer(id)));
     let write_file = |id: &str, nodes: usize| {
         let mut text = format!("cluster_id = \"{id}\"\n{HANDLERS}");
         for (place, (api, peer)) in addresses.iter().take(nodes).enumerate() {
@@ -195,7 +193,6 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
         command.args(arguments).args(["--cluster", &path("cluster.toml"), "--data", &path(node), "--json"]);
         CallOutput::of(&command.output().unwrap())
     };
-    let start = |name| Process::start(&mut node(node_program().to_str().unwrap(), home.path(), name));
     let client = Client::new(addresses.iter().map(|(api, _)| api.to_string())).unwrap();
 
     write_file("test", 2);
@@ -205,17 +202,18 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
     for name in ["n1", "n2"] {
         assert_eq!(call(&["restore", &backup, "--node", name], name).json()["jobs"], 3);
     }
-    let nodes = ["n1", "n2"].map(start);
+    new.reload();
+    (0..2).for_each(|place| new.spawn(place));
     for id in &ids {
         assert_eq!(client.get(JobId(*id), 0, WITHIN).await.unwrap().job.unwrap(), job(&old, *id).await);
     }
     ids.push(client.submit(later("new"), WITHIN).await.unwrap().id);
-    drop(nodes);
+    (0..2).for_each(|place| new.kill(place));
 
     write_file("one", 1);
     let recovered = call(&["recover", "n1", "--accept-data-loss"], "n1").json();
     assert_eq!((&recovered["cluster"], &recovered["new_cluster"]), (&"two".into(), &"one".into()));
-    let _node = start("n1");
+    new.spawn(0);
     for id in ids {
         assert_eq!(client.get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap().state(), JobState::Available);
     }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::cluster::{CallOutput, Cluster, node_program};
+use raftdeck_test_support::cluster::{CallOutput, Cluster, node_program};
 
 fn assert_refused(output: &CallOutput, code: i32, line: &str) {
     assert_eq!(

@@ -5,9 +5,10 @@ use raftdeck_shared::{
     operations::OperationRequest,
     wire::*,
 };
+use raftdeck_test_support::cluster::Cluster;
 use tonic::Code;
 
-use super::{WITHIN, cluster::Cluster};
+use super::WITHIN;
 
 const YEAR_MS: u64 = 365 * 86_400_000;
 

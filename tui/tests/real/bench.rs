@@ -10,9 +10,8 @@ use std::{
 
 use raftdeck::launch::process::Process;
 use raftdeck_shared::wire::ClaimRequest;
+use raftdeck_test_support::cluster::{CallOutput, Cluster, node_program};
 use serde_json::Value;
-
-use super::cluster::{CallOutput, node_program};
 
 /// A benchmark that creates its cluster in a folder below `dir`.
 fn bench(dir: &Path, arguments: &[&str]) -> Command {
@@ -84,7 +83,7 @@ fn an_interrupted_bench_stops_its_nodes_and_removes_its_folder() {
 
 #[test]
 fn bench_leaves_no_unfinished_jobs_on_a_running_cluster() {
-    let cluster = super::cluster::Cluster::start(1, "[handlers.load]\nexternal = true\n");
+    let cluster = Cluster::start(1, "[handlers.load]\nexternal = true\n");
     let api = cluster.file.nodes[0].api.to_string();
     let dir = tempfile::tempdir().unwrap();
     let output = CallOutput::of(&bench(dir.path(), &["--connect", &api, "--seconds", "1", "--json"]).output().unwrap());
@@ -107,7 +106,7 @@ fn bench_leaves_no_unfinished_jobs_on_a_running_cluster() {
 /// Another worker claims jobs and does not run them. When the leases end, the benchmark completes these jobs.
 #[tokio::test(flavor = "multi_thread")]
 async fn bench_does_not_count_a_job_as_lost_when_its_lease_ends() {
-    let cluster = super::cluster::Cluster::start(1, "[handlers.load]\nexternal = true\n");
+    let cluster = Cluster::start(1, "[handlers.load]\nexternal = true\n");
     let api = cluster.file.nodes[0].api.to_string();
     let arguments = ["--connect", &api, "--workload", "w3", "--seconds", "1", "--handler", "load", "--json"];
     let dir = tempfile::tempdir().unwrap();

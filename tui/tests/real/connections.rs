@@ -5,11 +5,9 @@ use raftdeck_shared::{
     client::{Channel, channel},
     wire::{GetRequest, NewJob, ObserveRequest, admin_client::AdminClient, jobs_client::JobsClient},
 };
+use raftdeck_test_support::cluster::{Cluster, kill_9};
 
-use super::{
-    WITHIN,
-    cluster::{Cluster, kill_9, wait_for},
-};
+use super::WITHIN;
 
 /// More than a listener serves.
 const IDLE: usize = 1200;
@@ -46,7 +44,7 @@ async fn idle_connections_keep_no_client_no_console_and_no_node_out() {
 
     let follower = cluster.statuses().await.into_iter().find(|status| status.node != leader.node).unwrap();
     kill_9([follower.pid]);
-    wait_for("its end", WITHIN, || async { (cluster.statuses().await.len() == 2).then_some(()) }).await;
+    cluster.statuses_until("its end", |up| up.len() == 2).await;
     cluster.up();
     cluster.wait_until_equal().await;
 }

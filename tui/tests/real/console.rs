@@ -4,12 +4,14 @@ use std::{
     fs,
     path::Path,
     process::{Command, Output},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
+use raftdeck_test_support::{
+    cluster::{Cluster, kill_9},
+    wait::{block_for, wait_for, wanted},
+};
 use rustix::process::{Pid, Signal, kill_process};
-
-use super::cluster::{Cluster, kill_9, wait_for};
 
 const WITHIN: Duration = Duration::from_secs(30);
 
@@ -56,15 +58,8 @@ impl Terminal {
     }
 
     #[track_caller]
-    fn until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
-        let start = Instant::now();
-        loop {
-            let screen = self.screen();
-            if wanted(&screen) {
-                return screen;
-            }
-            assert!(start.elapsed() < WITHIN, "waited {WITHIN:?} for {what}:\n{screen}");
-        }
+    fn until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
+        block_for(what, WITHIN, || wanted(self.screen(), |screen| condition(screen)))
     }
 
     fn keys(&self, keys: &[&str]) {
@@ -82,13 +77,7 @@ impl Terminal {
         let file = folder.join("stty");
         let _ = fs::remove_file(&file);
         self.run(&format!("stty -g > {0}.new && mv {0}.new {0}", file.display()));
-        let start = Instant::now();
-        loop {
-            if let Ok(text) = fs::read_to_string(&file) {
-                return text;
-            }
-            assert!(start.elapsed() < WITHIN, "the shell did not run stty:\n{}", self.screen());
-        }
+        block_for("the shell to run stty", WITHIN, || fs::read_to_string(&file).map_err(|_| self.screen().into()))
     }
 
     /// The process that runs in the shell.
@@ -229,8 +218,8 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
 
     // The recorder has its own connections and may find the new node later.
     let first_status = "\"node\":[3,{\"snapshot\"";
-    wait_for("n4 in the recording", WITHIN, || async {
-        fs::read_to_string(&file).ok()?.contains(first_status).then_some(())
+    wait_for("n4 in the recording", WITHIN, async || {
+        wanted(fs::read_to_string(&file)?, |text| text.contains(first_status))
     })
     .await;
     kill_process(Pid::from_child(&recorder), Signal::INT).unwrap();
@@ -308,7 +297,7 @@ async fn the_console_responds_while_nodes_fail_and_move() {
     kill_9([follower.pid]);
     terminal.until_console("the killed node", live(2));
     // The node restarts at another address, which the console learns from a leader with the new cluster file.
-    let (api, _) = raftdeck::launch::ports::free(1).unwrap()[0];
+    let api = cluster.ports.api(9);
     let old = cluster.file.node(&follower.name).unwrap().api.to_string();
     let text = fs::read_to_string(cluster.path("cluster.toml")).unwrap();
     assert!(text.contains(&old));

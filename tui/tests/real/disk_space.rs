@@ -7,12 +7,13 @@ use raftdeck_shared::{
     ids::{JobId, LeaseToken},
     wire::{ClaimRequest, JobState, NewJob},
 };
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{wait_for, wanted},
+};
 use tonic::Code;
 
-use super::{
-    WITHIN,
-    cluster::{Cluster, wait_for},
-};
+use super::WITHIN;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submits_are_refused_while_most_nodes_are_low_on_disk_space() {
@@ -34,13 +35,18 @@ async fn submits_are_refused_while_most_nodes_are_low_on_disk_space() {
 
     let low = |node| assert_eq!(cluster.call(&["disk", node, "--low"]).code, 0);
     low("n1");
-    wait_for("n1 to report it", WITHIN, || async {
-        cluster.call(&["status"]).out.contains("\nn1 is low on disk space: 0 MB free, the limit is ").then_some(())
+    wait_for("n1 to report it", WITHIN, async || {
+        wanted(cluster.call(&["status"]), |status| {
+            status.out.contains("\nn1 is low on disk space: 0 MB free, the limit is ")
+        })
     })
     .await;
     submit(WITHIN).await.expect("two of three nodes have space");
     low("n2");
-    let refusal = wait_for("a refusal", WITHIN, || async { submit(Duration::from_millis(300)).await.err() }).await;
+    let refusal = wait_for("a refusal", WITHIN, async || {
+        wanted(submit(Duration::from_millis(300)).await, Result::is_err).map(Result::unwrap_err)
+    })
+    .await;
     let ClientError::Refused { code: Code::ResourceExhausted, message } = &refusal else { panic!("{refusal:?}") };
     assert!(message.starts_with("no disk space for more jobs: n1 (0 MB free, the limit is "), "{message}");
     assert!(message.contains("), n2 (0 MB free, ") && !message.contains("n3"), "{message}");
@@ -52,9 +58,9 @@ async fn submits_are_refused_while_most_nodes_are_low_on_disk_space() {
 
     low("n3");
     let backup = cluster.path("jobs.backup");
-    let refusal = wait_for("a refusal", WITHIN, || async {
-        let output = cluster.call(&["backup", "--force", backup.to_str().unwrap()]);
-        (output.code == 1).then_some(output.err)
+    let refusal = wait_for("a refusal", WITHIN, async || {
+        wanted(cluster.call(&["backup", "--force", backup.to_str().unwrap()]), |output| output.code == 1)
+            .map(|output| output.err)
     })
     .await;
     assert!(refusal.contains("n3: no disk space for a copy of "), "{refusal}");

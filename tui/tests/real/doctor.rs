@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::cluster::Cluster;
+use raftdeck_test_support::cluster::Cluster;
 
 #[test]
 fn a_report_has_the_state_and_the_logs_but_no_secrets() {

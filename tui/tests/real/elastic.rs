@@ -26,12 +26,15 @@ use raftdeck_shared::{
     wire::{JobState, NewJob},
     worker::{Job, JobError, Options, Worker},
 };
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{wait_for, wanted},
+};
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{
     WITHIN,
-    cluster::{Cluster, wait_for},
-    groups::replicas,
+    groups::{replicas, settled},
 };
 
 const GROUPS: usize = 16;
@@ -71,13 +74,14 @@ async fn nodes_come_and_go_under_load() {
     let cluster = Cluster::with_options("--nodes 8 --groups 16 --replicas 3 --replace-after 5s");
     let (client, record) = (Arc::new(cluster.client(None)), Shared::default());
     let worker = tokio::spawn(worker(cluster.client(None), Arc::clone(&record)).run(std::future::pending::<()>()));
-    let is_registered = async || client.workers(WITHIN).await.ok()?.workers.into_iter().find(|w| w.name == "elastic");
+    let is_registered =
+        async || wanted(client.workers(WITHIN).await?.workers, |all| all.iter().any(|w| w.name == "elastic"));
     wait_for("the worker", WITHIN, is_registered).await;
     let mut clients = JoinSet::new();
     for (group, queue) in queues(&client).await {
         clients.spawn(load(Arc::clone(&client), group, queue, Arc::clone(&record)));
     }
-    let mut groups = cluster.settled(|_| true).await;
+    let mut groups = settled(&cluster, |_| true).await;
     for (line, nodes) in STEPS {
         groups = step(&cluster, line, nodes, &groups).await;
         record.lock().unwrap().step += 1;
@@ -221,7 +225,7 @@ fn plot(record: &Record) {
 async fn check(client: &Client, id: u64, payload: &str) {
     let job = wait_for(&format!("job {id} to complete"), STEP_WITHIN, async || {
         let reply = client.get(JobId(id), 0, WITHIN).await.unwrap_or_else(|error| panic!("job {id}: {error}"));
-        reply.job.filter(|job| job.state() == JobState::Completed)
+        wanted(reply.job.ok_or("no job")?, |job| job.state() == JobState::Completed)
     })
     .await;
     let completions = job.history.iter().filter(|event| event.what == "completed").count();

@@ -19,6 +19,10 @@ use raftdeck_shared::{
         v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient},
     },
 };
+use raftdeck_test_support::{
+    cluster::{CallOutput, Cluster, kill_9},
+    wait::{wait_for, wanted},
+};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -26,8 +30,6 @@ use tokio::{
     time::timeout,
 };
 use tonic::{Code, Streaming};
-
-use super::cluster::{CallOutput, Cluster, kill_9, wait_for};
 
 const WITHIN: Duration = Duration::from_secs(20);
 
@@ -306,8 +308,8 @@ async fn etcdctl_works() {
     assert_eq!(etcdctl(&cluster, &["endpoint", "health"]).code, 0);
     let leader = cluster.wait_for_leader().await;
     kill_9([leader.pid]);
-    wait_for("another leader", WITHIN, || async {
-        (etcdctl(&cluster, &["put", "again", "x"]).code == 0).then_some(())
+    wait_for("another leader", WITHIN, async || {
+        wanted(etcdctl(&cluster, &["put", "again", "x"]), |output| output.code == 0)
     })
     .await;
     let keys = DeleteRangeRequest { key: "again".into(), ..Default::default() };

@@ -9,11 +9,14 @@ use raftdeck_shared::{
     ids::JobId,
     wire::{self, FaultEnd, JobState, LinkState, NewJob, Role},
 };
+use raftdeck_test_support::{
+    cluster::{CallOutput, Cluster},
+    wait::{wait_for, wanted},
+};
 use serde_json::Value;
 
 use super::{
     WITHIN,
-    cluster::{CallOutput, Cluster, wait_for},
     members::{Load, check},
 };
 
@@ -50,10 +53,7 @@ async fn node(cluster: &Cluster, id: u64) -> Option<wire::NodeStatus> {
 }
 
 async fn another_leader(cluster: &Cluster, old: &wire::NodeStatus) -> wire::NodeStatus {
-    let new = wait_for("another leader", WITHIN, || async {
-        cluster.leader().await.filter(|leader| leader.term > old.term && leader.node != old.node)
-    });
-    new.await
+    cluster.leader_until("another leader", |leader| leader.term > old.term && leader.node != old.node).await
 }
 
 fn later() -> NewJob {
@@ -78,10 +78,7 @@ async fn a_leader_that_receives_no_messages_steps_down() {
     assert_ok(&cluster.call(&["cut", &others.join(","), "/", &old.name, "--one-way"]));
     another_leader(&cluster, &old).await;
     // Its followers still received its heartbeats, so it stepped down by itself.
-    let deposed = wait_for("the old leader to step down", WITHIN, || async {
-        node(&cluster, old.node).await.filter(|status| status.role() != Role::Leader)
-    });
-    let deposed = deposed.await;
+    let deposed = cluster.node_until(old.node, "its step down", |status| status.role() != Role::Leader).await;
     assert!(measured(&cluster, "one-way cut", "dropped") > 0);
     assert!(deposed.faults.is_empty(), "the fault is at the nodes whose messages are dropped");
     load.some_more(20).await;
@@ -129,11 +126,11 @@ async fn followers_commit_without_the_slow_disk_of_the_leader() {
     let leader = cluster.wait_for_leader().await;
     assert_ok(&cluster.call(&["disk", &leader.name, "--stall", "100ms"]));
     load.some_more(50).await;
-    let stalls = wait_for("the end of a stall", WITHIN, || async {
-        (measured(&cluster, "disk stall", "longest_stall_ms") >= 100)
-            .then(|| measured(&cluster, "disk stall", "stalls"))
-    });
-    assert!(stalls.await > 0);
+    wait_for("the end of a stall", WITHIN, async || {
+        wanted(measured(&cluster, "disk stall", "longest_stall_ms"), |ms| *ms >= 100)
+    })
+    .await;
+    assert!(measured(&cluster, "disk stall", "stalls") > 0);
     assert_nothing_lost(&cluster, load).await;
 }
 
@@ -161,8 +158,7 @@ async fn a_failed_disk_ends_its_node_and_loses_no_job() {
         let leader = cluster.wait_for_leader().await;
         assert_ok(&cluster.call(&["disk", &leader.name, verb]));
         another_leader(&cluster, &leader).await;
-        let stopped = || async { node(&cluster, leader.node).await.is_none().then_some(()) };
-        wait_for("the node to stop", WITHIN, stopped).await;
+        cluster.statuses_until("the node to stop", |up| up.iter().all(|status| status.node != leader.node)).await;
         let log = cluster.path(&leader.name).join("node.log");
         let log = fs::read_to_string(&log).unwrap_or_else(|e| panic!("{}: {e}", log.display()));
         assert!(log.contains(&format!("log.db: {cause}")), "{log}");
@@ -188,10 +184,8 @@ async fn a_frozen_leader_is_replaced_and_returns_as_a_follower() {
         "it does not know of the new leader"
     );
     load.some_more(20).await;
-    let back = wait_for("the frozen node to become a follower", WITHIN, || async {
-        node(&cluster, old.node).await.filter(|s| s.role() == Role::Follower && s.term >= new.term && s.leader != 0)
-    });
-    let back = back.await;
+    let follows = |s: &wire::NodeStatus| s.role() == Role::Follower && s.term >= new.term && s.leader != 0;
+    let back = cluster.node_until(old.node, "a follower again", follows).await;
     let ended = &back.ended_faults[0];
     assert_eq!((back.faults.len(), ended.end()), (0, FaultEnd::Expired));
     let frozen_ms = ended.effect.unwrap().stalled_ms;
@@ -207,13 +201,12 @@ async fn a_leader_whose_clock_is_wrong_hands_over_and_delays_keep_their_length()
     let late = client.submit(after(240_000), WITHIN).await.unwrap();
     let leader = cluster.wait_for_leader().await;
     assert_ok(&cluster.call(&["clock", &leader.name, "--offset", "5m"]));
-    let replaced = || async { (cluster.wait_for_leader().await.name != leader.name).then_some(()) };
-    wait_for("another leader", WITHIN, replaced).await;
+    cluster.leader_until("another leader", |new| new.name != leader.name).await;
     assert!(measured(&cluster, "clock", "readings") > 0);
     assert!(measured(&cluster, "clock", "stamps") > 0, "the name of release 0.1.0");
     let soon = client.submit(after(500), WITHIN).await.unwrap();
     let state = async |id| client.get(JobId(id), 0, WITHIN).await.ok()?.job.map(|job| job.state());
-    let ran = || async { (state(soon.id).await == Some(JobState::Completed)).then_some(()) };
+    let ran = async || wanted(state(soon.id).await, |state| *state == Some(JobState::Completed));
     wait_for("the job to run", WITHIN, ran).await;
     assert_eq!(state(late.id).await, Some(JobState::Scheduled), "the wrong clock must not end its delay");
 }
@@ -225,9 +218,9 @@ async fn no_job_goes_to_the_worker_of_a_dead_node() {
     let leader = cluster.wait_for_leader().await;
     let follower = cluster.file.nodes.iter().find(|node| node.id.0 != leader.node).unwrap();
     cluster.call(&["kill", &follower.name, "--json"]).json();
-    wait_for("the leader to notice", WITHIN, || async {
-        let leader = cluster.leader().await?;
-        leader.peers.iter().any(|peer| peer.node == follower.id.0 && peer.link() == LinkState::Down).then_some(())
+    wait_for("the leader to notice", WITHIN, async || {
+        let peers = cluster.leader().await.ok_or("no leader")?.peers;
+        wanted(peers, |peers| peers.iter().any(|peer| peer.node == follower.id.0 && peer.link() == LinkState::Down))
     })
     .await;
     for _ in 0..6 {

@@ -4,47 +4,43 @@ use std::{fs, time::Duration};
 
 use raftdeck::cluster::groups::{self, Group, State};
 use raftdeck_shared::ids::NodeId;
-
-use super::{
-    cluster::{Cluster, kill_9, wait_for},
-    metrics::{get, names},
+use raftdeck_test_support::{
+    cluster::{Cluster, kill_9},
+    wait::{wait_for, wanted},
 };
+
+use super::metrics::{get, names};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-impl Cluster {
-    /// Waits until all groups are ok, have their wanted leaders, and meet a condition.
-    pub(crate) async fn settled(&self, is_done: impl Fn(&[Group]) -> bool) -> Vec<Group> {
-        let is_settled = |group: &Group| group.state == State::Ok && group.leader == group.wanted_leader;
-        let start = std::time::Instant::now();
-        loop {
-            let groups = groups::of(&self.statuses().await);
-            if !groups.is_empty() && groups.iter().all(is_settled) && is_done(&groups) {
-                return groups;
-            }
-            assert!(start.elapsed() < WITHIN, "the groups did not settle:\n{}", self.run("groups"));
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
+/// Waits until all groups are ok, have their wanted leaders, and meet a condition.
+pub(crate) async fn settled(cluster: &Cluster, is_done: impl Fn(&[Group]) -> bool) -> Vec<Group> {
+    let is_settled = |group: &Group| group.state == State::Ok && group.leader == group.wanted_leader;
+    wait_for("the groups to settle", WITHIN, async || {
+        wanted(groups::of(&cluster.statuses().await), |groups| {
+            !groups.is_empty() && groups.iter().all(is_settled) && is_done(groups)
+        })
+    })
+    .await
+}
 
-    #[track_caller]
-    fn refuses(&self, line: &str, code: i32, why: &str) {
-        let output = self.call(&Vec::from_iter(line.split(' ')));
-        assert!(output.code == code && output.err.contains(why), "{line}: {output:?}");
-    }
+#[track_caller]
+fn refuses(cluster: &Cluster, line: &str, code: i32, why: &str) {
+    let output = cluster.call(&Vec::from_iter(line.split(' ')));
+    assert!(output.code == code && output.err.contains(why), "{line}: {output:?}");
+}
 
-    /// Writes the same key in each group, with different values.
-    fn write_keys(&self) {
-        for group in 1..=self.file.groups.count {
-            self.run(&format!("keys put k value{group} --group {group}"));
-        }
+/// Writes the same key in each group, with different values.
+fn write_keys(cluster: &Cluster) {
+    for group in 1..=cluster.file.groups.count {
+        cluster.run(&format!("keys put k value{group} --group {group}"));
     }
+}
 
-    fn check_keys(&self) {
-        for group in 1..=self.file.groups.count {
-            let found = self.run(&format!("keys get k --group {group}"));
-            assert!(found.contains(&format!("value{group}")), "group {group}: {found}");
-        }
+fn check_keys(cluster: &Cluster) {
+    for group in 1..=cluster.file.groups.count {
+        let found = cluster.run(&format!("keys get k --group {group}"));
+        assert!(found.contains(&format!("value{group}")), "group {group}: {found}");
     }
 }
 
@@ -55,38 +51,36 @@ pub(crate) fn replicas(groups: &[Group], node: u64) -> usize {
 #[tokio::test]
 async fn a_dead_node_is_replaced_and_is_used_again_when_it_returns() {
     let cluster = Cluster::with_options("--nodes 4 --groups 4 --replace-after 2s --tls");
-    cluster.write_keys();
+    write_keys(&cluster);
     cluster.run("kill n4 --hard");
-    cluster.settled(|groups| replicas(groups, 4) == 0).await;
+    settled(&cluster, |groups| replicas(groups, 4) == 0).await;
     cluster.up();
-    cluster.settled(|groups| replicas(groups, 4) == 3).await;
-    cluster.check_keys();
+    settled(&cluster, |groups| replicas(groups, 4) == 3).await;
+    check_keys(&cluster);
 }
 
 #[tokio::test]
 async fn a_moved_replica_is_deleted_and_can_move_back() {
     let cluster = Cluster::with_options("--nodes 4 --groups 2");
-    cluster.write_keys();
-    let group = cluster.settled(|_| true).await.remove(1);
+    write_keys(&cluster);
+    let group = settled(&cluster, |_| true).await.remove(1);
     let (old, new) = (group.leader.unwrap(), (1..=4).map(NodeId).find(|node| !group.uses(*node)).unwrap());
-    cluster.refuses(&format!("move 2 {new} {old}"), 1, "has no replica of group 2");
-    cluster.refuses("move 3 n1 n2", 1, "no group 3: the cluster has groups 1 to 2");
+    refuses(&cluster, &format!("move 2 {new} {old}"), 1, "has no replica of group 2");
+    refuses(&cluster, "move 3 n1 n2", 1, "no group 3: the cluster has groups 1 to 2");
     for (from, to, by_snapshot) in [(old, new, false), (new, old, false), (old, new, true)] {
         for node in group.replicas.iter().filter(|_| by_snapshot) {
             cluster.until(&format!("snapshot {node} --group 2"), "compacted").await;
         }
         cluster.run(&format!("move 2 {from} {to}"));
-        let is_deleted =
-            async || cluster.statuses().await.into_iter().find(|s| s.node == from.0 && s.groups[1].last == 0);
-        wait_for("the old replica to be deleted", WITHIN, is_deleted).await;
+        cluster.node_until(from.0, "the old replica deleted", |status| status.groups[1].last == 0).await;
     }
-    if cluster.settled(|_| true).await[1].leader != Some(new) {
+    if settled(&cluster, |_| true).await[1].leader != Some(new) {
         cluster.run(&format!("transfer {new} --group 2"));
     }
-    cluster.check_keys();
+    check_keys(&cluster);
     let next = group.replicas.iter().find(|node| **node != old).unwrap();
     cluster.run(&format!("transfer {next} --group 2"));
-    cluster.settled(|groups| groups[1].leader == Some(*next)).await;
+    settled(&cluster, |groups| groups[1].leader == Some(*next)).await;
     for verb in ["members", "status"] {
         let text = cluster.until(&format!("{verb} --group 2"), &format!("leader {next}")).await;
         assert!(!text.contains(&old.to_string()), "{text}");
@@ -96,14 +90,14 @@ async fn a_moved_replica_is_deleted_and_can_move_back() {
 #[tokio::test]
 async fn nodes_are_added_drained_and_removed() {
     let mut cluster = Cluster::with_options("--nodes 3 --groups 4 --zones 3");
-    cluster.write_keys();
-    cluster.refuses("up --groups 5", 1, "this cluster has 4 groups, not 5");
-    cluster.refuses("drain n1", 1, "2 usable nodes would remain, and each group needs 3");
-    cluster.refuses("remove n1 --force", 1, "add a node first");
+    write_keys(&cluster);
+    refuses(&cluster, "up --groups 5", 1, "this cluster has 4 groups, not 5");
+    refuses(&cluster, "drain n1", 1, "2 usable nodes would remain, and each group needs 3");
+    refuses(&cluster, "remove n1 --force", 1, "add a node first");
     cluster.run("add n4 --zone z1");
     cluster.reload();
     let shares = |groups: &[Group]| [1, 2, 3, 4].map(|node| replicas(groups, node));
-    cluster.settled(|groups| shares(groups) == [2, 4, 4, 2]).await;
+    settled(&cluster, |groups| shares(groups) == [2, 4, 4, 2]).await;
     assert!(cluster.run("drain n4").contains("2 replicas moved"));
     assert!(!cluster.run("groups --json").contains("n4"));
     cluster.run("drain n4 --undo");
@@ -112,57 +106,57 @@ async fn nodes_are_added_drained_and_removed() {
     // No spare node is left.
     cluster.run("kill n4 --hard");
     cluster.until("status", "group 3: degraded, n4 missing").await;
-    cluster.refuses("remove n4", 1, "use --force if it is lost for good");
+    refuses(&cluster, "remove n4", 1, "use --force if it is lost for good");
     assert!(cluster.run("remove n4 --force").contains("4 groups will lack a replica"));
     cluster.run("down");
     cluster.up();
     cluster.run("add spare");
     cluster.reload();
-    cluster.settled(|groups| replicas(groups, 5) == 4).await;
-    cluster.check_keys();
+    settled(&cluster, |groups| replicas(groups, 5) == 4).await;
+    check_keys(&cluster);
 }
 
 #[tokio::test]
 async fn all_groups_survive_restarts_and_an_emptied_disk() {
     let cluster = Cluster::with_options("--nodes 4 --groups 4");
-    cluster.write_keys();
+    write_keys(&cluster);
     kill_9(cluster.statuses().await.iter().map(|status| status.pid));
     cluster.run("down");
     cluster.up();
     // One node is a learner of group 1, and the others are voters.
-    let first = cluster.settled(|_| true).await.remove(0);
+    let first = settled(&cluster, |_| true).await.remove(0);
     for node in [first.leader, (1..=4).map(NodeId).find(|node| !first.uses(*node))].map(Option::unwrap) {
         cluster.run(&format!("kill {node} --hard"));
         fs::remove_dir_all(cluster.path(&node.to_string())).unwrap();
         cluster.up();
-        cluster.settled(|_| true).await;
+        settled(&cluster, |_| true).await;
     }
     cluster.run("restart --rolling");
-    cluster.check_keys();
+    check_keys(&cluster);
 }
 
 #[tokio::test]
 async fn a_backup_of_all_groups_is_restored_on_other_nodes() {
     let old = Cluster::with_options("--nodes 3 --groups 3 --replicas 2");
-    old.write_keys();
+    write_keys(&old);
     let job = old.call(&["submit", "echo", "kept", "--wait", "--json"]).json()["id"].clone();
     old.run("drain n1");
     let [backup, short] = ["backup", "short"].map(|name| old.path(name).display().to_string());
     assert!(old.run(&format!("backup {backup}")).contains("1 jobs of 3 groups"));
     old.run("down");
-    old.refuses("recover n2", 1, "needs a cluster with one group");
+    refuses(&old, "recover n2", 1, "needs a cluster with one group");
 
     let (mut new, bytes) = (Cluster::empty(), fs::read(&backup).unwrap());
     fs::write(&short, &bytes[..bytes.windows(15).rposition(|part| part == b"raftdeck backup").unwrap()]).unwrap();
-    new.refuses(&format!("restore {short}"), 1, "it is truncated: it has 2 of 3 groups");
-    new.refuses(&format!("restore {backup} --groups 2"), 1, "the backup has 3 groups, the new cluster has 2");
-    new.refuses("up --nodes 2 --groups 2 --replicas 3", 2, "--replicas is 3, the limit is the number of nodes, 2");
+    refuses(&new, &format!("restore {short}"), 1, "it is truncated: it has 2 of 3 groups");
+    refuses(&new, &format!("restore {backup} --groups 2"), 1, "the backup has 3 groups, the new cluster has 2");
+    refuses(&new, "up --nodes 2 --groups 2 --replicas 3", 2, "--replicas is 3, the limit is the number of nodes, 2");
     new.run(&format!("restore {backup} --nodes 4 --replicas 3"));
     new.reload();
     new.up();
-    new.settled(|groups| (1..=4).all(|node| replicas(groups, node) >= 2)).await;
+    settled(&new, |groups| (1..=4).all(|node| replicas(groups, node) >= 2)).await;
     new.run("drain n2");
-    new.check_keys();
+    check_keys(&new);
     assert!(new.run(&format!("job {job}")).contains("kept"));
 }
 
@@ -174,14 +168,14 @@ async fn metrics_readiness_and_status_cover_all_groups() {
     let ask = |node: NodeId, path| get(cluster.file.by_id(node).unwrap().metrics.unwrap(), path);
     let all = wait_for("one line about jobs from their leader", WITHIN, async || {
         let all = [1, 2, 3].map(|node| ask(NodeId(node), "/metrics").1).concat();
-        (all.matches("raftdeck_jobs{queue=\"default\",state=\"completed\",group=").count() == 1).then_some(all)
+        wanted(all, |all| all.matches("raftdeck_jobs{queue=\"default\",state=\"completed\",group=").count() == 1)
     });
     let (all, rules) = (all.await, include_str!("../../../config/monitoring/alerts.yaml"));
     assert!(names(rules).iter().all(|name| !name.starts_with("raftdeck_group_") || all.contains(name)), "{all}");
 
-    let first = cluster.settled(|_| true).await.remove(0);
+    let first = settled(&cluster, |_| true).await.remove(0);
     cluster.run(&format!("kill {} --hard", (1..=3).map(NodeId).find(|node| !first.uses(*node)).unwrap()));
-    let names_group = async || ask(first.leader.unwrap(), "/readyz").1.starts_with("group ").then_some(());
+    let names_group = async || wanted(ask(first.leader.unwrap(), "/readyz").1, |text| text.starts_with("group "));
     wait_for("the node to notice", WITHIN, names_group).await;
-    cluster.refuses("status", 1, "no quorum in 2 groups");
+    refuses(&cluster, "status", 1, "no quorum in 2 groups");
 }

@@ -6,10 +6,12 @@ use std::{
     net::{TcpListener, TcpStream},
 };
 
-use super::{
-    WITHIN,
-    cluster::{Cluster, kill_9, wait_for},
+use raftdeck_test_support::{
+    cluster::{Cluster, kill_9},
+    wait::{wait_for, wanted},
 };
+
+use super::WITHIN;
 
 fn with_script(script: &str) -> Cluster {
     Cluster::start(1, &format!("labels = {{ gpu = 1 }}\n[handlers.it]\ncommand = ['sh', '-c', '{script}']\n"))
@@ -36,7 +38,7 @@ async fn programs_and_their_children_end_when_the_node_is_killed() {
     let runs = || fs::read(&command_line).is_ok_and(|words| !words.is_empty());
     assert!(runs());
     kill_9([cluster.wait_for_leader().await.pid]);
-    wait_for("the end of the child", WITHIN, async || (!runs()).then_some(())).await;
+    wait_for("the end of the child", WITHIN, async || wanted(runs(), |runs| !runs)).await;
 }
 
 /// Accepts a request with the body `ping`, and returns its head.

@@ -7,9 +7,8 @@ use std::{
 };
 
 use raftdeck_shared::wire::RegisterRequest;
+use raftdeck_test_support::cluster::Cluster;
 use serde_json::Value;
-
-use super::cluster::Cluster;
 
 /// The types of each field, by its path: `nodes[].pid`.
 type Fields = BTreeMap<String, BTreeSet<&'static str>>;

@@ -16,11 +16,12 @@ use raftdeck_shared::{
     client::Credentials,
     wire::{self, NewJob, Role, fault_spec::Fault},
 };
-
-use super::{
-    WITHIN,
-    cluster::{CallOutput, Cluster, wait_for},
+use raftdeck_test_support::{
+    cluster::{CallOutput, Cluster},
+    wait::{wait_for, wanted},
 };
+
+use super::WITHIN;
 
 /// Election timeouts that a busy machine does not exceed, and logs so short that a new node needs a snapshot.
 const SETTINGS: &str = "[timing]\nelection_min_ms = 1000\nelection_max_ms = 1500\n[log]\nkeep_entries = 4\nkeep_bytes = \
@@ -143,18 +144,15 @@ impl Watch<'_> {
 
     /// Checks the cluster until the condition holds or the transfer is done.
     async fn until(&mut self, what: &str, condition: impl Fn(&Results, &Progress) -> bool) -> Progress {
-        let deadline = Instant::now() + TRANSFER_WITHIN;
-        loop {
+        wait_for(what, TRANSFER_WITHIN, async || {
             let progress = self.check().await;
             if progress == Progress::Done || condition(&self.results, &progress) {
-                return progress;
+                Ok(progress)
+            } else {
+                Err((progress, &self.results).into())
             }
-            assert!(
-                Instant::now() < deadline,
-                "waited {TRANSFER_WITHIN:?} for {what}: {progress:?}, {:?}",
-                self.results
-            );
-        }
+        })
+        .await
     }
 
     /// Cuts the link when the learner has `part` quarters of the snapshot, for longer than an election timeout, then heals it.
@@ -170,10 +168,10 @@ impl Watch<'_> {
         let cut = wire::InjectFaultRequest { spec, ..Default::default() };
         ask::admin(&Credentials::None, &api).unwrap().inject_fault(cut).await.unwrap();
         let since = Instant::now();
-        let mut progress = self.check().await;
-        while since.elapsed() < 2 * ELECTION_MIN {
-            progress = self.check().await;
-        }
+        let progress = wait_for("two election timeouts", WITHIN, async || {
+            wanted(self.check().await, |_| since.elapsed() >= 2 * ELECTION_MIN)
+        })
+        .await;
         let (on_disk, requested) = (self.results.on_disk, self.results.stored);
         ask::admin(&Credentials::None, &api).unwrap().heal_faults(wire::HealFaultsRequest::default()).await.unwrap();
         if !matches!(progress, Progress::During(stored) if stored < self.results.bytes && on_disk < self.results.bytes)
@@ -209,7 +207,10 @@ async fn a_learner_joins_over_a_link_that_is_cut_twice(payloads: u64) {
         };
         client.submit_bulk((0..BULK_JOBS).map(job).collect(), TRANSFER_WITHIN).await.unwrap();
     }
-    wait_for("a compacted log", TRANSFER_WITHIN, || async { cluster.leader().await.filter(|l| l.first > 1) }).await;
+    wait_for("a compacted log", TRANSFER_WITHIN, async || {
+        wanted(cluster.leader().await.ok_or("no leader")?.first, |first| *first > 1)
+    })
+    .await;
     for learner in LEARNERS {
         let leader = cluster.wait_for_leader().await;
         let started = Instant::now();

@@ -6,11 +6,12 @@ use std::{
 };
 
 use raftdeck::launch::process::Process;
-
-use super::{
-    WITHIN,
-    cluster::{Cluster, wait_for},
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{wait_for, wanted},
 };
+
+use super::WITHIN;
 
 fn lock(cluster: &Cluster, script: &str) -> Child {
     let mut command = cluster.command(&["lock", "name"]);
@@ -48,5 +49,5 @@ async fn a_child_that_ignores_sigterm_does_not_outlive_the_lock() {
     let child = Process::of(first_line(holder.stdout.take()).parse().unwrap()).unwrap();
     Process::of(holder.id()).unwrap().terminate();
     holder.wait().unwrap();
-    wait_for("the end of the child", WITHIN, async || (!child.is_alive()).then_some(())).await;
+    wait_for("the end of the child", WITHIN, async || wanted(child.is_alive(), |is_alive| !is_alive)).await;
 }

@@ -14,12 +14,13 @@ use raftdeck_shared::{
     ids::JobId,
     wire::{self, NewJob},
 };
+use raftdeck_test_support::{
+    cluster::{CallOutput, Cluster, kill_9},
+    wait::{wait_for, wanted},
+};
 use serde_json::Value;
 
-use super::{
-    WITHIN,
-    cluster::{CallOutput, Cluster, kill_9, wait_for},
-};
+use super::WITHIN;
 
 /// Clients that submit continuously, and the jobs that were acknowledged.
 pub(crate) struct Load {
@@ -68,7 +69,7 @@ impl Load {
     /// Waits until `jobs` more jobs are acknowledged.
     pub(crate) async fn some_more(&self, jobs: usize) {
         let goal = self.count() + jobs;
-        wait_for("more acknowledged jobs", WITHIN, || async { (self.count() >= goal).then_some(()) }).await;
+        wait_for("more acknowledged jobs", WITHIN, async || wanted(self.count(), |jobs| *jobs >= goal)).await;
     }
 
     pub(crate) async fn end(self) -> (BTreeMap<u64, String>, u64) {
@@ -136,11 +137,11 @@ async fn members_are_replaced_under_load_while_nodes_are_killed() {
     // Three nodes become five. The leader is killed while the first new node joins.
     let leader = cluster.wait_for_leader().await;
     let (output, ()) = call_and(&cluster, &["add", "n4", "--json"], async {
-        wait_for("the new node to be a member", WITHIN, || async {
-            let status = cluster.leader().await?;
-            status.membership?.addresses.iter().any(|a| a.name == "n4").then_some(())
-        })
-        .await;
+        cluster
+            .leader_until("the new node to be a member", |leader| {
+                leader.membership.iter().flat_map(|members| &members.addresses).any(|a| a.name == "n4")
+            })
+            .await;
         kill_9([leader.pid]);
     })
     .await;

@@ -8,10 +8,12 @@ use std::{
     path::Path,
 };
 
-use super::{
-    WITHIN,
-    cluster::{Cluster, kill_9, wait_for},
+use raftdeck_test_support::{
+    cluster::{Cluster, kill_9},
+    wait::{wait_for, wanted},
 };
+
+use super::WITHIN;
 
 /// The status code and the body of an answer.
 pub(crate) fn get(address: SocketAddr, path: &str) -> (u16, String) {
@@ -37,12 +39,8 @@ async fn each_metric_of_the_rules_and_the_dashboard_exists() {
     assert_eq!(cluster.call(&["submit", "fail", "--max-attempts", "1", "--wait"]).code, 1);
     let scrape = || addresses.iter().map(|address| get(*address, "/metrics").1).collect::<Vec<_>>();
     // The leader measures the connections once a second.
-    let measured = || async {
-        let all = scrape();
-        let mut counts =
-            all.iter().flat_map(|text| text.lines()).filter(|line| line.contains("round_trip_time_seconds_count{"));
-        counts.any(|line| !line.ends_with(" 0")).then_some(all)
-    };
+    let has_count = |line: &str| line.contains("round_trip_time_seconds_count{") && !line.ends_with(" 0");
+    let measured = async || wanted(scrape(), |all| all.iter().flat_map(|text| text.lines()).any(has_count));
     let all = wait_for("a round trip", WITHIN, measured).await.concat();
     let samples: String = all.lines().filter(|line| !line.starts_with('#')).flat_map(|line| [line, "\n"]).collect();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../config/monitoring");
@@ -66,8 +64,8 @@ async fn a_node_without_a_majority_lives_and_is_not_ready() {
     let cluster = Cluster::start(3, "");
     let statuses = cluster.statuses().await;
     let address = cluster.file.nodes[0].metrics.unwrap();
-    wait_for("the node to be ready", WITHIN, || async { (get(address, "/readyz").0 == 200).then_some(()) }).await;
+    wait_for("the node to be ready", WITHIN, async || wanted(get(address, "/readyz"), |reply| reply.0 == 200)).await;
     kill_9(statuses[1..].iter().map(|status| status.pid));
-    wait_for("the node to notice", WITHIN, || async { (get(address, "/readyz").0 == 503).then_some(()) }).await;
+    wait_for("the node to notice", WITHIN, async || wanted(get(address, "/readyz"), |reply| reply.0 == 503)).await;
     assert_eq!((get(address, "/livez").0, get(address, "/other").0), (200, 404));
 }

@@ -4,7 +4,6 @@ mod backup;
 mod bad_input;
 mod bad_requests;
 mod bench;
-mod cluster;
 mod connections;
 mod console;
 mod disk_space;
@@ -38,10 +37,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster::{Cluster, kill_9, wait_for};
 use raftdeck_shared::{
     ids::JobId,
     wire::{self, JobState, NewJob, Role, SubmitRequest},
+};
+use raftdeck_test_support::{
+    cluster::{Cluster, kill_9},
+    wait::{wait_for, wanted},
 };
 use tokio::time::timeout;
 
@@ -75,9 +77,9 @@ async fn finished(cluster: &Cluster, ids: &[u64]) -> BTreeMap<u64, wire::Job> {
     let client = cluster.client(None);
     let mut jobs = BTreeMap::new();
     for id in ids {
-        let job = wait_for(&format!("job {id} to finish"), Duration::from_secs(60), || async {
-            let job = client.get(JobId(*id), 0, WITHIN).await.ok()?.job?;
-            matches!(job.state(), JobState::Completed | JobState::Cancelled | JobState::Discarded).then_some(job)
+        let job = wait_for(&format!("job {id} to finish"), Duration::from_secs(60), async || {
+            let job = client.get(JobId(*id), 0, WITHIN).await?.job.ok_or("no job")?;
+            wanted(job, |job| matches!(job.state(), JobState::Completed | JobState::Cancelled | JobState::Discarded))
         })
         .await;
         jobs.insert(*id, job);
@@ -110,10 +112,7 @@ async fn all_jobs_complete_once_although_the_leader_is_killed_twice() {
         let next = cluster.wait_for_leader().await;
         assert!(next.term > leader.term && next.node != leader.node);
         cluster.up();
-        wait_for("some more jobs", WITHIN, || async {
-            cluster.leader().await.filter(|l| l.queues[0].completed > done)
-        })
-        .await;
+        cluster.leader_until("some more jobs", |l| l.queues[0].completed > done).await;
     }
     let jobs = finished(&cluster, &ids).await;
     for (id, file) in ids.iter().zip(&files) {
@@ -149,7 +148,7 @@ async fn acknowledged_jobs_survive_when_all_nodes_are_killed() {
             })
         })
         .collect();
-    wait_for("some load", WITHIN, || async { (acknowledged.lock().unwrap().len() >= 300).then_some(()) }).await;
+    wait_for("some load", WITHIN, async || wanted(acknowledged.lock().unwrap().len(), |jobs| *jobs >= 300)).await;
     let pids: Vec<u32> = cluster.statuses().await.iter().map(|s| s.pid).collect();
     assert_eq!(pids.len(), 5);
     kill_9(pids);
@@ -175,8 +174,7 @@ async fn a_leader_that_is_cut_off_acknowledges_nothing_and_is_replaced() {
     let output = cluster.call(&["cut", &old.name, "--for", "60s"]);
     assert_eq!(output.code, 0, "{output:?}");
     let cut_at = Instant::now();
-    let new =
-        wait_for("another leader", WITHIN, || async { cluster.leader().await.filter(|l| l.term > old.term) }).await;
+    let new = cluster.leader_until("another leader", |l| l.term > old.term).await;
     assert!(cut_at.elapsed() < Duration::from_millis(1500), "another leader took {:?}", cut_at.elapsed());
     assert_ne!(new.node, old.node);
 
@@ -186,10 +184,7 @@ async fn a_leader_that_is_cut_off_acknowledges_nothing_and_is_replaced() {
     assert!(!matches!(old_reply, Ok(Ok(_))), "{old_reply:?}");
     let job = cluster.client(Some(&new.name)).submit(echo(), WITHIN).await.unwrap();
     assert_eq!(finished(&cluster, &[job.id]).await[&job.id].state(), JobState::Completed);
-    let deposed = wait_for("the old leader to step down", WITHIN, || async {
-        cluster.statuses().await.into_iter().find(|s| s.node == old.node && s.role() != Role::Leader)
-    })
-    .await;
+    let deposed = cluster.node_until(old.node, "its step down", |s| s.role() != Role::Leader).await;
     assert_eq!(
         (deposed.leader, deposed.term, deposed.faults.len()),
         (0, old.term, 4),

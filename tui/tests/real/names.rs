@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use super::cluster::Cluster;
+use raftdeck_test_support::cluster::Cluster;
 
 #[test]
 fn a_name_with_several_addresses_leads_to_a_node_that_answers() {

@@ -17,9 +17,11 @@ use raftdeck_shared::{
         observe_event::Event,
     },
 };
+use raftdeck_test_support::{
+    cluster::{Cluster, kill_9},
+    wait::{wait_for, wanted},
+};
 use serde_json::Value;
-
-use super::cluster::{Cluster, kill_9, wait_for};
 
 const WITHIN: Duration = Duration::from_secs(20);
 
@@ -31,8 +33,8 @@ fn queue(cluster: &Cluster, name: &str) -> Value {
 }
 
 async fn wait_for_state(cluster: &Cluster, id: &str, state: &str) {
-    wait_for(&format!("job {id} to be {state}"), WITHIN, || async {
-        (cluster.call(&["job", id, "--json"]).json()["state"] == state).then_some(())
+    wait_for(&format!("job {id} to be {state}"), WITHIN, async || {
+        wanted(cluster.call(&["job", id, "--json"]).json(), |job| job["state"] == state)
     })
     .await;
 }
@@ -49,7 +51,7 @@ async fn a_paused_queue_stays_paused_when_all_nodes_are_killed() {
     assert_eq!((&other["id"], &other["state"]), (&4.into(), &"completed".into()));
     let statuses = cluster.wait_until_equal().await;
     kill_9(statuses.iter().map(|s: &NodeStatus| s.pid));
-    wait_for("all nodes to stop", WITHIN, || async { cluster.statuses().await.is_empty().then_some(()) }).await;
+    cluster.statuses_until("all nodes to stop", <[_]>::is_empty).await;
     cluster.up();
     cluster.wait_for_leader().await;
     let before = cluster.call(&["submit", "echo", "z", "--wait", "--json"]).json();
@@ -78,9 +80,11 @@ async fn discarded_jobs_are_found_and_retried_with_their_ids_and_their_history()
     assert_eq!((summary["jobs"].as_u64(), groups.collect::<Vec<_>>()), (Some(3), vec![Some(2), Some(1)]));
     assert_eq!(cluster.call(&["retry", "1", "--json"]).json()["id"], 1);
     // It fails again, with one more attempt and its old history.
-    wait_for("job 1 to fail again", WITHIN, || async {
+    wait_for("job 1 to fail again", WITHIN, async || {
         let job = cluster.call(&["job", "1", "--json"]).json();
-        (job["state"] == "discarded" && job["attempt"] == 2 && job["history"][0]["what"] == "submitted").then_some(())
+        wanted(job, |job| {
+            job["state"] == "discarded" && job["attempt"] == 2 && job["history"][0]["what"] == "submitted"
+        })
     })
     .await;
     cluster.call(&["pause", "default"]);
@@ -121,7 +125,7 @@ async fn a_purge_deletes_finished_jobs_on_every_node() {
     cluster.call(&["purge", "--queue", "mail", "--state", "completed", "--older-than", "1h", "--json"]).json();
     assert_eq!(jobs(), 2, "no job is that old");
     cluster.call(&["purge", "--queue", "mail", "--state", "completed", "--json"]).json();
-    wait_for("the job to be deleted", WITHIN, || async { (jobs() == 1).then_some(()) }).await;
+    wait_for("the job to be deleted", WITHIN, async || wanted(jobs(), |jobs| *jobs == 1)).await;
     cluster.wait_until_equal().await;
     let leader = cluster.leader().await.expect("a leader").name;
     let next = if leader == "n1" { "n2" } else { "n1" };
@@ -153,8 +157,8 @@ async fn a_rolling_restart_fails_no_submit() {
     let pids = restarted["nodes"].as_array().unwrap().iter().map(|node| node["pid"].as_u64());
     assert_eq!(pids.collect::<BTreeSet<_>>().len(), 3, "{restarted}");
     // A job that a stopping node had just claimed returns when its lease ends, and is retried some seconds later.
-    wait_for("every job to complete", 3 * WITHIN, || async {
-        (queue(&cluster, "default")["completed"] == submitted).then_some(())
+    wait_for("every job to complete", 3 * WITHIN, async || {
+        wanted(queue(&cluster, "default"), |queue| queue["completed"] == submitted)
     })
     .await;
 }

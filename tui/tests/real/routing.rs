@@ -9,15 +9,16 @@ use raftdeck_shared::{
     wire::{self, JobState, NewJob},
     worker::{Options, Worker},
 };
+use raftdeck_test_support::{
+    cluster::{Cluster, kill_9},
+    wait::{wait_for, wanted},
+};
 use tokio::sync::Mutex;
 use tonic::{Code, Request};
 
-use super::{
-    WITHIN,
-    cluster::{Cluster, kill_9, wait_for},
-};
+use super::WITHIN;
 
-fn start(nodes: usize, replicas: usize) -> Cluster {
+fn start(nodes: u16, replicas: usize) -> Cluster {
     Cluster::start(nodes, &format!("[groups]\ncount = 4\nreplicas = {replicas}\n[handlers.own]\nexternal = true\n"))
 }
 
@@ -38,7 +39,9 @@ fn in_group<T>(group: Option<u64>, message: T) -> Request<T> {
 }
 
 async fn until(client: &Client, id: u64, state: JobState) {
-    let has_state = async || client.get(JobId(id), 0, WITHIN).await.unwrap().job.filter(|job| job.state() == state);
+    let has_state = async || {
+        wanted(client.get(JobId(id), 0, WITHIN).await.unwrap().job.ok_or("no job")?, |job| job.state() == state)
+    };
     wait_for(&format!("job {id} to be {state:?}"), WITHIN, has_state).await;
 }
 

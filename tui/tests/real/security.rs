@@ -23,6 +23,10 @@ use raftdeck_shared::{
         raft_message::Body,
     },
 };
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{wait_for, wanted},
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -30,10 +34,7 @@ use tokio::{
 use tonic::{Code, Request, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-use super::{
-    cluster::{Cluster, wait_for},
-    users::add_user,
-};
+use super::users::add_user;
 
 const WITHIN: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -177,9 +178,9 @@ async fn callers_with_wrong_certificates_change_nothing_and_are_named_in_the_log
     let authority = Authority::open(&certs).unwrap();
     authority.sign_client(id, "late", Role::Admin, Duration::from_secs(5)).unwrap();
     let late = Credentials::load(&Files::of_client(&certs, "late"));
-    wait_for("the end of a certificate", WITHIN, || async {
-        let error = status(&late, &api).await.err()?;
-        log(&cluster, "n1").contains("certificate expired").then_some(error)
+    wait_for("the end of a certificate", WITHIN, async || {
+        let error = status(&late, &api).await.err().ok_or("it is accepted")?;
+        wanted(log(&cluster, "n1"), |log| log.contains("certificate expired")).map(|_| error)
     })
     .await;
     // A client among the nodes, a node in the name of another one, and a node of another cluster.
@@ -264,7 +265,8 @@ async fn forged_messages_in_the_name_of_a_node_change_nothing() {
         let mut answers = answers.unwrap().into_inner();
         while answers.message().await.unwrap().is_some() {}
         let line = format!("{} ignores a message of {}: ", to.name, from.name);
-        wait_for("a line in the log", WITHIN, || async { log(&cluster, &to.name).contains(&line).then_some(()) }).await;
+        wait_for("a line in the log", WITHIN, async || wanted(log(&cluster, &to.name), |log| log.contains(&line)))
+            .await;
     }
     let key = |status: &wire::NodeStatus| (status.term, status.last, status.state_hash, status.boot_id.clone());
     let after = cluster.wait_until_equal().await;
@@ -290,7 +292,10 @@ async fn the_authority_is_replaced_while_jobs_are_submitted() {
     let mut changed = async |command: &[&str], line: &str| {
         assert_eq!(cluster.call(command).code, 0, "{command:?}");
         for (name, length) in ["n1", "n2", "n3"].into_iter().zip(&mut lengths) {
-            let said = || async { log(&cluster, name)[*length..].find(line) };
+            let said = async || {
+                let news = log(&cluster, name).split_off(*length);
+                news.find(line).ok_or_else(|| news.into())
+            };
             let at = wait_for("the certificates to be read", WITHIN, said).await;
             *length += at + line.len();
         }

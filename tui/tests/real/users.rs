@@ -7,11 +7,13 @@ use raftdeck_shared::{
     client::{Channel, Credentials, admin, jobs},
     wire::{self, NewJob, change_user_request::Change},
 };
+use raftdeck_test_support::{
+    cluster::{CallOutput, Cluster},
+    wait::wait_for,
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, client::Grpc};
 use tonic_prost::ProstCodec;
-
-use super::cluster::{CallOutput, Cluster, wait_for};
 
 /// Adds a user, and returns a token for it.
 pub(crate) fn add_user(cluster: &Cluster, name: &str, role: &str, queues: &[&str]) -> String {
@@ -155,7 +157,7 @@ async fn the_streams_of_a_user_are_limited_and_end_when_it_is_disabled() {
     observe(&alice).await.unwrap();
     drop(streams);
     let within = Duration::from_secs(30);
-    let mut stream = wait_for("a free place", within, || async { observe(&eve).await.ok() }).await.into_inner();
+    let mut stream = wait_for("a free place", within, async || Ok(observe(&eve).await?)).await.into_inner();
     cluster.call(&["user", "disable", "eve", "--json"]).json();
     let ended = tokio::time::timeout(within, async { while let Ok(Some(_)) = stream.message().await {} });
     ended.await.expect("the end of the stream");

@@ -3,9 +3,8 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use raftdeck_shared::worker::{Job, JobError, Options, Worker};
+use raftdeck_test_support::cluster::Cluster;
 use tokio::sync::{Notify, oneshot};
-
-use super::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_registers_its_handler_and_resumes_after_its_steps() {

@@ -16,7 +16,7 @@ use raftdeck_shared::{
     cluster::{ExecutorSettings, Handler, NodeEntry},
     wire::{self, answer::Outcome, call},
 };
-use raftdeck_test_support::{FakeJobs, not_scripted, serve};
+use raftdeck_test_support::fake::{Answers, FakeNode, not_scripted};
 use tokio::{
     io::AsyncReadExt as _,
     net::unix::pipe,
@@ -65,7 +65,8 @@ pub(super) enum Settling {
     Error(Code),
 }
 
-struct FakeNode {
+/// It chooses an answer before it reports the request, because the test may change the script as soon as it has the report.
+struct Script {
     request: mpsc::UnboundedSender<Request>,
     jobs: Mutex<VecDeque<wire::ClaimedJob>>,
     given: Notify,
@@ -73,29 +74,26 @@ struct FakeNode {
     settling: Mutex<VecDeque<Settling>>,
 }
 
-impl FakeJobs for FakeNode {
+impl Answers for Script {
     async fn call(&self, request: call::Request) -> Result<Outcome, Status> {
         match request {
             call::Request::Claim(request) => Ok(Outcome::Claim(self.claim(request).await)),
             call::Request::Heartbeat(request) => self.heartbeat(request).await.map(Outcome::Heartbeat),
             call::Request::Ack(request) => {
-                request.acks.into_iter().for_each(|ack| self.report(Request::Ack(ack)));
-                self.settle().await.map(Outcome::Ack)
+                self.settle(request.acks.into_iter().map(Request::Ack)).await.map(Outcome::Ack)
             }
             call::Request::Release(request) => {
-                request.leases.into_iter().for_each(|lease| self.report(Request::Release(lease)));
-                self.settle().await.map(Outcome::Release)
+                self.settle(request.leases.into_iter().map(Request::Release)).await.map(Outcome::Release)
             }
             call::Request::Fail(request) => {
-                request.failures.into_iter().for_each(|failure| self.report(Request::Fail(failure)));
-                self.settle().await.map(Outcome::Fail)
+                self.settle(request.failures.into_iter().map(Request::Fail)).await.map(Outcome::Fail)
             }
             _ => Err(not_scripted()),
         }
     }
 }
 
-impl FakeNode {
+impl Script {
     fn report(&self, request: Request) {
         let _ = self.request.send(request); // Fails if the test has ended.
     }
@@ -120,8 +118,8 @@ impl FakeNode {
 
     async fn heartbeat(&self, request: wire::HeartbeatLeasesRequest) -> Result<wire::HeartbeatLeasesReply, Status> {
         let count = request.leases.len();
-        self.report(Request::Heartbeat(request));
         let renewing = *self.renewing.lock().unwrap();
+        self.report(Request::Heartbeat(request));
         let granted = Some(wire::lease_renewal::Outcome::DeadlineMs(1));
         let renewal = match renewing {
             Renewing::Grant => wire::LeaseRenewal { outcome: granted, cancel_requested: false },
@@ -135,8 +133,9 @@ impl FakeNode {
         Ok(wire::HeartbeatLeasesReply { renewals: vec![renewal; count], ..Default::default() })
     }
 
-    async fn settle(&self) -> Result<wire::SettleReply, Status> {
+    async fn settle(&self, requests: impl Iterator<Item = Request>) -> Result<wire::SettleReply, Status> {
         let next = self.settling.lock().unwrap().pop_front();
+        requests.for_each(|request| self.report(request));
         let refused = match next {
             None => String::new(),
             Some(Settling::Refuse) => "stale lease".into(),
@@ -151,7 +150,7 @@ impl FakeNode {
 pub(super) struct Fixture {
     /// Working directory of the programs.
     _folder: tempfile::TempDir,
-    fake: Arc<FakeNode>,
+    fake: FakeNode<Script>,
     request: mpsc::UnboundedReceiver<Request>,
     executing: Arc<AtomicU64>,
     shutdown: watch::Sender<bool>,
@@ -167,16 +166,15 @@ impl Fixture {
         settings: ExecutorSettings,
     ) -> Fixture {
         let (sender, request) = mpsc::unbounded_channel();
-        let fake = Arc::new(FakeNode {
+        let fake = FakeNode::start(Script {
             request: sender,
             jobs: Mutex::default(),
             given: Notify::new(),
             renewing: Mutex::new(Renewing::Grant),
             settling: Mutex::default(),
         });
-        let address = serve(&fake).await;
         let handlers: BTreeMap<_, _> = handlers.into_iter().map(|(name, handler)| (name.to_owned(), handler)).collect();
-        let client = Arc::new(Client::new([address.to_string()]).unwrap());
+        let client = Arc::new(Client::new([fake.api.to_string()]).unwrap());
         let executing = Arc::new(AtomicU64::new(0));
         let (shutdown, asked) = watch::channel(false);
         let folder = tempfile::tempdir().unwrap();

@@ -7,10 +7,11 @@ use raftdeck_shared::{
     ids::NodeId,
     wire::{self, observe_event::Event},
 };
+use raftdeck_test_support::{fake::FakeNode, ports::Ports};
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{
-    fake::{FakeNode, Received},
+    fake::{Received, Script},
     fixture::{run, status},
 };
 use crate::{
@@ -109,19 +110,23 @@ fn committed(seq: u64) -> Event {
     Event::Observations(wire::Observations { list: vec![observation] })
 }
 
-async fn received(fake: &mut FakeNode) -> Received {
-    timeout(TIMEOUT, fake.received.recv()).await.expect("the console sends a request").expect("the node runs")
+async fn received(fake: &Script) -> Received {
+    timeout(TIMEOUT, fake.received.lock().await.recv())
+        .await
+        .expect("the console sends a request")
+        .expect("the node runs")
 }
 
 #[tokio::test]
 async fn a_stream_resumes_after_its_node_restarts() {
     let first = wire::NodeStatus { observation_seq: 6, ..status(1) };
-    let mut fake = FakeNode::start(first.clone(), None).await;
-    let mut console = Console::watching(&[fake.address.to_string()]);
+    let ports = Ports::reserve();
+    let fake = FakeNode::start_at(ports.api(1), Script::new(first.clone()));
+    let mut console = Console::watching(&[fake.api.to_string()]);
     console.until("live", |m| m.live.live() == 1).await;
     assert_eq!((console.model.live.nodes[0].id, console.model.live.nodes[0].name.as_str()), (Some(NodeId(1)), "n1"));
     assert_eq!(console.model.live.cluster_id, "demo-5", "the first status names the cluster");
-    assert_eq!(received(&mut fake).await, Received::Observe { from_seq: None, boot_id: String::new() });
+    assert_eq!(received(&fake).await, Received::Observe { from_seq: None, boot_id: String::new() });
     fake.send(committed(7));
     fake.send(Event::Status(wire::NodeStatus { commit: 1848, ..first.clone() }));
     fake.send(Event::Dropped(3));
@@ -132,23 +137,24 @@ async fn a_stream_resumes_after_its_node_restarts() {
         })
         .await;
 
-    let address = fake.kill().await;
+    fake.kill().await;
     console.until("retrying", |m| matches!(m.live.nodes[0].conn, Conn::Retrying { .. })).await;
     assert!(console.model.live.nodes[0].last_status().is_some(), "its last status is kept");
-    let mut fake = FakeNode::start(first, Some(address)).await;
+    let fake = FakeNode::start_at(ports.api(1), Script::new(first));
     console.until("live again", |m| m.live.live() == 1).await;
-    assert_eq!(received(&mut fake).await, Received::Observe { from_seq: Some(8), boot_id: "boot-1".into() });
+    assert_eq!(received(&fake).await, Received::Observe { from_seq: Some(8), boot_id: "boot-1".into() });
 }
 
 #[tokio::test]
 async fn a_restarted_node_is_observed_from_its_first_observation() {
-    let fake = FakeNode::start(wire::NodeStatus { observation_seq: 50, ..status(1) }, None).await;
-    let mut console = Console::watching(&[fake.address.to_string()]);
+    let ports = Ports::reserve();
+    let fake = FakeNode::start_at(ports.api(1), Script::new(wire::NodeStatus { observation_seq: 50, ..status(1) }));
+    let mut console = Console::watching(&[fake.api.to_string()]);
     console.until("live", |m| m.live.live() == 1).await;
-    let address = fake.kill().await;
+    fake.kill().await;
     console.until("retrying", |m| m.live.live() == 0).await;
     let again = wire::NodeStatus { boot_id: "boot-1b".into(), observation_seq: 2, ..status(1) };
-    let fake = FakeNode::start(again, Some(address)).await;
+    let fake = FakeNode::start_at(ports.api(1), Script::new(again));
     console.until("live again", |m| m.live.live() == 1).await;
     fake.send(committed(1));
     console.until("its first observation", |m| m.live.nodes[0].seen_seq == 1).await;
@@ -157,8 +163,8 @@ async fn a_restarted_node_is_observed_from_its_first_observation() {
 /// The connection to a node that hangs stays open.
 #[tokio::test]
 async fn a_node_that_hangs_is_silent_until_its_next_message() {
-    let fake = FakeNode::start(status(1), None).await;
-    let mut console = Console::watching(&[fake.address.to_string()]);
+    let fake = FakeNode::start(Script::new(status(1)));
+    let mut console = Console::watching(&[fake.api.to_string()]);
     console.until("live", |m| m.live.live() == 1).await;
     console.until("silent", |m| matches!(m.live.nodes[0].conn, Conn::Silent { .. })).await;
     fake.send(Event::StillHere(0));
@@ -167,8 +173,8 @@ async fn a_node_that_hangs_is_silent_until_its_next_message() {
 
 #[tokio::test]
 async fn a_full_queue_drops_observations_and_counts_them() {
-    let fake = FakeNode::start(status(1), None).await;
-    let mut console = Console::watching(&[fake.address.to_string()]);
+    let fake = FakeNode::start(Script::new(status(1)));
+    let mut console = Console::watching(&[fake.api.to_string()]);
     console.until("live", |m| m.live.live() == 1).await;
     // The queue of this console holds 64 messages and is not read now.
     (1..=200).for_each(|seq| fake.send(committed(seq)));
@@ -188,15 +194,15 @@ async fn a_full_queue_drops_observations_and_counts_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_reaches_the_node_and_reports_its_outcome() {
-    let mut fake = FakeNode::start(status(1), None).await;
-    let address = fake.address.to_string();
+    let fake = FakeNode::start(Script::new(status(1)));
+    let address = fake.api.to_string();
     let mut console = Console::watching(std::slice::from_ref(&address));
     console.until("live", |m| m.live.live() == 1).await;
-    let Received::Observe { .. } = received(&mut fake).await else { panic!("the first request is not a stream") };
+    let Received::Observe { .. } = received(&fake).await else { panic!("the first request is not a stream") };
     console.rpc.start(run(1, "freeze n1 --for 5s"));
     let done = console.outcome(1).await.expect("the command succeeds");
     assert!(done.starts_with("n1: frozen for 5s"), "{done}");
-    let Received::Inject(request) = received(&mut fake).await else { panic!("the request injects no fault") };
+    let Received::Inject(request) = received(&fake).await else { panic!("the request injects no fault") };
     assert_eq!((request.ttl_ms, request.label.as_str()), (5_000, "console"));
     console.rpc.start(run(2, "freeze n2"));
     assert_eq!(console.outcome(2).await, Err("no node \"n2\": the cluster has n1".into()));

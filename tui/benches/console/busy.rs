@@ -16,7 +16,7 @@ pub(crate) const EVENTS_PER_S: u64 = 5_000;
 
 /// A node of a cluster in which node 1 leads.
 #[derive(Clone, Debug)]
-pub(crate) struct FakeNode {
+pub(crate) struct BusyNode {
     id: u64,
     /// API addresses of all nodes, by id.
     apis: Arc<[String]>,
@@ -25,15 +25,15 @@ pub(crate) struct FakeNode {
     boot_id: String,
 }
 
-impl FakeNode {
+impl BusyNode {
     /// Creates a node for each address.
-    pub(crate) fn all(apis: Vec<String>) -> Vec<FakeNode> {
+    pub(crate) fn all(apis: Vec<String>) -> Vec<BusyNode> {
         let apis: Arc<[String]> = apis.into();
-        (1..=apis.len() as u64).map(|id| FakeNode::new(id, Arc::clone(&apis))).collect()
+        (1..=apis.len() as u64).map(|id| BusyNode::new(id, Arc::clone(&apis))).collect()
     }
 
-    fn new(id: u64, apis: Arc<[String]>) -> FakeNode {
-        FakeNode { id, apis, seq: 0, index: 1_000, boot_id: format!("2b7c91d0-0000-4000-8000-{id:012}") }
+    fn new(id: u64, apis: Arc<[String]>) -> BusyNode {
+        BusyNode { id, apis, seq: 0, index: 1_000, boot_id: format!("2b7c91d0-0000-4000-8000-{id:012}") }
     }
 
     /// The first event of a stream.

@@ -1,0 +1,379 @@
+//! A cluster of real processes in a temporary folder.
+//!
+//! The command line starts its nodes ([`Cluster::start`], [`Cluster::up`]), or the test starts each as its own child
+//! ([`Cluster::spawn`]), which needs only the program of the node. A *place* is the position of a node in the cluster file.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::{Child, Command, Output, Stdio},
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use raftdeck_shared::{
+    certificate::Files,
+    client::{self, Channel, Client, Credentials, channel},
+    cluster::ClusterFile,
+    wire::{self, NodeStatus, admin_client::AdminClient, jobs_client::JobsClient},
+};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{
+    ports::Ports,
+    wait::{Seen, WITHIN, wait_for, wanted},
+};
+
+/// A node that does not answer in this time counts as down.
+const STATUS_WITHIN: Duration = Duration::from_secs(1);
+
+/// A cluster whose nodes are stopped when it is dropped.
+#[derive(Debug)]
+pub struct Cluster {
+    pub file: ClusterFile,
+    pub ports: Ports,
+    dir: TempDir,
+    /// The nodes that the test has started itself, with their places.
+    children: Vec<(usize, Child)>,
+    /// Whether the command line may have started nodes.
+    has_had_commands: AtomicBool,
+}
+
+/// The exit code and output of a command.
+#[derive(Debug)]
+pub struct CallOutput {
+    pub code: i32,
+    pub out: String,
+    pub err: String,
+}
+
+impl CallOutput {
+    pub fn of(output: &Output) -> CallOutput {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        CallOutput { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), err: text(&output.stderr) }
+    }
+
+    /// The output of a command that must have succeeded.
+    #[track_caller]
+    pub fn json(&self) -> Value {
+        assert_eq!(self.code, 0, "{self:?}");
+        serde_json::from_str(&self.out).unwrap_or_else(|e| panic!("{e}: {self:?}"))
+    }
+}
+
+/// The folder and its cluster file.
+impl Cluster {
+    /// A folder without nodes.
+    pub fn empty() -> Cluster {
+        Cluster {
+            file: ClusterFile::default(),
+            ports: Ports::reserve(),
+            dir: tempfile::tempdir().unwrap(),
+            children: Vec::new(),
+            has_had_commands: AtomicBool::new(false),
+        }
+    }
+
+    /// A folder with this cluster file. No node runs yet.
+    pub fn of_file(text: impl FnOnce(&Ports) -> String) -> Cluster {
+        let mut cluster = Cluster::empty();
+        fs::write(cluster.path("cluster.toml"), text(&cluster.ports)).unwrap();
+        cluster.reload();
+        cluster
+    }
+
+    /// Reads the cluster file again after nodes were added or removed.
+    pub fn reload(&mut self) {
+        self.file = ClusterFile::load(&self.path("cluster.toml")).unwrap();
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// The data directory of a node.
+    pub fn data(&self, place: usize) -> PathBuf {
+        self.path(&self.file.nodes[place].name)
+    }
+}
+
+/// The command line.
+impl Cluster {
+    /// Starts nodes with these additional settings (TOML) and short leases, and waits for a leader.
+    pub fn start(nodes: u16, settings: &str) -> Cluster {
+        let cluster = Cluster::of_file(|ports| {
+            let mut text = String::from("cluster_id = \"test\"\nenable_faults = true\n[executor]\nlease_ms = 1500\n");
+            for id in 1..=nodes {
+                let (api, peer, metrics) = (ports.api(id), ports.peer(id), ports.metrics(id));
+                text += &format!("[[nodes]]\nid = {id}\napi = \"{api}\"\npeer = \"{peer}\"\nmetrics = \"{metrics}\"\n");
+            }
+            text + settings
+        });
+        cluster.up();
+        cluster
+    }
+
+    /// Starts nodes with these options of `up`.
+    pub fn with_options(options: &str) -> Cluster {
+        Cluster::empty().created_with(options)
+    }
+
+    /// Starts nodes with TLS, and waits for a leader.
+    pub fn with_tls(nodes: u16) -> Cluster {
+        Cluster::with_options(&format!("--tls --enable-faults --nodes {nodes}"))
+    }
+
+    /// Starts nodes that serve clients of etcd, and waits for a leader.
+    pub fn with_etcd(nodes: u16) -> Cluster {
+        let cluster = Cluster::empty();
+        let options = format!("--nodes {nodes} --etcd-port {}", cluster.ports.etcd());
+        cluster.created_with(&options)
+    }
+
+    fn created_with(mut self, options: &str) -> Cluster {
+        self.run(&format!("up --bg --base-port {} {options}", self.ports.base()));
+        self.reload();
+        self
+    }
+
+    /// Starts a cluster from a backup in a new folder. Also returns the output of `restore`.
+    pub fn restored(backup: &Path, handlers: &Path) -> (Cluster, Value) {
+        let mut cluster = Cluster::empty();
+        let (backup, handlers) = (backup.to_str().unwrap(), handlers.to_str().unwrap());
+        let output = cluster.call(&["restore", backup, "--handlers", handlers, "--json"]).json();
+        cluster.reload();
+        cluster.up();
+        (cluster, output)
+    }
+
+    /// Starts all nodes that are not running, and waits for a leader.
+    pub fn up(&self) {
+        self.run("up --bg");
+    }
+
+    /// Runs a command line that must succeed, and returns its output.
+    #[track_caller]
+    pub fn run(&self, line: &str) -> String {
+        let output = self.call(&Vec::from_iter(line.split(' ')));
+        assert_eq!(output.code, 0, "{line}: {output:?}");
+        output.out
+    }
+
+    /// Runs a command line again and again until its output has a text, and returns that output.
+    pub async fn until(&self, line: &str, text: &str) -> String {
+        let what = format!("{text:?} from `{line}`");
+        wait_for(&what, WITHIN, async || wanted(self.run(line), |out| out.contains(text))).await
+    }
+
+    /// Runs a command.
+    pub fn call(&self, arguments: &[&str]) -> CallOutput {
+        CallOutput::of(&self.command(arguments).output().unwrap())
+    }
+
+    /// Runs a command that names the cluster in another way than by its folder.
+    pub fn call_elsewhere(arguments: &[&str]) -> CallOutput {
+        CallOutput::of(&raftdeck(arguments).output().unwrap())
+    }
+
+    /// Prepares a command.
+    pub fn command(&self, arguments: &[&str]) -> Command {
+        self.has_had_commands.store(true, Ordering::Relaxed);
+        let mut command = raftdeck(arguments);
+        command.arg("--dir").arg(self.dir.path());
+        command
+    }
+}
+
+/// Nodes that are children of the test.
+impl Cluster {
+    /// The command of a node.
+    pub fn node_command(&self, place: usize) -> Command {
+        let mut command = Command::new(node_program());
+        command.args(["--node", &self.file.nodes[place].name, "--cluster"]).arg(self.path("cluster.toml"));
+        command.arg("--data").arg(self.data(place)).arg("--log-file").arg(self.log_file(place));
+        command
+    }
+
+    /// Starts a node, and does not wait for it.
+    pub fn spawn(&mut self, place: usize) {
+        self.spawn_as(place, &mut self.node_command(place));
+    }
+
+    /// Starts a node with a command of the test.
+    pub fn spawn_as(&mut self, place: usize, command: &mut Command) {
+        self.children.push((place, command.stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()));
+    }
+
+    /// Takes the process of a node: the test must end it.
+    pub fn take_child(&mut self, place: usize) -> Child {
+        let at = self.children.iter().position(|(of, _)| *of == place).expect("the test has started the node");
+        self.children.remove(at).1
+    }
+
+    /// Ends a node like a crash.
+    pub fn kill(&mut self, place: usize) {
+        let mut child = self.take_child(place);
+        let _ = child.kill(); // It may have ended.
+        let _ = child.wait();
+    }
+
+    pub fn log_file(&self, place: usize) -> PathBuf {
+        self.path(&format!("{}.log", self.file.nodes[place].name))
+    }
+
+    /// What a node has logged so far.
+    pub fn log_of(&self, place: usize) -> String {
+        fs::read_to_string(self.log_file(place)).unwrap_or_default()
+    }
+}
+
+/// The API of the nodes.
+impl Cluster {
+    /// The credentials with which commands call the nodes of this cluster.
+    pub fn credentials(&self) -> Credentials {
+        let folder = self.file.tls.as_ref().map(|tls| tls.folder(&self.path("cluster.toml")));
+        folder.map_or(Credentials::None, |folder| Credentials::load(&Files::of_client(&folder, "admin")))
+    }
+
+    /// A client that knows all nodes, or one.
+    pub fn client(&self, only: Option<&str>) -> Client {
+        let nodes = self.file.nodes.iter().filter(|n| only.is_none_or(|name| n.name == name));
+        Client::new(nodes.map(|n| n.api.to_string())).unwrap()
+    }
+
+    /// A connection to one node. A [`Client`] would follow the leader.
+    pub fn jobs(&self, name: &str) -> JobsClient<Channel> {
+        JobsClient::new(channel(&self.file.node(name).unwrap().api.to_string()).unwrap())
+    }
+
+    /// A new connection to the admin service of a node.
+    pub fn admin(&self, place: usize) -> AdminClient<Channel> {
+        client::admin(self.credentials().channel(&self.file.nodes[place].api.to_string()).unwrap())
+    }
+
+    /// The status of a node. It waits for a node that hangs.
+    pub async fn status(&self, place: usize) -> Result<NodeStatus, tonic::Status> {
+        self.admin(place).status(wire::StatusRequest::default()).await.map(tonic::Response::into_inner)
+    }
+
+    /// The status of every node that can be reached.
+    pub async fn statuses(&self) -> Vec<NodeStatus> {
+        let mut statuses = Vec::new();
+        for place in 0..self.file.nodes.len() {
+            if let Ok(Ok(status)) = tokio::time::timeout(STATUS_WITHIN, self.status(place)).await {
+                statuses.push(status);
+            }
+        }
+        statuses
+    }
+
+    /// The leader of the highest term.
+    pub async fn leader(&self) -> Option<NodeStatus> {
+        leader_in(&self.statuses().await).cloned()
+    }
+
+    /// Waits for a leader.
+    pub async fn wait_for_leader(&self) -> NodeStatus {
+        self.leader_until("a leader", |_| true).await
+    }
+
+    /// Waits for a leader that meets a condition.
+    pub async fn leader_until(&self, what: &str, condition: impl Fn(&NodeStatus) -> bool) -> NodeStatus {
+        let statuses = self.statuses_until(what, |statuses| leader_in(statuses).is_some_and(&condition)).await;
+        leader_in(&statuses).unwrap().clone()
+    }
+
+    /// Waits until the node with this id answers and meets a condition.
+    pub async fn node_until(&self, id: u64, what: &str, condition: impl Fn(&NodeStatus) -> bool) -> NodeStatus {
+        let place = self.file.nodes.iter().position(|node| node.id.0 == id).expect("a node of the cluster file");
+        let status = async || wanted(self.status(place).await?, &condition);
+        wait_for(&format!("n{id}: {what}"), WITHIN, status).await
+    }
+
+    /// Waits until the nodes that can be reached meet a condition.
+    pub async fn statuses_until(&self, what: &str, condition: impl Fn(&[NodeStatus]) -> bool) -> Vec<NodeStatus> {
+        wait_for(what, WITHIN, async || {
+            let statuses = self.statuses().await;
+            if condition(&statuses) { Ok(statuses) } else { Err(in_short(&statuses)) }
+        })
+        .await
+    }
+
+    /// Waits until all nodes have the same log, commit index and state.
+    pub async fn wait_until_equal(&self) -> Vec<NodeStatus> {
+        let key = |s: &NodeStatus| (s.term, s.last, s.commit, s.applied, s.state_hash, s.log_tail.clone());
+        let are_equal = |all: &[NodeStatus]| {
+            all.len() == self.file.nodes.len()
+                && all.iter().all(|status| key(status) == key(&all[0]))
+                && all[0].last == all[0].commit
+        };
+        self.statuses_until("equal logs and states", are_equal).await
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        while let Some(&(place, _)) = self.children.first() {
+            self.kill(place);
+        }
+        if std::thread::panicking() {
+            for place in (0..self.file.nodes.len()).filter(|place| self.log_file(*place).exists()) {
+                eprintln!("log of {}:\n{}", self.file.nodes[place].name, self.log_of(place));
+            }
+        }
+        if self.has_had_commands.load(Ordering::Relaxed) {
+            self.call(&["down"]);
+        }
+    }
+}
+
+fn leader_in(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
+    statuses.iter().filter(|status| status.role() == wire::Role::Leader).max_by_key(|status| status.term)
+}
+
+/// One line for each node.
+fn in_short(statuses: &[NodeStatus]) -> Seen {
+    let line = |status: &NodeStatus| {
+        let NodeStatus { name, term, leader, voters, first, last, commit, applied, state_hash, live_jobs, .. } = status;
+        format!(
+            "{name}: {:?}, term {term}, leader {leader}, voters {voters:?}, log {first} to {last}, commit {commit}, \
+             applied {applied}, hash {state_hash:x}, {live_jobs} live jobs\n",
+            status.role()
+        )
+    };
+    statuses.iter().map(line).collect::<String>().into()
+}
+
+/// A program of the build that the test belongs to, unless `RAFTDECK_BINARIES` names the folder of another build.
+fn program(name: &str) -> PathBuf {
+    let of_cargo = || ["CARGO_BIN_EXE_raftdeck", "CARGO_BIN_EXE_raftdeck-node"].into_iter().find_map(env::var_os);
+    let path = match (env::var_os("RAFTDECK_BINARIES"), of_cargo()) {
+        (Some(folder), _) => Path::new(&folder).join(name),
+        (None, Some(sibling)) => Path::new(&sibling).with_file_name(name),
+        // A test that runs without cargo is in the folder `deps`, beside the programs.
+        (None, None) => env::current_exe().unwrap().parent().unwrap().with_file_name(name),
+    };
+    assert!(path.exists(), "{} is not built: cargo build --workspace", path.display());
+    path
+}
+
+/// The program of the node.
+pub fn node_program() -> PathBuf {
+    program("raftdeck-node")
+}
+
+fn raftdeck(arguments: &[&str]) -> Command {
+    let mut command = Command::new(program("raftdeck"));
+    command.args(arguments).env("RAFTDECK_NODE_PROGRAM", node_program()).env_remove("RAFTDECK_CERT").env_remove("TMUX");
+    command.env_remove("RAFTDECK_CLUSTER").env_remove("RAFTDECK_CONNECT").stdin(Stdio::null());
+    command
+}
+
+/// Sends SIGKILL to all processes.
+pub fn kill_9(pids: impl IntoIterator<Item = u32>) {
+    for pid in pids {
+        let pid = rustix::process::Pid::from_raw(i32::try_from(pid).unwrap()).unwrap();
+        rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
+    }
+}

@@ -1,0 +1,288 @@
+//! A fake node: the services `Jobs` and `Admin` with scripted answers, over gRPC.
+//!
+//! A test implements the part of [`Answers`] that it needs, and starts a [`FakeNode`] with it. All other requests are refused.
+
+use std::{net::SocketAddr, ops::Deref, sync::Arc, time::Duration};
+
+use futures_util::{
+    FutureExt as _, StreamExt as _,
+    stream::{BoxStream, FuturesUnordered},
+};
+use raftdeck_shared::{
+    calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
+    client::{API_MESSAGE_BYTES_MAX, Channel},
+    operations::OperationRequest,
+    wire::{
+        self,
+        admin_server::{Admin, AdminServer},
+        answer::Outcome,
+        call,
+        jobs_client::JobsClient,
+        jobs_server::{Jobs, JobsServer},
+        observe_event::Event,
+    },
+};
+use tokio::{
+    runtime::{Builder, Runtime},
+    sync::mpsc,
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{
+    Request, Response, Status, Streaming,
+    transport::{Server, server::TcpIncoming},
+};
+
+/// A running fake node, which derefs to its script. It has its own thread, so that it stops like a killed process when it is
+/// dropped: at once, and with its connections.
+#[derive(Debug)]
+pub struct FakeNode<A> {
+    pub api: SocketAddr,
+    answers: Arc<A>,
+    runtime: Option<Runtime>,
+}
+
+impl<A: Answers> FakeNode<A> {
+    /// Serves at a free port.
+    #[must_use]
+    pub fn start(answers: A) -> FakeNode<A> {
+        FakeNode::start_at(([127, 0, 0, 1], 0).into(), answers)
+    }
+
+    /// Serves at an address.
+    ///
+    /// # Panics
+    /// It is in use.
+    #[must_use]
+    pub fn start_at(address: SocketAddr, answers: A) -> FakeNode<A> {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+        let entered = runtime.enter();
+        let incoming = TcpIncoming::bind(address).expect("a free port").with_nodelay(Some(true));
+        drop(entered);
+        let api = incoming.local_addr().expect("a bound listener has an address");
+        let answers = Arc::new(answers);
+        let served = Arc::clone(&answers);
+        runtime.spawn(async move {
+            let jobs = JobsServer::new(Service(Arc::clone(&served))).max_decoding_message_size(API_MESSAGE_BYTES_MAX);
+            let server =
+                Server::builder().add_service(jobs).add_service(AdminServer::new(Service(Arc::clone(&served))));
+            tokio::select! {
+                ended = server.serve_with_incoming(incoming) => ended.expect("the server runs"),
+                () = served.closes_listener() => {}
+            }
+        });
+        FakeNode { api, answers, runtime: Some(runtime) }
+    }
+
+    /// Stops the node, and waits until its port is free.
+    ///
+    /// # Panics
+    /// Its thread has panicked.
+    pub async fn kill(mut self) {
+        let runtime = self.runtime.take().expect("the node runs until it is killed");
+        let end = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(Duration::from_secs(5)));
+        end.await.expect("the runtime stops");
+    }
+}
+
+impl<A> Deref for FakeNode<A> {
+    type Target = A;
+
+    fn deref(&self) -> &A {
+        &self.answers
+    }
+}
+
+impl<A> Drop for FakeNode<A> {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// The error for a request that the test does not expect.
+#[must_use]
+pub fn not_scripted() -> Status {
+    Status::unimplemented("this test server does not answer this request")
+}
+
+/// The gRPC services of a fake node.
+struct Service<A>(Arc<A>);
+
+/// Makes [`Answers`] and both services from the lists of their calls with one reply.
+macro_rules! services {
+    (
+        operations { $($method:ident: $variant:ident($request:ident) -> $reply:ident;)* }
+        reads { $($read:ident($read_request:ident) -> $read_reply:ident;)* }
+        admin { $($admin:ident($admin_request:ident) -> $admin_reply:ident;)* }
+    ) => {
+        /// The script of a fake node. A method has the name of the call that it answers.
+        pub trait Answers: Send + Sync + 'static {
+            /// Answers an operation, whether it arrives as a request of its own or on a stream of calls.
+            fn call(&self, _: call::Request) -> impl Future<Output = Result<Outcome, Status>> + Send {
+                async { Err(not_scripted()) }
+            }
+
+            /// Opens session 1 by default.
+            fn open_session(&self) -> impl Future<Output = Result<wire::OpenSessionReply, Status>> + Send {
+                async { Ok(wire::OpenSessionReply { session: 1, idle_ms_max: 1000 }) }
+            }
+
+            $(fn $read(&self, _: wire::$read_request) -> impl Future<Output = Result<wire::$read_reply, Status>> + Send {
+                async { Err(not_scripted()) }
+            })*
+
+            $(fn $admin(&self, _: wire::$admin_request) -> impl Future<Output = Result<wire::$admin_reply, Status>> + Send {
+                async { Err(not_scripted()) }
+            })*
+
+            fn observe(&self, _: wire::ObserveRequest) -> Result<BoxStream<'static, Event>, Status> {
+                Err(not_scripted())
+            }
+
+            fn backup(&self) -> Vec<Result<wire::BackupPart, Status>> {
+                vec![Err(not_scripted())]
+            }
+
+            /// When this returns, the node accepts no more connections.
+            fn closes_listener(&self) -> impl Future<Output = ()> + Send {
+                std::future::pending()
+            }
+        }
+
+        #[tonic::async_trait]
+        impl<A: Answers> Admin for Service<A> {
+            $(async fn $admin(&self, request: Request<wire::$admin_request>) -> Result<Response<wire::$admin_reply>, Status> {
+                self.0.$admin(request.into_inner()).await.map(Response::new)
+            })*
+
+            type ObserveStream = BoxStream<'static, Result<wire::ObserveEvent, Status>>;
+
+            async fn observe(&self, request: Request<wire::ObserveRequest>) -> Result<Response<Self::ObserveStream>, Status> {
+                let events = self.0.observe(request.into_inner())?;
+                Ok(Response::new(events.map(|event| Ok(wire::ObserveEvent { event: Some(event) })).boxed()))
+            }
+
+            type BackupStream = BoxStream<'static, Result<wire::BackupPart, Status>>;
+
+            async fn backup(&self, _: Request<wire::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+                Ok(Response::new(tokio_stream::iter(self.0.backup()).boxed()))
+            }
+        }
+
+        #[tonic::async_trait]
+        impl<A: Answers> Jobs for Service<A> {
+            $(async fn $method(&self, request: Request<wire::$request>) -> Result<Response<wire::$reply>, Status> {
+                let outcome = self.0.call(request.into_inner().into_call()).await?;
+                let reply = <wire::$request as OperationRequest>::reply(outcome);
+                reply.map(Response::new).ok_or_else(|| Status::internal("the test returned the reply of another operation"))
+            })*
+
+            $(async fn $read(&self, request: Request<wire::$read_request>) -> Result<Response<wire::$read_reply>, Status> {
+                self.0.$read(request.into_inner()).await.map(Response::new)
+            })*
+
+            async fn open_session(
+                &self,
+                _: Request<wire::OpenSessionRequest>,
+            ) -> Result<Response<wire::OpenSessionReply>, Status> {
+                self.0.open_session().await.map(Response::new)
+            }
+
+            type CallsStream = ReceiverStream<Result<wire::AnswerFrame, Status>>;
+
+            async fn calls(
+                &self,
+                calls: Request<Streaming<wire::CallFrame>>,
+            ) -> Result<Response<Self::CallsStream>, Status> {
+                let (frames, answers) = mpsc::channel(FRAMES_WAITING_MAX);
+                tokio::spawn(answer_calls(Arc::clone(&self.0), calls.into_inner(), frames));
+                Ok(Response::new(ReceiverStream::new(answers)))
+            }
+        }
+
+        /// Forwards an operation to a real node, as a request of its own.
+        ///
+        /// # Errors
+        /// Returns the errors of the node.
+        pub async fn forward(node: &JobsClient<Channel>, request: call::Request) -> Result<Outcome, Status> {
+            match request {
+                $(call::Request::$variant(request) => {
+                    node.clone().$method(request).await.map(|reply| Outcome::$variant(reply.into_inner()))
+                })*
+                call::Request::Keys(_) => Err(not_scripted()),
+            }
+        }
+    };
+}
+
+macro_rules! services_with {
+    ($($operations:tt)*) => {
+        services! {
+            operations { $($operations)* }
+            reads {
+                get(GetRequest) -> GetReply;
+                list(ListRequest) -> ListReply;
+                limits(LimitsRequest) -> LimitsReply;
+                schedules(SchedulesRequest) -> SchedulesReply;
+                workers(WorkersRequest) -> WorkersReply;
+                await_jobs(AwaitJobsRequest) -> AwaitJobsReply;
+            }
+            admin {
+                status(StatusRequest) -> NodeStatus;
+                log_range(LogRangeRequest) -> LogRangeReply;
+                inject_fault(InjectFaultRequest) -> Fault;
+                heal_faults(HealFaultsRequest) -> HealFaultsReply;
+                audit(AuditRequest) -> AuditReply;
+                summarize_keys(SummarizeKeysRequest) -> KeysSummary;
+                members(MembersRequest) -> MembersReply;
+                add_member(AddMemberRequest) -> ChangeReply;
+                remove_member(RemoveMemberRequest) -> ChangeReply;
+                transfer_leadership(TransferLeadershipRequest) -> TransferLeadershipReply;
+                snapshot(SnapshotRequest) -> SnapshotReply;
+            }
+        }
+    };
+}
+
+raftdeck_shared::operations!(services_with);
+
+/// Answers the calls of a stream until it ends, in the order in which they are done.
+async fn answer_calls<A: Answers>(
+    fake: Arc<A>,
+    mut calls: Streaming<wire::CallFrame>,
+    frames: mpsc::Sender<Result<wire::AnswerFrame, Status>>,
+) {
+    let mut pending = FuturesUnordered::new();
+    let mut is_open = true;
+    while is_open || !pending.is_empty() {
+        tokio::select! {
+            biased;
+            Some(first) = pending.next() => {
+                let mut answers = vec![first];
+                while answers.len() < FRAME_ANSWERS_MAX
+                    && let Some(Some(answer)) = pending.next().now_or_never()
+                {
+                    answers.push(answer);
+                }
+                if frames.send(Ok(wire::AnswerFrame { answers })).await.is_err() {
+                    return; // The client has closed the stream.
+                }
+            }
+            frame = calls.message(), if is_open && pending.len() < CALLS_MAX => match frame {
+                Ok(Some(frame)) => pending.extend(frame.calls.into_iter().map(|call| answer(Arc::clone(&fake), call))),
+                Ok(None) => is_open = false,
+                Err(_) => return, // The connection broke.
+            },
+        }
+    }
+}
+
+async fn answer<A: Answers>(fake: Arc<A>, wire::Call { number, request, .. }: wire::Call) -> wire::Answer {
+    let answered = match request {
+        Some(request) => fake.call(request).await,
+        None => Err(Status::invalid_argument("the call has no request")),
+    };
+    let outcome = answered.unwrap_or_else(|status| Outcome::Failure(failure(&status)));
+    wire::Answer { number, outcome: Some(outcome) }
+}

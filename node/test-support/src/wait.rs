@@ -1,0 +1,159 @@
+//! Waits for a state. A test that polls without a pause takes the processor from the nodes that it waits for.
+//!
+//! A probe returns the awaited value, or what it has [`Seen`] instead. `?` makes that of any error, and [`wanted`] of any state:
+//!
+//! ```text
+//! let leader = wait_for("term 3", WITHIN, async || wanted(cluster.leader().await?, |leader| leader.term == 3)).await;
+//! ```
+
+use std::{
+    fmt::Debug,
+    panic::Location,
+    thread,
+    time::{Duration, Instant},
+};
+
+/// Time for anything that a test waits for, unless it is known to take longer.
+pub const WITHIN: Duration = Duration::from_secs(30);
+
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// A state that is not the awaited one, as text. It has no `Debug`, so that it can be made of all that has.
+pub struct Seen(String);
+
+impl<T: Debug> From<T> for Seen {
+    fn from(state: T) -> Seen {
+        Seen(format!("{state:?}"))
+    }
+}
+
+/// Returns the state if it meets the condition.
+///
+/// # Errors
+/// It does not.
+pub fn wanted<T: Debug>(state: T, condition: impl FnOnce(&T) -> bool) -> Result<T, Seen> {
+    if condition(&state) { Ok(state) } else { Err(state.into()) }
+}
+
+/// Polls until the probe returns a value.
+///
+/// # Panics
+/// It returns none in time, or hangs. The message has the last state that it saw.
+#[track_caller]
+pub fn wait_for<T>(
+    what: &str,
+    within: Duration,
+    mut probe: impl AsyncFnMut() -> Result<T, Seen>,
+) -> impl Future<Output = T> {
+    let caller = Location::caller();
+    async move {
+        let mut wait = Wait::begin(what, within, caller);
+        loop {
+            match tokio::time::timeout(within, probe()).await {
+                Ok(Ok(value)) => return value,
+                Ok(Err(seen)) => tokio::time::sleep(wait.pause_after(seen)).await,
+                Err(_) => wait.fail("the probe hangs; before that it saw"),
+            }
+        }
+    }
+}
+
+/// Like [`wait_for`], but blocks the thread.
+///
+/// # Panics
+/// The probe returns no value in time.
+#[track_caller]
+pub fn block_for<T>(what: &str, within: Duration, mut probe: impl FnMut() -> Result<T, Seen>) -> T {
+    let mut wait = Wait::begin(what, within, Location::caller());
+    loop {
+        match probe() {
+            Ok(value) => return value,
+            Err(seen) => thread::sleep(wait.pause_after(seen)),
+        }
+    }
+}
+
+struct Wait<'a> {
+    what: &'a str,
+    within: Duration,
+    caller: &'static Location<'static>,
+    began: Instant,
+    probe_began: Instant,
+    last: Seen,
+}
+
+impl<'a> Wait<'a> {
+    fn begin(what: &'a str, within: Duration, caller: &'static Location<'static>) -> Wait<'a> {
+        let now = Instant::now();
+        Wait { what, within, caller, began: now, probe_began: now, last: Seen("nothing".into()) }
+    }
+
+    /// The pause before the next probe. It is longer after a slow probe, such as one that starts a process.
+    fn pause_after(&mut self, seen: Seen) -> Duration {
+        self.last = seen;
+        if self.began.elapsed() >= self.within {
+            self.fail("last seen");
+        }
+        let pause = (4 * self.probe_began.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX);
+        self.probe_began = Instant::now() + pause;
+        pause
+    }
+
+    fn fail(&self, label: &str) -> ! {
+        let Wait { what, within, caller, .. } = self;
+        // `Debug` has put the lines of a screen or a log into one.
+        panic!("{caller}: waited {within:?} for {what}; {label}:\n{}", self.last.0.replace("\\n", "\n"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHORT: Duration = Duration::from_millis(50);
+
+    #[tokio::test]
+    async fn both_forms_pause_between_probes_and_return_the_value() {
+        let (began, mut numbers) = (Instant::now(), 1..);
+        let mut fourth = || wanted(numbers.next().unwrap(), |number| number % 4 == 0);
+        assert_eq!(block_for("4", WITHIN, &mut fourth), 4);
+        assert!(began.elapsed() >= 3 * PAUSE_MIN);
+        assert_eq!(wait_for("8", WITHIN, async || fourth()).await, 8);
+        assert!(began.elapsed() >= 6 * PAUSE_MIN);
+    }
+
+    #[test]
+    fn a_slow_probe_gets_a_longer_pause() {
+        let mut wait = Wait::begin("it", WITHIN, Location::caller());
+        wait.probe_began -= SHORT;
+        assert_eq!(wait.pause_after(().into()), PAUSE_MAX);
+    }
+
+    #[test]
+    fn a_timeout_names_the_caller_and_the_last_state() {
+        let (mut probes, line) = (0, line!() + 2);
+        let waited = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            block_for("an end", SHORT, || {
+                probes += 1;
+                wanted(format!("probe\n{probes}"), String::is_empty)
+            })
+        }));
+        let message = waited.unwrap_err().downcast::<String>().unwrap();
+        assert!(message.starts_with(&format!("{}:{line}:", file!())), "{message}");
+        assert!(message.ends_with(&format!("waited 50ms for an end; last seen:\n\"probe\n{probes}\"")), "{message}");
+        assert!(probes <= 6, "{probes} probes in {SHORT:?}");
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "waited 50ms for a number; last seen:\nParseIntError")]
+    async fn the_error_of_a_probe_is_a_state() {
+        wait_for("a number", SHORT, async || Ok("x".parse::<u8>()?)).await;
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "waited 50ms for an answer; the probe hangs")]
+    async fn a_probe_that_hangs_ends_the_wait() {
+        wait_for::<()>("an answer", SHORT, std::future::pending).await;
+    }
+}
