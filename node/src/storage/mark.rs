@@ -99,6 +99,13 @@ impl FileMark {
     }
 }
 
+/// Closing the file is not enough: a child process that another thread is starting holds the lock until it runs its program.
+impl Drop for FileMark {
+    fn drop(&mut self) {
+        let _ = self.0.unlock(); // The lock then ends with the last descriptor.
+    }
+}
+
 impl MarkFile for FileMark {
     fn read(&self) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
