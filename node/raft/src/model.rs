@@ -141,6 +141,7 @@ fn a_link_breaks_while_logs_differ() {
 }
 
 #[test]
+#[ignore = "takes seconds; the smaller models change members too"]
 fn the_leader_is_removed() {
     let at_most = Times { changes: 1, losses: 1, crashes: 1, ..Times::default() };
     let changes = vec![bound(nodes([2, 3]).into_iter())];
@@ -176,6 +177,7 @@ fn most_voters_are_replaced() {
 }
 
 #[test]
+#[ignore = "takes seconds; the smaller models change members too"]
 fn a_learner_is_promoted() {
     let at_most = Times { heartbeats: 2, changes: 1, losses: 1, ..Times::default() };
     let mut next = bound(nodes([1, 2]).into_iter());

@@ -123,6 +123,14 @@ fn before_checkpoint(script: &Script, wal: &str) -> (Drive, usize) {
 }
 
 #[test]
+fn a_crash_in_a_short_script_loses_no_acknowledged_data() {
+    let crashes = [Crash::NothingSurvives, Crash::Twice];
+    let recoveries = crash_everywhere(&Drive::new(1), &Script::draw(1, 14, 4), 0, &crashes, 1);
+    assert!(recoveries > 200, "expected more than 200 recoveries, got {recoveries}");
+}
+
+#[test]
+#[ignore = "three scripts, with every kind of crash"]
 fn a_crash_after_any_operation_loses_no_acknowledged_data() {
     let recoveries: usize = [(1, 14), (2, 14), (3, 14)]
         .map(|(seed, calls)| crash_everywhere(&Drive::new(seed), &Script::draw(seed, calls, 4), 0, &ALL_CRASHES, seed))
@@ -133,6 +141,7 @@ fn a_crash_after_any_operation_loses_no_acknowledged_data() {
 }
 
 #[test]
+#[ignore = "fills two write-ahead logs of 4 MB, and recovers hundreds of times"]
 fn a_crash_during_a_checkpoint_loses_nothing() {
     // A few entries are enough to fill the write-ahead log.
     let script = Script::draw(3, 1_500, 2);
@@ -253,6 +262,16 @@ fn closing_a_connection_of_an_ended_process_changes_nothing() {
 
 #[test]
 fn a_flipped_bit_is_detected_or_harmless() {
+    flip_bits(150);
+}
+
+#[test]
+#[ignore = "1,000 recoveries"]
+fn each_of_many_flipped_bits_is_detected_or_harmless() {
+    flip_bits(1_000);
+}
+
+fn flip_bits(flips: u32) {
     let script = Script::draw(8, 40, 4);
     let killed = full(&script, 8);
     // After an orderly close, everything is in the databases and nothing in their write-ahead logs.
@@ -262,7 +281,7 @@ fn a_flipped_bit_is_detected_or_harmless() {
     assert_eq!(closed.save().into_keys().collect::<Vec<_>>(), ["generation", "log.db", "mark", "state.db"]);
     let mut rng = StdRng::seed_from_u64(8);
     let mut detected = 0;
-    for number in 0..1_000 {
+    for number in 0..flips {
         let drive = if number % 2 == 0 { killed.fork() } else { closed.fork() };
         let files: Vec<(String, Vec<u8>)> = drive.save().into_iter().collect();
         let (name, len) = files.get(rng.random_range(0..files.len())).map(|(n, bytes)| (n, bytes.len())).unwrap();
@@ -280,7 +299,7 @@ fn a_flipped_bit_is_detected_or_harmless() {
             }
         }
     }
-    assert!(detected > 100, "expected more than 100 detected flips, got {detected}");
+    assert!(detected > flips / 10, "expected more than a tenth of {flips} flips to be detected, got {detected}");
 }
 
 #[test]

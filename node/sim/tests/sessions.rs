@@ -134,8 +134,18 @@ impl Bench {
 
 #[test]
 fn a_call_is_executed_once_however_often_it_is_sent() {
+    repeat_calls(8);
+}
+
+#[test]
+#[ignore = "40 seeds"]
+fn a_call_is_executed_once_with_many_seeds() {
+    repeat_calls(40);
+}
+
+fn repeat_calls(seeds: u64) {
     let (mut calls, mut again, mut overtaken) = (0, 0, 0);
-    for seed in 1..=40 {
+    for seed in 1..=seeds {
         let mut bench = Bench::new(seed);
         bench.run(600, true);
         for id in bench.cluster.ids() {
@@ -181,7 +191,10 @@ fn a_call_is_executed_once_however_often_it_is_sent() {
         again += bench.again;
         overtaken += bench.overtaken;
     }
-    assert!(calls > 1000 && again > 100 && overtaken > 20, "{calls} calls, {again} again, {overtaken} overtaken");
+    assert!(
+        calls > 25 * seeds && again > 5 * seeds / 2 && overtaken > seeds / 2,
+        "{calls} calls, {again} again, {overtaken} overtaken"
+    );
 }
 
 fn claim(handlers: &[&str]) -> Op {

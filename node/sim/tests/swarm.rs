@@ -4,7 +4,19 @@ use std::collections::BTreeMap;
 
 use raftdeck_sim::{SwarmOptions, run_seed};
 
+/// One or two seeds of each kind that the ignored tests run: plain, with watches, with an operator, that found a bug, with groups.
 #[test]
+fn a_few_seeds_hold_every_law() {
+    for (seed, seconds, groups) in
+        [(1, 10, 1), (2, 10, 1), (5, 20, 1), (62, 10, 1), (84, 20, 1), (1376, 20, 1), (2, 12, 3)]
+    {
+        let outcome = run_seed(seed, &SwarmOptions { seconds, nodes: None, groups, only: None, transcript: false });
+        assert_eq!(outcome.violation, None, "raftdeck sim --groups {groups} --seed {seed} --seconds {seconds}");
+    }
+}
+
+#[test]
+#[ignore = "75 seeds"]
 fn seeds_hold_every_law() {
     let options = SwarmOptions { seconds: 10, nodes: None, groups: 1, only: None, transcript: false };
     let (mut leaders, mut snapshots_lost) = (0, 0);
@@ -37,6 +49,7 @@ fn the_same_seed_gives_the_same_run() {
 
 /// Each of these seeds once found a bug.
 #[test]
+#[ignore = "620 simulated seconds"]
 fn seeds_that_found_a_bug_pass() {
     // A snapshot removed later entries that were appended and not written yet. An acknowledgement under way then
     // vouched for entries that the next write removed.
@@ -65,6 +78,7 @@ fn seeds_that_found_a_bug_pass() {
 }
 
 #[test]
+#[ignore = "200 simulated seconds"]
 fn watches_hold_their_laws() {
     let options = SwarmOptions { seconds: 20, nodes: None, groups: 1, only: None, transcript: false };
     let outcomes: Vec<_> = (5..100).step_by(10).map(|seed| run_seed(seed, &options)).collect();
@@ -80,6 +94,7 @@ fn watches_hold_their_laws() {
 /// In seed 2, a replica that had learnt the end of its own move was never deleted. In seed 1267, a node took the voters of a
 /// later table for those at the start of the log. In seed 540, a group undid a move because its new voter had lost its disk.
 #[test]
+#[ignore = "8 runs of three groups"]
 fn replicas_move_although_the_controller_fails() {
     let options = SwarmOptions { seconds: 12, nodes: None, groups: 3, only: None, transcript: false };
     let outcomes = [2, 3, 4, 5, 6, 540, 1267].map(|seed| run_seed(seed, &options));

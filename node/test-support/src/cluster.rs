@@ -100,10 +100,14 @@ impl Cluster {
 
 /// The command line.
 impl Cluster {
-    /// Starts nodes with these additional settings (TOML) and short leases, and waits for a leader.
+    /// Starts nodes with these additional settings (TOML), and waits for a leader. Leases are short, unless the settings have
+    /// a table `executor`.
     pub fn start(nodes: u16, settings: &str) -> Cluster {
         let cluster = Cluster::of_file(|ports| {
-            let mut text = String::from("cluster_id = \"test\"\nenable_faults = true\n[executor]\nlease_ms = 1500\n");
+            let mut text = String::from("cluster_id = \"test\"\nenable_faults = true\n");
+            if !settings.contains("[executor]") {
+                text += "[executor]\nlease_ms = 1500\n";
+            }
             for id in 1..=nodes {
                 let (api, peer, metrics) = (ports.api(id), ports.peer(id), ports.metrics(id));
                 text += &format!("[[nodes]]\nid = {id}\napi = \"{api}\"\npeer = \"{peer}\"\nmetrics = \"{metrics}\"\n");

@@ -69,8 +69,18 @@ fn of_the_mark() -> Vec<(u64, u8)> {
 #[test]
 fn the_loss_of_an_entry_by_a_flipped_bit_is_detected() {
     let (damaged, harmless) = flip(|file, length| match file {
-        "mark" => of_the_mark().into_iter().step_by(3).collect(),
+        "mark" => of_the_mark().into_iter().step_by(23).collect(),
         // A prime step reaches all parts of the pages.
+        _ => (0..length).step_by(1009).zip((0..8).cycle()).collect(),
+    });
+    assert!(damaged > 5 && harmless > 5, "{damaged} detected, {harmless} harmless");
+}
+
+#[test]
+#[ignore = "every third bit of the mark, every 101st byte of the log"]
+fn the_loss_of_an_entry_by_many_flipped_bits_is_detected() {
+    let (damaged, harmless) = flip(|file, length| match file {
+        "mark" => of_the_mark().into_iter().step_by(3).collect(),
         _ => (0..length).step_by(101).zip((0..8).cycle()).collect(),
     });
     assert!(damaged > 50 && harmless > 50, "{damaged} detected, {harmless} harmless");

@@ -24,6 +24,7 @@ async fn idle(address: &str) -> Vec<JobsClient<Channel>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs 2,400 connections to reach the limits of the listeners"]
 async fn idle_connections_keep_no_client_no_console_and_no_node_out() {
     let all = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let _ = rustix::process::setrlimit(

@@ -13,8 +13,14 @@ use raftdeck_test_support::{
 
 use super::WITHIN;
 
+/// These tests count attempts, so no lease may end because the machine is busy.
+const LONG_LEASES: &str = "[executor]\nlease_ms = 30000\n";
+
 fn with_script(script: &str) -> Cluster {
-    Cluster::start(1, &format!("labels = {{ gpu = 1 }}\n[handlers.it]\ncommand = ['sh', '-c', '{script}']\n"))
+    Cluster::start(
+        1,
+        &format!("labels = {{ gpu = 1 }}\n[handlers.it]\ncommand = ['sh', '-c', '{script}']\n{LONG_LEASES}"),
+    )
 }
 
 #[test]
@@ -55,8 +61,10 @@ async fn an_http_handler_posts_the_payload_and_maps_the_status_to_an_outcome() {
     let (server, secret) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::NamedTempFile::new().unwrap());
     fs::write(&secret, "secret\n").unwrap();
     let (address, file) = (server.local_addr().unwrap(), secret.path().display());
-    let cluster =
-        Cluster::start(1, &format!("[handlers.hook]\nurl = 'http://{address}/a?b'\nsecret_file = '{file}'\n"));
+    let cluster = Cluster::start(
+        1,
+        &format!("[handlers.hook]\nurl = 'http://{address}/a?b'\nsecret_file = '{file}'\n{LONG_LEASES}"),
+    );
     let answer = |status: &str| {
         let (head, mut stream) = accept(&server);
         write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 4\r\n\r\npong").unwrap();

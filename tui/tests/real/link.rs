@@ -252,7 +252,7 @@ async fn a_learner_joins_over_a_link_that_is_cut_twice(payloads: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_resumes_after_a_cut_and_causes_no_election() {
-    a_learner_joins_over_a_link_that_is_cut_twice(32).await;
+    a_learner_joins_over_a_link_that_is_cut_twice(16).await;
 }
 
 /// `cargo build --release && cargo test --release --workspace --test tui -- --ignored --nocapture link::a_large`

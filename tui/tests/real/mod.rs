@@ -87,12 +87,23 @@ async fn finished(cluster: &Cluster, ids: &[u64]) -> BTreeMap<u64, wire::Job> {
     jobs
 }
 
-/// Jobs count the words of files with `wc`, while the process of the leader is killed twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_jobs_complete_once_although_the_leader_is_killed_twice() {
+    count_words(200).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a job for each file of the repository"]
+async fn many_jobs_complete_once_although_the_leader_is_killed_twice() {
+    count_words(usize::MAX).await;
+}
+
+/// Jobs count the words of files with `wc`, while the process of the leader is killed twice.
+async fn count_words(files_max: usize) {
     let cluster = Cluster::start(3, "[handlers.count]\ncommand = [\"sh\", \"-c\", \"sleep 0.05; exec wc -w\"]\n");
     let client = cluster.client(None);
-    let files = text_files();
+    let mut files = text_files();
+    files.truncate(files_max);
     assert!(files.len() >= 100, "only {} files", files.len());
     let job = |file: &PathBuf| NewJob {
         handler: "count".into(),
@@ -112,7 +123,11 @@ async fn all_jobs_complete_once_although_the_leader_is_killed_twice() {
         let next = cluster.wait_for_leader().await;
         assert!(next.term > leader.term && next.node != leader.node);
         cluster.up();
-        cluster.leader_until("some more jobs", |l| l.queues[0].completed > done).await;
+        cluster
+            .leader_until("some more jobs", |l| {
+                l.queues[0].completed > done || l.queues[0].completed == ids.len() as u64
+            })
+            .await;
     }
     let jobs = finished(&cluster, &ids).await;
     for (id, file) in ids.iter().zip(&files) {
