@@ -68,6 +68,10 @@ fn an_interrupted_bench_stops_its_nodes_and_removes_its_folder() {
     let mut call =
         bench(dir.path(), &["--seconds", "600"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(call.stderr.take().unwrap()).lines().map(Result::unwrap);
+    if cfg!(debug_assertions) {
+        let warning = lines.next().unwrap();
+        assert!(warning.starts_with("warning: not optimized") && warning.contains(": n1, n2, n3, bench;"), "{warning}");
+    }
     assert!(lines.next().unwrap().starts_with("w1, 64 clients, second 1 of 600: "));
     let folder = fs::read_dir(dir.path()).unwrap().next().unwrap().unwrap().path();
     let node = |name: &str| fs::read_to_string(folder.join(name).join("pid")).unwrap().parse::<Process>().unwrap();

@@ -13,8 +13,34 @@ use serde_json::Value;
 /// The types of each field, by its path: `nodes[].pid`.
 type Fields = BTreeMap<String, BTreeSet<&'static str>>;
 
+/// The optional fields that the commands of this test do not print, or not always. It must see all others.
+const NOT_SHOWN: &[&str] = &[
+    "add replicas",
+    "bench at",
+    "bench depth",
+    "bench done_twice",
+    "bench gap_ms",
+    "bench grow",
+    "bench last_error",
+    "bench lost",
+    "bench open_loop_rate",
+    "bench unsent",
+    "faults unreachable[]",
+    "groups [].missing[]",
+    "heal unreachable[]",
+    "job progress",
+    "purge purged",
+    "purge unfinished",
+    "restart nodes[]",
+    "schedule [].skipped",
+    "schedule schedules[].payload",
+    "schedule schedules[].payload_base64",
+    "sim violations[]",
+    "up started[]",
+];
+
 /// Reads the tables of the page, by the command in the heading above them.
-fn documented() -> BTreeMap<String, BTreeMap<String, String>> {
+pub(crate) fn documented() -> BTreeMap<String, BTreeMap<String, String>> {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/JSON.md")).unwrap();
     let (mut commands, mut heading) = (BTreeMap::new(), Vec::new());
     for line in page.lines() {
@@ -87,6 +113,12 @@ async fn the_documented_fields_are_those_that_are_printed() {
     for line in ["workers", "quiet w", "submit h", "suspend 5", "unsuspend 5", "terminate 5"] {
         run(line);
     }
+    let keyed = "submit later --queue keyed --batch b --key k --needs gpu --unique u";
+    for line in
+        [keyed, keyed, "submit later --queue keyed --key k", "submit later --after 6", "job 6", "job 8", "limits"]
+    {
+        run(line);
+    }
     for line in ["retry 2", "retry 4", "cancel 4", "pause mail", "resume mail"] {
         run(line);
     }
@@ -157,6 +189,8 @@ async fn the_documented_fields_are_those_that_are_printed() {
         "token create a --json",
         "user list --json",
         "status --json",
+        "pause q --json",
+        "queues --json",
         "drain n1 --undo --json",
         moving,
     ] {
@@ -181,8 +215,9 @@ async fn the_documented_fields_are_those_that_are_printed() {
                 Some(_) => {}
             }
         }
-        let is_missing =
-            |(field, kind): &(&String, &String)| !kind.contains("optional") && !fields.contains_key(*field);
+        let may_miss =
+            |field: &str, kind: &str| kind.contains("optional") && NOT_SHOWN.contains(&&*format!("{name} {field}"));
+        let is_missing = |(field, kind): &(&String, &String)| !may_miss(field, kind) && !fields.contains_key(*field);
         wrong.extend(
             known.iter().filter(is_missing).map(|(field, _)| format!("{name}: documented, but not printed: {field}")),
         );

@@ -13,7 +13,7 @@ mod etcd;
 mod faults;
 mod groups;
 mod handlers;
-mod json;
+pub(crate) mod json;
 mod link;
 mod lock;
 mod members;

@@ -184,6 +184,39 @@ mod tests {
         assert!(parsed("").is_err());
     }
 
+    /// Whether a value has all fields of another one, with the same content.
+    fn includes(read: &Value, stored: &Value) -> bool {
+        match (read, stored) {
+            (Value::Object(read), Value::Object(stored)) => {
+                stored.iter().all(|(name, stored)| read.get(name).is_some_and(|read| includes(read, stored)))
+            }
+            (Value::Array(read), Value::Array(stored)) => {
+                read.len() == stored.len() && read.iter().zip(stored).all(|(read, stored)| includes(read, stored))
+            }
+            _ => read == stored,
+        }
+    }
+
+    #[test]
+    fn the_recordings_of_all_releases_are_read_whole() {
+        let releases = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released")).unwrap();
+        let archives = releases.map(|release| release.unwrap().path());
+        let archives =
+            archives.flat_map(|release| ["one-group.tar.gz", "four-groups.tar.gz"].map(|name| release.join(name)));
+        let archives: Vec<PathBuf> = archives.filter(|archive| archive.exists()).collect();
+        assert!(!archives.is_empty());
+        for archive in archives {
+            let tar = std::process::Command::new("tar").arg("-xzOf").arg(&archive).arg("recording").output().unwrap();
+            let text = String::from_utf8(tar.stdout).unwrap();
+            let records = parse(text.as_bytes()).unwrap();
+            assert_eq!(records.len(), text.lines().count() - 1);
+            for (record, line) in records.iter().zip(text.lines().skip(1)) {
+                let (read, stored) = (serde_json::to_value(record).unwrap(), serde_json::from_str(line).unwrap());
+                assert!(includes(&read, &stored), "{}:\nstored {stored}\nread {read}", archive.display());
+            }
+        }
+    }
+
     #[test]
     fn control_characters_in_a_recording_are_removed() {
         let text = "{\"raftdeck\":\"recording\",\"version\":1}\n{\"run\":1,\"unix\":2,\"you\":\"a\\u001b[2Jb\"}\n";

@@ -1,0 +1,42 @@
+//! The two promises to users of a release: their programs keep working, and what they have stored opens whole.
+//!
+//! Each release has a folder with what it offers and what it has stored. Those files never change. CONTRIBUTING.md says how to
+//! record the next one.
+
+mod offers;
+mod stored;
+
+use std::{
+    collections::BTreeSet,
+    env, fs,
+    path::{Path, PathBuf},
+};
+
+/// Compiles only while the Rust library has all names of the release, with their types.
+#[allow(unused, irrefutable_let_patterns, clippy::all, clippy::pedantic)]
+mod library {
+    include!("0.2.0/library.rs");
+}
+
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
+
+/// Returns the file with this name of each release that has one.
+fn files(name: &str) -> Vec<PathBuf> {
+    let files = fs::read_dir(FOLDER).unwrap().map(|release| release.unwrap().path().join(name));
+    let files: BTreeSet<_> = files.filter(|file| file.exists()).collect();
+    assert!(!files.is_empty(), "no release has {name}");
+    files.into_iter().collect()
+}
+
+/// Checks that today's list has every line of the lists of all releases. With `RAFTDECK_RECORD_RELEASE=VERSION`, stores it first.
+fn assert_kept(list: &str, today: &BTreeSet<String>) {
+    if let Some(version) = env::var_os("RAFTDECK_RECORD_RELEASE") {
+        let text: String = today.iter().map(|line| format!("{line}\n")).collect();
+        fs::write(Path::new(FOLDER).join(version).join(list), text).unwrap();
+    }
+    for file in files(list) {
+        let released = fs::read_to_string(&file).unwrap();
+        let lost: Vec<&str> = released.lines().filter(|line| !today.contains(*line)).collect();
+        assert!(lost.is_empty(), "released in {}, and lost:\n{}", file.display(), lost.join("\n"));
+    }
+}

@@ -1,0 +1,180 @@
+//! Clusters and backups that a release has stored, and what it answered about them. `record_data.py` made them.
+//!
+//! The nodes were killed, so part of the data is only in their logs. The recordings are tested with their reader.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    io::{Read as _, Write as _},
+    net::{SocketAddr, TcpStream},
+    path::Path,
+    process::Command,
+};
+
+use raftdeck_shared::wire::NodeStatus;
+use raftdeck_test_support::{cluster::Cluster, wait::WITHIN};
+use serde_json::Value;
+
+use super::{assert_kept, files};
+
+/// Checks that a value has all of a released one. Objects may have gained fields.
+#[track_caller]
+pub(super) fn assert_includes(today: &Value, released: &Value, path: &str) {
+    match (today, released) {
+        (Value::Object(today), Value::Object(released)) => {
+            for (name, released) in released {
+                let today = today.get(name).unwrap_or_else(|| panic!("{path}: the field {name} is lost"));
+                assert_includes(today, released, &format!("{path} .{name}"));
+            }
+        }
+        (Value::Array(today), Value::Array(released)) => {
+            assert_eq!(today.len(), released.len(), "{path}: the number of items has changed");
+            for (place, (today, released)) in today.iter().zip(released).enumerate() {
+                assert_includes(today, released, &format!("{path}[{place}]"));
+            }
+        }
+        _ => assert_eq!(today, released, "{path}"),
+    }
+}
+
+/// Unpacks a member of an archive into the folder of a cluster. Of a folder, that is its content.
+fn unpack(archive: &Path, member: &str, cluster: &Cluster) {
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(archive).arg("-C").arg(cluster.path(""));
+    if member == "cluster" {
+        tar.arg("--strip-components=1");
+    }
+    assert!(tar.arg(member).status().unwrap().success());
+}
+
+/// Starts the cluster of a folder on the ports of this test, with new certificates, and keeps its finished jobs.
+fn start(cluster: &mut Cluster) {
+    cluster.reload();
+    for (id, node) in (1..).zip(&mut cluster.file.nodes) {
+        (node.api, node.peer) = (cluster.ports.api(id).into(), cluster.ports.peer(id).into());
+        node.metrics = Some(cluster.ports.metrics(id));
+    }
+    cluster.file.nodes[0].etcd = Some(SocketAddr::from(([127, 0, 0, 1], cluster.ports.etcd())).into());
+    cluster.file.jobs.keep_finished_days = 36_500;
+    fs::write(cluster.path("cluster.toml"), toml::to_string(&cluster.file).unwrap()).unwrap();
+    if cluster.file.tls.is_some() {
+        cluster.run("cert all");
+    }
+    cluster.up();
+}
+
+fn opened(archive: &Path) -> Cluster {
+    let mut cluster = Cluster::empty();
+    unpack(archive, "cluster", &cluster);
+    start(&mut cluster);
+    cluster
+}
+
+fn restored(archive: &Path, options: &str) -> Cluster {
+    let (source, mut cluster) = (Cluster::empty(), Cluster::empty());
+    unpack(archive, "backup", &source);
+    fs::write(source.path("handlers.toml"), "[handlers.later]\nexternal = true\n").unwrap();
+    let (backup, handlers) = (source.path("backup"), source.path("handlers.toml"));
+    cluster.run(&format!("restore {} --handlers {} {options}", backup.display(), handlers.display()));
+    start(&mut cluster);
+    cluster
+}
+
+/// Checks that a cluster answers as the release did, and goes on with the work.
+async fn assert_whole(cluster: &Cluster, archive: &Path) {
+    let file = archive.with_extension("").with_extension("json");
+    let answers: serde_json::Map<String, Value> = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    let ask = |line: &str| serde_json::from_str::<Value>(&cluster.run(&format!("{line} --json"))).unwrap();
+    for (question, released) in &answers {
+        let mut today = ask(question);
+        // `restore` skips revisions, so that none is used twice.
+        if let Some(revision) = today.get_mut("revision") {
+            *revision = (revision.as_u64().unwrap() % 1_000_000_000).into();
+        }
+        assert_includes(&today, released, &format!("{}: `{question}`", file.display()));
+    }
+    let id_of = |payload: &str| answers.values().find(|job| job["payload"] == payload).unwrap()["id"].clone();
+    let again = ask("submit later unique --queue reports --unique u --idempotency-key i");
+    assert_eq!(again["id"], id_of("unique"));
+    cluster.run("event opened");
+    cluster.run("resume paused");
+    for payload in ["released", "held"] {
+        cluster.until(&format!("job {} --json", id_of(payload)), &format!("\"result\":\"{payload}\"")).await;
+    }
+    let new = ask("submit echo new --queue mail --wait");
+    assert!(!answers.contains_key(&format!("job {}", new["id"])), "an id is used again: {new}");
+    // The others would repair a node that cannot read its own files.
+    for place in 0..cluster.file.nodes.len() {
+        let names = fs::read_dir(cluster.data(place)).unwrap().map(|file| file.unwrap().file_name());
+        let set_aside: Vec<_> = names.filter(|name| name.to_string_lossy().contains("damaged")).collect();
+        assert!(set_aside.is_empty(), "{set_aside:?}");
+        assert!(!cluster.status(place).await.unwrap().damaged);
+    }
+}
+
+#[tokio::test]
+async fn a_stored_cluster_with_one_group_opens_whole() {
+    for archive in files("one-group.tar.gz") {
+        let cluster = opened(&archive);
+        assert_whole(&cluster, &archive).await;
+        let is_equal =
+            |all: &[NodeStatus]| all.len() == 3 && all.iter().all(|node| node.state_hash == all[0].state_hash);
+        cluster.statuses_until("equal states", is_equal).await;
+    }
+}
+
+#[tokio::test]
+async fn a_stored_cluster_with_several_groups_and_users_opens_whole() {
+    for archive in files("four-groups.tar.gz") {
+        assert_whole(&opened(&archive), &archive).await;
+    }
+}
+
+#[tokio::test]
+async fn stored_backups_are_restored_whole() {
+    for (name, options) in [("one-group.tar.gz", "--nodes 1"), ("four-groups.tar.gz", "--nodes 3 --tls")] {
+        for archive in files(name) {
+            assert_whole(&restored(&archive, options), &archive).await;
+        }
+    }
+}
+
+/// Sends a request such as `GET /health`, and returns the reply.
+fn http(address: &str, request: &str) -> String {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(WITHIN)).unwrap();
+    // A body that is no JSON: the route answers at once, and nothing changes.
+    write!(stream, "{request} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 1\r\n\r\n?").unwrap();
+    let mut reply = String::new();
+    stream.read_to_string(&mut reply).unwrap();
+    reply
+}
+
+#[tokio::test]
+async fn no_metric_or_http_route_disappears() {
+    let mut metrics = BTreeSet::new();
+    for name in ["one-group.tar.gz", "four-groups.tar.gz"] {
+        let cluster = opened(&files(name)[0]);
+        cluster.run("submit echo counted --wait");
+        for node in &cluster.file.nodes {
+            let page = http(&node.metrics.unwrap().to_string(), "GET /metrics");
+            metrics.extend(page.lines().filter_map(|line| Some(line.strip_prefix("# TYPE ")?.to_owned())));
+        }
+        if cluster.file.tls.is_none() {
+            let node = &cluster.file.nodes[0];
+            for file in files("routes.txt") {
+                for route in fs::read_to_string(file).unwrap().lines() {
+                    let (address, request) = match route.split_once(' ').unwrap() {
+                        ("metrics", request) => (node.metrics.unwrap().to_string(), request),
+                        (_, request) => (node.etcd.as_ref().unwrap().to_string(), request),
+                    };
+                    let reply = http(&address, request);
+                    let status = if request.starts_with("GET") { "HTTP/1.1 200" } else { "HTTP/1.1 400" };
+                    // gRPC answers for paths that have no route.
+                    assert!(reply.starts_with(status) && !reply.contains("application/grpc"), "{route}: {reply}");
+                }
+            }
+        }
+    }
+    assert_kept("metrics.txt", &metrics);
+}
