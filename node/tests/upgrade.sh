@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Upgrades a cluster node by node, while jobs are submitted and run: none may be lost, and no call may fail.
 #   node/tests/upgrade.sh OLD NEW      # the `raftdeck-node` of both releases; `raftdeck` is beside the new one
+# With a third argument, --same-format, the old release reads all operations of the new one.
 set -euo pipefail
 old=$1 new=$2
 work=$(mktemp -d)
@@ -53,7 +54,8 @@ until raftdeck status | grep '^leader n1 ' >/dev/null; do
     sleep 0.1
 done
 refusal=$(raftdeck --connect 127.0.0.1:$((port + 1)) limit mail --running 1 2>&1) || true
-[[ $refusal == *"runs an older release"* ]] || { echo "expected a refusal, got: $refusal"; exit 1; }
+[[ ${3:-} == --same-format || $refusal == *"runs an older release"* ]] || { echo "expected a refusal, got: $refusal"; exit 1; }
+sleep 3 # States are compared once a second.
 
 raftdeck restart --rolling
 expect "$new"
@@ -61,4 +63,5 @@ raftdeck limit mail --running 1
 kill -0 $load || { echo "the load ended before the upgrade"; exit 1; }
 wait $load || { tail -3 "$work/load"; exit 1; }
 tail -1 "$work/load"
+if raftdeck logs -n 10000 | grep differs; then exit 1; fi
 raftdeck status

@@ -1,0 +1,41 @@
+"""Builds the tests, and fails if a command of the README would compile a crate again that is already compiled.
+
+The usual cause is a feature that only one side turns on. Turn it on in node/test-support/Cargo.toml if only the tests
+have it, and in node/Cargo.toml if only the console has it.
+"""
+
+import json
+import subprocess
+import sys
+
+
+def libraries(*command: str) -> dict[str, set[str]]:
+    """Runs cargo, and returns the files of the library of each package."""
+    options = ["--workspace", "--locked", "--quiet", "--message-format=json-render-diagnostics"]
+    output = subprocess.run(["cargo", *command, *options], stdout=subprocess.PIPE, check=True).stdout
+    files: dict[str, set[str]] = {}
+    for message in map(json.loads, output.splitlines()):
+        is_artifact = message["reason"] == "compiler-artifact" and not message["profile"]["test"]
+        if is_artifact and message["target"]["kind"] in (["lib"], ["proc-macro"]):
+            # Cargo reports some files under a second name, outside of `deps`.
+            files.setdefault(message["package_id"], set()).update(f for f in message["filenames"] if "/deps/" in f)
+    return files
+
+
+def features(package: str) -> set[str]:
+    """Returns the crates with their features, as `cargo install` builds them for one package."""
+    options = ["--locked", "--edges=normal,build", "--prefix=none", "--format={p} {f}", "--no-dedupe"]
+    return set(subprocess.check_output(["cargo", "tree", "--package", package, *options], text=True).splitlines())
+
+
+def main() -> None:
+    if differing := features("raftdeck-node") - features("raftdeck"):
+        sys.exit("\n".join(["`cargo install` compiles these again for the node:", *sorted(differing)]))
+    programs, tests = libraries("build"), libraries("test", "--no-run")
+    if again := [package for package, files in programs.items() if tests.get(package, set()) - files]:
+        sys.exit("\n".join(["the tests compile these again:", *again]))
+    print(f"the tests share all {len(programs)} crates of the programs")
+
+
+if __name__ == "__main__":
+    main()
