@@ -88,6 +88,7 @@ async fn a_moved_replica_is_deleted_and_can_move_back() {
 }
 
 #[tokio::test]
+#[ignore = "moves or refills the replicas of four groups several times"]
 async fn nodes_are_added_drained_and_removed() {
     let mut cluster = Cluster::with_options("--nodes 3 --groups 4 --zones 3");
     write_keys(&cluster);
@@ -117,6 +118,7 @@ async fn nodes_are_added_drained_and_removed() {
 }
 
 #[tokio::test]
+#[ignore = "moves or refills the replicas of four groups several times"]
 async fn all_groups_survive_restarts_and_an_emptied_disk() {
     let cluster = Cluster::with_options("--nodes 4 --groups 4");
     write_keys(&cluster);

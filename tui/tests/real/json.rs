@@ -105,7 +105,8 @@ async fn the_documented_fields_are_those_that_are_printed() {
     run("submit fail no --max-attempts 1 --wait");
     run(&format!("submit echo --file {} --wait", path("payload")));
     run(&format!("submit later --bulk {} --delay 1h", path("payload")));
-    for line in ["event ready", "limit mail --running 5 --rate 9/1m", "limits"] {
+    // Not a queue of `load` and `chaos`: they would wait in vain for its jobs.
+    for line in ["event ready", "limit slow --running 5 --rate 9/1m", "limits"] {
         run(line);
     }
     let worker = RegisterRequest { worker: "w".into(), handlers: vec!["h".into()], ..Default::default() };
@@ -161,7 +162,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     run("cert client alice --role viewer");
     run(&format!("doctor --output {}", path("doctor")));
     run(&format!("backup {}", path("backup")));
-    run(&format!("bench --seconds 1 --cluster {}", path("cluster.toml")));
+    run(&format!("bench --seconds 1 --clients 2 --cluster {}", path("cluster.toml")));
     run(&format!("record {} --for 1s", path("recording")));
     run(&format!("replay {} --svg {}", path("recording"), path("picture.svg")));
     let mut watch = cluster.command(&["watch", "--json"]);

@@ -149,6 +149,11 @@ async fn members_are_replaced_under_load_while_nodes_are_killed() {
     load.some_more(50).await;
     cluster.reload();
     cluster.up();
+    // A node that is still behind when the leader compacts its log gets a snapshot, and has nothing to compact.
+    let commit = cluster.wait_for_leader().await.commit;
+    cluster
+        .statuses_until("four nodes that have caught up", |up| up.len() == 4 && up.iter().all(|s| s.applied >= commit))
+        .await;
     // All logs are compacted, so the second new node needs a snapshot.
     let cuts = ["n1", "n2", "n3", "n4"].map(|name| {
         let cut = cluster.call(&["snapshot", name, "--json"]).json();

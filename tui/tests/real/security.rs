@@ -117,8 +117,12 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
                 if cells[Role::ALL.len()].is_empty() {
                     assert_eq!(call(&limited, &api, &path).await, Code::PermissionDenied, "{path}");
                 }
-                for (column, (role, credentials)) in clients.iter().enumerate() {
-                    let code = call(credentials, &api, &path).await;
+                // Some calls take until their time limit, so the roles call together.
+                let codes = futures_util::future::join_all(
+                    clients.iter().map(|(_, credentials)| call(credentials, &api, &path)),
+                )
+                .await;
+                for (column, ((role, _), code)) in clients.iter().zip(codes).enumerate() {
                     assert_eq!(code == Code::PermissionDenied, cells[column].is_empty(), "{role}: {path}: {code}");
                     calls += 1;
                 }
