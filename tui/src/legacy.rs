@@ -1,6 +1,6 @@
 //! What scripts written for release 0.1.0 expect of `raftdeck`.
 
-use std::{ffi::OsString, path::Path};
+use std::ffi::OsString;
 
 use raftdeck_shared::wire::FaultEffect;
 use serde_json::{Value, json};
@@ -9,10 +9,7 @@ use crate::{
     cli::Out,
     console::{self, ConsoleArgs},
     failure::Failure,
-    launch::{
-        binary::runnable,
-        terminals::{Address, Commands, Kind},
-    },
+    launch::terminals::{Address, Commands, Kind},
 };
 
 const WEZTERM_TAB: Commands = Commands {
@@ -45,7 +42,7 @@ pub(crate) fn keys(console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> 
 /// The variable that names the node's program, and its value. Any other value of it is the name of a node.
 pub(crate) fn node_program(env: &dyn Fn(&str) -> Option<OsString>) -> Option<(&'static str, OsString)> {
     const VARIABLE: &str = "RAFTDECK_NODE";
-    let is_path = |value: &OsString| value.as_encoded_bytes().contains(&b'/') || runnable(Path::new(value));
+    let is_path = |value: &OsString| value.as_encoded_bytes().contains(&b'/');
     env(VARIABLE).filter(is_path).map(|path| (VARIABLE, path))
 }
 

@@ -14,7 +14,8 @@ pub const VARIABLE: &str = "RAFTDECK_NODE_PROGRAM";
 
 /// Looks in RAFTDECK_NODE_PROGRAM, in RAFTDECK_NODE if that is a path, beside this program, one folder above, and in PATH.
 pub fn find() -> Result<PathBuf, String> {
-    let own = env::current_exe().ok().and_then(|exe| exe.parent().map(Path::to_owned));
+    let own =
+        env::current_exe().and_then(|exe| exe.canonicalize()).ok().and_then(|exe| exe.parent().map(Path::to_owned));
     let named = env::var_os(VARIABLE).filter(|named| !named.is_empty()).map(|named| (VARIABLE, named));
     search(
         named.or_else(|| legacy::node_program(&|name| env::var_os(name))),
@@ -40,7 +41,7 @@ fn search(named: Option<(&str, OsString)>, own: Option<&Path>, path: Option<&OsS
     Err(format!("{NAME} not found{near}, one folder above or in PATH; set {VARIABLE} to its path"))
 }
 
-pub(crate) fn runnable(file: &Path) -> bool {
+fn runnable(file: &Path) -> bool {
     use std::os::unix::fs::PermissionsExt as _;
     file.metadata().is_ok_and(|about| about.is_file() && about.permissions().mode() & 0o111 != 0)
 }
