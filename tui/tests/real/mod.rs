@@ -112,22 +112,20 @@ async fn count_words(files_max: usize) {
         ..Default::default()
     };
     let mut ids = Vec::new();
-    for some in files.chunks(50) {
-        let jobs = client.submit_bulk(some.iter().map(job).collect(), WITHIN).await.unwrap();
-        ids.extend(jobs.iter().map(|j| j.id));
-    }
-    for _ in 0..2 {
-        let leader = cluster.wait_for_leader().await;
-        let done = leader.queues[0].completed;
+    for half in files.chunks(files.len().div_ceil(2)) {
+        for some in half.chunks(50) {
+            let jobs = client.submit_bulk(some.iter().map(job).collect(), WITHIN).await.unwrap();
+            ids.extend(jobs.iter().map(|j| j.id));
+        }
+        // The first of these jobs run, and the last ones wait.
+        let before = (ids.len() - half.len()) as u64;
+        let has_begun = |l: &wire::NodeStatus| l.queues[0].completed + l.queues[0].running > before;
+        let leader = cluster.leader_until("a job of this half", has_begun).await;
+        assert!(leader.live_jobs > 0, "the cluster is idle");
         kill_9([leader.pid]);
         let next = cluster.wait_for_leader().await;
         assert!(next.term > leader.term && next.node != leader.node);
         cluster.up();
-        cluster
-            .leader_until("some more jobs", |l| {
-                l.queues[0].completed > done || l.queues[0].completed == ids.len() as u64
-            })
-            .await;
     }
     let jobs = finished(&cluster, &ids).await;
     for (id, file) in ids.iter().zip(&files) {

@@ -2,8 +2,8 @@
 
     python3 tui/tests/released/record_data.py target/dist tui/tests/released/VERSION
 
-For each cluster, `NAME.tar.gz` has its folder, a backup and a recording, and `NAME.json` the answers. They do not
-change with the date: finished jobs are kept for a century, and the delayed job has the longest delay, ten years.
+For each cluster, `NAME.tar.gz` has its folder, a backup and a recording, and `NAME.json` the answers. They hold for
+ten years: finished jobs are kept for a century, and the delayed job has the longest delay that there is.
 """
 
 import json

@@ -3,7 +3,7 @@
     RUSTC_BOOTSTRAP=1 cargo rustdoc -p raftdeck-shared --lib -- -Z unstable-options --output-format json
     python3 tui/tests/released/record_library.py target/doc/raftdeck_shared.json > tui/tests/released/VERSION/library.rs
 
-Functions and fields are used with their types. Of generated messages only the names are used: `offers.txt` has their
+Functions and fields are used with their types. Of generated messages only the names are used: `wire.txt` has their
 fields.
 """
 

@@ -94,7 +94,7 @@ async fn assert_whole(cluster: &Cluster, archive: &Path) {
         assert_includes(&today, released, &format!("{}: `{question}`", file.display()));
     }
     let id_of = |payload: &str| answers.values().find(|job| job["payload"] == payload).unwrap()["id"].clone();
-    let again = ask("submit later unique --queue reports --unique u --idempotency-key i");
+    let again = ask("submit later unique --queue reports --unique u");
     assert_eq!(again["id"], id_of("unique"));
     cluster.run("event opened");
     cluster.run("resume paused");
