@@ -32,6 +32,8 @@ def main() -> None:
     if differing := features("raftdeck-node") - features("raftdeck"):
         sys.exit("\n".join(["`cargo install` compiles these again for the node:", *sorted(differing)]))
     programs, tests = libraries("build"), libraries("test", "--no-run")
+    if not all(programs.values()):
+        sys.exit("cargo names no file in `deps` for some crates, so their builds cannot be compared")
     if again := [package for package, files in programs.items() if tests.get(package, set()) - files]:
         sys.exit("\n".join(["the tests compile these again:", *again]))
     print(f"the tests share all {len(programs)} crates of the programs")

@@ -53,8 +53,13 @@ until raftdeck status | grep '^leader n1 ' >/dev/null; do
     raftdeck transfer n1 || true # It may still catch up.
     sleep 0.1
 done
-refusal=$(raftdeck --connect 127.0.0.1:$((port + 1)) limit mail --running 1 2>&1) || true
-[[ ${3:-} == --same-format || $refusal == *"runs an older release"* ]] || { echo "expected a refusal, got: $refusal"; exit 1; }
+limit() { raftdeck --connect 127.0.0.1:$((port + 1)) limit mail --running 1; }
+if [[ ${3:-} == --same-format ]]; then
+    limit
+else
+    refusal=$(limit 2>&1) || true
+    [[ $refusal == *"runs an older release"* ]] || { echo "expected a refusal, got: $refusal"; exit 1; }
+fi
 sleep 3 # States are compared once a second.
 
 raftdeck restart --rolling
@@ -63,5 +68,6 @@ raftdeck limit mail --running 1
 kill -0 $load || { echo "the load ended before the upgrade"; exit 1; }
 wait $load || { tail -3 "$work/load"; exit 1; }
 tail -1 "$work/load"
-if raftdeck logs -n 10000 | grep differs; then exit 1; fi
+cat "$work"/cluster/n[123].log >"$work/logs"
+if grep differs "$work/logs"; then exit 1; fi
 raftdeck status
