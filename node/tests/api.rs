@@ -220,6 +220,7 @@ async fn an_observer_gets_the_fields_and_the_filter_of_the_first_release_unless_
     for typed_only in [false, true] {
         let request = wire::ObserveRequest { from_seq: Some(0), kinds: vec![kind], typed_only, ..Default::default() };
         let mut events = node.admin().observe(request).await.unwrap().into_inner();
+        assert!(matches!(next(&mut events).await, Event::Snapshot(_)));
         let mut seen = Vec::new();
         while seen.is_empty() {
             seen = next_observations(&mut events).await;
