@@ -266,8 +266,8 @@ async fn two_histories(in_one_term: bool) -> Option<(Cluster, usize)> {
     cluster.spawn(restored);
     cluster.spawn(leader);
     submit(&cluster, 4, 2).await;
-    if !in_one_term {
-        // The next leader has a higher term.
+    // Each restart raises the term. After split votes in the first history, one is not enough.
+    while !in_one_term && cluster.status(restored).await.unwrap().term <= term {
         cluster.kill(restored);
         cluster.kill(leader);
         cluster.spawn(restored);

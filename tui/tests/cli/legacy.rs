@@ -31,7 +31,7 @@ fn plan(terminal: &str, variables: &[(&str, &str)]) -> String {
 fn a_path_in_raftdeck_node_names_the_program() {
     for (variables, expected) in [
         (&[("RAFTDECK_NODE", "./old")][..], "/old --cluster "),
-        (&[("RAFTDECK_NODE", "old")], "/old --cluster "),
+        (&[("RAFTDECK_NODE", "old")], "/raftdeck-node --cluster "),
         (&[("RAFTDECK_NODE", "./old"), ("RAFTDECK_NODE_PROGRAM", "./new")], "/new --cluster "),
         (&[("RAFTDECK_NODE", "n1")], "/raftdeck-node --cluster "),
         (&[("RAFTDECK_NODE", "./none")], "RAFTDECK_NODE=./none is not an executable file"),

@@ -25,18 +25,21 @@ const NOT_SHOWN: &[&str] = &[
     "bench lost",
     "bench open_loop_rate",
     "bench unsent",
+    "chaos violations[]",
     "faults unreachable[]",
     "groups [].missing[]",
     "heal unreachable[]",
     "job progress",
     "purge purged",
     "purge unfinished",
+    "queues queues[].handlers[]",
     "restart nodes[]",
     "schedule [].skipped",
     "schedule schedules[].payload",
     "schedule schedules[].payload_base64",
     "sim violations[]",
     "up started[]",
+    "watch what",
 ];
 
 /// Reads the tables of the page, by the command in the heading above them.
@@ -143,7 +146,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
         run(line);
     }
     for line in
-        ["faults", "heal", "faults", "status", "groups", "members", "snapshot n1", "load --rate 50 --for 1100ms"]
+        ["faults", "heal", "faults", "status", "groups", "members", "snapshot n1", "load --rate 50 --for 2100ms"]
     {
         run(line);
     }
