@@ -309,6 +309,7 @@ impl Folder {
     /// Stops a node if it runs, and starts it again: in its tab if it has one, else where other nodes run.
     pub fn restart_node(&self, name: &str) -> Result<Started, String> {
         let node = self.node(name)?;
+        binary::find()?; // A node that cannot start again must keep running.
         let _ = self.stop(&[node]);
         self.start(node, self.terminal_of_others().as_ref())
     }

@@ -135,6 +135,17 @@ async fn a_purge_deletes_finished_jobs_on_every_node() {
     assert_eq!(queue(&cluster, "mail")["completed"], 1, "the counts include purged jobs");
 }
 
+#[test]
+fn a_restart_without_a_program_stops_no_node() {
+    let cluster = Cluster::start(1, "");
+    let node = || cluster.call(&["status", "--json"]).json()["nodes"][0].clone();
+    let before = node();
+    assert_eq!(before["version"], env!("CARGO_PKG_VERSION"));
+    let restart = cluster.command(&["restart", "--rolling"]).env("RAFTDECK_NODE_PROGRAM", "/nowhere").output().unwrap();
+    assert_eq!(restart.stderr, b"error: RAFTDECK_NODE_PROGRAM=/nowhere is not an executable file\n");
+    assert_eq!(node()["pid"], before["pid"]);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_fails_no_submit() {
     let cluster = Cluster::start(3, "");
