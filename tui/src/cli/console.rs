@@ -63,7 +63,11 @@ pub async fn record(target: &Target, args: &Record, out: Out) -> Result<(), Fail
     let (facts, nodes) = console::record(target, &args.file, until).await?;
     let file = args.file.display().to_string();
     out.print(&json!({ "file": file, "facts": facts, "nodes": nodes }), || {
-        format!("{facts} events of {} recorded; to replay: raftdeck replay {file}", count(nodes, "node"))
+        format!(
+            "{facts} events of {} recorded; to replay: raftdeck replay {}",
+            count(nodes, "node"),
+            values::shell_path(&args.file)
+        )
     })
 }
 

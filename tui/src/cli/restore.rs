@@ -32,7 +32,7 @@ use crate::{
     cluster::ClusterArgs,
     failure::Failure,
     launch::{CLUSTER_FILE, Folder, new_cluster_id},
-    text::{count, ms},
+    text::{count, ms, shell_path},
 };
 
 #[derive(Debug, Args)]
@@ -84,7 +84,7 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result
         let nodes = count(names.len(), "node");
         let done = format!("{nodes} of cluster {cluster} prepared with {jobs} jobs in {took_ms} ms");
         match folder {
-            Some(folder) => format!("{done}; to start it: raftdeck up --dir {}", folder.display()),
+            Some(folder) => format!("{done}; to start it: raftdeck up --dir {}", shell_path(&folder)),
             None => done,
         }
     })

@@ -131,6 +131,7 @@ impl View {
             "commit": status.map(|s| s.commit),
             "applied": status.map(|s| s.applied),
             "state_hash": status.map(|s| format!("{:016x}", s.state_hash)),
+            "version": status.map(|s| &s.version),
             "clock_ahead_ms": status.map(|s| s.clock_ahead_ms),
             "disk_space": status.and_then(|s| s.disk_space),
             "fsync_p50_ms": status.and_then(|s| Some(ms_of(s.fsync_latency?.p50_us))),

@@ -22,7 +22,7 @@ use crate::{
         CLUSTER_FILE, Folder, Shape, Stopped, Terminal, new_file, ports,
         ready::{self, Answer},
     },
-    text::{count, duration, shell_line},
+    text::{count, duration, shell_line, shell_path},
 };
 
 /// With five nodes, two may fail.
@@ -309,7 +309,7 @@ fn next_steps(folder: &Folder, dir: &Path, started: usize) -> String {
     let what = if started == 0 { "already running".to_owned() } else { format!("{} started", count(started, "node")) };
     let tab = folder.file.nodes.iter().find_map(|node| folder.tab(node));
     let attach = tab.and_then(|tab| tab.terminal.attach()).map(|attach| format!("  {attach}    show the nodes"));
-    let at = if dir == Path::new(DEFAULT_DIR) { String::new() } else { format!(" --dir {}", dir.display()) };
+    let at = if dir == Path::new(DEFAULT_DIR) { String::new() } else { format!(" --dir {}", shell_path(dir)) };
     let lines = std::iter::once(format!("{what} in {}", folder.dir.display())).chain(attach).chain([
         format!("  raftdeck{at} submit echo hello --wait    run a job"),
         format!("  raftdeck{at}    open the console"),

@@ -92,6 +92,12 @@ pub fn shell_line(words: &[String]) -> String {
     quoted.collect::<Vec<_>>().join(" ")
 }
 
+/// Writes a path as one word of a shell.
+#[must_use]
+pub fn shell_path(path: &std::path::Path) -> String {
+    shell_line(&[path.display().to_string()])
+}
+
 /// `1 node`, `2 nodes`.
 pub fn count(number: usize, noun: &str) -> String {
     if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }

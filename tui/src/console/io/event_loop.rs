@@ -258,7 +258,7 @@ impl EventLoop {
             }
             Cmd::Record(false) => {
                 if let Some(writer) = self.writer.take() {
-                    let path = writer.path.display();
+                    let path = crate::text::shell_path(&writer.path);
                     self.notice(Ok(format!("recorded; to replay: raftdeck replay {path}")));
                 }
             }
