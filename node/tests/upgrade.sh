@@ -68,6 +68,6 @@ raftdeck limit mail --running 1
 kill -0 $load || { echo "the load ended before the upgrade"; exit 1; }
 wait $load || { tail -3 "$work/load"; exit 1; }
 tail -1 "$work/load"
-cat "$work"/cluster/n[123].log >"$work/logs"
+raftdeck logs --lines 10000 >"$work/logs"
 if grep differs "$work/logs"; then exit 1; fi
 raftdeck status
