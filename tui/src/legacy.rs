@@ -5,38 +5,10 @@ use std::ffi::OsString;
 use raftdeck_shared::wire::FaultEffect;
 use serde_json::{Value, json};
 
-use crate::{
-    cli::Out,
-    console::{self, ConsoleArgs},
-    failure::Failure,
-    launch::terminals::{Address, Commands, Kind},
-};
-
-const WEZTERM_TAB: Commands = Commands {
-    open: &["spawn --cwd {dir} -- {command}", "set-tab-title --pane-id {id} {name}"],
-    open_first: None,
-    restart: None,
-    focus: &["activate-pane --pane-id {id}"],
-    close: "kill-pane --pane-id {id}",
-};
-
-/// Used only when `--terminal` names it, because no test runs these commands.
-pub(crate) const WEZTERM: Kind = Kind {
-    name: "wezterm",
-    variable: Some("WEZTERM_PANE"),
-    address: Address::Variable("WEZTERM_UNIX_SOCKET"),
-    program: "wezterm cli",
-    probe: "list",
-    keeps_ended: false,
-    tab: WEZTERM_TAB,
-    pane: Commands { open: &["split-pane --right --cwd {dir} -- {command}"], ..WEZTERM_TAB },
-};
-
-/// `raftdeck keys` without a command: the bindings of the console. Its JSON is the page as one string.
-pub(crate) fn keys(console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
-    let (page, _) = console::keys(console_args).map_err(|mistakes| mistakes.join("; "))?;
+/// What `raftdeck keys` prints without a command: the page of the console's bindings.
+pub(crate) fn keys_text(page: &str) -> String {
     let note = "`raftdeck bindings` prints this list too. For coordination keys, see `raftdeck keys --help`.";
-    out.print(&page, || format!("{}\n\n{note}", page.trim_end()))
+    format!("{}\n\n{note}", page.trim_end())
 }
 
 /// The variable that names the node's program, and its value. Any other value of it is the name of a node.

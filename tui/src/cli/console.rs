@@ -100,6 +100,12 @@ pub(super) fn write_svg(picture: &Path, svg: &str, out: Out) -> Result<(), Failu
     out.print(&json!({ "file": file, "bytes": svg.len() }), || format!("{} bytes in {file}", svg.len()))
 }
 
+/// `keys` without a command. Its JSON is the page as one string.
+pub fn keys_as_text(console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+    let (page, _) = console::keys(console_args).map_err(|mistakes| mistakes.join("; "))?;
+    out.print(&page, || crate::legacy::keys_text(&page))
+}
+
 pub fn keys(console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
     let (page, rows) = console::keys(console_args).map_err(|mistakes| mistakes.join("; "))?;
     let json = |[keys, name, does, place]: &[String; 4]| {

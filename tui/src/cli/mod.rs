@@ -51,7 +51,6 @@ pub use self::{out::Out, watch::Streams};
 use crate::{
     cluster::{ClusterArgs, Target, View},
     failure::{self, Failure},
-    legacy,
 };
 
 pub fn main() -> ExitCode {
@@ -131,7 +130,7 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         Verb::Record(args) => console::record(&View::complete(target()?).await, args, out).await,
         Verb::Replay(args) => console::replay(args, console_args, out).await,
         Verb::Bindings => console::keys(console_args, out),
-        Verb::Keys { command: None, .. } => legacy::keys(console_args, out),
+        Verb::Keys { command: None, .. } => console::keys_as_text(console_args, out),
         Verb::Keys { command: Some(command), group } => keys::run(&group.select(target()?).await?, command, out).await,
         Verb::Services(group) => keys::services(&group.select(target()?).await?, out).await,
         Verb::Lock(args) => lock::lock(&target()?, args).await,

@@ -145,9 +145,29 @@ pub const KINDS: [Kind; 4] = [
     },
 ];
 
+const WEZTERM_TAB: Commands = Commands {
+    open: &["spawn --cwd {dir} -- {command}", "set-tab-title --pane-id {id} {name}"],
+    open_first: None,
+    restart: None,
+    focus: &["activate-pane --pane-id {id}"],
+    close: "kill-pane --pane-id {id}",
+};
+
+/// Used only when `--terminal` names it, because no test runs these commands.
+const WEZTERM: Kind = Kind {
+    name: "wezterm",
+    variable: Some("WEZTERM_PANE"),
+    address: Address::Variable("WEZTERM_UNIX_SOCKET"),
+    program: "wezterm cli",
+    probe: "list",
+    keeps_ended: false,
+    tab: WEZTERM_TAB,
+    pane: Commands { open: &["split-pane --right --cwd {dir} -- {command}"], ..WEZTERM_TAB },
+};
+
 impl Kind {
     pub fn named(name: &str) -> Result<&'static Kind, String> {
-        KINDS.iter().chain([&crate::legacy::WEZTERM]).find(|kind| kind.name == name).ok_or_else(|| {
+        KINDS.iter().chain([&WEZTERM]).find(|kind| kind.name == name).ok_or_else(|| {
             let names: Vec<&str> = KINDS.iter().map(|kind| kind.name).collect();
             format!("unknown terminal {name:?}: expected one of {}, background", names.join(", "))
         })
