@@ -7,10 +7,11 @@ have it, and in node/Cargo.toml if only the console has it.
 import json
 import subprocess
 import sys
+from pathlib import Path
 
 
 def libraries(*command: str) -> dict[str, set[str]]:
-    """Runs cargo, and returns the files of the library of each package."""
+    """Runs cargo, and returns the builds of the library of each package, by the names of their files."""
     options = ["--workspace", "--locked", "--quiet", "--message-format=json-render-diagnostics"]
     output = subprocess.run(["cargo", *command, *options], stdout=subprocess.PIPE, check=True).stdout
     files: dict[str, set[str]] = {}
@@ -18,7 +19,8 @@ def libraries(*command: str) -> dict[str, set[str]]:
         is_artifact = message["reason"] == "compiler-artifact" and not message["profile"]["test"]
         if is_artifact and message["target"]["kind"] in (["lib"], ["proc-macro"]):
             # Cargo reports some files under a second name, outside of `deps`.
-            files.setdefault(message["package_id"], set()).update(f for f in message["filenames"] if "/deps/" in f)
+            builds = {Path(file).stem for file in message["filenames"] if "/deps/" in file}
+            files.setdefault(message["package_id"], set()).update(builds)
     return files
 
 
