@@ -49,8 +49,6 @@ mod turns;
 mod usage;
 mod window;
 
-use futures_util::future::LocalBoxFuture;
-
 pub use self::{
     args::{Args, Growth, Workload},
     case::{Case, WAITING_HANDLER},
@@ -66,12 +64,7 @@ use self::{case::Load, cluster::CALL_WITHIN, limits::Limits, report::Report};
 ///
 /// # Errors
 /// The cluster refuses the jobs or does not answer.
-pub fn measure<'a>(case: &'a Case, cluster: &'a dyn Cluster) -> LocalBoxFuture<'a, Result<Measured, Error>> {
-    // The box has the future compiled in this crate, with its optimization, and not in that of the caller.
-    Box::pin(measure_case(case, cluster))
-}
-
-async fn measure_case(case: &Case, cluster: &dyn Cluster) -> Result<Measured, Error> {
+pub async fn measure(case: &Case, cluster: &dyn Cluster) -> Result<Measured, Error> {
     if let Some((growth, point)) = case.row {
         eprintln!("{} {point}", growth.name());
         if growth == Growth::Memory {
