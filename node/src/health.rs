@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raftdeck_raft::{Index, Raft};
 use raftdeck_shared::{
     certificate::AUTHORITIES,
     client::{Credentials, describe},
@@ -18,6 +19,17 @@ const WRITE_MAX: Duration = Duration::from_secs(2);
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
+const REFILLING: &str = "the replica is being refilled and does not vote yet";
+
+/// Whether a replica is empty or damaged, or waits for its vote. A rolling update must not stop the next node meanwhile.
+pub(crate) fn is_refilling(raft: &Raft) -> bool {
+    let membership = raft.membership();
+    raft.is_damaged()
+        || raft.log().last().0 == Index(0)
+        || !membership.admits(raft.id(), raft.storage())
+        || membership.learners.get(&raft.id()).is_some_and(|learner| learner.promote)
+}
+
 /// Whether this node can serve clients now.
 ///
 /// # Errors
@@ -30,10 +42,17 @@ pub(crate) fn readiness(view: &NodeView) -> Result<(), String> {
     if !pulse.in_touch {
         return Err("there is no contact with the leader, or with a majority".into());
     }
+    if pulse.is_refilling {
+        return Err(REFILLING.into());
+    }
     for (id, row) in view.table.borrow().iter().flat_map(|table| table.groups()) {
         let stays = row.replicas.contains(&view.node) && row.moving.is_none_or(|moving| moving.from != view.node);
-        if stays && !view.handles[id.position()].pulse().borrow().in_touch {
+        let pulse = *view.handles[id.position()].pulse().borrow();
+        if stays && !pulse.in_touch {
             return Err(format!("group {}: there is no contact with the leader, or with a majority", id.0));
+        }
+        if stays && pulse.is_refilling {
+            return Err(format!("group {}: {REFILLING}", id.0));
         }
     }
     match view.latencies.fsync.under_way() {

@@ -167,6 +167,7 @@ impl NodeView {
 pub fn group_status(replica: &Replica) -> wire::GroupStatus {
     let (raft, state) = (replica.raft(), replica.machine().service());
     let (membership, report) = (raft.membership(), report(raft, &state.placement));
+    let is_joint = membership.is_joint();
     wire::GroupStatus {
         id: replica.group().0,
         term: raft.term().0,
@@ -175,6 +176,8 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         commit: raft.commit().0,
         last: raft.log().last().0.0,
         voters: membership.voters.union(&membership.outgoing).map(|node| node.0).collect(),
+        joining: (&membership.voters - &membership.outgoing).iter().filter(|_| is_joint).map(|node| node.0).collect(),
+        leaving: membership.outgoing.difference(&membership.voters).map(|node| node.0).collect(),
         learners: membership.learners.keys().map(|node| node.0).collect(),
         damaged: raft.is_damaged(),
         live_jobs: state.jobs.live_count() as u64,
@@ -221,7 +224,7 @@ pub fn replica_status(
     let listed = queues.iter().filter(|queue| queue.counts.iter().any(|&jobs| jobs > 0)).count();
     let (raft, machine) = (replica.raft(), replica.machine());
     let log = raft.log();
-    let (last, _) = log.last();
+    let (last, last_term) = log.last();
     let tail_start = Index((last.0 + 1).saturating_sub(TAIL_MAX).max(1));
     let (left, timeout) = raft.election_clock().unwrap_or_default();
     let mut peers: Vec<wire::PeerStatus> = raft
@@ -250,6 +253,7 @@ pub fn replica_status(
         leader: raft.leader().map_or(0, |n| n.0),
         first: log.start().index.next().0,
         last: last.0,
+        last_term: last_term.0,
         durable: log.durable().0,
         commit: raft.commit().0,
         applied: machine.applied(),

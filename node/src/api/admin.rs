@@ -153,7 +153,7 @@ impl Admin for AdminService {
     type BackupStream = Parts;
 
     async fn backup(&self, request: Request<wire::BackupRequest>) -> Result<Response<Parts>, Status> {
-        let begun = self.backups.begin(request.get_ref().min_index);
+        let begun = self.backups.begin(*request.get_ref());
         operator::record(&self.view, &Caller::of(&request), Asked::Backup(true), &begun);
         begun.map(Response::new)
     }

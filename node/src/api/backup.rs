@@ -4,7 +4,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_shared::wire::{BackupHeader, BackupPart, MB, backup_part::Part};
+use raftdeck_raft::GroupId;
+use raftdeck_shared::wire::{BackupHeader, BackupPart, BackupRequest, BackupSource, MB, backup_part::Part};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     task::spawn_blocking,
@@ -48,13 +49,12 @@ impl Backups {
         Backups { view, state_db, turn: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Begins a backup that has everything up to `min_index`.
-    pub(super) fn begin(&self, min_index: u64) -> Result<Parts, Status> {
+    pub(super) fn begin(&self, request: BackupRequest) -> Result<Parts, Status> {
         let turn = Arc::clone(&self.turn).try_acquire_owned();
         let turn = turn.map_err(|_| Status::resource_exhausted("another backup of this node is under way"))?;
         let (parts, outgoing) = mpsc::channel(WAITING_MAX);
         let backup = Backup { view: Arc::clone(&self.view), state_db: self.state_db.clone(), parts, _turn: turn };
-        tokio::spawn(backup.run(min_index));
+        tokio::spawn(backup.run(request));
         Ok(ReceiverStream::new(outgoing))
     }
 }
@@ -68,17 +68,17 @@ struct Backup {
 }
 
 impl Backup {
-    async fn run(self, min_index: u64) {
-        let done = self.make_and_send(min_index).await;
+    async fn run(self, request: BackupRequest) {
+        let done = self.make_and_send(request).await;
         let _ = self.on_disk(|files| Ok(files.remove(BACKUP))).await; // The next start removes it, too.
         if let Err(status) = done {
             let _ = self.parts.try_send(Err(status)); // The caller may have gone.
         }
     }
 
-    async fn make_and_send(&self, min_index: u64) -> Result<(), Status> {
+    async fn make_and_send(&self, BackupRequest { min_index, with_log }: BackupRequest) -> Result<(), Status> {
         let mut pulse = self.view.handle.pulse();
-        let caught_up = async { pulse.wait_for(|pulse| pulse.persisted >= min_index).await.is_ok() };
+        let caught_up = async { pulse.wait_for(|pulse| with_log || pulse.persisted >= min_index).await.is_ok() };
         if !timeout(CAUGHT_UP_WITHIN, caught_up).await.is_ok_and(|is| is) {
             return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
         }
@@ -88,9 +88,7 @@ impl Backup {
             let (mb, space) = (bytes / MB, self.view.free_space.now());
             return Err(Status::resource_exhausted(format!("no disk space for a copy of {mb} MB: {space}")));
         }
-        let files = Arc::clone(&self.state_db.files);
-        let copied = self.state_db.thread.call(move |conn| backup::copy(conn, &*files)).await;
-        copied.map_err(|error| failed(&error.into()))?;
+        if with_log { self.copy_with_log().await } else { self.copy().await }?;
         let (sealed, header) = self.on_disk(|files| backup::seal(files)).await?;
         if header.index < min_index {
             return Err(Status::unavailable("its replica has moved away"));
@@ -100,8 +98,12 @@ impl Backup {
             node: self.view.book.name_of(self.view.node),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             at_ms: wall_ms(),
+            source: if with_log { BackupSource::Replica } else { BackupSource::Quorum }.into(),
             ..header
         };
+        if self.view.group == GroupId::FIRST {
+            header.cluster_file = self.view.cluster.to_toml();
+        }
         let groups = self.view.cluster.groups;
         if groups.count > 1 {
             (header.group, header.groups) = (self.view.group.0, groups.count as u32);
@@ -110,6 +112,24 @@ impl Backup {
         info!("sending a backup as of {}: {} bytes", header.index, header.bytes);
         self.send(Part::Header(header)).await?;
         self.send_database(Arc::new(sealed)).await
+    }
+
+    async fn copy(&self) -> Result<(), Status> {
+        let files = Arc::clone(&self.state_db.files);
+        let copied = self.state_db.thread.call(move |conn| backup::copy(conn, &*files)).await;
+        copied.map_err(|error| failed(&error.into()))
+    }
+
+    /// The log is read first: the state database only advances, so there is no gap between the two.
+    async fn copy_with_log(&self) -> Result<(), Status> {
+        let end_of_log = self.view.handle.look(|replica, persisted| {
+            let raft = replica.raft();
+            (raft.log().range(persisted.next(), raft.log().last().0).to_vec(), raft.membership().clone())
+        });
+        let (entries, members) = end_of_log.await.map_err(|error| Status::unavailable(error.to_string()))?;
+        self.copy().await?;
+        let (store, group) = (self.state_db.store.clone(), self.view.group);
+        self.on_disk(move |files| backup::add_entries(files, &store, group, &entries, members)).await
     }
 
     async fn send_database(&self, sealed: Arc<Sealed>) -> Result<(), Status> {

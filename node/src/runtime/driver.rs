@@ -534,6 +534,7 @@ impl Driver {
             leader: raft.leader(),
             term: raft.term().0,
             in_touch: raft.in_touch(),
+            is_refilling: crate::health::is_refilling(raft),
         };
         self.inbox.pulse.send_if_modified(|known| {
             if pulse.leader.is_some() && known.leader != pulse.leader {

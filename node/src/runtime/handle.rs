@@ -121,6 +121,8 @@ pub struct Pulse {
     pub term: u64,
     /// This node hears its leader, or as leader a majority: what it has applied is not far behind.
     pub in_touch: bool,
+    /// The replica is empty or damaged, or waits for its vote: a majority cannot count on it yet.
+    pub is_refilling: bool,
 }
 
 /// Why a request has no answer.

@@ -9,11 +9,14 @@
 //! database, so a file that is damaged or truncated is always noticed.
 //!
 //! With several groups, all of this is repeated for each group, in the order of their ids.
+//!
+//! Format 2 adds to the header where a database comes from, and the cluster file. A release that reads only format 1 would
+//! restore such a backup without a word about either.
 
 use std::io::{self, Read};
 
 use prost::Message as _;
-use raftdeck_raft::{GroupId, Index};
+use raftdeck_raft::{Entry, GroupId, Index, LogStart, Membership, Term};
 use raftdeck_shared::wire::BackupHeader;
 use thiserror::Error;
 use tokio_rusqlite::rusqlite::Connection;
@@ -22,17 +25,26 @@ use super::{
     BACKUP, STATE,
     directory::Files,
     error::StorageError,
+    opening::new_machine,
+    restore::apply,
     snapshot::{self, CHUNK_BYTES, Sealed},
-    sqlite::close,
+    sqlite::{checkpoint, close},
+    state_store::{self, StateStore},
 };
 
 const MAGIC: &[u8; 15] = b"raftdeck backup";
 
 /// The format that this release writes.
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 
 /// Most bytes of a header.
-const HEADER_BYTES_MAX: usize = 64 << 10;
+const HEADER_BYTES_MAX: usize = 8 << 20;
+
+/// More ids than a group gives out on average, and few enough for the ids of a group to last for centuries.
+const LOST_IDS_PER_MS: u64 = 10;
+
+/// What a thousand restores leave out.
+const RESTORED_IDS_MAX: u64 = 1_000 * super::restore::SKIPPED;
 
 /// Why a backup cannot be read or restored.
 #[derive(Debug, Error)]
@@ -62,6 +74,62 @@ pub enum BackupError {
 /// The copy cannot be made. The state database has not changed.
 pub fn copy(conn: &Connection, files: &dyn Files) -> Result<(), StorageError> {
     snapshot::copy_to(conn, files, BACKUP)
+}
+
+/// Applies the end of a replica's log to the copy: `entries` begin no later than after the copy, and end with `members`.
+/// Without a quorum, no replica can tell which of them were acknowledged.
+///
+/// # Errors
+/// The copy is damaged or cannot be written, or the entries do not continue it.
+pub fn add_entries(
+    files: &dyn Files,
+    store: &StateStore,
+    group: GroupId,
+    entries: &[Entry],
+    members: Membership,
+) -> Result<(), StorageError> {
+    let mut conn = files.connect(BACKUP)?;
+    let read = state_store::read_prepared(&conn)?;
+    let applied = Index(read.machine.applied());
+    if let Some(last) = entries.last().filter(|last| last.index > applied) {
+        let term = read.position.map(|position| position.start.term);
+        let is_other = |entry: &Entry| entry.index == applied && term.is_some_and(|term| term != entry.term);
+        if entries[0].index > applied.next() || entries.iter().any(is_other) {
+            return Err(StorageError::Damaged(format!("the log does not continue the state as of entry {applied}")));
+        }
+        let mut machine = if applied == Index(0) { new_machine(group) } else { read.machine };
+        entries.iter().try_for_each(|entry| apply(&mut machine, entry))?;
+        let start = LogStart { index: last.index, term: last.term, membership: members };
+        store.write(&mut conn, &machine.take_changes(), &start)?;
+    }
+    close(conn)
+}
+
+/// Makes a copy for a group of which nothing is left at the time `at_ms`. `known` is the highest index of another group.
+///
+/// No one knows which ids, tokens and revisions the group has given out. So they continue at a number that grows with the
+/// time, by [`LOST_IDS_PER_MS`]. Earlier restores have added the same to all groups, and `known` has that in its lower digits.
+///
+/// # Errors
+/// The copy cannot be written.
+pub fn make_empty(files: &dyn Files, group: GroupId, at_ms: u64, known: u64) -> Result<(), StorageError> {
+    let mut conn = files.connect(BACKUP)?;
+    state_store::read(&mut conn)?; // Makes the tables.
+    let mut machine = new_machine(group);
+    machine.skip(at_ms * LOST_IDS_PER_MS + known % RESTORED_IDS_MAX);
+    let changes = machine.take_changes();
+    let start = LogStart { index: Index(changes.applied), term: Term(1), membership: Membership::default() };
+    StateStore::new("").write(&mut conn, &changes, &start)?;
+    checkpoint(&conn)?;
+    close(conn)
+}
+
+/// Counts the users in the copy.
+///
+/// # Errors
+/// The copy is damaged or cannot be read.
+pub fn count_users(files: &dyn Files) -> Result<usize, StorageError> {
+    Ok(state_store::read_prepared(&files.connect(BACKUP)?)?.machine.service().users.iter().count())
 }
 
 /// Checks the copy and describes it. It can then be sent in chunks, see [`snapshot::read_chunk`].
@@ -99,32 +167,32 @@ pub fn preface(header: &BackupHeader) -> Vec<u8> {
 /// Reads a backup and passes the database of each group to `take`, with the offset of each part. A checksum is verified at
 /// the end of its database, so the caller must discard the parts after an error.
 ///
-/// Returns the header of group 1, with the jobs and bytes of all groups.
+/// Returns the header of each group.
 ///
 /// # Errors
 /// See [`BackupError`].
 pub fn read(
     mut file: impl Read,
     mut take: impl FnMut(GroupId, u64, &[u8]) -> Result<(), StorageError>,
-) -> Result<BackupHeader, BackupError> {
-    let mut whole = read_header(&mut file)?;
-    read_database(&mut file, &whole, |at, part| take(GroupId::FIRST, at, part))?;
-    for group in 2..=u64::from(whole.groups) {
+) -> Result<Vec<BackupHeader>, BackupError> {
+    let first = read_header(&mut file)?;
+    read_database(&mut file, &first, |at, part| take(GroupId::FIRST, at, part))?;
+    let (groups, mut headers) = (first.groups, vec![first]);
+    for group in 2..=u64::from(groups) {
         let header = match read_header(&mut file) {
             Err(BackupError::Foreign) => {
-                Err(BackupError::Truncated(format!("it has {} of {} groups", group - 1, whole.groups)))
+                Err(BackupError::Truncated(format!("it has {} of {groups} groups", group - 1)))
             }
             Ok(header) if header.group != group => Err(BackupError::Damaged("its groups are not in order")),
             header => header,
         }?;
         read_database(&mut file, &header, |at, part| take(GroupId(group), at, part))?;
-        whole.jobs += header.jobs;
-        whole.bytes += header.bytes;
+        headers.push(header);
     }
     if file.read(&mut [0])? > 0 {
         return Err(BackupError::Damaged("bytes follow the database"));
     }
-    Ok(whole)
+    Ok(headers)
 }
 
 fn read_database(
@@ -159,7 +227,7 @@ fn read_header(file: &mut impl Read) -> Result<BackupHeader, BackupError> {
     let rest = start.strip_prefix(MAGIC).ok_or(BackupError::Foreign)?;
     let truncated = || BackupError::Truncated("its header is incomplete".into());
     let (&[found], rest) = rest.split_first_chunk().ok_or_else(truncated)?;
-    if found != FORMAT {
+    if !(1..=FORMAT).contains(&found) {
         return Err(BackupError::Format { found });
     }
     let (length, sum) = rest.split_first_chunk().ok_or_else(truncated)?;

@@ -198,7 +198,7 @@ pub fn recover(files: &dyn Files, survivor: &Survivor, cluster_id: &str) -> Resu
 }
 
 /// Applies an entry, unless the state has it already.
-fn apply(machine: &mut Machine, entry: &Entry) -> Result<(), StorageError> {
+pub(super) fn apply(machine: &mut Machine, entry: &Entry) -> Result<(), StorageError> {
     let index = entry.index.0;
     if index <= machine.applied() {
         return Ok(());

@@ -46,7 +46,11 @@ fn a_backup_that_is_foreign_truncated_or_damaged_is_refused() {
     finish_jobs(&mut opened, 3);
     let (header, file) = backup_of(&home, &opened);
     assert_eq!((header.index, header.jobs, header.voters), (1, 3, 3));
-    assert_eq!(backup::read(&file[..], |_, _, _| Ok(())).unwrap(), header);
+    assert_eq!(backup::read(&file[..], |_, _, _| Ok(())).unwrap(), std::slice::from_ref(&header));
+
+    let mut of_format_1 = file.clone();
+    of_format_1[15] = 1;
+    assert_eq!(backup::read(&of_format_1[..], |_, _, _| Ok(())).unwrap(), std::slice::from_ref(&header));
 
     assert_eq!(error_of(b""), "it is not a backup of Raftdeck");
     assert_eq!(error_of(&fs::read(home.data().join("state.db")).unwrap()), "it is not a backup of Raftdeck");
@@ -61,7 +65,7 @@ fn a_backup_that_is_foreign_truncated_or_damaged_is_refused() {
         damaged[at] ^= 1;
         let error = error_of(&damaged);
         match at {
-            15 => assert_eq!(error, "it has format 0, this program reads formats up to 1"),
+            15 => assert_eq!(error, "it has format 3, this program reads formats up to 2"),
             _ => assert!(error.starts_with("it is "), "byte {at}: {error}"),
         }
     }

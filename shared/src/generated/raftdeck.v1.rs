@@ -769,6 +769,11 @@ pub struct GroupStatus {
     pub wanted_leader: u64,
     #[prost(message, optional, tag = "23")]
     pub moving: ::core::option::Option<ReplicaMove>,
+    /// In a joint membership of the node's own replica: the voters that only the new set has, and those that only the old one has.
+    #[prost(uint64, repeated, tag = "30")]
+    pub joining: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "31")]
+    pub leaving: ::prost::alloc::vec::Vec<u64>,
 }
 /// Generated client implementations.
 pub mod groups_client {
@@ -6318,6 +6323,9 @@ pub struct NodeStatus {
     /// the last entries, oldest first
     #[prost(message, repeated, tag = "36")]
     pub log_tail: ::prost::alloc::vec::Vec<LogCell>,
+    /// of the entry `last`; 0 from releases before 0.3.0
+    #[prost(uint64, tag = "37")]
+    pub last_term: u64,
     /// those that are paused and the 200 with most live jobs, by name
     #[prost(message, repeated, tag = "50")]
     pub queues: ::prost::alloc::vec::Vec<QueueStatus>,
@@ -6615,6 +6623,10 @@ pub struct BackupRequest {
     /// the copy has everything up to this entry, such as the index of a MembersReply
     #[prost(uint64, tag = "1")]
     pub min_index: u64,
+    /// For a group without a quorum: the copy also has the effect of all entries in this node's log, committed or not. Some
+    /// of them may have been acknowledged.
+    #[prost(bool, tag = "2")]
+    pub with_log: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupPart {
@@ -6672,6 +6684,11 @@ pub struct BackupHeader {
     /// of the cluster
     #[prost(uint32, tag = "13")]
     pub nodes: u32,
+    #[prost(enumeration = "BackupSource", tag = "14")]
+    pub source: i32,
+    /// only with group 1: the settings with which the node runs, as TOML; empty before release 0.3.0
+    #[prost(string, tag = "15")]
+    pub cluster_file: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MembersRequest {}
@@ -6809,6 +6826,38 @@ impl LinkState {
             "LINK_STATE_UP" => Some(Self::Up),
             "LINK_STATE_DOWN" => Some(Self::Down),
             "LINK_STATE_CUT" => Some(Self::Cut),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum BackupSource {
+    /// the copy has everything that was acknowledged
+    Quorum = 0,
+    /// the group had no quorum: the copy has what one replica had
+    Replica = 1,
+    /// no replica was found: the database is empty
+    None = 2,
+}
+impl BackupSource {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Quorum => "BACKUP_SOURCE_QUORUM",
+            Self::Replica => "BACKUP_SOURCE_REPLICA",
+            Self::None => "BACKUP_SOURCE_NONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "BACKUP_SOURCE_QUORUM" => Some(Self::Quorum),
+            "BACKUP_SOURCE_REPLICA" => Some(Self::Replica),
+            "BACKUP_SOURCE_NONE" => Some(Self::None),
             _ => None,
         }
     }

@@ -1,9 +1,6 @@
 //! `groups`: the leader and the replicas of each Raft group, and how many of them each node has.
 
-use raftdeck_shared::{
-    ids::{GroupId, NodeId},
-    wire::{GroupStatus, NodeStatus},
-};
+use raftdeck_shared::ids::NodeId;
 use serde_json::{Value, json};
 
 use super::Out;
@@ -38,10 +35,7 @@ const NODES: Table<5> = Table {
 };
 
 pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
-    let mut view = View::gather(target).await.reached()?;
-    for status in view.rows.iter_mut().filter_map(|row| row.status.as_mut()).filter(|status| status.groups.is_empty()) {
-        status.groups = vec![only_group(status)];
-    }
+    let view = View::gather(target).await.reached()?.listing_groups();
     let groups = view.groups();
     out.print(&Vec::from_iter(groups.iter().map(|group| to_json(&view, group))), || {
         let row = |group: &Group| {
@@ -53,13 +47,6 @@ pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
         let nodes: Vec<_> = view.rows.iter().filter_map(|row| node(&view, &groups, row)).collect();
         format!("{}\n\n{}", GROUPS.text(out.columns, &rows), NODES.of(out.columns, &nodes))
     })
-}
-
-/// A node with one group does not list it.
-fn only_group(status: &NodeStatus) -> GroupStatus {
-    let NodeStatus { term, leader, commit, last, damaged, live_jobs, .. } = *status;
-    let (id, in_touch, voters) = (GroupId::FIRST.0, leader != 0, status.voters.clone());
-    GroupStatus { id, term, leader, in_touch, commit, last, voters, damaged, live_jobs, ..GroupStatus::default() }
 }
 
 fn names(view: &View, nodes: &Nodes) -> Vec<String> {

@@ -3,7 +3,10 @@
 //! Without `--data`, it prepares all nodes of a folder, as `up` creates it; `up` then starts them. With `--data` it prepares
 //! one node of any cluster file, so that it can be called on each machine.
 //!
-//! Laws: nothing is written over existing data, and the new cluster never has the id of the one that was backed up.
+//! Laws: nothing is written over existing data, and the new cluster never has the id of the one that was backed up. It
+//! keeps the settings that protect data, unless the operator drops them (`settings`).
+
+mod settings;
 
 use std::{
     fs::File,
@@ -13,19 +16,20 @@ use std::{
 
 use clap::Args;
 use raftdeck_node::storage::{
-    Directory, Identity,
+    BACKUP, Directory, Files as _, Identity, StorageError,
     backup::{self, BackupError},
     restore,
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, GroupSettings, NODES_MAX, NodeEntry},
+    ids::GroupId,
     wire::BackupHeader,
 };
 use serde_json::json;
 
 use super::{
     Out,
-    backup::patiently,
+    backup::{gaps, patiently},
     up::{NewCluster, existing},
 };
 use crate::{
@@ -47,6 +51,9 @@ pub struct Restore {
     /// Data directory of that node
     #[arg(long, value_name = "DIR", requires = "node")]
     data: Option<PathBuf>,
+    /// Restore without the TLS, retention and handlers of the cluster that was backed up
+    #[arg(long)]
+    drop_settings: bool,
 }
 
 /// The directories to prepare.
@@ -60,10 +67,12 @@ struct Plan {
 pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result<(), Failure> {
     let start = Instant::now();
     let path = args.file.clone();
-    let header = blocking("the backup is checked", move || check(&path)).await?;
+    let headers = blocking("the backup is checked", move || check(&path)).await?;
+    let header = &headers[0];
+    let old = settings::of(header).or_else(|why| if args.drop_settings { Ok(None) } else { Err(why) })?;
     let plan = match (&args.node, &args.data) {
-        (Some(node), Some(data)) => Plan::for_node(cluster_args, node, data, &header)?,
-        _ => Plan::for_folder(cluster_args, args, &header)?,
+        (Some(node), Some(data)) => Plan::for_node(cluster_args, node, data, header)?,
+        _ => Plan::for_folder(cluster_args, args, header, old.as_ref().filter(|_| !args.drop_settings))?,
     };
     let (has, wanted) = (header.groups.max(1) as usize, plan.file.groups.count);
     if has != wanted {
@@ -73,19 +82,28 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result
         )
         .into());
     }
+    if !args.drop_settings {
+        check_settings(args, old.as_ref(), &plan).await?;
+    }
+    let notes = settings::describe(old.as_ref(), &plan.file);
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let (cluster, folder) = (plan.file.cluster_id.clone(), plan.folder.clone());
     let path = args.file.clone();
     blocking("the state is written for each node", move || plan.carry_out(&path)).await?;
-    let BackupHeader { index, jobs, .. } = header;
+    let (index, jobs) = (header.index, headers.iter().map(|header| header.jobs).sum::<u64>());
+    let (gaps, mut lines) = gaps(&headers);
+    lines.extend(notes.iter().map(|note| format!("\n{note}")));
     let took_ms = ms(start.elapsed());
-    let json = json!({ "cluster": cluster, "nodes": names, "index": index, "jobs": jobs, "took_ms": took_ms });
+    let json = json!({
+        "cluster": cluster, "nodes": names, "index": index, "jobs": jobs, "took_ms": took_ms,
+        "complete": gaps.is_empty(), "incomplete_groups": gaps, "settings": notes,
+    });
     out.print(&json, || {
         let nodes = count(names.len(), "node");
         let done = format!("{nodes} of cluster {cluster} prepared with {jobs} jobs in {took_ms} ms");
         match folder {
-            Some(folder) => format!("{done}; to start it: raftdeck up --dir {}", shell_path(&folder)),
-            None => done,
+            Some(folder) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&folder)),
+            None => done + &lines,
         }
     })
 }
@@ -98,10 +116,39 @@ pub async fn blocking<T: Send + 'static>(
     Ok(patiently(what, tokio::task::spawn_blocking(work)).await??)
 }
 
-fn check(path: &Path) -> Result<BackupHeader, String> {
+fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {
     let failed = |error: BackupError| format!("{}: {error}", path.display());
     let file = File::open(path).map_err(|e| failed(e.into()))?;
     backup::read(file, |_, _, _| Ok(())).map_err(failed)
+}
+
+/// Refuses a new cluster that protects less than the old one did.
+async fn check_settings(args: &Restore, old: Option<&ClusterFile>, plan: &Plan) -> Result<(), Failure> {
+    let mut losses = old.map(|old| settings::losses(old, &plan.file)).unwrap_or_default();
+    // Handlers that the operator names replace those of the backup.
+    losses.retain(|loss| args.new.handlers.is_none() || !matches!(loss, settings::Loss::Handler(_)));
+    if old.is_none() && plan.file.tls.is_none() {
+        let path = args.file.clone();
+        let count = move || count_users(&path).map_err(|error| format!("{}: {error}", path.display()));
+        let users = blocking("the users of the backup are read", count).await?;
+        losses.extend((users > 0).then_some(settings::Loss::Users(users)));
+    }
+    if losses.is_empty() {
+        return Ok(());
+    }
+    let losses = losses.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+    let how = if old.is_none() && plan.folder.is_some() { "add --tls" } else { "change the new cluster file" };
+    Err(format!("{losses}: {how}, or restore anyway with --drop-settings").into())
+}
+
+fn count_users(path: &Path) -> Result<usize, BackupError> {
+    let folder = tempfile::tempdir()?;
+    let files = Directory::open(folder.path())?;
+    backup::read(File::open(path)?, |group, at, part| match group {
+        GroupId::FIRST => files.write_at(BACKUP, at, part).map_err(|source| StorageError::Io { file: BACKUP, source }),
+        _ => Ok(()),
+    })?;
+    Ok(backup::count_users(&files)?)
 }
 
 /// The node of the cluster file that --cluster names, for a command with --data.
@@ -132,15 +179,25 @@ impl Plan {
     }
 
     /// All nodes of a folder become founders. A new folder gets as many nodes as the old cluster had voters or, with
-    /// several groups, nodes.
-    fn for_folder(cluster_args: &ClusterArgs, args: &Restore, header: &BackupHeader) -> Result<Plan, Failure> {
+    /// several groups, nodes, and the settings of `old`.
+    fn for_folder(
+        cluster_args: &ClusterArgs,
+        args: &Restore,
+        header: &BackupHeader,
+        old: Option<&ClusterFile>,
+    ) -> Result<Plan, Failure> {
         let dir = cluster_args.local_dir("restore")?;
         let mut file = if Folder::exists(&dir) {
             existing(&dir, &args.new, true)?.file
         } else {
             let nodes = u8::try_from(header.voters.max(header.nodes).max(header.replicas)).unwrap_or(u8::MAX);
             let (count, replicas) = (header.groups as usize, header.replicas as usize);
-            args.new.file(nodes.clamp(1, NODES_MAX as u8), GroupSettings { count, replicas, ..Default::default() })?
+            let groups = GroupSettings { count, replicas, ..old.map(|old| old.groups).unwrap_or_default() };
+            let mut file = args.new.file(nodes.clamp(1, NODES_MAX as u8), groups)?;
+            if let Some(old) = old {
+                settings::take_over(old, &mut file, args.new.handlers.is_none());
+            }
+            file
         };
         if file.cluster_id == header.cluster_id {
             file.cluster_id = new_cluster_id();

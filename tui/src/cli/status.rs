@@ -1,5 +1,7 @@
 //! `status`: the nodes, the leader, the quorum and the queues.
 
+use std::time::{Duration, Instant};
+
 use raftdeck_shared::{describe, ids::NodeId, wire::DiskSpace};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -34,12 +36,22 @@ const NODES: Table<12> = Table {
 /// Most queues of several groups that are shown.
 const QUEUES_MAX: usize = 200;
 
+/// An election or a transfer of leadership that ends within this time is no outage: `status` waits for it.
+const ELECTION_WITHIN: Duration = Duration::from_secs(1);
+
+const ELECTION_LOOK_EACH: Duration = Duration::from_millis(50);
+
 #[derive(Debug, Serialize)]
 struct Report {
     nodes: Vec<Value>,
     leader: Option<String>,
     term: u64,
     quorum: Quorum,
+    /// Every group has a leader with a quorum.
+    can_commit: bool,
+    /// The state of each group that cannot commit.
+    #[serde(skip)]
+    outages: Vec<State>,
     /// How long commits of the leader take, in milliseconds.
     commit_p50_ms: Option<f64>,
     commit_p99_ms: Option<f64>,
@@ -83,12 +95,20 @@ impl View {
         let network = self.network();
         // A leader that was just cut off says nothing about the others.
         let best = leader.map(|status| NodeId(status.node)).filter(|leader| network.can_lead(*leader));
+        let is_led = self.leader_id().is_some_and(|leader| network.can_lead(NodeId(leader)));
         let best = best.or_else(|| network.best_of(&network.voters.all()));
         let share = best.map(|node| network.share_of(node)).unwrap_or_default();
         let all = self.groups();
         let not_ok = all.iter().filter(|group| group.state != State::Ok);
         let first = self.newest().and_then(|status| status.groups.first());
+        let outages = match all.is_empty() {
+            true if is_led => Vec::new(),
+            true => vec![if share.is_majority() { State::Electing } else { State::NoQuorum }],
+            false => all.iter().map(|group| group.state).filter(|state| !state.can_commit()).collect(),
+        };
         Report {
+            can_commit: outages.is_empty(),
+            outages,
             learners: first.iter().flat_map(|group| &group.learners).map(|id| self.name_of(*id)).collect(),
             node_lines: self.node_lines(),
             groups: all.iter().map(|group| groups::to_json(self, group)).collect(),
@@ -141,6 +161,18 @@ impl View {
 }
 
 impl Report {
+    /// Says why the cluster, or a part of it, cannot commit.
+    fn outage(&self) -> Option<String> {
+        let worst = *self.outages.iter().max()?;
+        let what = if worst == State::Electing { "no leader".to_owned() } else { worst.to_string() };
+        let groups = count(self.outages.iter().filter(|state| **state == worst).count(), "group");
+        Some(if self.groups.is_empty() {
+            format!("{what}: nothing can be committed")
+        } else {
+            format!("{what} in {groups}")
+        })
+    }
+
     fn text(&self, columns: Option<usize>) -> String {
         let row = |node: &Value| {
             let mut row = NODES.row(node);
@@ -201,13 +233,23 @@ pub fn print(view: &View, out: Out) -> Result<(), Failure> {
     out.print(&report, || report.text(out.columns))
 }
 
-pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
+async fn gather(target: &Target) -> Result<View, Failure> {
     let mut view = View::gather(target).await.reached()?;
     if target.group.is_some() {
         // The selected group is shown like a cluster with one group.
         let is_member = |row: &&Row| row.id().and_then(|id| view.has_member(id)) != Some(false);
         view.rows = view.rows.iter().filter(is_member).cloned().collect();
         view.rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| status.groups.clear());
+    }
+    Ok(view)
+}
+
+pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
+    let mut view = gather(target).await?;
+    let start = Instant::now();
+    while view.report().outages.iter().max() == Some(&State::Electing) && start.elapsed() < ELECTION_WITHIN {
+        tokio::time::sleep(ELECTION_LOOK_EACH).await;
+        view = gather(target).await?;
     }
     let mut report = view.report();
     // If a group cannot be asked, its line in the report says why.
@@ -218,8 +260,8 @@ pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
         report.other_queues = all.len().saturating_sub(QUEUES_MAX) as u64;
     }
     out.print(&report, || report.text(out.columns))?;
-    if let lost @ 1.. = view.groups().iter().filter(|group| group.state == State::NoQuorum).count() {
-        return Err(format!("no quorum in {}", count(lost, "group")).into());
+    if let Some(outage) = report.outage() {
+        return Err(outage.into());
     }
     let mut peers = view.statuses().flat_map(|status| &status.peers);
     match peers.find(|peer| peer.differs_at > 0) {

@@ -69,7 +69,7 @@ pub struct NewCluster {
     replace_after: Option<u32>,
     /// TOML file with a `[handlers.NAME]` table for each handler
     #[arg(long, value_name = "FILE")]
-    handlers: Option<PathBuf>,
+    pub handlers: Option<PathBuf>,
     /// Allow fault injection: kill, cut, link, disk, freeze, clock
     #[arg(long)]
     enable_faults: bool,

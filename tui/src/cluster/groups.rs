@@ -10,7 +10,7 @@ use raftdeck_shared::{
     wire::{GroupStatus, NodeStatus},
 };
 
-use super::quorum::{Network, Nodes, Voters, is_frozen};
+use super::quorum::{Network, Nodes, Voters, is_frozen, is_refilling};
 
 /// The state of a group, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,6 +22,12 @@ pub enum State {
     Degraded,
     Electing,
     NoQuorum,
+}
+
+impl State {
+    pub fn can_commit(self) -> bool {
+        self < State::Electing
+    }
 }
 
 impl fmt::Display for State {
@@ -49,7 +55,7 @@ pub struct Group {
     pub live_jobs: u64,
     /// During a move, those before it.
     pub replicas: Nodes,
-    /// The replicas that are down, damaged, or cut off from the leader.
+    /// The replicas that are down, empty, damaged, or cut off from the leader.
     pub missing: Nodes,
     /// From which node to which.
     pub moving: Option<(NodeId, NodeId)>,
@@ -73,6 +79,17 @@ pub fn of<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Vec<Group> 
     GroupId::all(count).filter_map(|id| group(id, &statuses, network.clone())).collect()
 }
 
+/// The group of a node that has only one, and so does not list it.
+pub fn only(status: &NodeStatus) -> GroupStatus {
+    let NodeStatus { term, leader, commit, last, damaged, live_jobs, .. } = *status;
+    let (id, in_touch, voters) = (GroupId::FIRST.0, leader != 0, status.voters.clone());
+    let Voters { current, outgoing } = Voters::of_status(status);
+    let joining = current.difference(&outgoing).filter(|_| !outgoing.is_empty()).map(|node| node.0).collect();
+    let leaving = outgoing.difference(&current).map(|node| node.0).collect();
+    let own = GroupStatus { id, term, leader, in_touch, commit, last, damaged, live_jobs, ..GroupStatus::default() };
+    GroupStatus { voters, joining, leaving, ..own }
+}
+
 fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<Group> {
     let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Nodes>();
     let all = || statuses.iter().filter_map(|status| Some((*status, status.groups.get(id.position())?)));
@@ -91,11 +108,19 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     let leader = running.iter().find(|(node, own)| own.term == term && own.leader == node.0 && own.in_touch);
     let leader = leader.map(|(node, _)| *node);
     let follows = |node: NodeId, own: &GroupStatus| own.in_touch && newest.voters.contains(&node.0);
-    let working = running.iter().filter(|(node, own)| !own.damaged && (leader.is_none() || follows(*node, own)));
+    // Empty replicas elect a leader only if all of them take part.
+    let awaits_founder = newest.last == 0 && leader.is_none() && !voters.is_subset(&network.up);
+    let refilling = all().filter(|(_, own)| awaits_founder || is_refilling(own.damaged, own.last, newest.commit));
+    network.refilling = refilling.map(|(status, _)| NodeId(status.node)).collect();
+    let working = running.iter().filter(|(node, _)| !network.refilling.contains(node));
+    let working = working.filter(|(node, own)| leader.is_none() || follows(*node, own));
     let missing = &voters - &working.map(|(node, _)| *node).collect::<Nodes>();
 
-    network.up.retain(|up| !running.iter().any(|(node, own)| node == up && own.damaged));
-    network.voters.current = voters;
+    // The log says who votes. A replica that the table lists may be a learner, after the loss of its disk.
+    let voting = if newest.last == 0 { voters } else { nodes(&newest.voters) };
+    let is_joint = !newest.joining.is_empty() || !newest.leaving.is_empty();
+    network.voters.outgoing = if is_joint { &voting - &nodes(&newest.joining) } else { Nodes::new() };
+    network.voters.current = &voting - &nodes(&newest.leaving);
     let state = match leader {
         _ if !network.has_quorum() => State::NoQuorum,
         None => State::Electing,
@@ -129,6 +154,7 @@ mod tests {
     fn after(change: impl FnOnce(&mut Vec<NodeStatus>)) -> (State, Option<u64>) {
         let row = GroupStatus { id: 1, replicas: vec![1, 2, 3], ..GroupStatus::default() };
         let member = GroupStatus { term: 2, leader: 1, in_touch: true, voters: vec![1, 2, 3], ..row.clone() };
+        let member = GroupStatus { commit: 5, last: 5, ..member };
         let groups = [member.clone(), member.clone(), member, GroupStatus { term: 9, damaged: true, ..row }];
         let status = |(group, node)| NodeStatus { node, groups: vec![group], ..NodeStatus::default() };
         let mut statuses: Vec<NodeStatus> = groups.into_iter().zip(1..).map(status).collect();
@@ -148,5 +174,36 @@ mod tests {
         let moving = Some(ReplicaMove { group: 1, from: 3, to: 4 });
         let state = after(|nodes| (nodes[1].groups[0].epoch, nodes[1].groups[0].moving) = (1, moving));
         assert_eq!(state, (State::Moving, Some(1)));
+    }
+
+    fn empty(node: &mut NodeStatus) {
+        node.groups[0] = GroupStatus { id: 1, voters: vec![1, 2, 3], ..GroupStatus::default() };
+    }
+
+    #[test]
+    fn only_replicas_that_can_vote_make_a_quorum() {
+        assert_eq!(after(|nodes| empty(&mut nodes[2])), (State::Degraded, Some(1)));
+        assert_eq!(after(|nodes| nodes[..2].iter_mut().for_each(empty)), (State::NoQuorum, None));
+        let third_is_down = after(|nodes| {
+            nodes.remove(2);
+            nodes[..2].iter_mut().for_each(empty);
+        });
+        assert_eq!(third_is_down, (State::NoQuorum, None));
+        let third_is_learner = after(|nodes| {
+            nodes.remove(0);
+            nodes[..2].iter_mut().for_each(|node| node.groups[0].voters = vec![1, 2]);
+        });
+        assert_eq!(third_is_learner, (State::NoQuorum, None));
+    }
+
+    #[test]
+    fn two_voters_that_stay_are_a_quorum_during_a_move() {
+        let joint = after(|nodes| {
+            nodes.truncate(2);
+            for own in nodes.iter_mut().map(|node| &mut node.groups[0]) {
+                (own.voters, own.joining, own.leaving) = (vec![1, 2, 3, 4], vec![4], vec![3]);
+            }
+        });
+        assert_eq!(joint, (State::Degraded, Some(1)));
     }
 }

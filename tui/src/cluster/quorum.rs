@@ -103,11 +103,19 @@ pub fn is_frozen(status: &NodeStatus) -> bool {
     faults.into_iter().any(|fault| matches!(fault, Fault::Pause(_)))
 }
 
+/// Whether a replica whose log ends at `last` does not count, in a group that has committed up to `commit`. A new data directory
+/// stays empty until the group has taken its vote away and admitted it as a learner.
+pub fn is_refilling(is_damaged: bool, last: u64, commit: u64) -> bool {
+    is_damaged || (last == 0 && commit > 0)
+}
+
 /// Which nodes run and which links work, as far as the nodes tell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Network {
     pub voters: Voters,
     pub up: Nodes,
+    /// Nodes that run, but whose replica has no vote until a leader has refilled it.
+    pub refilling: Nodes,
     /// Broken links, the smaller id first.
     cuts: BTreeSet<(NodeId, NodeId)>,
 }
@@ -134,14 +142,21 @@ impl Network {
         network
     }
 
+    /// As [`Network::of`], for the group that the statuses are about.
+    pub fn of_group<'a>(voters: Voters, statuses: impl Iterator<Item = &'a NodeStatus> + Clone) -> Network {
+        let commit = statuses.clone().map(|status| status.commit).max().unwrap_or_default();
+        let refilling = statuses.clone().filter(|status| is_refilling(status.damaged, status.last, commit));
+        Network { refilling: refilling.map(|status| NodeId(status.node)).collect(), ..Network::of(voters, statuses) }
+    }
+
     pub fn cut(&mut self, a: NodeId, b: NodeId) {
         self.cuts.insert((a.min(b), a.max(b)));
     }
 
-    /// Whether two nodes run and have a link. A node always reaches itself.
+    /// Whether two nodes run, can vote and have a link. Such a node always reaches itself.
     fn reaches(&self, from: NodeId, to: NodeId) -> bool {
         let is_linked = from == to || !self.cuts.contains(&(from.min(to), from.max(to)));
-        self.up.contains(&from) && self.up.contains(&to) && is_linked
+        [from, to].iter().all(|node| self.up.contains(node) && !self.refilling.contains(node)) && is_linked
     }
 
     /// How many voters a node reaches.
@@ -253,7 +268,7 @@ mod tests {
     /// Nodes 1 to `n`, all running and connected.
     fn connected(n: u64) -> Network {
         let voters = Voters { current: nodes(1..=n), outgoing: Nodes::new() };
-        Network { voters, up: nodes(1..=n), cuts: BTreeSet::new() }
+        Network { voters, up: nodes(1..=n), ..Network::default() }
     }
 
     /// Regression: n5 is being removed from {n1..n5} when n3 and n4 fail. Three of the five old voters are left, but only two of

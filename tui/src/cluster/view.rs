@@ -113,8 +113,7 @@ impl View {
 
     /// The status with the newest log: a membership holds from the moment it is in the log.
     pub fn newest(&self) -> Option<&NodeStatus> {
-        let log_end = |status: &&NodeStatus| (status.log_tail.last().map_or(0, |entry| entry.term), status.last);
-        self.statuses().filter(|status| !status.voters.is_empty()).max_by_key(log_end)
+        self.statuses().filter(|status| !status.voters.is_empty()).max_by_key(|status| log_end(status))
     }
 
     /// The voters, as the newest log has them; where no node names any, all that are listed.
@@ -125,11 +124,9 @@ impl View {
         }
     }
 
-    /// Which nodes run and which links work. A damaged node does not vote: it does not count.
+    /// Which nodes run and can vote, and which links work.
     pub fn network(&self) -> Network {
-        let network = Network::of(self.voters(), self.statuses());
-        let damaged = self.statuses().filter(|status| status.damaged).map(|status| NodeId(status.node));
-        damaged.fold(network, |network, node| network.without(node))
+        Network::of_group(self.voters(), self.statuses())
     }
 
     /// The leader of the highest term that has one, if a majority agrees (of the nodes asked, if those were fewer than all). A
@@ -157,12 +154,20 @@ impl View {
         groups::of(self.statuses())
     }
 
+    /// The same view, in which the nodes of a cluster with one group list that group, too.
+    pub fn listing_groups(mut self) -> View {
+        for status in self.rows.iter_mut().filter_map(|row| row.status.as_mut()).filter(|own| own.groups.is_empty()) {
+            status.groups = vec![groups::only(status)];
+        }
+        self
+    }
+
     /// The nodes that an operator wants empty, by the newest placement table.
     pub fn draining(&self) -> &[u64] {
         self.statuses().max_by_key(|status| status.applied).map_or(&[], |status| &status.draining)
     }
 
-    pub fn statuses(&self) -> impl Iterator<Item = &NodeStatus> {
+    pub fn statuses(&self) -> impl Iterator<Item = &NodeStatus> + Clone {
         self.rows.iter().filter_map(|row| row.status.as_ref())
     }
 
@@ -175,6 +180,11 @@ impl View {
     pub fn queues(&self) -> &[QueueStatus] {
         self.most_applied().map_or(&[], |status| &status.queues)
     }
+}
+
+/// Term and index of the last entry of a node. The greater of two is that of the newer log.
+pub fn log_end(status: &NodeStatus) -> (u64, u64) {
+    (status.log_tail.last().map_or(status.last_term, |entry| entry.term), status.last)
 }
 
 /// Why a node that runs does not let this caller in. A node with TLS only ends the connection of a caller without.

@@ -117,8 +117,9 @@ impl Cluster {
         let mut line =
             format!("{} connected: {} of {} voters, {verdict}", self.names(&best, " "), share.have, share.of);
         let down = network.down();
-        let apart: Nodes = &(&network.voters.all() - &best) - &down;
-        for (nodes, what) in [(apart, "cut off"), (down, "down")] {
+        let others: Nodes = &(&network.voters.all() - &best) - &down;
+        let (apart, refilling) = (&others - &network.refilling, &others & &network.refilling);
+        for (nodes, what) in [(apart, "cut off"), (refilling, "being refilled"), (down, "down")] {
             if !nodes.is_empty() {
                 line.push_str(&format!("; {} {what}", self.names(&nodes, " ")));
             }

@@ -79,6 +79,7 @@ pub async fn start_all(folder: &Folder, nodes: &[&NodeEntry], terminal: Option<&
         match view.leader() {
             _ if !silent.is_empty() => Seen::NotYet(format!("{} did not answer", silent.join(", "))),
             None => Seen::NotYet("no leader was elected".to_owned()),
+            Some(_) if !view.network().has_quorum() => Seen::NotYet("no majority has the log".to_owned()),
             Some(_) => match view.groups().iter().find(|group| group.leader.and(group.wanted_leader).is_none()) {
                 Some(group) => Seen::NotYet(format!("group {} elected no leader", group.id.0)),
                 None => Seen::Done(view),

@@ -16,6 +16,7 @@ type Fields = BTreeMap<String, BTreeSet<&'static str>>;
 /// The optional fields that the commands of this test do not print, or not always. It must see all others.
 const NOT_SHOWN: &[&str] = &[
     "add replicas",
+    "backup incomplete_groups[]",
     "bench at",
     "bench depth",
     "bench done_twice",
@@ -34,6 +35,7 @@ const NOT_SHOWN: &[&str] = &[
     "purge unfinished",
     "queues queues[].handlers[]",
     "restart nodes[]",
+    "restore incomplete_groups[]",
     "schedule [].skipped",
     "schedule schedules[].payload",
     "schedule schedules[].payload_base64",

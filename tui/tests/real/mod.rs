@@ -20,6 +20,7 @@ mod members;
 mod metrics;
 mod names;
 mod operator;
+mod outages;
 mod routing;
 mod security;
 mod users;

@@ -264,3 +264,16 @@ fn learners_and_draining_and_dead_nodes_are_named() {
     assert_eq!(roles, ["ROLE", "leader", "learner", "down"]);
     assert!(words.ends_with("\nn2 is draining\nn3 is marked as dead"), "{words}");
 }
+
+#[test]
+fn a_cluster_that_cannot_commit_is_an_outage() {
+    let outage = |statuses| view(statuses).report().outage();
+    let (leader, follower) = (|| Some(status(1, Role::Leader, 4, 1)), |node| status(node, Role::Follower, 4, 1));
+    assert_eq!(outage([leader(), Some(follower(2)), None]), None);
+    assert_eq!(outage([None, Some(follower(2)), Some(follower(3))]).unwrap(), "no leader: nothing can be committed");
+    let (damaged, empty) =
+        (NodeStatus { damaged: true, ..follower(2) }, NodeStatus { last: 0, commit: 0, ..follower(2) });
+    for second in [None, Some(damaged), Some(empty)] {
+        assert_eq!(outage([leader(), second, None]).unwrap(), "no quorum: nothing can be committed");
+    }
+}

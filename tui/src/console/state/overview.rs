@@ -35,7 +35,7 @@ impl Overview {
         let live_term = nodes.iter().filter_map(Node::live_status).map(|status| status.term).max();
         let leader = leader(nodes);
         Overview {
-            network: Network::of(voters(nodes), live.map(|status| &**status)),
+            network: Network::of_group(voters(nodes), live.map(|status| &**status)),
             leader,
             groups,
             stale: claims(nodes).filter(|(_, leads)| !leads).map(|(slot, _)| slot).collect(),
