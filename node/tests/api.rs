@@ -330,6 +330,15 @@ async fn the_number_of_observers_is_limited() {
     assert_eq!((observers.len(), refusal.code()), (256, Code::ResourceExhausted));
     assert_eq!(refusal.message(), "this node has 256 observers, the limit");
     node.client().submit(job("echo", "x"), WITHIN).await.expect("others are served");
+    let other = node.admin().observe(wire::ObserveRequest::default()).await;
+    let _other = other.expect("another connection gets a place of the first");
+    let mut newest = observers.pop().unwrap().into_inner();
+    let ended = loop {
+        if let Err(status) = tokio::time::timeout(WITHIN, newest.message()).await.expect("an event") {
+            break status;
+        }
+    };
+    assert_eq!(ended.code(), Code::ResourceExhausted);
     drop(observers);
     wait_for("a free place", WITHIN, async || Ok(admin.observe(wire::ObserveRequest::default()).await?)).await;
     node.stop().await;

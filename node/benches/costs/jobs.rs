@@ -41,7 +41,7 @@ pub(crate) struct Bytes(Command);
 impl Bytes {
     pub(crate) fn new() -> Bytes {
         let call = Call { op: submit(1).into(), session: None };
-        Bytes(Command { stamp_ms: STAMP_MS, calls: vec![call; 64] })
+        Bytes(Command { stamp_ms: STAMP_MS, elapsed_ms: None, calls: vec![call; 64] })
     }
 }
 

@@ -5,29 +5,37 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Job, JobId};
+use raftdeck_machine::Skipped;
+
+use crate::{Job, JobId, JobState};
 
 /// The jobs that wait for a time.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Due(BTreeSet<(u64, JobId)>);
+pub(crate) struct Due {
+    /// By log time.
+    waiting: BTreeSet<(u64, JobId)>,
+    /// By steady time.
+    running: BTreeSet<(u64, JobId)>,
+}
 
 impl Due {
+    fn of(&mut self, job: &Job) -> &mut BTreeSet<(u64, JobId)> {
+        if job.state == JobState::Running { &mut self.running } else { &mut self.waiting }
+    }
+
     pub(crate) fn insert(&mut self, job: &Job) {
-        self.0.extend(job.due_ms().map(|due_ms| (due_ms, job.id)));
+        self.of(job).extend(job.due_ms().map(|due_ms| (due_ms, job.id)));
     }
 
     pub(crate) fn remove(&mut self, job: &Job) {
         if let Some(due_ms) = job.due_ms() {
-            self.0.remove(&(due_ms, job.id));
+            self.of(job).remove(&(due_ms, job.id));
         }
     }
 
-    pub(crate) fn first_ms(&self) -> Option<u64> {
-        self.0.first().map(|&(due_ms, _)| due_ms)
-    }
-
-    /// The job that has been due for longest.
-    pub(crate) fn first_by(&self, now_ms: u64) -> Option<JobId> {
-        self.0.first().filter(|&&(due_ms, _)| due_ms <= now_ms).map(|&(_, id)| id)
+    /// The job that is due first, and when in log time.
+    pub(crate) fn first(&self, skipped: Skipped) -> Option<(u64, JobId)> {
+        let running = self.running.first().map(|&(due_ms, id)| (skipped.to_log(due_ms), id));
+        self.waiting.first().copied().into_iter().chain(running).min()
     }
 }

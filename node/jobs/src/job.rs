@@ -76,9 +76,9 @@ pub(crate) mod as_bytes {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActiveLease {
     pub token: LeaseToken,
-    /// The lease expires here unless a heartbeat extends it.
+    /// The lease expires here unless a heartbeat extends it. In steady time, see [`Jobs::shown`](crate::Jobs::shown).
     pub deadline_ms: u64,
-    /// The attempt ends here, with or without heartbeats.
+    /// The attempt ends here, with or without heartbeats. In steady time.
     pub timeout_at_ms: Option<u64>,
     pub claimed_at_ms: u64,
     pub worker: Name,
@@ -207,7 +207,7 @@ impl Job {
         })
     }
 
-    /// When a tick would change it.
+    /// When a tick would change it: in steady time if it runs, otherwise in log time.
     pub fn due_ms(&self) -> Option<u64> {
         match self.state {
             JobState::Scheduled | JobState::Retryable => {

@@ -16,7 +16,7 @@ use std::{
     sync::Arc,
 };
 
-use raftdeck_machine::{At, Tracked};
+use raftdeck_machine::{At, Skipped, Tracked};
 
 use crate::{
     FinishedJobs, Fire, Job, JobId, JobState, QueueCounts, QueueLimits, Recent, Schedule, ScheduleState,
@@ -47,6 +47,8 @@ pub struct Jobs {
     pub(crate) next_id: JobId,
     /// Jobs finished so far.
     pub(crate) finish_seq: u64,
+    /// Leases, attempts, registrations and idempotency keys run by steady time.
+    pub(crate) skipped: Skipped,
 
     pub(crate) live: BTreeMap<JobId, LiveJob>,
     /// Sum of the digests of all live jobs except those in `changed`.
@@ -105,6 +107,7 @@ impl Jobs {
             bounds,
             next_id: JobId(1),
             finish_seq: 0,
+            skipped: Skipped::default(),
             live: BTreeMap::new(),
             live_digest: 0,
             live_payload_bytes: 0,
@@ -259,6 +262,16 @@ impl Jobs {
     /// A job that is in memory: live, or finished and perhaps not persisted yet.
     pub fn job(&self, id: JobId) -> Option<&Job> {
         self.shared(id).map(Arc::as_ref)
+    }
+
+    /// A copy of a job for a client: the times of its lease are in log time.
+    pub fn shown(&self, job: &Job) -> Job {
+        let mut job = job.clone();
+        if let Some(lease) = &mut job.lease {
+            lease.deadline_ms = self.skipped.to_log(lease.deadline_ms);
+            lease.timeout_at_ms = lease.timeout_at_ms.map(|at_ms| self.skipped.to_log(at_ms));
+        }
+        job
     }
 
     pub(crate) fn shared(&self, id: JobId) -> Option<&Arc<Job>> {

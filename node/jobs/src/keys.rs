@@ -1,7 +1,7 @@
 //! Idempotency keys: a submit that arrives twice makes one job.
 //!
 //! A client that got no answer submits again under the same key and gets the first answer. A key is kept for a day of
-//! log time. When there are too many, the leader accepts no new ones, and no key is dropped before its time. Only the log
+//! steady time. When there are too many, the leader accepts no new ones, and no key is dropped before its time. Only the log
 //! decides when a key expires, so that all replicas agree on what is a duplicate. The same key with another request is an
 //! error of the client, and refused.
 //!
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_machine::{Table, Tracked};
 use serde::{Deserialize, Serialize};
 
-use crate::{JobId, JobState, Name, limits::Bounds};
+use crate::{JobId, JobState, Jobs, Name, limits::Bounds};
 
 /// The request that was submitted under a key, as a digest, and its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +24,7 @@ pub struct KeyEntry {
     pub state: JobState,
     /// The log entry of the submit.
     pub index: u64,
+    /// In steady time.
     pub at_ms: u64,
 }
 
@@ -71,6 +72,13 @@ pub(crate) struct Keys {
     by_age: BTreeSet<(u64, JobId, Name)>,
     /// How many keys each user has.
     by_user: BTreeMap<Name, usize>,
+}
+
+impl Jobs {
+    /// The entry of a key that has not expired at this log time.
+    pub(crate) fn known_key(&self, key: &str, now_ms: u64) -> Option<&KeyEntry> {
+        self.keys.get(key, self.skipped.to_steady(now_ms), &self.bounds)
+    }
 }
 
 impl Keys {

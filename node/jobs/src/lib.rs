@@ -83,6 +83,7 @@ mod state;
 mod transition;
 mod unique;
 mod validation;
+mod waiting;
 mod withdrawn;
 mod workers;
 
@@ -123,5 +124,6 @@ pub use schedule::{CatchUp, ClockChange, Cron, Fire, Overlap, Schedule, Schedule
 pub use state::{JobState, UnknownState};
 pub use unique::{IfExists, Unique, Until};
 pub use validation::Invalid;
+pub use waiting::WaitingClaims;
 pub use withdrawn::Withdrawn;
 pub use workers::Worker;

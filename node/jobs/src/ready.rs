@@ -17,7 +17,7 @@ use crate::{Claim, Job, JobId, Jobs, Name};
 
 /// A job's place in the order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+pub(crate) struct Place {
     priority: u8,
     turn: u64,
     run_at_ms: u64,
@@ -51,6 +51,11 @@ impl Ready {
         if queues.is_empty() {
             self.lanes.remove(&route);
         }
+    }
+
+    /// Each [`route`] with its lanes, by queue.
+    pub(crate) fn routes(&self) -> impl Iterator<Item = (&str, &BTreeMap<Name, Lane>)> {
+        self.lanes.iter().map(|(route, lanes)| (route.as_str(), lanes))
     }
 
     /// The handler of each lane of a queue, with the time since which its oldest job could run.

@@ -1,11 +1,13 @@
 //! The job service as the replicated log sees it. Everything that depends on the operation is in `ops`.
 
-use raftdeck_machine::{Admission, At, DecodeError, Persisted, Service, SessionRefusal, SessionReply, decode, encode};
+use raftdeck_machine::{
+    Admission, At, DecodeError, Persisted, Service, SessionRefusal, SessionReply, Skipped, decode, encode,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     JobEvent, JobId, JobOption, JobRecords, Jobs, LeaseToken, Meta, Op, Reply, RestoreError, RetryRefusal,
-    SubmitRefusal, ops::claim,
+    SubmitRefusal, WaitingClaims, waiting,
 };
 
 /// What a session keeps of a reply.
@@ -23,6 +25,7 @@ impl Service for Jobs {
     type Meta = Meta;
     type Records = JobRecords;
     type RestoreError = RestoreError;
+    type Waiting = WaitingClaims;
 
     fn apply(&mut self, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
         let reply = op.apply(self, at, events);
@@ -36,13 +39,14 @@ impl Service for Jobs {
         // Signals that have not reached all jobs are due at once.
         let signals = (!self.blocked.signals.is_empty()).then_some(0);
         let others = [
-            self.keys.due_ms(&self.bounds),
+            self.keys.due_ms(&self.bounds).map(|due_ms| self.skipped.to_log(due_ms)),
             self.schedules.due_ms(),
             signals,
             self.limited.due_ms(),
-            self.workers.due_ms(),
+            self.workers.due_ms().map(|due_ms| self.skipped.to_log(due_ms)),
         ];
-        self.due.first_ms().into_iter().chain(others.into_iter().flatten()).min()
+        let job = self.due.first(self.skipped).map(|(due_ms, _)| due_ms);
+        others.into_iter().chain([job]).flatten().min()
     }
 
     fn keep_reply(reply: &Reply) -> Option<Vec<u8>> {
@@ -76,25 +80,23 @@ impl Service for Jobs {
     }
 
     fn has_more<'a>(&self, under_way: impl Iterator<Item = &'a Op>) -> bool {
-        claim::unclaimed(self, under_way.filter_map(Op::as_claim)) > 0
+        waiting::unclaimed(self, under_way.filter_map(Op::as_claim)) > 0
     }
 
     fn choose_waiting<'a>(
         &self,
-        waiting: impl Iterator<Item = (&'a Op, bool)>,
+        waiting: &WaitingClaims,
         proposed: impl Iterator<Item = &'a Op>,
         under_way: impl Iterator<Item = &'a Op>,
-    ) -> Vec<(usize, Op)> {
+    ) -> Vec<(u64, Op)> {
         // Jobs with options other than a key probably have to wait: their claims are proposed when they are available.
         let is_plain = |op: &&Op| match op {
             Op::SubmitWith(submit) => submit.options().all(|option| matches!(option, JobOption::Key(_))),
             op => matches!(op, Op::Submit(_)),
         };
         let submitted = proposed.filter(is_plain).flat_map(Op::new_jobs);
-        // Only claims wait, so their positions are those in `waiting`.
-        let waiting = waiting.filter_map(|(op, has_session)| Some((op.as_claim()?, has_session)));
-        let chosen = claim::choose_waiting(self, waiting, submitted, under_way.filter_map(Op::as_claim));
-        chosen.into_iter().map(|(place, claim)| (place, Op::Claim(claim))).collect()
+        let chosen = waiting::choose(self, waiting, submitted, under_way.filter_map(Op::as_claim));
+        chosen.into_iter().map(|(number, claim)| (number, Op::Claim(claim))).collect()
     }
 
     fn tables(&mut self) -> Vec<&mut dyn Persisted> {
@@ -121,6 +123,10 @@ impl Service for Jobs {
     fn take_settings(&mut self, from: &Self) {
         self.live_bytes_max = from.live_bytes_max;
         self.figures = from.figures.clone();
+    }
+
+    fn set_skipped(&mut self, skipped: Skipped) {
+        self.skipped = skipped;
     }
 
     fn begin_new_cluster(&mut self, count: u64) {

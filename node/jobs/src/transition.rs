@@ -135,14 +135,14 @@ impl Job {
     }
 
     /// available -> running
-    pub(crate) fn claim(&mut self, worker: &str, lease_ms: u64, at: At) {
+    pub(crate) fn claim(&mut self, worker: &str, lease_ms: u64, steady_ms: u64, at: At) {
         self.state = JobState::Running;
         self.attempt = self.attempt.saturating_add(1);
         self.options.remove(|option| matches!(option, JobOption::Expires { .. }));
         self.lease = Some(Box::new(ActiveLease {
             token: LeaseToken(at.index),
-            deadline_ms: at.now_ms.saturating_add(lease_ms),
-            timeout_at_ms: self.timeout_ms.map(|timeout_ms| at.now_ms.saturating_add(timeout_ms)),
+            deadline_ms: steady_ms.saturating_add(lease_ms),
+            timeout_at_ms: self.timeout_ms.map(|timeout_ms| steady_ms.saturating_add(timeout_ms)),
             claimed_at_ms: at.now_ms,
             worker: worker.into(),
         }));
@@ -150,9 +150,9 @@ impl Job {
     }
 
     /// running -> running
-    pub(crate) fn renew(&mut self, lease_ms: u64, at: At) {
+    pub(crate) fn renew(&mut self, lease_ms: u64, steady_ms: u64) {
         if let Some(lease) = &mut self.lease {
-            lease.deadline_ms = at.now_ms.saturating_add(lease_ms);
+            lease.deadline_ms = steady_ms.saturating_add(lease_ms);
         }
     }
 

@@ -22,7 +22,7 @@ pub struct Worker {
     pub quiet: bool,
     /// It is shutting down, and takes no new jobs.
     pub stopping: bool,
-    /// When it registered last, in log time.
+    /// When it registered last, in steady time.
     pub seen_ms: u64,
 }
 

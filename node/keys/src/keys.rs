@@ -1,6 +1,6 @@
 //! The store: applies operations to the history of the keys, and to the leases.
 
-use raftdeck_machine::{Admission, At, Persisted, Table, Tracked, digest};
+use raftdeck_machine::{Admission, At, Persisted, Skipped, Table, Tracked, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -31,7 +31,7 @@ struct Numbers {
     places: u64,
     /// Up to this place, the history has been cleaned up.
     cleaned: u64,
-    /// All leases count from this log time at least.
+    /// All leases count from this steady time at least.
     leases_from_ms: u64,
     /// A new leader has begun, and the leases do not count from then yet.
     has_new_leader: bool,
@@ -120,9 +120,15 @@ impl Keys {
         }
     }
 
+    /// See [`raftdeck_machine::Service::set_skipped`].
+    pub fn set_skipped(&mut self, skipped: Skipped) {
+        self.leases.skipped = skipped;
+    }
+
     fn begin_leases(&mut self, at: At) {
         if self.numbers().has_new_leader {
-            self.change_numbers(|numbers| (numbers.has_new_leader, numbers.leases_from_ms) = (false, at.now_ms));
+            let steady_ms = self.leases.skipped.to_steady(at.now_ms);
+            self.change_numbers(|numbers| (numbers.has_new_leader, numbers.leases_from_ms) = (false, steady_ms));
         }
     }
 

@@ -2,11 +2,13 @@
 //!
 //! A lease ends when it was not renewed for its whole time. The time until a new leader has begun does not count: no client could
 //! renew anything meanwhile. So there is a time from which all leases count at least, instead of a change of every lease.
+//!
+//! The table is in steady time, so a step of the clocks ends no lease. Arguments named `now_ms` and results are in log time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_machine::{Table, Tracked};
+use raftdeck_machine::{Skipped, Table, Tracked};
 use serde::{Deserialize, Serialize};
 
 use crate::{LeaseId, Refusal};
@@ -15,7 +17,7 @@ use crate::{LeaseId, Refusal};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     pub ttl_s: i64,
-    /// When it was granted or renewed, in log time.
+    /// When it was granted or renewed, in steady time.
     pub renewed_ms: u64,
 }
 
@@ -58,6 +60,7 @@ impl Table for LeaseTable {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leases {
     pub(crate) table: Tracked<LeaseTable>,
+    pub(crate) skipped: Skipped,
     keys: BTreeMap<LeaseId, BTreeSet<Bytes>>,
     /// By the time at which they end, were there no time from which all count.
     due: BTreeSet<(u64, LeaseId)>,
@@ -78,7 +81,7 @@ impl Leases {
         if self.has(id) {
             return Err(Refusal::LeaseExists);
         }
-        self.set(id, Lease { ttl_s, renewed_ms: now_ms });
+        self.set(id, Lease { ttl_s, renewed_ms: self.skipped.to_steady(now_ms) });
         Ok(())
     }
 
@@ -86,7 +89,7 @@ impl Leases {
     pub(crate) fn renew(&mut self, id: LeaseId, now_ms: u64) -> i64 {
         let Some(&lease) = self.table.get(&id) else { return 0 };
         self.due.remove(&(lease.ends_ms(0), id));
-        self.set(id, Lease { renewed_ms: now_ms, ..lease });
+        self.set(id, Lease { renewed_ms: self.skipped.to_steady(now_ms), ..lease });
         lease.ttl_s
     }
 
@@ -120,11 +123,12 @@ impl Leases {
 
     /// When the first lease may end.
     pub(crate) fn due_ms(&self) -> Option<u64> {
-        self.due.first().map(|(due_ms, _)| *due_ms)
+        self.due.first().map(|(due_ms, _)| self.skipped.to_log(*due_ms))
     }
 
     /// The next lease that has ended, if all count from `from_ms` at least.
     pub(crate) fn next_ended(&mut self, from_ms: u64, now_ms: u64) -> Option<LeaseId> {
+        let now_ms = self.skipped.to_steady(now_ms);
         while let Some((due_ms, id)) = self.due.first().copied().filter(|(due_ms, _)| *due_ms <= now_ms) {
             let lease = self.table.get(&id).copied()?;
             if lease.ends_ms(from_ms) <= now_ms {
@@ -140,13 +144,13 @@ impl Leases {
         static NO_KEYS: BTreeSet<Bytes> = BTreeSet::new();
         self.table.iter().map(move |(id, lease)| {
             let keys = self.keys.get(id).unwrap_or(&NO_KEYS);
-            LeaseRef { id: *id, ttl_s: lease.ttl_s, ends_ms: lease.ends_ms(from_ms), keys }
+            LeaseRef { id: *id, ttl_s: lease.ttl_s, ends_ms: self.skipped.to_log(lease.ends_ms(from_ms)), keys }
         })
     }
 
     pub(crate) fn view(&self, id: LeaseId, from_ms: u64) -> Option<LeaseView> {
         let lease = self.table.get(&id)?;
         let keys = self.keys(id).cloned().collect();
-        Some(LeaseView { lease: id, ttl_s: lease.ttl_s, ends_ms: lease.ends_ms(from_ms), keys })
+        Some(LeaseView { lease: id, ttl_s: lease.ttl_s, ends_ms: self.skipped.to_log(lease.ends_ms(from_ms)), keys })
     }
 }

@@ -8,8 +8,8 @@
 //! an entry ([`Operation::may_follow`]).
 //!
 //! Format: version 1 has the stamp and one operation, version 2 also the session call, version 3 the stamp and any
-//! number of operations with their session calls. A single call is still written as version 1 or 2, and all three are
-//! read.
+//! number of operations with their session calls. A single call is still written as version 1 or 2. Version 4 is version 3
+//! with [`Command::elapsed_ms`].
 
 use std::fmt;
 
@@ -21,6 +21,10 @@ use crate::{DecodeError, SessionCall, SessionOwner, codec};
 const ALONE: u8 = 1;
 const IN_SESSION: u8 = 2;
 const TOGETHER: u8 = 3;
+const WITH_ELAPSED: u8 = 4;
+
+/// The first format of the log whose entries may have [`Command::elapsed_ms`].
+pub const ELAPSED_FORMAT: u32 = 4;
 
 /// An operation of a service, as it is written to the log.
 pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwned + Send + 'static {
@@ -58,6 +62,9 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwn
 pub struct Command<O> {
     /// The log time when the leader made the entry, unix milliseconds. The machine's time is the greatest stamp so far.
     pub stamp_ms: u64,
+    /// The time that has certainly passed since the command before, if the stamps may differ by more. The rest is skipped: it
+    /// does not count for leases.
+    pub elapsed_ms: Option<u64>,
     /// What to do, in this order.
     pub calls: Vec<Call<O>>,
 }
@@ -73,7 +80,7 @@ pub struct Call<O> {
 impl<O: Operation> Command<O> {
     /// A command of a single call.
     pub fn of(stamp_ms: u64, op: impl Into<O>, session: Option<SessionCall>) -> Self {
-        Self { stamp_ms, calls: vec![Call { op: op.into(), session }] }
+        Self { stamp_ms, elapsed_ms: None, calls: vec![Call { op: op.into(), session }] }
     }
 
     /// Whether a call may be added. See the law at the head of this file.
@@ -87,14 +94,16 @@ impl<O: Operation> Command<O> {
 
     /// The bytes of a log entry.
     pub fn encode(&self) -> Bytes {
-        let bytes = match &self.calls[..] {
-            [Call { op, session: None }] => codec::encode_as(ALONE, &(self.stamp_ms, op), 64 + op.weight_bytes()),
-            [Call { op, session: Some(session) }] => {
-                codec::encode_as(IN_SESSION, &(self.stamp_ms, op, session), 64 + op.weight_bytes())
+        let stamp_ms = self.stamp_ms;
+        let size_hint_bytes = self.calls.iter().map(|call| 64 + call.op.weight_bytes()).sum();
+        let bytes = match (&self.calls[..], self.elapsed_ms) {
+            ([Call { op, session: None }], None) => codec::encode_as(ALONE, &(stamp_ms, op), size_hint_bytes),
+            ([Call { op, session: Some(session) }], None) => {
+                codec::encode_as(IN_SESSION, &(stamp_ms, op, session), size_hint_bytes)
             }
-            calls => {
-                let size_hint_bytes = calls.iter().map(|call| 64 + call.op.weight_bytes()).sum();
-                codec::encode_as(TOGETHER, &(self.stamp_ms, calls), size_hint_bytes)
+            (calls, None) => codec::encode_as(TOGETHER, &(stamp_ms, calls), size_hint_bytes),
+            (calls, Some(elapsed_ms)) => {
+                codec::encode_as(WITH_ELAPSED, &(stamp_ms, elapsed_ms, calls), size_hint_bytes)
             }
         };
         bytes.into()
@@ -114,9 +123,13 @@ impl<O: Operation> Command<O> {
             }
             TOGETHER => {
                 let (stamp_ms, calls) = codec::decode_body(body)?;
-                Ok(Self { stamp_ms, calls })
+                Ok(Self { stamp_ms, elapsed_ms: None, calls })
             }
-            found => Err(DecodeError::UnknownVersion { found, known: TOGETHER }),
+            WITH_ELAPSED => {
+                let (stamp_ms, elapsed_ms, calls) = codec::decode_body(body)?;
+                Ok(Self { stamp_ms, elapsed_ms: Some(elapsed_ms), calls })
+            }
+            found => Err(DecodeError::UnknownVersion { found, known: WITH_ELAPSED }),
         }
     }
 }

@@ -16,6 +16,7 @@
 //! | `machine` | applies commands: log time, sessions, then the service |
 //! | `command` | the content of a log entry: a time stamp and calls |
 //! | `sessions` | client sessions: a call that arrives twice runs once |
+//! | `skipped` | steady time, by which leases run: log time without its steps |
 //! | `table` | tables in memory that know which of their rows changed |
 //! | `codec` | values as bytes, and their digests |
 
@@ -24,14 +25,16 @@ mod command;
 mod machine;
 mod service;
 mod sessions;
+mod skipped;
 mod table;
 
 pub use codec::{DecodeError, decode, decode_record, digest, encode, encode_record};
-pub use command::{Call, Command, Operation};
+pub use command::{Call, Command, ELAPSED_FORMAT, Operation};
 pub use machine::{Answer, Applied, Changes, Machine, RestoreError};
-pub use service::{Admission, At, Meta, Service, SessionReply};
+pub use service::{Admission, At, Meta, Service, SessionReply, Waitlist};
 pub use sessions::{
     LastCall, SESSION_BYTES_MAX, SESSION_TTL_MS, SESSIONS_MAX, SessionCall, SessionEntry, SessionId, SessionLimits,
     SessionOwner, SessionRefusal,
 };
+pub use skipped::Skipped;
 pub use table::{Key, KeyKind, Persisted, Schema, Table, TableChanges, TableKey, Tracked};

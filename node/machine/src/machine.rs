@@ -4,8 +4,9 @@ use std::fmt;
 
 use crate::{
     At, Call, Command, DecodeError, LastCall, Meta as _, Operation as _, Persisted, Service, SessionCall, SessionId,
-    SessionLimits, SessionReply, TableChanges,
+    SessionLimits, SessionReply, Skipped, TableChanges, Tracked,
     sessions::{CallState, Sessions},
+    skipped::{ROW, SkippedTable},
 };
 
 /// A service behind the log. The entries are applied in order, each once.
@@ -14,6 +15,7 @@ pub struct Machine<S: Service> {
     applied: u64,
     /// The log time: the greatest stamp so far.
     now_ms: u64,
+    skipped: Tracked<SkippedTable>,
     sessions: Sessions,
     service: S,
 }
@@ -75,6 +77,9 @@ impl<S: Service> Machine<S> {
     /// Applies the entry at `index`, which must be the next one.
     pub fn apply(&mut self, index: u64, command: &Command<S::Op>) -> Applied<S> {
         self.advance(index);
+        if let Some(elapsed_ms) = command.elapsed_ms {
+            self.skip_time(command.stamp_ms, elapsed_ms);
+        }
         self.now_ms = self.now_ms.max(command.stamp_ms);
         let at = At { index, now_ms: self.now_ms };
         let mut events = Vec::new();
@@ -99,6 +104,19 @@ impl<S: Service> Machine<S> {
         self.service.begin_new_cluster(count);
     }
 
+    /// Skips the time up to a stamp that is more than `elapsed_ms` away.
+    fn skip_time(&mut self, stamp_ms: u64, elapsed_ms: u64) {
+        // Before the first stamp, nothing has begun to last.
+        let step_ms = if self.now_ms == 0 { 0 } else { stamp_ms.saturating_sub(self.now_ms) };
+        let skipped = Skipped(self.skipped().unwrap_or_default().0 + step_ms.saturating_sub(elapsed_ms));
+        self.skipped.insert(ROW, skipped);
+        self.service.set_skipped(skipped);
+    }
+
+    fn steady_ms(&self) -> u64 {
+        self.skipped().unwrap_or_default().to_steady(self.now_ms)
+    }
+
     fn advance(&mut self, index: u64) {
         let next = self.applied + 1;
         assert!(index == next, "entries are applied in order, each once: entry {next} is next, not {index}");
@@ -108,15 +126,15 @@ impl<S: Service> Machine<S> {
     fn run(&mut self, op: &S::Op, at: At, events: &mut Vec<S::Event>) -> S::Reply {
         if let Some(owner) = op.opens_session() {
             let session = SessionId::new(owner, at.index);
-            self.sessions.open(session, at.now_ms);
+            self.sessions.open(session, self.steady_ms());
             return SessionReply::Opened(session).into();
         }
         self.service.apply(op, at, events)
     }
 
     fn run_once(&mut self, call: SessionCall, op: &S::Op, at: At, events: &mut Vec<S::Event>) -> Answer<S::Reply> {
-        let request_digest = op.request_digest();
-        let (answer, ran) = match self.sessions.check(call, request_digest, at.now_ms) {
+        let (request_digest, steady_ms) = (op.request_digest(), self.steady_ms());
+        let (answer, ran) = match self.sessions.check(call, request_digest, steady_ms) {
             Err(refusal) => {
                 events.push(refusal.into());
                 return Answer { index: at.index, reply: SessionReply::Refused(refusal).into() };
@@ -137,7 +155,7 @@ impl<S: Service> Machine<S> {
                 (Answer { index: at.index, reply }, ran)
             }
         };
-        self.sessions.touch(call.session, at.now_ms, ran);
+        self.sessions.touch(call.session, steady_ms, ran);
         answer
     }
 
@@ -161,6 +179,11 @@ impl<S: Service> Machine<S> {
         self.now_ms
     }
 
+    /// The time that was skipped; `None` if no command has had [`Command::elapsed_ms`].
+    pub fn skipped(&self) -> Option<Skipped> {
+        self.skipped.get(&ROW).copied()
+    }
+
     /// Whether this call would run if it were applied now, because neither it nor a later call of its session has run.
     pub fn is_new_call(&self, call: SessionCall) -> bool {
         self.sessions.is_new(call)
@@ -168,7 +191,7 @@ impl<S: Service> Machine<S> {
 
     /// A hash of everything that replicas must agree on.
     pub fn state_hash(&self) -> u64 {
-        self.service.state_hash(self.now_ms, self.sessions.table.digest())
+        self.service.state_hash(self.now_ms, self.sessions.table.digest().wrapping_add(self.skipped.digest()))
     }
 
     /// Takes the changes since the last call, to be written to the state database.
@@ -187,6 +210,7 @@ impl<S: Service> Machine<S> {
     pub fn tables(&mut self) -> Vec<&mut dyn Persisted> {
         let mut tables = self.service.tables();
         tables.push(&mut self.sessions.table);
+        tables.push(&mut self.skipped);
         tables
     }
 
@@ -200,6 +224,7 @@ impl<S: Service> Machine<S> {
     ) -> Result<Self, RestoreError<S::RestoreError>> {
         self.applied = applied;
         self.now_ms = meta.now_ms();
+        self.service.set_skipped(self.skipped().unwrap_or_default());
         self.service.restore(meta, records).map_err(RestoreError::Service)?;
         self.sessions.restore();
         for (&session, entry) in self.sessions.table.iter() {

@@ -4,7 +4,7 @@ use std::{error::Error, fmt};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{DecodeError, Operation, Persisted, SessionId, SessionRefusal};
+use crate::{DecodeError, Operation, Persisted, SessionId, SessionRefusal, Skipped};
 
 /// A deterministic service, driven by the replicated log.
 ///
@@ -24,6 +24,8 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     type Records: Clone + fmt::Debug + Send + 'static;
     /// Why the state in the database is not one that was written.
     type RestoreError: Error + Clone + PartialEq + Send + 'static;
+    /// The long polls that wait at the leader, indexed by what they wait for. No part of the replicated state.
+    type Waiting: Waitlist<Self::Op>;
 
     /// Applies one committed operation. Must accept whatever the log holds: an entry outlives the limits of the release
     /// that proposed it.
@@ -50,16 +52,16 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// Whether the long polls under way may leave something for one that waits.
     fn has_more<'a>(&self, under_way: impl Iterator<Item = &'a Self::Op>) -> bool;
 
-    /// Chooses the `waiting` long polls that are worth proposing now. Returns their positions in order, each with the
+    /// Chooses the `waiting` long polls that are worth proposing now. Returns their numbers in order, each with the
     /// operation to propose: it may ask for less than the client did, so that others get something too. That of a
-    /// session, for which the flag is true, must stay as it is, because the client may send it again. `proposed` are the
-    /// operations that will be in the log before them.
+    /// session must stay as it is, because the client may send it again. `proposed` are the operations that will be in
+    /// the log before them. Long polls for which there is nothing must cost no time.
     fn choose_waiting<'a>(
         &self,
-        waiting: impl Iterator<Item = (&'a Self::Op, bool)>,
+        waiting: &Self::Waiting,
         proposed: impl Iterator<Item = &'a Self::Op>,
         under_way: impl Iterator<Item = &'a Self::Op>,
-    ) -> Vec<(usize, Self::Op)>;
+    ) -> Vec<(u64, Self::Op)>;
 
     /// Every table of this service: schema, writing, snapshots and restoring follow from this list.
     fn tables(&mut self) -> Vec<&mut dyn Persisted>;
@@ -83,12 +85,22 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// no leader for any time.
     fn leader_changed(&mut self) {}
 
+    /// More time was skipped, or the machine is being restored. A service with leases keeps this, to know the steady time.
+    fn set_skipped(&mut self, _skipped: Skipped) {}
+
     /// Prepares an empty or a restored state for a new cluster, and leaves out `count` ids. See
     /// [`Machine::skip`](crate::Machine::skip).
     fn begin_new_cluster(&mut self, _count: u64) {}
 
     /// A hash of everything that replicas must agree on, with that of the machine mixed in.
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64;
+}
+
+/// An index of long polls. Each has a number, and those with lower numbers have waited longer.
+pub trait Waitlist<O>: Clone + fmt::Debug + Default + Send + 'static {
+    fn insert(&mut self, number: u64, op: &O, has_session: bool);
+
+    fn remove(&mut self, number: u64);
 }
 
 /// The log entry that is being applied.

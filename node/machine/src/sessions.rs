@@ -14,7 +14,7 @@
 //!
 //! - Of all entries with the same session and number, at most one has an effect.
 //! - The others are answered with its answer and its log index, or are refused.
-//! - The log alone decides when a session expires: when it was idle for too long in log time, or when there are too
+//! - The log alone decides when a session expires: when it was idle for too long in steady time, or when there are too
 //!   many sessions, or their answers are too large, and it was idle the longest. Calls of an expired session are
 //!   refused and never run: only their client can know whether they ran before.
 //! - A number below the last is refused: the client has moved on. A number that comes again with another request is an
@@ -70,7 +70,7 @@ impl SessionId {
 }
 
 /// A session, and the number of a call in it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SessionCall {
     pub session: SessionId,
     /// Greater than the numbers of all calls before it.
@@ -80,7 +80,7 @@ pub struct SessionCall {
 /// A session as it is persisted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionEntry {
-    /// When it was opened or last used, in log time.
+    /// When it was opened or last used, in steady time.
     pub active_ms: u64,
     pub last: Option<LastCall>,
 }

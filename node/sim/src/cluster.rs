@@ -215,6 +215,8 @@ pub struct Cluster {
     /// The node with a corrupt disk.
     corrupt: Option<NodeId>,
     snapshots_lost: u64,
+    /// The nodes that say that they read another format of entries than this release.
+    formats: BTreeMap<NodeId, u32>,
     /// The observer.
     watch: Option<Watch>,
     /// The requests of programs, with their replies.
@@ -262,6 +264,7 @@ impl Cluster {
             damaged_at: Index(0),
             corrupt: None,
             snapshots_lost: 0,
+            formats: BTreeMap::new(),
             watch: None,
             passed_on: BTreeMap::new(),
             watched: BTreeMap::new(),

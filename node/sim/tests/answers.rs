@@ -1,10 +1,12 @@
 //! Every transfer and every read gets an answer, whatever else happens in the same round and however many there are.
 
+use raftdeck_jobs::{NewJob, Op, Submit};
 use raftdeck_node::{
     group::{Effects, Input, Machine, Refused, Replica, Retention, Ticket},
     status::{BusiestQueues, replica_status},
 };
 use raftdeck_raft::{Config, GroupId, Index, Membership, NodeId, Restart, RoleKind, StorageId};
+use raftdeck_sim::{Cluster, ClusterEvent, Options, Steer, Traffic};
 
 const READS_MAX: usize = 3;
 
@@ -93,4 +95,51 @@ fn a_follower_reports_the_time_since_the_last_sign_of_its_leader() {
     let (first, second) = (ticks(&[]), ticks(&[]));
     assert_eq!(second - first, 20, "the follower hears nothing");
     assert_eq!(ticks(&[Input::PeerGone(NodeId(1))]), 20, "the leader's process was reported as gone just before");
+}
+
+/// The answer to a submit that a leader takes just before it is replaced, and the milliseconds from then until the answer.
+fn answer_of_replaced_leader(replace: impl FnOnce(&mut Cluster, NodeId)) -> (Result<(), Refused>, u64) {
+    let mut cluster = Cluster::new(Options::calm(3, 5)).unwrap();
+    cluster.run_for(1_000_000).unwrap();
+    let leader = cluster.leader().unwrap();
+    replace(&mut cluster, leader);
+    while cluster.leaders().contains(&leader) {
+        cluster.step().unwrap();
+    }
+    let replaced_us = cluster.now_us();
+    cluster.run_for(3_000_000).unwrap();
+    let answer = cluster.take_events().into_iter().find_map(|(at_us, event)| match event {
+        ClusterEvent::Answered(_, Some(answer)) => Some((answer.map(drop), at_us.saturating_sub(replaced_us) / 1000)),
+        _ => None,
+    });
+    answer.unwrap()
+}
+
+fn submit(cluster: &mut Cluster, node: NodeId) {
+    let jobs = vec![NewJob { handler: "echo".into(), ..NewJob::default() }];
+    cluster.request(node, Op::Submit(Submit { jobs })).unwrap();
+}
+
+#[test]
+fn a_leader_that_is_not_heard_releases_its_callers_when_it_is_deposed() {
+    let (answer, after_ms) = answer_of_replaced_leader(|cluster, leader| {
+        cluster.ids().into_iter().for_each(|other| cluster.cut_one_way(leader, other, Traffic::All));
+        submit(cluster, leader);
+        cluster.time_out(NodeId(leader.0 % 3 + 1)).unwrap();
+    });
+    assert!(answer == Err(Refused::Unknown) && after_ms <= 50, "{answer:?} after {after_ms} ms");
+}
+
+#[test]
+fn a_leader_that_hands_over_waits_for_a_slow_successor() {
+    let (answer, after_ms) = answer_of_replaced_leader(|cluster, leader| {
+        // The entry reaches the successor alone, and is on no second disk for a while.
+        let [successor, other] = [0, 1].map(|after| NodeId((leader.0 + after) % 3 + 1));
+        cluster.cut_one_way(leader, other, Traffic::Entries);
+        cluster.slow_disk(leader, 2_000_000);
+        cluster.slow_disk(other, 100_000);
+        submit(cluster, leader);
+        cluster.steer(leader, Steer::Transfer(successor)).unwrap();
+    });
+    assert!(answer == Ok(()) && after_ms > 100, "{answer:?} after {after_ms} ms");
 }

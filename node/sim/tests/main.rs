@@ -2,6 +2,7 @@
 //! `cargo test --workspace --test sim answers::`.
 
 mod answers;
+mod clocks;
 mod disk;
 mod flushes;
 mod pitfalls;

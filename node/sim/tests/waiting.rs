@@ -229,3 +229,18 @@ fn a_waiting_claim_gets_a_retried_job() {
     cluster.run_for(100_000).unwrap();
     assert_eq!(claimed(&mut cluster), [(ticket, Ok(1))]);
 }
+
+/// The jobs of a queue without workers must not make a crowd of claims race for the one job that is theirs.
+#[test]
+fn a_job_wakes_one_claim_however_many_other_jobs_there_are() {
+    let (mut cluster, leader) = cluster();
+    let other = NewJob { handler: "other".into(), ..NewJob::default() };
+    cluster.request(leader, Op::Submit(Submit { jobs: vec![other; 100] })).unwrap();
+    for _ in 0..100 {
+        cluster.wait(leader, claim(1), None, LONG).unwrap();
+    }
+    cluster.run_for(100_000).unwrap();
+    assert!(!cluster.replica(leader).unwrap().can_wake(), "the driver would start a round at every event");
+    submit(&mut cluster, leader, 1);
+    assert_eq!(cluster.replica(leader).unwrap().calls_in_log(), 2);
+}

@@ -75,8 +75,9 @@ impl Admin for AdminService {
     type ObserveStream = Events;
 
     async fn observe(&self, request: Request<wire::ObserveRequest>) -> Result<Response<Self::ObserveStream>, Status> {
-        let permit = Caller::of(&request).take(Resource::Observers, 1)?;
-        self.readers.begin(request.into_inner(), permit).map(Response::new)
+        let caller = Caller::of(&request);
+        let permit = caller.take(Resource::Observers, 1)?;
+        self.readers.begin(request.into_inner(), caller.address, permit).map(Response::new)
     }
 
     async fn log_range(

@@ -21,6 +21,7 @@
 //! | `scope` | confines a user to its sessions and queues |
 //! | `admin` | status, log ranges, faults |
 //! | `observe` | streams of statuses and observations |
+//! | `observer_places` | shares the places for observers among clients |
 //! | `membership` | members, leadership, compaction |
 //! | `groups` | changes of the placement table |
 //! | `backup` | a copy of the state, as a stream |
@@ -42,6 +43,7 @@ mod keys;
 mod limits;
 mod membership;
 mod observe;
+mod observer_places;
 mod operations;
 mod options;
 pub(crate) mod outbox;

@@ -3,19 +3,20 @@
 //! All of this runs on the thread that also sends heartbeats. So the number of readers is limited, they share the statuses that
 //! are made, and the more there are, the less often each gets a message.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use raftdeck_shared::{
     describe::kind,
     wire::{self, observe_event::Event},
 };
 use tokio::{
-    sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc},
+    sync::{Mutex, mpsc},
     time::{Instant, MissedTickBehavior, interval_at, sleep_until},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
+use super::observer_places::{OBSERVERS_MAX, Places};
 use crate::{
     access::Permit,
     handle::{Pulse, RequestError},
@@ -23,9 +24,6 @@ use crate::{
     observe::{Page, wall_ms},
     status::NodeView,
 };
-
-/// Most readers at a time.
-const READERS_MAX: usize = 256;
 
 /// The readers together get at most one status, and one message with observations, in this time.
 const MESSAGE_EVERY: Duration = Duration::from_millis(10);
@@ -65,7 +63,7 @@ pub(super) struct Readers(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     view: Arc<NodeView>,
-    places: Arc<Semaphore>,
+    places: Places,
     last: Mutex<Option<Made>>,
 }
 
@@ -80,20 +78,28 @@ struct Made {
 
 impl Readers {
     pub(super) fn new(view: Arc<NodeView>) -> Readers {
-        Readers(Arc::new(Shared { view, places: Arc::new(Semaphore::new(READERS_MAX)), last: Mutex::default() }))
+        Readers(Arc::new(Shared { view, places: Places::default(), last: Mutex::default() }))
     }
 
-    /// Begins a stream, which ends when its reader disconnects.
-    pub(super) fn begin(&self, request: wire::ObserveRequest, permit: Option<Permit>) -> Result<Events, Status> {
-        let Ok(place) = Arc::clone(&self.0.places).try_acquire_owned() else {
-            return Err(Status::resource_exhausted(format!("this node has {READERS_MAX} observers, the limit")));
-        };
+    /// Begins a stream, which ends when its reader disconnects or loses its place.
+    pub(super) fn begin(
+        &self,
+        request: wire::ObserveRequest,
+        client: Option<SocketAddr>,
+        permit: Option<Permit>,
+    ) -> Result<Events, Status> {
+        let full = || Status::resource_exhausted(format!("this node has {OBSERVERS_MAX} observers, the limit"));
+        let mut place = self.0.places.take(client).ok_or_else(full)?;
         let (events, outgoing) = mpsc::channel(WAITING_MAX);
-        let (view, readers) = (Arc::clone(&self.0.view), Arc::clone(&self.0));
-        tokio::spawn(
-            Reader { view, readers, _place: place, _permit: permit, request, events, sent_at: Instant::now() }
-                .run(self.0.count() - 1),
-        );
+        let (view, readers, position) = (Arc::clone(&self.0.view), Arc::clone(&self.0), self.0.count() - 1);
+        let reader =
+            Reader { view, readers, _permit: permit, request, events: events.clone(), sent_at: Instant::now() };
+        tokio::spawn(async move {
+            tokio::select! {
+                () = reader.run(position) => {}
+                () = place.lost() => drop(events.send(Err(full())).await), // Fails if the reader has gone.
+            }
+        });
         Ok(ReceiverStream::new(outgoing))
     }
 }
@@ -105,7 +111,7 @@ impl Shared {
     }
 
     fn count(&self) -> u32 {
-        (READERS_MAX - self.places.available_permits()) as u32
+        self.places.count().max(1) as u32
     }
 
     /// A status shows all groups, so it changes with the pulse of any.
@@ -130,7 +136,6 @@ impl Shared {
 struct Reader {
     view: Arc<NodeView>,
     readers: Arc<Shared>,
-    _place: OwnedSemaphorePermit,
     _permit: Option<Permit>,
     request: wire::ObserveRequest,
     events: mpsc::Sender<Result<wire::ObserveEvent, Status>>,
@@ -156,7 +161,7 @@ impl Reader {
             return;
         }
         let begun = Instant::now();
-        let mut clock = interval_at(begun + STATUS_EVERY * position / READERS_MAX as u32, STATUS_EVERY);
+        let mut clock = interval_at(begun + STATUS_EVERY * position / OBSERVERS_MAX as u32, STATUS_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut status_at = begun + self.readers.pause() * position / self.readers.count();
         let mut next_at = status_at;

@@ -117,7 +117,7 @@ impl JobsService {
             let machine = replica.machine();
             let jobs = &machine.service().jobs;
             let is_withdrawn = jobs.withdrawn().contains(&id);
-            (jobs.job(id).cloned(), is_withdrawn, jobs.deleted().to_vec(), machine.applied())
+            (jobs.job(id).map(|job| jobs.shown(job)), is_withdrawn, jobs.deleted().to_vec(), machine.applied())
         });
         let (held, is_withdrawn, deleted, applied) = look.await.map_err(|_| stopping())?;
         let job = match held {
@@ -192,7 +192,7 @@ fn held_jobs(jobs: &Jobs, filter: &JobFilter, limit: usize) -> JobPart {
     let mut part = JobPart::default();
     for (place, job) in jobs.held_before(filter.before.unwrap_or(JobId(u64::MAX)), &filter.states).enumerate() {
         if filter.takes(job) {
-            part.jobs.push(job.clone());
+            part.jobs.push(jobs.shown(job));
         }
         if part.jobs.len() == limit || (place % 64 == 63 && started.elapsed() >= LOOK_WITHIN) {
             part.next = Some(job.id);

@@ -1,6 +1,7 @@
 //! Workers: their registrations, their reports, and their list.
 
 use raftdeck_jobs::{Op, Progress, Quiet, Register, Reply, Report, ReportRefusal, Worker, WorkerRefusal};
+use raftdeck_machine::Skipped;
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
 use tonic::Status;
@@ -69,8 +70,9 @@ impl JobsService {
         let look = self.handle().look(move |replica, _| {
             let workers = replica.machine().service().jobs.workers();
             let alive = workers.filter(|(_, worker, running)| *running > 0 || !worker.stopping);
+            let skipped = replica.machine().skipped().unwrap_or_default();
             wire::WorkersReply {
-                workers: alive.take(LISTED_MAX).map(to_wire).collect(),
+                workers: alive.take(LISTED_MAX).map(|worker| to_wire(worker, skipped)).collect(),
                 applied: replica.machine().applied(),
             }
         });
@@ -78,7 +80,7 @@ impl JobsService {
     }
 }
 
-fn to_wire((name, worker, running): (&str, &Worker, u32)) -> wire::Worker {
+fn to_wire((name, worker, running): (&str, &Worker, u32), skipped: Skipped) -> wire::Worker {
     let labels =
         worker.labels.iter().map(|(name, capacity)| wire::Label { name: name.to_string(), capacity: *capacity });
     wire::Worker {
@@ -88,6 +90,6 @@ fn to_wire((name, worker, running): (&str, &Worker, u32)) -> wire::Worker {
         quiet: worker.quiet,
         stopping: worker.stopping,
         running,
-        seen_at_ms: worker.seen_ms,
+        seen_at_ms: skipped.to_log(worker.seen_ms),
     }
 }

@@ -24,8 +24,6 @@ pub enum Input<S: Service> {
     Request(Ticket, S::Op, Option<SessionCall>),
     /// As a request, but a long poll that gets nothing waits for this many ticks.
     Wait(Ticket, S::Op, Option<SessionCall>, u64),
-    /// The clients of these long polls are gone.
-    Gone(Vec<Ticket>),
     /// This write of the log, and all before it, is durable.
     Persisted(WriteSeq),
     /// Messages on their way to this peer are lost.

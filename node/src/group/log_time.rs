@@ -1,9 +1,13 @@
 //! Log time: the time that a leader stamps into its entries.
 //!
-//! Delays, leases and retries run by it, so no single clock may move it. Nodes send the readings of their wall clocks
+//! Delays, schedules and retries run by it, so no single clock may move it. Nodes send the readings of their wall clocks
 //! with their messages. Log time is the time that the clocks of a majority of the voters have reached, just as the
 //! commit index is what the logs of a majority have reached: a minority whose clocks are ahead cannot advance it.
 //!
+//! - A reading counts only while its node is heard. The clock of a dead node is unknown.
+//! - If the clocks of the majority step forwards, so does log time. The entry after the step says how much time has passed on
+//!   the leader's monotonic clock, and only that counts for leases ([`raftdeck_machine::Skipped`]). So does the first entry of
+//!   a leader: it vouches for the time since it got the entry before, or since it started.
 //! - If the clocks of the majority are behind log time, it continues by the time that elapses on the leader's monotonic
 //!   clock. So leases and delays end, whatever the wall clocks show.
 //! - Log time cannot be set back: entries would be older than those before them. If it is ahead, because the clocks of
@@ -19,7 +23,8 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use raftdeck_raft::{Membership, NodeId, Raft, RoleKind};
+use raftdeck_machine::Command;
+use raftdeck_raft::{Membership, NodeId, Raft, RoleKind, Term};
 
 /// The difference from which a clock is off. Synchronized clocks differ by milliseconds, and a busy machine delays a
 /// reading by tenths of a second. The shortest lease is 1 s.
@@ -39,23 +44,31 @@ const HAND_OVER_EVERY_MS: u64 = 10_000;
 const SLOWED_BY: u64 = 10;
 
 /// A wall clock. A reading that was delayed shows too little and never too much, so the greatest one of the last one to
-/// two [`WallClock::PERIOD_MS`] counts.
+/// two [`WallClock::PERIOD_MS`] counts. One that is [`OFF_MS`] lower counts at once: the clock may have been set right.
 #[derive(Clone, Copy, Debug)]
 struct WallClock {
     /// The readings of this period and the one before it: the unix time, in milliseconds, at which the replica started.
     newest: i64,
     before: i64,
     since_ms: u64,
+    /// The ticks since the last reading.
+    silent_ticks: u64,
 }
 
 impl WallClock {
     const PERIOD_MS: u64 = 1_000;
 
+    fn new(started: i64, now_ms: u64) -> WallClock {
+        WallClock { newest: started, before: started, since_ms: now_ms, silent_ticks: 0 }
+    }
+
     fn read(&mut self, started: i64, now_ms: u64) {
-        if now_ms - self.since_ms >= Self::PERIOD_MS {
-            *self = WallClock { newest: started, before: self.newest, since_ms: now_ms };
+        if started.saturating_add_unsigned(OFF_MS) <= self.started() {
+            *self = WallClock::new(started, now_ms);
+        } else if now_ms - self.since_ms >= Self::PERIOD_MS {
+            *self = WallClock { before: self.newest, ..WallClock::new(started, now_ms) };
         } else {
-            self.newest = self.newest.max(started);
+            (self.newest, self.silent_ticks) = (self.newest.max(started), 0);
         }
     }
 
@@ -71,11 +84,17 @@ pub(super) struct LogTime {
     /// The log time at `at_ms`.
     log_ms: u64,
     at_ms: u64,
+    /// The last command in the log was stamped at this time or earlier.
+    command_at_ms: u64,
+    /// The term and the stamp of the last command that this node proposed.
+    proposed: Option<(Term, u64)>,
     clocks: BTreeMap<NodeId, WallClock>,
     /// By how much this node's clock is ahead; 0 if it is not off.
     off_by_ms: i64,
     off_since_ms: Option<u64>,
     hand_over_after_ms: u64,
+    /// Since its clock is off, this node has handed over although no majority agreed on the time.
+    has_yielded: bool,
     leaderless_ticks: u64,
     election_ticks_max: u64,
 }
@@ -86,10 +105,13 @@ impl LogTime {
         LogTime {
             log_ms,
             at_ms: 0,
+            command_at_ms: 0,
+            proposed: None,
             clocks: BTreeMap::new(),
             off_by_ms: 0,
             off_since_ms: None,
             hand_over_after_ms: 0,
+            has_yielded: false,
             leaderless_ticks: 0,
             election_ticks_max: election_ticks_max.into(),
         }
@@ -98,8 +120,45 @@ impl LogTime {
     /// The wall clock of a node showed this unix time.
     pub(super) fn read(&mut self, node: NodeId, unix_ms: u64, now_ms: u64) {
         let started = unix_ms.cast_signed().saturating_sub(now_ms.cast_signed());
-        let first = WallClock { newest: started, before: started, since_ms: now_ms };
-        self.clocks.entry(node).or_insert(first).read(started, now_ms);
+        self.clocks.entry(node).or_insert(WallClock::new(started, now_ms)).read(started, now_ms);
+    }
+
+    /// Forgets the clocks of the nodes that were not heard for an election timeout, at each tick.
+    pub(super) fn expire_readings(&mut self) {
+        self.clocks.values_mut().for_each(|clock| clock.silent_ticks += 1);
+        self.clocks.retain(|_, clock| clock.silent_ticks <= self.election_ticks_max);
+    }
+
+    /// Forgets the clocks of these nodes.
+    pub(super) fn forget(&mut self, is_unknown: impl Fn(NodeId) -> bool) {
+        self.clocks.retain(|node, _| !is_unknown(*node));
+    }
+
+    /// Commands of another node may have entered the log.
+    pub(super) fn received(&mut self, now_ms: u64) {
+        self.command_at_ms = now_ms;
+    }
+
+    /// This leader has appended commands, the last of them with this stamp.
+    pub(super) fn proposed(&mut self, term: Term, stamp_ms: u64, now_ms: u64) {
+        (self.proposed, self.command_at_ms) = (Some((term, stamp_ms)), now_ms);
+    }
+
+    /// Gives each of the commands that a leader is about to append the time that has passed since the one before, if their
+    /// stamps may differ by more. Without its term, the first one always gets it.
+    pub(super) fn add_elapsed<'a, O: 'a>(
+        &self,
+        commands: impl Iterator<Item = &'a mut Command<O>>,
+        term: Option<Term>,
+        now_ms: u64,
+    ) {
+        let mut before_ms = self.proposed.filter(|(of, _)| Some(*of) == term).map(|(_, stamp_ms)| stamp_ms);
+        let mut elapsed_ms = now_ms - self.command_at_ms;
+        for command in commands {
+            let is_step = before_ms.is_none_or(|before_ms| command.stamp_ms > before_ms + elapsed_ms);
+            command.elapsed_ms = is_step.then_some(elapsed_ms);
+            (before_ms, elapsed_ms) = (Some(command.stamp_ms), 0);
+        }
     }
 
     fn clock_of(&self, node: NodeId) -> Option<i64> {
@@ -145,11 +204,14 @@ impl LogTime {
             return; // The last comparison holds until there is a leader.
         };
         self.leaderless_ticks = 0;
+        if leads {
+            self.now(raft.membership(), now_ms); // The readings may have expired before the next entry.
+        }
         let right = if leads { self.agreed(raft.membership()) } else { self.clock_of(leader) };
         let (Some(right), Some(own)) = (right, self.clock_of(raft.id())) else { return };
         let ahead_ms = own.saturating_sub(right);
         if ahead_ms.unsigned_abs() < OFF_MS {
-            (self.off_by_ms, self.off_since_ms) = (0, None);
+            (self.off_by_ms, self.off_since_ms, self.has_yielded) = (0, None, false);
             return;
         }
         let since_ms = *self.off_since_ms.get_or_insert(now_ms);
@@ -175,13 +237,17 @@ impl LogTime {
         if self.off_by_ms == 0 || raft.role() != RoleKind::Leader || now_ms < self.hand_over_after_ms {
             return None;
         }
-        let right = self.agreed(raft.membership())?;
+        // Without a majority, the last comparison holds. Only once: two nodes may each take their own clock for wrong.
+        let compared = self.clock_of(raft.id()).filter(|_| !self.has_yielded);
+        let agreed = self.agreed(raft.membership());
+        let right = agreed.or(compared.map(|own| own.saturating_sub(self.off_by_ms)))?;
         let able = raft.followers().filter(|(node, view)| {
             let is_heard = view.heard_ticks_ago.is_some_and(|ticks| ticks <= self.election_ticks_max);
             raft.membership().voters.contains(node) && is_heard && !view.damaged && self.shows(*node, right)
         });
         let (successor, _) = able.max_by_key(|(node, view)| (view.matched, Reverse(*node)))?;
         self.hand_over_after_ms = now_ms + HAND_OVER_EVERY_MS;
+        self.has_yielded |= agreed.is_none();
         Some(successor)
     }
 }
@@ -249,6 +315,27 @@ mod tests {
         group.at(61_000, clocks(1_000));
         group.at(62_000, clocks(2_000));
         assert_eq!(group.0.clock_of(NodeId(2)), Some((NOON_MS - 60_000).cast_signed()));
+    }
+
+    #[test]
+    fn a_reading_expires_when_its_node_is_silent() {
+        let mut group = Group::new();
+        let (right, ahead) = (Some(NOON_MS), Some(NOON_MS + HOUR_MS));
+        group.at(0, [right, right, ahead]);
+        for _ in 0..=60 {
+            group.0.expire_readings();
+            group.at(0, [right, right, None]);
+        }
+        assert_eq!(group.at(0, [right, ahead, None]), 0);
+    }
+
+    #[test]
+    fn clocks_that_are_ahead_one_after_the_other_are_no_majority() {
+        let mut group = Group::new();
+        let (right, ahead) = (Some(NOON_MS), Some(NOON_MS + HOUR_MS));
+        group.at(0, [right, right, ahead]);
+        group.at(0, [right, right, right]);
+        assert_eq!(group.at(0, [right, ahead, right]), 0);
     }
 
     #[test]

@@ -4,13 +4,14 @@
 //! many of them as it serves; if each were sent again by itself, every event would wake every idle client.
 //!
 //! Laws:
-//! - a long poll is answered within a tick of its end, or when this node cannot serve it any more;
+//! - a long poll is answered at its end, or when this node cannot serve it any more; [`AT_ONCE_MAX`] of them in a tick;
 //! - one that was proposed and got nothing (another one was faster) continues to wait, in its old place;
-//! - a client that is gone gets nothing: before long polls are proposed, the driver reports which clients are gone.
+//! - a client that is gone gets nothing: before a long poll is proposed, the driver is asked;
+//! - the work of a round does not grow with the long polls that it does not concern.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_machine::{Call, Service, SessionCall};
+use raftdeck_machine::{Call, Service, SessionCall, Waitlist as _};
 use raftdeck_raft::{Index, Raft, RoleKind};
 
 use super::{
@@ -18,9 +19,14 @@ use super::{
     input::Ticket,
 };
 
+/// Most long polls that are answered in a tick, or looked at in a round to find some whose clients are still there.
+const AT_ONCE_MAX: usize = 2048;
+
+/// So many waiting long polls are looked at in each tick, in turn, to drop those whose clients are gone.
+const SWEPT_MAX: usize = 16;
+
 #[derive(Clone, Debug)]
 struct LongPoll<O> {
-    ticket: Ticket,
     call: Call<O>,
     until_tick: u64,
 }
@@ -29,7 +35,14 @@ struct LongPoll<O> {
 #[derive(Clone, Debug)]
 pub(super) struct LongPolls<S: Service> {
     /// In the order of their arrival, which is that of their tickets.
-    waiting: VecDeque<LongPoll<S::Op>>,
+    waiting: BTreeMap<Ticket, LongPoll<S::Op>>,
+    by_end: BTreeSet<(u64, Ticket)>,
+    by_call: BTreeMap<SessionCall, Ticket>,
+    by_wish: S::Waiting,
+    /// There was nothing for those that wait, and nothing has changed since.
+    are_settled: bool,
+    /// The next tick looks for gone clients from this ticket on.
+    swept_to: u64,
     /// In the log, not applied yet. Those that get nothing go back to `waiting`.
     proposed: BTreeMap<Ticket, LongPoll<S::Op>>,
     /// The calls of all long polls that are proposed and not applied, by their entries. Also of those that may not
@@ -39,7 +52,8 @@ pub(super) struct LongPolls<S: Service> {
 
 impl<S: Service> Default for LongPolls<S> {
     fn default() -> Self {
-        Self { waiting: VecDeque::new(), proposed: BTreeMap::new(), under_way: BTreeMap::new() }
+        let (waiting, by_end, by_call, by_wish, proposed, under_way) = Default::default();
+        Self { waiting, by_end, by_call, by_wish, are_settled: false, swept_to: 0, proposed, under_way }
     }
 }
 
@@ -49,11 +63,27 @@ impl<S: Service> LongPolls<S> {
     }
 
     pub(super) fn wait(&mut self, ticket: Ticket, call: Call<S::Op>, until_tick: u64) {
-        self.waiting.push_back(LongPoll { ticket, call, until_tick });
+        if let Some(session) = call.session {
+            self.by_call.insert(session, ticket);
+        }
+        self.by_end.insert((until_tick, ticket));
+        self.by_wish.insert(ticket.0, &call.op, call.session.is_some());
+        self.waiting.insert(ticket, LongPoll { call, until_tick });
+        self.are_settled = false;
+    }
+
+    fn take(&mut self, ticket: Ticket) -> Option<LongPoll<S::Op>> {
+        let poll = self.waiting.remove(&ticket)?;
+        if let Some(session) = poll.call.session.filter(|session| self.by_call.get(session) == Some(&ticket)) {
+            self.by_call.remove(&session);
+        }
+        self.by_end.remove(&(poll.until_tick, ticket));
+        self.by_wish.remove(ticket.0);
+        Some(poll)
     }
 
     pub(super) fn proposed(&mut self, ticket: Ticket, call: Call<S::Op>, until_tick: u64) {
-        self.proposed.insert(ticket, LongPoll { ticket, call, until_tick });
+        self.proposed.insert(ticket, LongPoll { call, until_tick });
     }
 
     /// Removes a proposed long poll that was answered.
@@ -61,15 +91,20 @@ impl<S: Service> LongPolls<S> {
         self.proposed.remove(&ticket);
     }
 
-    /// Removes long polls whose clients are gone.
-    pub(super) fn gone(&mut self, tickets: &[Ticket]) {
-        self.waiting.retain(|poll| !tickets.contains(&poll.ticket));
+    /// Removes some long polls whose clients are gone.
+    pub(super) fn sweep(&mut self, is_gone: &mut impl FnMut(Ticket) -> bool) {
+        let next = self.waiting.range(Ticket(self.swept_to)..).take(SWEPT_MAX);
+        let next: Vec<Ticket> = next.map(|(ticket, _)| *ticket).collect();
+        self.swept_to = next.get(SWEPT_MAX - 1).map_or(0, |last| last.0 + 1);
+        for ticket in next.into_iter().filter(|ticket| is_gone(*ticket)) {
+            self.take(ticket);
+        }
     }
 
     /// Removes the waiting long poll that is this call of a session.
     pub(super) fn remove(&mut self, call: SessionCall) -> Option<Ticket> {
-        let place = self.waiting.iter().position(|poll| poll.call.session == Some(call))?;
-        self.waiting.remove(place).map(|poll| poll.ticket)
+        let ticket = *self.by_call.get(&call)?;
+        self.take(ticket).map(|_| ticket)
     }
 
     /// The calls that are proposed and not applied.
@@ -85,6 +120,7 @@ impl<S: Service> LongPolls<S> {
     /// Records that the entry at `index` is applied.
     pub(super) fn applied(&mut self, index: Index) {
         self.under_way.remove(&index);
+        self.are_settled = false;
     }
 
     /// Records that this node no longer leads: another leader may remove the entries from the log.
@@ -92,35 +128,42 @@ impl<S: Service> LongPolls<S> {
         self.under_way.clear();
     }
 
-    /// The long polls that wait.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = Ticket> {
-        self.waiting.iter().map(|poll| poll.ticket)
-    }
-
     /// Whether there may be something for a long poll that waits.
     pub(super) fn can_wake(&self, service: &S) -> bool {
-        !self.waiting.is_empty() && service.has_more(self.under_way().map(|poll| &poll.op))
+        !self.waiting.is_empty() && !self.are_settled && service.has_more(self.under_way().map(|poll| &poll.op))
     }
 
-    /// Chooses the long polls that are worth proposing now, behind the operations `ahead`.
-    pub(super) fn choose<'a>(&'a self, service: &S, ahead: impl Iterator<Item = &'a S::Op>) -> Vec<(usize, S::Op)> {
-        if self.waiting.is_empty() {
-            return Vec::new();
+    /// Takes out the long polls that are worth proposing now, behind the operations `ahead`.
+    pub(super) fn wake<'a>(
+        &mut self,
+        service: &S,
+        ahead: &(impl Iterator<Item = &'a S::Op> + Clone),
+        is_gone: &mut impl FnMut(Ticket) -> bool,
+    ) -> Vec<(Ticket, Call<S::Op>)> {
+        let mut looked_at = 0;
+        while !self.waiting.is_empty()
+            && looked_at < AT_ONCE_MAX
+            && (!self.are_settled || ahead.clone().next().is_some())
+        {
+            #[allow(clippy::map_identity, reason = "it shortens the lifetime of the items")]
+            let ahead = ahead.clone().map(|op| op);
+            let chosen = service.choose_waiting(&self.by_wish, ahead, self.under_way().map(|poll| &poll.op));
+            self.are_settled = chosen.is_empty();
+            let tickets = chosen.iter().map(|(number, _)| Ticket(*number));
+            let gone = tickets.filter(|ticket| is_gone(*ticket)).filter_map(|ticket| self.take(ticket)).count();
+            if gone == 0 {
+                return chosen.into_iter().filter_map(|(number, op)| self.propose(Ticket(number), op)).collect();
+            }
+            looked_at += chosen.len();
         }
-        let waiting = self.waiting.iter().map(|poll| (&poll.call.op, poll.call.session.is_some()));
-        service.choose_waiting(waiting, ahead, self.under_way().map(|poll| &poll.op))
+        Vec::new()
     }
 
-    /// Takes out the chosen long polls, to be proposed.
-    pub(super) fn wake(&mut self, chosen: Vec<(usize, S::Op)>) -> Vec<(Ticket, Call<S::Op>)> {
-        let mut calls = Vec::new();
-        for (place, op) in chosen.into_iter().rev() {
-            let Some(poll) = self.waiting.remove(place) else { continue };
-            calls.push((poll.ticket, Call { op, session: poll.call.session }));
-            self.proposed.insert(poll.ticket, poll);
-        }
-        calls.reverse();
-        calls
+    fn propose(&mut self, ticket: Ticket, op: S::Op) -> Option<(Ticket, Call<S::Op>)> {
+        let poll = self.take(ticket)?;
+        let call = Call { op, session: poll.call.session };
+        self.proposed.insert(ticket, poll);
+        Some((ticket, call))
     }
 
     /// Whether a request that was applied is a long poll that got nothing, and continues to wait.
@@ -128,8 +171,7 @@ impl<S: Service> LongPolls<S> {
         let Some(poll) = self.proposed.remove(&ticket) else { return false };
         let waits = poll.until_tick > now_tick && S::nothing(&poll.call.op).as_ref() == Some(reply);
         if waits {
-            let place = self.waiting.partition_point(|other| other.ticket < poll.ticket);
-            self.waiting.insert(place, poll);
+            self.wait(ticket, poll.call, poll.until_tick);
         }
         waits
     }
@@ -149,14 +191,10 @@ impl<S: Service> LongPolls<S> {
                 Some(Refused::NotLeader { leader: raft.leader() })
             }
         };
-        self.waiting.retain(|poll| {
-            let answer = match (&refusal, S::nothing(&poll.call.op)) {
-                (Some(refused), _) => Err(refused.clone()),
-                (None, Some(reply)) if poll.until_tick <= now_tick => Ok(Applied { index, reply }),
-                (None, _) => return true,
-            };
-            replies.push((poll.ticket, answer));
-            false
-        });
+        let ended = self.by_end.iter().take_while(|(until_tick, _)| refusal.is_some() || *until_tick <= now_tick);
+        for ticket in BTreeSet::from_iter(ended.take(AT_ONCE_MAX).map(|(_, ticket)| *ticket)) {
+            let Some(reply) = self.take(ticket).and_then(|poll| S::nothing(&poll.call.op)) else { continue };
+            replies.push((ticket, refusal.clone().map_or(Ok(Applied { index, reply }), Err)));
+        }
     }
 }

@@ -6,20 +6,24 @@
 //! | `input`, `effects` | what arrives at a replica, and what it wants done |
 //! | `log_time` | the time that a leader stamps into its entries, and the clocks of the nodes |
 //! | `disk_space` | whether the disks of the members have room for more data |
+//! | `formats` | which formats of entries the members read |
 //! | `long_poll` | requests that wait at the leader, such as claims without a job |
 //! | `reads` | linearizable reads |
 //! | `membership` | membership changes and transfers of leadership |
 //! | `comparison` | whether this replica has the same state as the others |
 //! | `compaction` | how much of the log is kept, and snapshots |
 //! | `state` | the service that the nodes run: jobs, keys, users and placement |
+//! | `guard` | which requests of clients a replica gets |
 //! | `placement` | what the placement table means for a replica, in a cluster with several groups |
 //!
-//! All files but the last two work for any [`Service`](raftdeck_machine::Service).
+//! All files but the last three work for any [`Service`](raftdeck_machine::Service).
 
 mod compaction;
 mod comparison;
 mod disk_space;
 mod effects;
+mod formats;
+mod guard;
 mod input;
 mod log_time;
 mod long_poll;
@@ -48,5 +52,6 @@ pub type Event = effects::Event<raftdeck_jobs::JobEvent>;
 
 pub use compaction::Retention;
 pub use effects::{Details, Refused, low_disks};
+pub use guard::Guard;
 pub use input::{Change, Ticket};
 pub use state::{LOG_FORMAT, Op, Reply, State};

@@ -10,14 +10,16 @@
 //! Laws:
 //! - a message that vouches for the disk leaves only when the write it depends on is durable;
 //! - a request is answered when its entry is applied, and refused as *not done* only when an entry of another leader
-//!   was applied at its index. Otherwise it waits until its own deadline, and its outcome is unknown;
+//!   was applied at its index. If this node no longer leads and learns neither soon, its outcome is unknown;
 //! - the state machine learns the time by the leader's stamps alone (`log_time`);
 //! - the state database only ever gets a state that the log on this disk can reproduce.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raftdeck_machine::{Admission, Answer, Call, Changes, Command, Machine, Operation as _, Service, SessionCall};
+use raftdeck_machine::{
+    Admission, Answer, Call, Changes, Command, ELAPSED_FORMAT, Machine, Operation as _, Service, SessionCall,
+};
 use raftdeck_raft::{
     Body, Cause, Config, Entry, EntryKind, Envelope, GroupId, Index, LogStart, MessageRefusal, NodeId, Observation,
     Observed, ProposeError, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
@@ -28,6 +30,7 @@ use super::{
     comparison::Comparison,
     disk_space::DiskSpaces,
     effects::{Applied, Details, Effects, Event, Outcome, Refused},
+    formats::Formats,
     input::{Input, Ticket, Waiting},
     log_time::LogTime,
     long_poll::LongPolls,
@@ -52,7 +55,7 @@ struct Proposal<S: Service> {
 
 impl<S: Service> Proposal<S> {
     fn new(stamp_ms: u64) -> Self {
-        let command = Command { stamp_ms, calls: Vec::new() };
+        let command = Command { stamp_ms, elapsed_ms: None, calls: Vec::new() };
         Self { command, weight_bytes: 0, tickets: Vec::new(), polls: Vec::new() }
     }
 
@@ -108,12 +111,21 @@ pub struct Replica<S: Service> {
     ticks: u64,
     /// Ticks after losing leadership until pending requests are answered with [`Refused::Unknown`].
     unknown_after_ticks: u64,
+    /// The same for a leader that was deposed: the next leader may not hear it, and its callers should ask that one.
+    deposed_after_ticks: u64,
+    /// The tick at which this deposed leader answers them.
+    give_up_at_tick: Option<u64>,
+    /// The term in which this node led at the end of the last round.
+    led_in: Option<Term>,
+    /// Up to this tick, a loss of leadership is the end of a transfer.
+    handing_over_until_tick: u64,
     reads: Reads,
     changes: membership::Changes,
     long_polls: LongPolls<S>,
     retention: Retention,
     comparison: Comparison,
     disk_spaces: DiskSpaces,
+    formats: Formats,
 }
 
 impl<S: Service> Replica<S> {
@@ -122,6 +134,7 @@ impl<S: Service> Replica<S> {
     pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine<S>, retention: Retention) -> Self {
         assert_eq!(found.applied, Index(machine.applied()), "core and machine start at different places");
         let unknown_after_ticks = 4 * u64::from(config.election_ticks_max);
+        let deposed_after_ticks = u64::from(config.heartbeat_ticks);
         let disk_spaces = DiskSpaces::new(config.election_ticks_max);
         let log_time = LogTime::new(machine.now_ms(), config.election_ticks_max);
         Replica {
@@ -135,19 +148,50 @@ impl<S: Service> Replica<S> {
             tick_under_way: None,
             ticks: 0,
             unknown_after_ticks,
+            deposed_after_ticks,
+            give_up_at_tick: None,
+            led_in: None,
+            handing_over_until_tick: 0,
             reads: Reads::default(),
             changes: membership::Changes::default(),
             long_polls: LongPolls::default(),
             retention,
             comparison: Comparison::default(),
             disk_spaces,
+            formats: Formats::default(),
         }
+    }
+
+    /// Puts another replica of this node in the place of this one. What the peers said when they connected still holds.
+    pub fn replace(&mut self, other: Self) {
+        *self = Replica { formats: std::mem::take(&mut self.formats), ..other };
+    }
+
+    /// Records the newest format of log entries that a peer reads.
+    pub fn peer_reads(&mut self, peer: NodeId, format: u32) {
+        self.formats.heard(peer, format);
+    }
+
+    /// A member that is known not to read entries of this format.
+    #[must_use]
+    pub fn older_member(&self, format: u32) -> Option<NodeId> {
+        self.formats.older_member(&self.raft, format)
     }
 
     /// Handles inputs and returns what to do for all of them together.
     ///
     /// `now_ms` are the milliseconds since the replica was made, by a monotonic clock.
     pub fn handle(&mut self, now_ms: u64, inputs: impl IntoIterator<Item = Input<S>>) -> Effects<S> {
+        self.handle_for(now_ms, inputs, |_| false)
+    }
+
+    /// As [`Replica::handle`], for clients that may leave. A long poll for which `is_gone` is true is dropped without an answer.
+    pub fn handle_for(
+        &mut self,
+        now_ms: u64,
+        inputs: impl IntoIterator<Item = Input<S>>,
+        mut is_gone: impl FnMut(Ticket) -> bool,
+    ) -> Effects<S> {
         let mut effects = Effects::default();
         let mut proposals = Vec::new();
         let log_ms = self.machine.now_ms();
@@ -161,21 +205,29 @@ impl<S: Service> Replica<S> {
                     self.raft.tick();
                     self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
                     let (now, limit) = (self.ticks, self.unknown_after_ticks);
-                    self.give_up_waiting(|since_tick| now - since_tick > limit, &mut effects);
+                    let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= now).is_some();
+                    self.give_up_waiting(|since_tick| is_deposed || now - since_tick > limit, &mut effects);
                     let applied = Index(self.machine.applied());
+                    self.long_polls.sweep(&mut is_gone);
                     self.long_polls.expire(&self.raft, applied, self.ticks, &mut effects.replies);
                     if self.time_matters(now_ms, &proposals) {
                         self.join(&mut proposals, now_ms, None, S::Op::TICK, None);
                     }
                 }
-                Input::Message(envelope) => self.receive(envelope, &mut effects),
+                Input::Message(envelope) => self.receive(envelope, now_ms, &mut effects),
                 Input::Persisted(seq) => {
                     self.durable = self.durable.max(seq);
                     self.raft.persisted(seq);
                 }
                 Input::LinkLost(peer) => self.raft.link_lost(peer),
-                Input::PeerGone(peer) => self.raft.peer_gone(peer),
-                Input::Slept => self.raft.slept(),
+                Input::PeerGone(peer) => {
+                    self.log_time.forget(|node| node == peer);
+                    self.raft.peer_gone(peer);
+                }
+                Input::Slept => {
+                    self.log_time.forget(|_| true);
+                    self.raft.slept();
+                }
                 Input::Read(ticket) => self.reads.begin(&mut self.raft, ticket, &mut effects.answers),
                 Input::Transfer(ticket, target) => {
                     self.changes.transfer(&mut self.raft, ticket, target, &mut effects.answers);
@@ -192,7 +244,10 @@ impl<S: Service> Replica<S> {
                 Input::SnapshotLost(id) => self.raft.snapshot_lost(id),
                 Input::ChunkRead(to, chunk) => self.raft.chunk_read(to, chunk),
                 Input::ChunkStored(id, bytes) => self.raft.chunk_stored(id, bytes),
-                Input::SnapshotInstalled(meta, machine) => self.snapshot_installed(meta, *machine, &mut effects),
+                Input::SnapshotInstalled(meta, machine) => {
+                    self.log_time.received(now_ms);
+                    self.snapshot_installed(meta, *machine, &mut effects);
+                }
                 Input::SnapshotRefused(id) => self.raft.snapshot_refused(id),
                 Input::Request(ticket, op, call) => match self.answer_without_log(&op, call, &proposals) {
                     Some(reply) => effects.replies.push((ticket, reply)),
@@ -215,15 +270,14 @@ impl<S: Service> Replica<S> {
                         }
                     }
                 }
-                Input::Gone(tickets) => self.long_polls.gone(&tickets),
             }
         }
         let ahead = proposals.iter().flat_map(|proposal| &proposal.command.calls).map(|call| &call.op);
-        let chosen = self.long_polls.choose(self.machine.service(), ahead);
-        for (ticket, Call { op, session }) in self.long_polls.wake(chosen) {
+        let woken = self.long_polls.wake(self.machine.service(), &ahead, &mut is_gone);
+        for (ticket, Call { op, session }) in woken {
             self.join(&mut proposals, now_ms, Some(ticket), op, session);
         }
-        self.propose(proposals, &mut effects);
+        self.propose(proposals, now_ms, &mut effects);
         self.carry_out(&mut effects);
         if self.machine.now_ms() > log_ms {
             self.log_time.applied(self.machine.now_ms(), self.raft.role() == RoleKind::Leader, now_ms);
@@ -242,12 +296,12 @@ impl<S: Service> Replica<S> {
 
     /// Passes a message to the core, unless it brings an entry that this program cannot read: once it is committed, the
     /// node could not go on.
-    fn receive(&mut self, envelope: Envelope, effects: &mut Effects<S>) {
-        let unreadable = match &envelope.body {
-            Body::Append(append) => append.entries.iter().find(|entry| !Self::can_read(entry)),
-            _ => None,
-        };
-        if let Some(entry) = unreadable {
+    fn receive(&mut self, envelope: Envelope, now_ms: u64, effects: &mut Effects<S>) {
+        let entries = if let Body::Append(append) = &envelope.body { &append.entries[..] } else { &[] };
+        if entries.iter().any(|entry| matches!(entry.kind, EntryKind::Command(_))) {
+            self.log_time.received(now_ms);
+        }
+        if let Some(entry) = entries.iter().find(|entry| !Self::can_read(entry)) {
             return self.raft.refuse(envelope.from, envelope.id, MessageRefusal::Unreadable(entry.index));
         }
         let (sender, state) = ((envelope.from, envelope.storage), said_state(&envelope.body));
@@ -261,6 +315,7 @@ impl<S: Service> Replica<S> {
 
     /// Lets another node lead if this node's clock is off.
     fn compare_clocks(&mut self, now_ms: u64) {
+        self.log_time.expire_readings();
         self.log_time.compare(&self.raft, now_ms);
         self.raft.let_others_campaign(self.log_time.lets_others_lead());
         if let Some(successor) = self.log_time.successor(&self.raft, now_ms) {
@@ -339,12 +394,23 @@ impl<S: Service> Replica<S> {
         proposals.last_mut().expect("there is one now").add(Call { op, session }, ticket);
     }
 
-    fn propose(&mut self, proposals: Vec<Proposal<S>>, effects: &mut Effects<S>) {
-        if proposals.is_empty() {
-            return;
+    /// Whether all members read commands that say how much time has passed. No client asks for these, so a member that was not
+    /// heard yet counts as older, until the log has one.
+    fn may_skip_time(&self) -> bool {
+        self.older_member(ELAPSED_FORMAT).is_none()
+            && (self.machine.skipped().is_some() || self.formats.knows_all(&self.raft))
+    }
+
+    fn propose(&mut self, mut proposals: Vec<Proposal<S>>, now_ms: u64, effects: &mut Effects<S>) {
+        let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
+        if self.may_skip_time() {
+            // If the log has no such command yet, this is the first.
+            let term = self.machine.skipped().map(|_| self.raft.term());
+            self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now_ms);
         }
         let refused = match self.raft.propose(proposals.iter().map(|p| p.command.encode()).collect()) {
             Ok((term, first)) => {
+                self.log_time.proposed(term, stamp_ms, now_ms);
                 for (index, proposal) in (first.0..).map(Index).zip(proposals) {
                     if proposal.is_tick() {
                         self.tick_under_way = Some(index);
@@ -384,8 +450,15 @@ impl<S: Service> Replica<S> {
             matches!(observed.what, Observation::Became { role: RoleKind::Follower, cause: Cause::MajoritySilent })
         });
         for observed in &output.observations {
-            if let Observation::MessageRefused { from, why: MessageRefusal::Contradiction(index), .. } = observed.what {
-                self.comparison.contradicted(from, index);
+            match observed.what {
+                Observation::MessageRefused { from, why: MessageRefusal::Contradiction(index), .. } => {
+                    self.comparison.contradicted(from, index);
+                }
+                // A busy target may campaign after the transfer has timed out.
+                Observation::TransferStarted { .. } => {
+                    self.handing_over_until_tick = self.ticks + self.unknown_after_ticks / 2;
+                }
+                _ => {}
             }
         }
         effects.events = output.observations.into_iter().map(|observed| self.core_event(observed)).collect();
@@ -409,6 +482,17 @@ impl<S: Service> Replica<S> {
         }
         if is_cut_off {
             self.give_up_waiting(|_| true, effects);
+        }
+        self.note_deposition();
+    }
+
+    /// A leader that was deposed waits one heartbeat for the outcomes of its entries. One that handed over waits longer: its
+    /// successor has all of them, and commits them.
+    fn note_deposition(&mut self) {
+        let leads_in = (self.raft.role() == RoleKind::Leader).then(|| self.raft.term());
+        if std::mem::replace(&mut self.led_in, leads_in).is_some_and(|term| Some(term) != leads_in) {
+            let has_handed_over = self.ticks < std::mem::take(&mut self.handing_over_until_tick);
+            self.give_up_at_tick = (!has_handed_over).then_some(self.ticks + self.deposed_after_ticks);
         }
     }
 
@@ -503,11 +587,6 @@ impl<S: Service> Replica<S> {
         self.refuse(tickets, &Refused::Unknown, effects);
         self.changes.skip(index, &mut effects.answers);
         self.retention.persisted = index;
-    }
-
-    /// The long polls that wait.
-    pub fn waiting_polls(&self) -> impl Iterator<Item = Ticket> {
-        self.long_polls.waiting()
     }
 
     /// Whether there may be something for a long poll that waits.

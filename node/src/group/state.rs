@@ -6,10 +6,11 @@
 use std::fmt;
 
 use raftdeck_access::Users;
-use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, SubmitRefusal};
+use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, SubmitRefusal, WaitingClaims};
 use raftdeck_keys::Keys;
 use raftdeck_machine::{
-    Admission, At, DecodeError, Operation, Persisted, Service, SessionOwner, SessionReply, decode, encode,
+    Admission, At, DecodeError, Operation, Persisted, Service, SessionOwner, SessionReply, Skipped, Waitlist, decode,
+    encode,
 };
 use raftdeck_placement::Placement;
 use serde::{
@@ -32,7 +33,7 @@ const USERS: u8 = 126;
 const PLACEMENT: u8 = 125;
 
 /// The newest format of log entries that this release reads. A release that adds operations raises it, see [`Op::format`].
-pub const LOG_FORMAT: u32 = 3;
+pub const LOG_FORMAT: u32 = 4;
 
 /// What the replicas of a group agree on.
 #[derive(Clone, Debug, Default)]
@@ -234,6 +235,18 @@ impl State {
     }
 }
 
+impl Waitlist<Op> for WaitingClaims {
+    fn insert(&mut self, number: u64, op: &Op, has_session: bool) {
+        if let Op::Jobs(op) = op {
+            self.insert(number, op, has_session);
+        }
+    }
+
+    fn remove(&mut self, number: u64) {
+        Waitlist::<raftdeck_jobs::Op>::remove(self, number);
+    }
+}
+
 impl Service for State {
     type Op = Op;
     type Reply = Reply;
@@ -241,6 +254,7 @@ impl Service for State {
     type Meta = Meta;
     type Records = JobRecords;
     type RestoreError = RestoreError;
+    type Waiting = WaitingClaims;
 
     fn apply(&mut self, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
         match op {
@@ -296,15 +310,13 @@ impl Service for State {
 
     fn choose_waiting<'a>(
         &self,
-        waiting: impl Iterator<Item = (&'a Op, bool)>,
+        waiting: &WaitingClaims,
         proposed: impl Iterator<Item = &'a Op>,
         under_way: impl Iterator<Item = &'a Op>,
-    ) -> Vec<(usize, Op)> {
-        // Only claims wait, so their positions are those in `waiting`.
-        let waiting = waiting.filter_map(|(op, has_session)| Some((op.as_jobs()?, has_session)));
+    ) -> Vec<(u64, Op)> {
         let (proposed, under_way) = (proposed.filter_map(Op::as_jobs), under_way.filter_map(Op::as_jobs));
         let chosen = self.jobs.choose_waiting(waiting, proposed, under_way);
-        chosen.into_iter().map(|(place, op)| (place, op.into())).collect()
+        chosen.into_iter().map(|(number, op)| (number, op.into())).collect()
     }
 
     fn tables(&mut self) -> Vec<&mut dyn Persisted> {
@@ -337,6 +349,11 @@ impl Service for State {
 
     fn leader_changed(&mut self) {
         self.keys.leader_changed();
+    }
+
+    fn set_skipped(&mut self, skipped: Skipped) {
+        self.jobs.set_skipped(skipped);
+        self.keys.set_skipped(skipped);
     }
 
     fn begin_new_cluster(&mut self, count: u64) {
@@ -374,7 +391,7 @@ mod tests {
         }
         assert_eq!(size_of::<Op>(), size_of::<raftdeck_jobs::Op>(), "operations on jobs are not larger");
         let calls = [submit().into(), put("a"), submit().into()].map(|op| Call { op, session: None });
-        let mixed = Command { stamp_ms: 7, calls: calls.to_vec() };
+        let mixed = Command { stamp_ms: 7, elapsed_ms: None, calls: calls.to_vec() };
         assert_eq!(Command::decode(&mixed.encode()), Ok(mixed));
     }
 

@@ -1,8 +1,10 @@
 //! Another service with the same replica: a number that clients add to and wait for.
 
+use std::collections::BTreeMap;
+
 use raftdeck_machine::{
     Admission, At, DecodeError, Machine, Operation, Persisted, Service, SessionCall, SessionLimits, SessionOwner,
-    SessionRefusal, SessionReply, decode, encode,
+    SessionRefusal, SessionReply, Waitlist, decode, encode,
 };
 use raftdeck_raft::{
     Body, Config, Entry, EntryKind, Envelope, GroupId, HardState, Index, Membership, NodeId, Restart, RoleKind,
@@ -94,6 +96,16 @@ impl raftdeck_machine::Meta for Meta {
     }
 }
 
+impl Waitlist<Op> for BTreeMap<u64, Op> {
+    fn insert(&mut self, number: u64, op: &Op, _: bool) {
+        self.insert(number, op.clone());
+    }
+
+    fn remove(&mut self, number: u64) {
+        self.remove(&number);
+    }
+}
+
 impl Service for Number {
     type Op = Op;
     type Reply = Reply;
@@ -101,6 +113,7 @@ impl Service for Number {
     type Meta = Meta;
     type Records = ();
     type RestoreError = Never;
+    type Waiting = BTreeMap<u64, Op>;
 
     fn apply(&mut self, op: &Op, _: At, events: &mut Vec<Reply>) -> Reply {
         match op {
@@ -144,13 +157,12 @@ impl Service for Number {
 
     fn choose_waiting<'a>(
         &self,
-        waiting: impl Iterator<Item = (&'a Op, bool)>,
+        waiting: &Self::Waiting,
         _: impl Iterator<Item = &'a Op>,
         _: impl Iterator<Item = &'a Op>,
-    ) -> Vec<(usize, Op)> {
+    ) -> Vec<(u64, Op)> {
         let is_served = |op: &Op| matches!(op, Op::Await(least) if self.0 >= *least);
-        let served = waiting.enumerate().filter(|(_, (op, _))| is_served(op));
-        served.map(|(place, (op, _))| (place, op.clone())).collect()
+        waiting.iter().filter(|(_, op)| is_served(op)).map(|(number, op)| (*number, op.clone())).collect()
     }
 
     fn tables(&mut self) -> Vec<&mut dyn Persisted> {
@@ -192,12 +204,9 @@ impl Group {
     fn handle(&mut self, input: Input<Number>) -> Effects<Number> {
         let mut all = Effects::default();
         let mut inputs = vec![input];
-        while !inputs.is_empty() {
+        while !inputs.is_empty() || self.0.can_wake() {
             let Effects { write, replies, events, .. } = self.0.handle(0, inputs.drain(..));
             inputs.extend(write.map(|write| Input::Persisted(write.seq)));
-            if inputs.is_empty() && self.0.can_wake() && !replies.is_empty() {
-                inputs.push(Input::Gone(Vec::new()));
-            }
             all.replies.extend(replies);
             all.events.extend(events);
         }
@@ -345,6 +354,29 @@ fn a_replica_can_run_another_service() {
     let tickets: Vec<_> = served.iter().map(|(ticket, _)| *ticket).collect();
     assert_eq!(tickets, [Ticket(7), Ticket(6)], "the long poll ends when the number is reached");
     assert!(matches!(&served[1].1, Ok(Applied { reply: Reply::Number(12), .. })));
+}
+
+#[test]
+fn only_long_polls_that_would_get_something_are_checked_for_their_clients() {
+    let mut group = Group::new();
+    for ticket in 0..1000 {
+        let least = if ticket < 998 { 50 } else { 1 };
+        let _ = group.handle(Input::Wait(Ticket(ticket), Op::Await(least), None, 1000));
+    }
+    let write = group.0.handle(0, [Input::Request(Ticket(1000), Op::Add(1), None)]).write.unwrap();
+    let _ = group.0.handle(0, [Input::Persisted(write.seq)]);
+    let mut asked = Vec::new();
+    let woken = group.0.handle_for(0, [], |ticket| {
+        asked.push(ticket.0);
+        ticket.0 == 998
+    });
+    assert_eq!(asked, [998, 999, 999]);
+    let served = group.handle(Input::Persisted(woken.write.unwrap().seq)).replies;
+    assert!(matches!(served[..], [(Ticket(999), Ok(_))]), "{served:?}");
+    for _ in 0..100 {
+        assert_eq!(group.0.handle_for(0, [Input::Tick], |_| true).replies, []);
+    }
+    assert_eq!(group.0.unanswered(), 0, "ticks drop the others when their clients are gone");
 }
 
 #[test]

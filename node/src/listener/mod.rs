@@ -3,6 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `silent` | accepts connections, and waits for the first bytes of HTTP/2 |
+//! | `turns` | shares the thread between new connections and other tasks |
 //! | `places` | decides which connections are served |
 //! | `calls` | counts the calls of each connection |
 //! | `body` | ends a call when the permissions of its user change |
@@ -13,7 +14,7 @@
 //!   without a call for longest. The client of that one is told with GOAWAY, and connects again for its next call;
 //! - at most [`CONNECTIONS_MAX`] connections have calls at a time. [`RESERVED`] more are for a kind of calls, so that operators
 //!   can reach a node whose clients take all places;
-//! - connections are begun one at a time, with a turn for all other tasks in between. Thousands may come at once, and each takes
+//! - new connections and all other tasks take turns. Thousands may come at once, and each takes
 //!   a fraction of a millisecond of the thread that also sends heartbeats;
 //! - an address other than this machine has at most a quarter of the places.
 
@@ -22,6 +23,7 @@ mod calls;
 mod connection;
 mod places;
 mod silent;
+mod turns;
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -29,7 +31,7 @@ use futures_util::{StreamExt as _, stream};
 use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot, watch},
-    task::{JoinSet, yield_now},
+    task::JoinSet,
     time::sleep,
 };
 use tonic::{service::Routes, transport::Server};
@@ -41,6 +43,7 @@ use self::{
     connection::Connection,
     places::{Place, Places},
     silent::accept_all,
+    turns::Turns,
 };
 use crate::access::{Caller, Gate, Stream};
 
@@ -89,7 +92,7 @@ async fn serve_in(places: Places, listener: TcpListener, services: Services, sto
     let (places, mut stops) = (Arc::new(places), stop.clone());
     let (ready, mut accepted) = mpsc::channel(CONNECTIONS_MAX);
     tokio::spawn(accept_all(listener, services.gate.clone(), services.takes_http1, ready));
-    let mut served = JoinSet::new();
+    let (mut served, mut turns) = (JoinSet::new(), Turns::default());
     loop {
         let next = tokio::select! {
             _ = stops.wait_for(|stop| *stop) => None,
@@ -102,7 +105,7 @@ async fn serve_in(places: Places, listener: TcpListener, services: Services, sto
             Some(place) => drop(served.spawn(serve_one((stream, caller), place, services.clone(), stop.clone()))),
             None => debug!("a connection is refused: the others take all places"),
         }
-        yield_now().await;
+        turns.share().await;
     }
     drop(accepted);
     while served.join_next().await.is_some() {}
@@ -156,7 +159,8 @@ mod tests {
     use tokio::{
         io::{AsyncReadExt as _, AsyncWriteExt as _},
         net::TcpStream,
-        time::timeout,
+        task::yield_now,
+        time::{advance, timeout},
     };
     use tonic::Code;
     use tonic_health::{
@@ -247,25 +251,42 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn other_tasks_have_their_turn_between_connections_that_come_at_once() {
+    /// Opens many connections at once, while each turn of the other tasks takes some time. Returns the number of turns until all
+    /// are served, and the most tasks that were begun in one.
+    async fn connect_at_once(turn: Duration) -> (usize, usize) {
         const CONNECTIONS: usize = 100;
         let listener = Listener::with_places(Places::new(CONNECTIONS, 0)).await;
         let tasks = tokio::runtime::Handle::current().metrics();
-        let before = tasks.num_alive_tasks();
         let connect = |_| {
             let mut stream = std::net::TcpStream::connect(&listener.address).unwrap();
             std::io::Write::write_all(&mut stream, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").unwrap();
+            stream.set_nonblocking(true).unwrap();
             stream
         };
-        let _connections: Vec<_> = (0..CONNECTIONS).map(connect).collect();
-        let (mut alive, mut most) = (before, 0);
-        while alive < before + CONNECTIONS {
-            yield_now().await;
+        let connections: Vec<_> = (0..CONNECTIONS).map(connect).collect();
+        let (mut alive, mut turns, mut most) = (tasks.num_alive_tasks(), 0, 0);
+        while connections.iter().any(|stream| stream.peek(&mut [0]).is_err()) {
+            if turn.is_zero() {
+                yield_now().await
+            } else {
+                advance(turn).await
+            }
             let now = tasks.num_alive_tasks();
-            (alive, most) = (now, most.max(now.saturating_sub(alive)));
+            (alive, turns, most) = (now, turns + 1, most.max(now.saturating_sub(alive)));
         }
+        (turns, most)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn other_tasks_have_their_turn_between_connections_that_come_at_once() {
+        let (_, most) = connect_at_once(Duration::ZERO).await;
         assert!(most <= 4, "{most} tasks were begun without a turn for this one");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_node_takes_many_connections_in_a_turn() {
+        let (turns, _) = connect_at_once(Duration::from_millis(40)).await;
+        assert!(turns < 40, "100 connections took {turns} turns");
     }
 
     #[tokio::test]

@@ -10,11 +10,12 @@ use std::{collections::VecDeque, time::Duration};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc,
-    task::{AbortHandle, yield_now},
+    task::AbortHandle,
     time::{sleep, timeout},
 };
 use tracing::warn;
 
+use super::turns::Turns;
 use crate::access::{Caller, Gate, Stream};
 
 /// Most connections whose client has not said anything yet. The oldest makes room for a new one.
@@ -37,6 +38,7 @@ pub(super) async fn accept_all(
     ready: mpsc::Sender<(Stream, Caller)>,
 ) {
     let mut silent: VecDeque<AbortHandle> = VecDeque::new();
+    let mut turns = Turns::default();
     loop {
         let stream = tokio::select! {
             stream = accept(&listener) => stream,
@@ -62,7 +64,7 @@ pub(super) async fn accept_all(
             }
         });
         silent.push_back(waiting.abort_handle());
-        yield_now().await; // See the laws of the listener.
+        turns.share().await;
     }
 }
 

@@ -21,14 +21,13 @@ use tracing::{info, warn};
 
 use super::{
     disk::{Disk, Persisting, Writing},
-    guard::Guard,
     handle::{Ask, Caller, Control, FromPeer, Inbox, Pulse, Request, SharedTable},
     snapshots::Snapshots,
     ticks::Ticks,
 };
 use crate::{
     faults::Faults,
-    group::{Effects, Input, Op, Refused, Replica, Ticket, placement},
+    group::{Effects, Guard, Input, Op, Refused, Replica, Ticket, placement},
     latency::Commits,
     observe::{Observer, wall_ms},
     setup::Setup,
@@ -136,7 +135,7 @@ impl Driver {
             callers: HashMap::new(),
             control_callers: HashMap::new(),
             last_ticket: 0,
-            guard: Guard { cluster, formats: Default::default() },
+            guard: Guard::new(cluster.handlers.keys().cloned()),
             deferred: Vec::new(),
             leaderless_since: None,
             collected: Vec::new(),
@@ -201,20 +200,9 @@ impl Driver {
             }
             self.drain(&mut inputs);
             if !inputs.is_empty() {
-                // A job that is submitted now may go to a long poll in the same call.
-                if inputs.iter().any(|input| matches!(input, Input::Request(..))) {
-                    let gone = self.remove_gone_callers();
-                    if !gone.is_empty() {
-                        inputs.insert(0, Input::Gone(gone));
-                    }
-                }
-                let now_ms = self.now_ms();
-                let effects = self.replica.handle(now_ms, inputs.drain(..));
-                self.carry_out(effects);
+                self.round(inputs.drain(..));
                 if self.replica.can_wake() {
-                    let gone = self.remove_gone_callers();
-                    let effects = self.replica.handle(now_ms, [Input::Gone(gone)]);
-                    self.carry_out(effects);
+                    self.round([]);
                 }
             }
             if let Some(index) = self.diverged {
@@ -300,13 +288,13 @@ impl Driver {
         if has_moved && is_disk_idle && self.collected.is_empty() {
             let (group, hard) = (self.disk.group, self.disk.delete_all().await?);
             let found = Restart { hard, start: Default::default(), entries: Vec::new(), applied: Index(0) };
-            self.replica = self.setup.replica(group, Membership::default(), found, storage::new_machine(group));
+            let empty = self.setup.replica(group, Membership::default(), found, storage::new_machine(group));
+            self.replica.replace(empty);
             (self.snapshots, self.persisted, self.started_at) = (Snapshots::new(&self.disk), Index(0), Instant::now());
             self.steward = self.setup.steward(group);
             info!("this replica has moved away; its data is deleted");
         } else if let Some(input) = input {
-            let effects = self.replica.handle(now_ms, [input]);
-            self.carry_out(effects);
+            self.round([input]);
         }
         Ok(())
     }
@@ -460,7 +448,7 @@ impl Driver {
 
     fn hear(&mut self, message: FromPeer, inputs: &mut Vec<Input>) {
         match message {
-            FromPeer::Format(peer, format) => _ = self.guard.formats.insert(peer, format),
+            FromPeer::Format(peer, format) => self.replica.peer_reads(peer, format),
             FromPeer::DiskSpace(peer, low) => inputs.push(Input::DiskSpace(peer, low)),
             FromPeer::Message(envelope, unix_ms) => {
                 inputs.extend([Input::Clock(envelope.from, unix_ms), Input::Message(envelope)]);
@@ -470,14 +458,16 @@ impl Driver {
         }
     }
 
-    /// Removes the callers of long polls that no longer wait, and returns their tickets: they must not get a job.
-    fn remove_gone_callers(&mut self) -> Vec<Ticket> {
-        let is_gone = |ticket: &Ticket| self.callers.get(ticket).is_none_or(Caller::is_gone);
-        let gone: Vec<Ticket> = self.replica.waiting_polls().filter(is_gone).collect();
-        for ticket in &gone {
-            self.callers.remove(ticket);
-        }
-        gone
+    fn round(&mut self, inputs: impl IntoIterator<Item = Input>) {
+        let (now_ms, callers) = (self.now_ms(), &mut self.callers);
+        let effects = self.replica.handle_for(now_ms, inputs, |ticket| {
+            let is_gone = callers.get(&ticket).is_none_or(Caller::is_gone);
+            if is_gone {
+                callers.remove(&ticket);
+            }
+            is_gone
+        });
+        self.carry_out(effects);
     }
 
     fn next_ticket(&mut self) -> Ticket {

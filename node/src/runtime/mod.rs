@@ -3,7 +3,6 @@
 //! | file | content |
 //! |---|---|
 //! | `driver` | the task that owns the replica of one group |
-//! | `guard` | refuses operations that must not enter the log |
 //! | `handle` | sends requests from the rest of the process to that task |
 //! | `disk` | the disk as one group uses it |
 //! | `log_writer` | writes the logs of all groups with one flush |
@@ -12,7 +11,6 @@
 
 pub mod disk;
 pub mod driver;
-mod guard;
 pub mod handle;
 pub(crate) mod log_writer;
 pub(crate) mod snapshots;

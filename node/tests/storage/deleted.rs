@@ -59,7 +59,7 @@ fn a_job_that_finished_and_was_deleted_between_two_writes_is_gone() {
     ];
     for (index, ops) in (1..).zip(ops) {
         let calls = ops.into_iter().map(|op| Call { op: op.into(), session: None }).collect();
-        let _ = node.machine.apply(index, &Command { stamp_ms: 1, calls });
+        let _ = node.machine.apply(index, &Command { stamp_ms: 1, elapsed_ms: None, calls });
         let changes = node.machine.take_changes();
         node.state_store.write(&mut node.state, &changes, &start(index, 3)).unwrap();
     }
@@ -102,7 +102,11 @@ fn a_queue_with_its_own_rule_is_kept_apart() {
         index += 1;
         node.machine.apply(
             index,
-            &Command { stamp_ms, calls: calls.map(|op| Call { op: op.into(), session: None }).collect() },
+            &Command {
+                stamp_ms,
+                elapsed_ms: None,
+                calls: calls.map(|op| Call { op: op.into(), session: None }).collect(),
+            },
         );
         node.state_store.write(&mut node.state, &node.machine.take_changes(), &start(index, 3)).unwrap();
         listed(node)
@@ -135,7 +139,7 @@ fn old_finished_jobs_are_deleted_by_number_and_age() {
     assert_eq!(listed(&node), [5, 4, 3]);
     assert!(node.state_store.job(&node.state, JobId(2)).unwrap().is_none());
     for (index, now_ms, left) in [(2, DAY_MS + 1, 3), (3, DAY_MS + 2, 0)] {
-        node.machine.apply(index, &Command { stamp_ms: now_ms, calls: Vec::new() });
+        node.machine.apply(index, &Command { stamp_ms: now_ms, elapsed_ms: None, calls: Vec::new() });
         node.state_store.write(&mut node.state, &node.machine.take_changes(), &start(index, 3)).unwrap();
         assert_eq!(listed(&node).len(), left, "at {now_ms} ms");
     }

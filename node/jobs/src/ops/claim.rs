@@ -1,20 +1,17 @@
 //! Claim: a worker gets the most urgent jobs that it can run.
 //!
-//! A claim is the one operation that may wait: a worker that finds no job waits at the leader, up to the time it named.
-//! As many waiting claims are proposed as there are jobs. If each of them were sent again by itself, every job would
-//! wake every idle worker. The jobs are shared among them: a worker that runs eight at a time must not take all eight
-//! while seven others have none. Jobs that are just being submitted count as well: their claims follow them in the same log
-//! entry, so a worker has its job one round through the log earlier.
+//! A claim is the one operation that may wait: a worker that finds no job waits at the leader, up to the time it named
+//! (`waiting.rs`).
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raftdeck_machine::{Admission, At};
+use raftdeck_machine::{Admission, At, Skipped};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    Invalid, Job, JobEvent, JobId, JobSpan, Jobs, LeaseToken, Name, NewJob, Progress,
+    Invalid, Job, JobEvent, JobId, JobSpan, Jobs, LeaseToken, Name, Progress,
     limits::{CLAIM_JOBS_MAX, NAMES_MAX},
     queue_name::queue_name,
     validation::{at_least_one, at_most, between, lease, name},
@@ -139,25 +136,26 @@ impl Jobs {
 
     fn lease(&mut self, id: JobId, claim: &Claim, at: At) -> ClaimedJob {
         self.count_start(id, at.now_ms);
-        let job = self.change(id, at, |job| job.claim(&claim.worker, claim.lease_ms, at));
-        claimed(&job, LeaseToken(at.index)).expect("leased above")
+        let steady_ms = self.skipped.to_steady(at.now_ms);
+        let job = self.change(id, at, |job| job.claim(&claim.worker, claim.lease_ms, steady_ms, at));
+        claimed(&job, LeaseToken(at.index), self.skipped).expect("leased above")
     }
 
     /// The jobs of an earlier claim that are still leased under its token.
     pub(crate) fn claimed_before(&self, ids: &[JobId], token: LeaseToken) -> Vec<ClaimedJob> {
-        ids.iter().filter_map(|id| claimed(&self.live.get(id)?.job, token)).collect()
+        ids.iter().filter_map(|id| claimed(&self.live.get(id)?.job, token, self.skipped)).collect()
     }
 }
 
 /// The job as its worker gets it, if it is leased under this token.
-fn claimed(job: &Job, token: LeaseToken) -> Option<ClaimedJob> {
+fn claimed(job: &Job, token: LeaseToken, skipped: Skipped) -> Option<ClaimedJob> {
     let lease = job.lease.as_ref().filter(|lease| lease.token == token)?;
     Some(ClaimedJob {
         id: job.id,
         token,
         attempt: job.attempt,
         max_attempts: job.max_attempts,
-        deadline_ms: lease.deadline_ms,
+        deadline_ms: skipped.to_log(lease.deadline_ms),
         timeout_ms: job.timeout_ms,
         queue: job.queue.clone(),
         handler: job.handler.clone(),
@@ -167,56 +165,8 @@ fn claimed(job: &Job, token: LeaseToken) -> Option<ClaimedJob> {
     })
 }
 
-/// Claimable jobs that the claims under way leave.
-pub(crate) fn unclaimed<'a>(jobs: &Jobs, under_way: impl Iterator<Item = &'a Claim>) -> u64 {
-    let taken = under_way.map(|claim| u64::from(claim.max_jobs)).sum();
-    jobs.claimable_count().saturating_sub(taken)
-}
-
-/// Chooses as many waiting claims as there are jobs for them, and returns their positions, each with the claim for its
-/// share of the jobs. Jobs that a claim under way may take do not count; jobs that are just being submitted do.
-///
-/// The claim of a session is not changed, because its client may send it again.
-pub(crate) fn choose_waiting<'a>(
-    jobs: &Jobs,
-    waiting: impl Iterator<Item = (&'a Claim, bool)>,
-    submitted: impl Iterator<Item = &'a NewJob>,
-    under_way: impl Iterator<Item = &'a Claim>,
-) -> Vec<(usize, Claim)> {
-    let submitted: Vec<&NewJob> = submitted.filter(|job| job.is_due() && jobs.is_open(&job.queue)).collect();
-    let mut left = unclaimed(jobs, under_way) + submitted.len() as u64;
-    let mut chosen: Vec<(usize, Claim)> = Vec::new();
-    let mut sharing = Vec::new();
-    for (place, (claim, is_in_session)) in waiting.enumerate() {
-        if left == 0 {
-            break;
-        }
-        let fits = |job: &&NewJob| {
-            claim.handlers.contains(&job.handler) && (claim.queues.is_empty() || claim.queues.contains(&job.queue))
-        };
-        if jobs.claimable(claim) || (submitted.iter().any(fits) && jobs.workers.can_run(&claim.worker, [].into_iter()))
-        {
-            if !is_in_session {
-                sharing.push(chosen.len());
-            }
-            left = left.saturating_sub(if is_in_session { u64::from(claim.max_jobs).max(1) } else { 1 });
-            chosen.push((place, claim.clone()));
-        }
-    }
-    // Each has one job, and gets its part of the others. Those that want the fewest are first, so that none is left over.
-    sharing.sort_by_key(|at| chosen[*at].1.max_jobs);
-    for (before, at) in sharing.iter().enumerate() {
-        let claim = &mut chosen[*at].1;
-        let part = left.div_ceil((sharing.len() - before) as u64).min(u64::from(claim.max_jobs).saturating_sub(1));
-        left -= part;
-        claim.max_jobs = u32::try_from(part).unwrap_or(u32::MAX).saturating_add(1);
-    }
-    chosen
-}
-
 #[cfg(test)]
 mod tests {
-    use super::choose_waiting;
     use crate::tests::*;
 
     #[test]
@@ -230,31 +180,6 @@ mod tests {
         log.wait(1000).tick();
         let order: Vec<_> = log.claim_from(&[], &["h", "h"], 10).into_iter().map(|job| job.id).collect();
         assert_eq!(order, [first, early, late, again, last].map(|made| made.id));
-    }
-
-    #[test]
-    fn waiting_claims_share_the_jobs() {
-        let mut log = TestLog::new();
-        for _ in 0..10 {
-            log.submit(job());
-        }
-        let claim = |max_jobs| Claim {
-            worker: "w".into(),
-            queues: Vec::new(),
-            handlers: vec!["h".into()],
-            max_jobs,
-            lease_ms: 30_000,
-        };
-        let shares = |waiting: &[(Claim, bool)]| -> Vec<(usize, u32)> {
-            let waiting = waiting.iter().map(|(claim, is_in_session)| (claim, *is_in_session));
-            let chosen = choose_waiting(log.machine.service(), waiting, std::iter::empty(), std::iter::empty());
-            chosen.into_iter().map(|(place, claim)| (place, claim.max_jobs)).collect()
-        };
-        let plain = |max_jobs| (claim(max_jobs), false);
-        assert_eq!(shares(&[plain(8), plain(8), plain(2), plain(8)]), [(0, 3), (1, 3), (2, 2), (3, 2)]);
-        assert_eq!(shares(&[plain(100)]), [(0, 10)]);
-        assert_eq!(shares(&vec![plain(8); 12]), (0..10).map(|place| (place, 1)).collect::<Vec<_>>());
-        assert_eq!(shares(&[(claim(8), true), plain(8), plain(8)]), [(0, 8), (1, 1), (2, 1)]);
     }
 
     #[test]

@@ -62,7 +62,8 @@ impl Jobs {
     fn renew(&mut self, lease: Lease, lease_ms: u64, at: At) -> Result<Renewed, LeaseRefusal> {
         match self.check(lease)? {
             Check::Live => {
-                let job = self.change(lease.job, at, |job| job.renew(lease_ms, at));
+                let steady_ms = self.skipped.to_steady(at.now_ms);
+                let job = self.change(lease.job, at, |job| job.renew(lease_ms, steady_ms));
                 let deadline_ms = at.now_ms.saturating_add(lease_ms);
                 Ok(Renewed { deadline_ms, cancel_requested: job.cancel_requested })
             }

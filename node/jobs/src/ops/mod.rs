@@ -6,7 +6,7 @@ mod ack;
 mod cancel;
 mod change_job;
 mod change_schedule;
-pub(crate) mod claim;
+mod claim;
 mod delete;
 mod deliver;
 mod fail;

@@ -62,9 +62,10 @@ impl JobOp for Register {
         }
         // A worker that has stopped and starts again takes jobs.
         let quiet = before.is_some_and(|before| before.quiet && !before.stopping);
-        add_handlers(&mut jobs.workers.handlers, &self.handlers, at.now_ms)?;
+        let seen_ms = jobs.skipped.to_steady(at.now_ms);
+        add_handlers(&mut jobs.workers.handlers, &self.handlers, seen_ms)?;
         let Register { worker, handlers, labels, stopping } = self.clone();
-        jobs.workers.insert(worker, Worker { handlers, labels, quiet, stopping, seen_ms: at.now_ms });
+        jobs.workers.insert(worker, Worker { handlers, labels, quiet, stopping, seen_ms });
         Ok(quiet)
     }
 }

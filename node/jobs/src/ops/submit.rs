@@ -132,7 +132,7 @@ impl Jobs {
         at: At,
         events: &mut Vec<JobEvent>,
     ) -> Result<Vec<Submitted>, SubmitRefusal> {
-        self.keys.drop_expired(at.now_ms, &self.bounds);
+        self.keys.drop_expired(self.skipped.to_steady(at.now_ms), &self.bounds);
         if let Err(refusal) = self.refuse_conflicts(jobs.clone(), at) {
             events.push(JobEvent::Refused { reason: refusal.to_string() });
             return Err(refusal);
@@ -158,7 +158,7 @@ impl Jobs {
         for (new, options) in jobs {
             if let Some(key) = new.idempotency_key.as_deref() {
                 let digest = new.digest(options);
-                let known = self.keys.get(key, at.now_ms, &self.bounds).map(|entry| (entry.request_digest, entry.job));
+                let known = self.known_key(key, at.now_ms).map(|entry| (entry.request_digest, entry.job));
                 match known.or_else(|| in_bulk.get(key).copied()) {
                     Some((other, job)) if other != digest => {
                         return Err(SubmitRefusal::KeyConflict { key: crate::keys::without_user(key).into(), job });
@@ -199,7 +199,7 @@ impl Jobs {
 
     fn submit_one(&mut self, new: &NewJob, options: &[JobOption], at: At) -> Submitted {
         let key = new.idempotency_key.as_deref();
-        if let Some(first) = key.and_then(|key| self.keys.get(key, at.now_ms, &self.bounds)) {
+        if let Some(first) = key.and_then(|key| self.known_key(key, at.now_ms)) {
             return Submitted { id: first.job, state: first.state, index: first.index, duplicate: true };
         }
         let submitted = if options.is_empty() {
@@ -209,7 +209,10 @@ impl Jobs {
         };
         if let Some(key) = &new.idempotency_key {
             let (request_digest, Submitted { id, state, index, .. }) = (new.digest(options), submitted);
-            self.keys.insert(key, KeyEntry { request_digest, job: id, state, index, at_ms: at.now_ms });
+            self.keys.insert(
+                key,
+                KeyEntry { request_digest, job: id, state, index, at_ms: self.skipped.to_steady(at.now_ms) },
+            );
         }
         submitted
     }

@@ -52,7 +52,7 @@ impl SubmitWith {
 
     /// Whether it creates no job, because all its idempotency keys are known.
     pub fn is_repeat(&self, jobs: &Jobs, now_ms: u64) -> bool {
-        let is_known = |key: &str| jobs.keys.get(key, now_ms, &jobs.bounds).is_some();
+        let is_known = |key: &str| jobs.known_key(key, now_ms).is_some();
         self.jobs.iter().all(|(job, _)| job.idempotency_key.as_deref().is_some_and(is_known))
     }
 

@@ -17,8 +17,9 @@ impl JobOp for Tick {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        jobs.keys.drop_expired(at.now_ms, &jobs.bounds);
-        jobs.workers.drop_silent(at.now_ms);
+        let steady_ms = jobs.skipped.to_steady(at.now_ms);
+        jobs.keys.drop_expired(steady_ms, &jobs.bounds);
+        jobs.workers.drop_silent(steady_ms);
         let moved = jobs.tick(at);
         if moved > 0 {
             events.push(JobEvent::TimePassed { moved });
@@ -36,7 +37,7 @@ impl Jobs {
     fn tick(&mut self, at: At) -> u32 {
         let mut moved = 0;
         while moved < self.bounds.tick_moves_max
-            && let Some(id) = self.due.first_by(at.now_ms)
+            && let Some((_, id)) = self.due.first(self.skipped).filter(|(due_ms, _)| *due_ms <= at.now_ms)
         {
             self.change(id, at, |job| job.come_due(at));
             moved += 1;

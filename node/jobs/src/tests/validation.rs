@@ -61,7 +61,7 @@ fn a_decoded_command_equals_the_encoded_one() {
         }
     }
     let calls = ops.map(|op| Call { op, session: Some(SessionCall { session: SessionId(300), seq: 7 }) }).to_vec();
-    let together = Command { stamp_ms: 5, calls };
+    let together = Command { stamp_ms: 5, elapsed_ms: None, calls };
     assert_eq!(Command::decode(&together.encode()), Ok(together));
 }
 
@@ -73,7 +73,10 @@ fn the_log_format_has_not_changed() {
     let session = Some(SessionCall { session: SessionId(4), seq: 3 });
     assert_eq!(Command::of(300, cancel.clone(), session).encode().as_ref(), [2, 0xac, 2, 5, 7, 4, 3]);
     let calls = vec![Call { op: cancel.clone(), session }, Call { op: cancel, session: None }];
-    assert_eq!(Command { stamp_ms: 300, calls }.encode().as_ref(), [3, 0xac, 2, 2, 5, 7, 1, 4, 3, 5, 7, 0]);
+    assert_eq!(
+        Command { stamp_ms: 300, elapsed_ms: None, calls }.encode().as_ref(),
+        [3, 0xac, 2, 2, 5, 7, 1, 4, 3, 5, 7, 0]
+    );
     let ack = Ack { job: JobId(7), token: LeaseToken(9), result: Bytes::from_static(b"ok") };
     let ack = Command::of(1, Op::Ack(AckBatch { acks: vec![ack] }), None);
     assert_eq!(ack.encode().as_ref(), [1, 1, 3, 1, 7, 9, 2, b'o', b'k']);
@@ -89,7 +92,7 @@ fn the_log_format_has_not_changed() {
 fn invalid_bytes_give_a_readable_error() {
     let decode = |bytes: &[u8]| Command::decode(&Bytes::copy_from_slice(bytes)).unwrap_err();
     assert_eq!(decode(&[]), DecodeError::Empty);
-    assert_eq!(decode(&[4, 0]).to_string(), "format version 4 is unknown, this release reads versions up to 3");
+    assert_eq!(decode(&[5, 0]).to_string(), "format version 5 is unknown, this release reads versions up to 4");
     let job = Job::decode(&[2, 0]).unwrap_err();
     assert_eq!(job.to_string(), "format version 2 is unknown, this release reads versions up to 1");
     assert!(matches!(decode(&[2, 0, 6]), DecodeError::Malformed(_)), "no call");

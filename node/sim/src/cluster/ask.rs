@@ -3,7 +3,7 @@
 
 use raftdeck_jobs::{Job, JobId, JobState, Op, Requeue, SessionCall};
 use raftdeck_node::{
-    group::{Input, Ticket},
+    group::{self, Guard, Input, Ticket},
     storage::StorageError,
 };
 use raftdeck_raft::NodeId;
@@ -17,6 +17,14 @@ pub(super) const UNNUMBERED: u64 = 1 << 32;
 /// Whether the request is one of a client of the scenario.
 pub(crate) fn is_numbered(ticket: Ticket) -> bool {
     ticket.0 < UNNUMBERED
+}
+
+/// The names of the handlers that the cluster file does not declare begin with this.
+pub(crate) const UNDECLARED: &str = "undeclared";
+
+fn guard_for(op: &group::Op) -> Guard {
+    let group::Op::Jobs(op) = op else { return Guard::new([]) };
+    Guard::new(op.new_jobs().map(|job| job.handler.to_string()).filter(|name| !name.starts_with(UNDECLARED)))
 }
 
 impl Cluster {
@@ -46,7 +54,7 @@ impl Cluster {
     /// # Errors
     /// If a law is broken.
     pub fn call(&mut self, node: NodeId, op: Op, call: Option<SessionCall>) -> Result<Ticket, Violation> {
-        self.ask(node, |ticket| Input::Request(ticket, op.into(), call))
+        self.ask(node, op.into(), None, call, None)
     }
 
     /// Like [`Cluster::call`]. A claim waits up to so many ticks for a job.
@@ -54,26 +62,49 @@ impl Cluster {
     /// # Errors
     /// If a law is broken.
     pub fn wait(&mut self, node: NodeId, op: Op, call: Option<SessionCall>, ticks: u64) -> Result<Ticket, Violation> {
-        self.ask(node, |ticket| Input::Wait(ticket, op.into(), call, ticks))
+        self.ask(node, op.into(), None, call, Some(ticks))
     }
 
     /// Sends an operation on keys.
-    pub(crate) fn request_keys(&mut self, node: NodeId, op: raftdeck_keys::Op) -> Result<Ticket, Violation> {
-        self.ask(node, |ticket| Input::Request(ticket, op.into(), None))
+    ///
+    /// # Errors
+    /// If a law is broken.
+    pub fn request_keys(&mut self, node: NodeId, op: raftdeck_keys::Op) -> Result<Ticket, Violation> {
+        self.ask(node, op.into(), None, None, None)
     }
 
-    fn ask(&mut self, node: NodeId, input: impl FnOnce(Ticket) -> Input) -> Result<Ticket, Violation> {
+    /// Sends an operation of a user, as with TLS.
+    pub(crate) fn request_as(&mut self, node: NodeId, user: &str, mut op: Op) -> Result<Ticket, Violation> {
+        op.assign_to(user);
+        self.ask(node, op.into(), Some(user), None, None)
+    }
+
+    fn ask(
+        &mut self,
+        node: NodeId,
+        op: group::Op,
+        user: Option<&str>,
+        call: Option<SessionCall>,
+        wait_ticks: Option<u64>,
+    ) -> Result<Ticket, Violation> {
         let ticket = self.next_ticket();
-        match self.nodes.get_mut(&node).and_then(|n| n.up.as_mut()) {
-            None => self.happened(ClusterEvent::Answered(ticket, None)),
-            Some(up) => {
-                up.tickets.insert(ticket);
-                if self.options.round_us > 0 {
-                    up.asked.push(input(ticket)); // Part of the next round, whatever starts it.
-                } else {
-                    self.handle(node, vec![input(ticket)])?;
-                }
-            }
+        let Some(up) = self.nodes.get_mut(&node).and_then(|n| n.up.as_mut()) else {
+            self.happened(ClusterEvent::Answered(ticket, None));
+            return Ok(ticket);
+        };
+        if let Err(refused) = guard_for(&op).check(&up.replica, &op, user) {
+            self.happened(ClusterEvent::Answered(ticket, Some(Err(refused))));
+            return Ok(ticket);
+        }
+        up.tickets.insert(ticket);
+        let input = match wait_ticks {
+            None => Input::Request(ticket, op, call),
+            Some(ticks) => Input::Wait(ticket, op, call, ticks),
+        };
+        if self.options.round_us > 0 {
+            up.asked.push(input); // Part of the next round, whatever starts it.
+        } else {
+            self.handle(node, vec![input])?;
         }
         Ok(ticket)
     }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_node::group::Input;
+use raftdeck_node::group::{Input, LOG_FORMAT};
 use raftdeck_raft::{Envelope, Index, Membership, NodeId};
 use raftdeck_shared::wire::{DiskSpace, MB};
 use rand::RngExt as _;
@@ -81,6 +81,22 @@ impl Cluster {
     pub fn set_clock(&mut self, id: NodeId, tick_percent: u64, ahead_ms: i64) {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.clock = Clock { tick_percent: tick_percent.max(1), ahead_ms };
+        }
+    }
+
+    /// Lets a node say that it reads only this format of log entries, as an older release does.
+    pub fn set_format(&mut self, id: NodeId, format: u32) {
+        self.formats.insert(id, format);
+        self.tell_formats(id);
+    }
+
+    /// A node connects to the others, and each says which format it reads.
+    pub(super) fn tell_formats(&mut self, id: NodeId) {
+        for (from, to) in self.ids().into_iter().filter(|peer| *peer != id).flat_map(|peer| [(id, peer), (peer, id)]) {
+            let format = self.formats.get(&from).copied().unwrap_or(LOG_FORMAT);
+            if let Some(up) = self.nodes.get_mut(&to).and_then(|node| node.up.as_mut()) {
+                up.replica.peer_reads(from, format);
+            }
         }
     }
 

@@ -110,6 +110,7 @@ impl Cluster {
             paused: None,
             paused_at: 0,
         });
+        self.tell_formats(id);
         self.handle(id, vec![Input::StatePersisted(persisted)])?;
         // Its peers connect to it again.
         for at in self.ids().into_iter().filter(|at| *at != id) {

@@ -30,7 +30,7 @@ impl Cluster {
     pub(super) fn handle(&mut self, id: NodeId, inputs: Vec<Input>) -> Result<(), Violation> {
         self.round(id, inputs)?;
         let has_work = self.replica(id).is_some_and(Replica::can_wake) && !self.is_paused(id);
-        if has_work { self.round(id, vec![Input::Gone(Vec::new())]) } else { Ok(()) }
+        if has_work { self.round(id, Vec::new()) } else { Ok(()) }
     }
 
     fn round(&mut self, id: NodeId, inputs: Vec<Input>) -> Result<(), Violation> {

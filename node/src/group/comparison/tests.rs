@@ -89,6 +89,11 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
             unused.remove(changes.schema.table);
         }
     }
+    // Only entries of format 4 skip time.
+    machine.apply(machine.applied() + 1, &Command { elapsed_ms: Some(7), ..Command::of(99_000, JobOp::Tick, None) });
+    for changes in machine.take_changes().tables {
+        unused.remove(changes.schema.table);
+    }
     assert!(unused.is_empty(), "append operations that use the tables {unused:?}");
     assert_eq!(
         (hash(&machine).release, digest(&hashes)),

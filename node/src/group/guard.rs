@@ -1,30 +1,36 @@
 //! Keeps operations out of the log that a member cannot read, that use the lease of another user, or that name
 //! an unknown handler.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::BTreeSet;
 
-use raftdeck_raft::{Index, NodeId, RoleKind};
-use raftdeck_shared::cluster::{BUILT_IN_HANDLERS, ClusterFile};
+use raftdeck_raft::{Index, RoleKind};
+use raftdeck_shared::cluster::{BENCH_HANDLER, BUILT_IN_HANDLERS};
 
-use crate::group::{Op, Refused, Replica};
+use super::{Op, Refused, Replica};
 
 /// Most registered handlers that an error lists.
 const LISTED_MAX: usize = 20;
 
-#[derive(Debug)]
-pub(super) struct Guard {
-    pub(super) cluster: Arc<ClusterFile>,
-    /// The newest format of log entries that each peer reads, as of its last connection.
-    pub(super) formats: BTreeMap<NodeId, u32>,
+/// Decides which requests of clients a replica gets.
+#[derive(Clone, Debug)]
+pub struct Guard {
+    /// The handlers that need no registered worker.
+    declared: BTreeSet<String>,
 }
 
 impl Guard {
+    /// For a cluster whose file declares these handlers.
+    pub fn new(declared: impl IntoIterator<Item = String>) -> Guard {
+        Guard { declared: declared.into_iter().chain(BUILT_IN_HANDLERS.map(String::from)).collect() }
+    }
+
     /// Checks an operation before the replica gets it.
-    pub(super) fn check(&self, replica: &Replica, op: &Op, user: Option<&str>) -> Result<(), Refused> {
-        let checked = self.check_format(replica, op).and_then(|()| check_leases(replica, op, user));
+    ///
+    /// # Errors
+    /// The answer to its caller.
+    pub fn check(&self, replica: &Replica, op: &Op, user: Option<&str>) -> Result<(), Refused> {
+        let checked = replica.older_member(op.format()).map_or(Ok(()), |node| Err(Refused::OlderRelease(node)));
+        let checked = checked.and_then(|()| check_leases(replica, op, user));
         let checked = checked.and_then(|()| self.check_handlers(replica, op));
         // A follower may be behind, so the leader has the last word.
         let raft = replica.raft();
@@ -37,23 +43,15 @@ impl Guard {
     fn check_handlers(&self, replica: &Replica, op: &Op) -> Result<(), Refused> {
         let (raft, machine) = (replica.raft(), replica.machine());
         let jobs = &machine.service().jobs;
+        let is_known = |name: &str| self.declared.contains(name) || name == BENCH_HANDLER || jobs.has_handler(name);
         let mut handlers = op.as_jobs().into_iter().flat_map(|op| op.new_jobs()).map(|job| &job.handler);
-        let Some(name) = handlers.find(|name| !self.cluster.knows_handler(name) && !jobs.has_handler(name)) else {
-            return Ok(());
-        };
+        let Some(name) = handlers.find(|name| !is_known(name)) else { return Ok(()) };
         if raft.log().term_at(Index(machine.applied())) != Some(raft.term()) {
             return Err(Refused::AskAgain("the new leader does not know all handlers yet".into()));
         }
-        let declared = self.cluster.handlers.keys().map(String::as_str).chain(BUILT_IN_HANDLERS);
+        let declared = self.declared.iter().map(String::as_str);
         let known = Vec::from_iter(BTreeSet::from_iter(declared.chain(jobs.handlers().take(LISTED_MAX)))).join(", ");
         Err(Refused::Invalid(format!("there is no handler {name:?}; the cluster file and the workers have {known}")))
-    }
-
-    /// An older member would refuse the entry and all later ones. If such members are a majority, the cluster would stop.
-    fn check_format(&self, replica: &Replica, op: &Op) -> Result<(), Refused> {
-        let members = replica.raft().membership();
-        let older = self.formats.iter().find(|(node, format)| **format < op.format() && members.contains(**node));
-        older.map_or(Ok(()), |(node, _)| Err(Refused::OlderRelease(*node)))
     }
 }
 

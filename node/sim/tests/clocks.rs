@@ -1,0 +1,168 @@
+//! Steps of the clocks: delays follow them, and what must last for some time does not.
+
+use std::collections::BTreeMap;
+
+use raftdeck_jobs::{Claim, JobId, JobState, NewJob, Op, Register, SessionCall, SessionId, Submit};
+use raftdeck_keys::LeaseId;
+use raftdeck_node::group::{Machine, Refused};
+use raftdeck_raft::NodeId;
+use raftdeck_sim::{Cluster, ClusterEvent, Options, Steer};
+
+const DAYS_MS: i64 = 2 * 86_400_000;
+const LASTS_MS: u64 = 10_000;
+
+const LEASED: JobId = JobId(1);
+const TIMED: JobId = JobId(2);
+const DELAYED: JobId = JobId(3);
+
+/// A cluster with a lease, an attempt and a lease on keys that last [`LASTS_MS`], a delayed job, a session and a worker.
+struct Busy {
+    cluster: Cluster,
+    session: SessionId,
+    began_us: u64,
+}
+
+impl Busy {
+    fn new() -> Busy {
+        let mut cluster = Cluster::new(Options::calm(3, 5)).unwrap();
+        cluster.run_for(1_000_000).unwrap();
+        let (leader, began_us) = (cluster.leader().unwrap(), cluster.now_us());
+        let session = SessionId(cluster.committed().0 + 1);
+        let jobs = vec![job(), NewJob { timeout_ms: Some(LASTS_MS), ..job() }, delayed()];
+        let handlers = vec!["echo".into()];
+        let claim = Claim { worker: "w".into(), queues: Vec::new(), handlers, max_jobs: 1, lease_ms: LASTS_MS };
+        let register = Register { worker: "w".into(), handlers: claim.handlers.clone(), ..Register::default() };
+        let (short, long) = (Op::Claim(claim.clone()), Op::Claim(Claim { lease_ms: 60_000, ..claim }));
+        for op in [Op::OpenSession, Op::Submit(Submit { jobs }), short, long, Op::Register(register)] {
+            cluster.request(leader, op).unwrap();
+            cluster.run_for(5_000).unwrap();
+        }
+        cluster.request_keys(leader, raftdeck_keys::Op::Grant { lease: LeaseId(7), ttl_s: 10 }).unwrap();
+        cluster.run_for(500_000).unwrap();
+        Busy { cluster, session, began_us }
+    }
+
+    fn step_clocks(&mut self, ahead_ms: i64) {
+        self.cluster.ids().into_iter().for_each(|id| self.cluster.set_clock(id, 100, ahead_ms));
+    }
+
+    fn machine(&self) -> &Machine {
+        self.cluster.replica(self.cluster.leader().unwrap()).unwrap().machine()
+    }
+
+    fn state(&self, job: JobId) -> JobState {
+        self.machine().service().jobs.job(job).unwrap().state
+    }
+
+    /// Whether the lease, the attempt and the lease on keys still last.
+    fn lasts(&self) -> [bool; 3] {
+        let runs = |job| self.state(job) == JobState::Running;
+        [runs(LEASED), runs(TIMED), self.machine().service().keys.lease(LeaseId(7)).is_some()]
+    }
+
+    fn check(mut self) {
+        self.cluster.run_for(self.began_us + LASTS_MS * 1000 - 100_000 - self.cluster.now_us()).unwrap();
+        let call = SessionCall { session: self.session, seq: 1 };
+        self.cluster
+            .call(self.cluster.leader().unwrap(), Op::Submit(Submit { jobs: vec![delayed()] }), Some(call))
+            .unwrap();
+        self.cluster.run_for(50_000).unwrap();
+        assert_eq!(self.lasts(), [true; 3]);
+        assert_eq!(self.state(DELAYED), JobState::Available, "a delay follows the clocks");
+        let (machine, jobs) = (self.machine(), &self.machine().service().jobs);
+        assert!(machine.is_new_call(SessionCall { seq: 2, ..call }), "the session has expired");
+        assert_eq!((jobs.workers().count(), jobs.live_count()), (1, 3), "the worker and the idempotency key stay");
+        let shown_ms = jobs.shown(jobs.job(LEASED).unwrap()).lease.unwrap().deadline_ms;
+        assert!((1..LASTS_MS).contains(&(shown_ms - machine.now_ms())), "clients see a deadline in log time");
+        self.cluster.run_for(4_000_000).unwrap();
+        assert_eq!(self.lasts(), [false; 3]);
+    }
+}
+
+fn job() -> NewJob {
+    NewJob { handler: "echo".into(), ..NewJob::default() }
+}
+
+fn delayed() -> NewJob {
+    NewJob { delay_ms: 3_600_000, idempotency_key: Some("once".into()), ..job() }
+}
+
+#[test]
+fn a_step_of_all_clocks_ends_only_delays() {
+    let mut busy = Busy::new();
+    busy.step_clocks(DAYS_MS);
+    busy.check();
+}
+
+#[test]
+fn steps_back_and_forth_end_only_delays() {
+    let mut busy = Busy::new();
+    for ahead_ms in [-DAYS_MS, 0, DAYS_MS, 1_000, 2 * DAYS_MS] {
+        busy.step_clocks(ahead_ms);
+        busy.cluster.run_for(1_000_000).unwrap();
+    }
+    busy.check();
+}
+
+#[test]
+fn a_step_during_a_change_of_the_leader_ends_only_delays() {
+    for crashes in [true, false] {
+        let mut busy = Busy::new();
+        let leader = busy.cluster.leader().unwrap();
+        busy.step_clocks(DAYS_MS);
+        if crashes {
+            busy.cluster.crash(leader);
+        } else {
+            busy.cluster.steer(leader, Steer::Transfer(NodeId(leader.0 % 3 + 1))).unwrap();
+        }
+        busy.check();
+    }
+}
+
+#[test]
+fn a_step_while_all_nodes_are_down_ends_only_delays() {
+    let mut busy = Busy::new();
+    for ahead_ms in [DAYS_MS, 2 * DAYS_MS] {
+        busy.cluster.ids().into_iter().for_each(|id| busy.cluster.crash(id));
+        busy.step_clocks(ahead_ms);
+        busy.cluster.ids().into_iter().for_each(|id| busy.cluster.start(id).unwrap());
+        busy.cluster.run_for(1_200_000).unwrap();
+    }
+    busy.check();
+}
+
+#[test]
+fn the_clock_of_a_dead_node_does_not_count() {
+    let mut busy = Busy::new();
+    let leader = busy.cluster.leader().unwrap();
+    let [dead, other] = [0, 1].map(|after| NodeId((leader.0 + after) % 3 + 1));
+    busy.cluster.set_clock(dead, 100, DAYS_MS);
+    busy.cluster.run_for(500_000).unwrap();
+    busy.cluster.crash(dead);
+    busy.cluster.run_for(1_000_000).unwrap();
+    busy.cluster.set_clock(other, 100, DAYS_MS);
+    busy.cluster.run_for(1_000_000).unwrap();
+    assert_eq!(busy.state(DELAYED), JobState::Scheduled);
+}
+
+#[test]
+fn nothing_enters_the_log_that_a_member_cannot_read() {
+    let mut cluster = Cluster::new(Options::calm(3, 5)).unwrap();
+    cluster.run_for(1_000_000).unwrap();
+    let leader = cluster.leader().unwrap();
+    let older = NodeId(leader.0 % 3 + 1);
+    let register =
+        Register { worker: "w".into(), handlers: vec!["h".into()], labels: BTreeMap::new(), stopping: false };
+    for (format, refusal, skips) in [(1, Some(Refused::OlderRelease(older)), false), (3, None, false), (4, None, true)]
+    {
+        cluster.set_format(older, format);
+        cluster.request(leader, Op::Register(register.clone())).unwrap();
+        cluster.run_for(100_000).unwrap();
+        let answer = cluster.take_events().into_iter().find_map(|(_, event)| match event {
+            ClusterEvent::Answered(_, answer) => answer,
+            _ => None,
+        });
+        assert_eq!(answer.unwrap().err(), refusal);
+        assert_eq!(cluster.replica(older).unwrap().machine().skipped().is_some(), skips, "format {format}");
+    }
+}

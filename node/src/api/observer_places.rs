@@ -1,0 +1,104 @@
+//! The places for observers of a node.
+//!
+//! One client may use all of them while nobody else needs one. When they are taken, a new observer gets a place of the host that
+//! has the most, or else of the connection of its own host that has the most.
+
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use tokio::sync::oneshot;
+
+/// Most observers at a time.
+pub(super) const OBSERVERS_MAX: usize = 256;
+
+/// The connection of an observer.
+type Client = Option<SocketAddr>;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Places(Arc<Mutex<Taken>>);
+
+#[derive(Debug, Default)]
+struct Taken {
+    last: u64,
+    /// By age. To drop the sender tells the observer that it has lost its place.
+    places: BTreeMap<u64, (Client, oneshot::Sender<()>)>,
+}
+
+/// Frees its place when it is dropped.
+#[derive(Debug)]
+pub(super) struct Place {
+    places: Places,
+    number: u64,
+    lost: oneshot::Receiver<()>,
+}
+
+impl Places {
+    fn lock(&self) -> MutexGuard<'_, Taken> {
+        self.0.lock().expect("no holder panics")
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.lock().places.len()
+    }
+
+    /// `None` if all are taken, and this client has its share.
+    pub(super) fn take(&self, client: Client) -> Option<Place> {
+        let mut taken = self.lock();
+        if taken.places.len() >= OBSERVERS_MAX {
+            let host = |client: Client| client.map(|address| address.ip());
+            let all = || taken.places.iter().map(|(number, (client, _))| (*number, *client));
+            let of_host = all().filter(|(_, other)| host(*other) == host(client));
+            let surplus = surplus(all().map(|(number, other)| (number, host(other))), &host(client))
+                .or_else(|| surplus(of_host, &client))?;
+            taken.places.remove(&surplus);
+        }
+        let (keeps, lost) = oneshot::channel();
+        taken.last += 1;
+        let number = taken.last;
+        taken.places.insert(number, (client, keeps));
+        Some(Place { places: self.clone(), number, lost })
+    }
+}
+
+/// The newest place of the holder that has the most, if that leaves it no fewer than `asking` then has.
+fn surplus<H: Ord>(places: impl Iterator<Item = (u64, H)>, asking: &H) -> Option<u64> {
+    let mut held: BTreeMap<H, (usize, u64)> = BTreeMap::new();
+    for (number, holder) in places {
+        let (count, newest) = held.entry(holder).or_default();
+        (*count, *newest) = (*count + 1, number);
+    }
+    let own = held.get(asking).map_or(0, |(count, _)| *count);
+    held.into_values().max().filter(|(most, _)| *most > own + 1).map(|(_, newest)| newest)
+}
+
+impl Place {
+    /// Waits until another observer has got this place.
+    pub(super) async fn lost(&mut self) {
+        let _ = (&mut self.lost).await; // Nothing is ever sent.
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.places.lock().places.remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_with_many_connections_shares_with_another() {
+        let places = Places::default();
+        let from = |host: u8, port| places.take(Some(SocketAddr::from(([192, 0, 2, host], port))));
+        let first: Vec<_> = (0..1000).map_while(|port| from(1, port)).collect();
+        let second: Vec<_> = (0..1000).map_while(|_| from(2, 1)).collect();
+        assert_eq!((first.len(), second.len(), places.count()), (256, 128, 256));
+        assert!(from(1, 2000).is_none());
+        assert!(from(2, 2).is_some(), "another connection of the second host");
+    }
+}
