@@ -13,12 +13,14 @@
 //! | `round` | a node handles inputs, and its effects are checked |
 //! | `writes` | the work of disks |
 //! | `faults` | faults of network, clocks, processes and disks |
+//! | `clocks` | steps of the clocks, and the law of log time |
 //! | `recovery` | what must hold when all faults have ended |
 //! | `placed` | the cluster as one of several groups |
 //! | `watch` | reports to an observer, such as the console |
 //! | `observer` | what an observer gets, and in which order |
 
 pub(crate) mod ask;
+mod clocks;
 mod faults;
 pub(crate) mod observer;
 pub(crate) mod placed;
@@ -30,15 +32,16 @@ mod watch;
 mod writes;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
+    mem::discriminant,
     ops::RangeInclusive,
 };
 
 use raftdeck_jobs::JobId;
 use raftdeck_keys::Span;
-use raftdeck_node::group::{Change, Input, Outcome, Replica, Reply, Retention, Ticket};
+use raftdeck_node::group::{Change, Command, Input, Op, Outcome, Replica, Reply, Retention, Ticket};
 use raftdeck_placement::{Steward, Table};
-use raftdeck_raft::{Envelope, GroupId, Index, NodeId, RoleKind, SnapshotTask, StorageId, Write};
+use raftdeck_raft::{EntryKind, Envelope, GroupId, Index, NodeId, RoleKind, SnapshotTask, StorageId, Write};
 use raftdeck_shared::{cluster::Timing, wire::DiskSpace};
 use rand::{SeedableRng as _, rngs::StdRng};
 
@@ -203,6 +206,7 @@ pub struct Cluster {
     nodes: BTreeMap<NodeId, Node>,
     network: Network,
     checks: Checks,
+    readings: clocks::Readings,
     last_ticket: u64,
     /// The last ticket of a request that does not come from a scenario's numbered clients.
     last_unnumbered: u64,
@@ -255,6 +259,7 @@ impl Cluster {
             nodes: BTreeMap::new(),
             network: Network::new(options.conditions.clone()),
             checks: Checks::default(),
+            readings: clocks::Readings::default(),
             last_ticket: 0,
             last_unnumbered: ask::UNNUMBERED,
             acknowledged: BTreeSet::new(),
@@ -470,6 +475,20 @@ impl Cluster {
     /// All entries that were ever committed.
     pub(crate) fn committed_entries(&self) -> &[raftdeck_raft::Entry] {
         self.checks.committed_entries()
+    }
+
+    /// The names of the operations on jobs that were committed.
+    pub(crate) fn committed_operations(&self) -> BTreeSet<String> {
+        let commands = self.committed_entries().iter().filter_map(|entry| match &entry.kind {
+            EntryKind::Command(bytes) => Command::decode(bytes).ok(),
+            EntryKind::Noop | EntryKind::Membership(_) => None,
+        });
+        let mut kinds = HashSet::new();
+        let names = commands.flat_map(|command| command.calls).filter_map(|call| match call.op {
+            Op::Jobs(op) if kinds.insert(discriminant(&op)) => format!("{op:?}").split('(').next().map(String::from),
+            _ => None,
+        });
+        names.collect()
     }
 
     /// A number that changes with each start of a node.

@@ -103,8 +103,18 @@ pub(crate) fn inject_at(
             }
         }
         Kind::ClockJump => {
-            let ahead_ms = [-3_600_000, -5_000, 5_000, 86_400_000][rng.random_range(0..4)];
+            let ahead_ms =
+                [-3_600_000, -5_000, 5_000, rng.random_range(60_000..172_800_000)][rng.random_range(0..6).min(3)];
             cluster.set_clock(any, 100, ahead_ms);
+        }
+        Kind::StepAllClocks => {
+            cluster.step_clocks([-3_600_000, -3_000, 700, 3_000, 60_000, 7_200_000][rng.random_range(0..6)])
+        }
+        Kind::CrashWrongClock => {
+            // The same node in all groups, whether or not it has a replica of each.
+            let Some(node) = cluster.clocks_ahead().into_iter().choose(rng) else { return Ok(Injected::Nothing) };
+            cluster.crash(node);
+            return Ok(Injected::Fault(kind, node));
         }
         Kind::ClockRate => cluster.set_clock(any, rng.random_range(80..125), 0),
         Kind::Transfer => {

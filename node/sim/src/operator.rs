@@ -1,8 +1,7 @@
 //! An operator that pauses and resumes the queue, retries, cancels and deletes jobs and has a schedule, and the laws that paused
 //! queues and schedules must keep.
 //!
-//! Every seventh seed has an operator. It draws from random numbers of its own, so that the other seeds stay as they
-//! were.
+//! Every seventh workload has an operator. It draws from random numbers of its own.
 //!
 //! # The laws
 //!
@@ -90,7 +89,7 @@ impl Operator {
         let node = if self.rng.random_bool(0.8) { cluster.leader().unwrap_or(any) } else { any };
         let has_schedule = |replica: &Replica| replica.machine().service().jobs.schedule(EACH_SECOND).is_some();
         if cluster.replica(node).is_some_and(|replica| !has_schedule(replica)) {
-            return cluster.request(node, Op::SetSchedule(each_second())).map(drop);
+            return cluster.request(node, Op::SetSchedule(each_second(EACH_SECOND))).map(drop);
         }
         match self.rng.random_range(0..22_u8) {
             0..3 => self.set(cluster, node, true),
@@ -230,14 +229,15 @@ impl Operator {
     }
 }
 
-fn each_second() -> SetSchedule {
+/// A schedule whose jobs have its name as their handler.
+pub(crate) fn each_second(name: &str) -> SetSchedule {
     let expression = "* * * * * *";
     let schedule = Schedule {
         expression: expression.into(),
         cron: Cron::parse(expression).expect("it is valid"),
         zone: Zone::default(),
         clock_change: ClockChange::default(),
-        job: NewJob { handler: EACH_SECOND.into(), ..NewJob::default() },
+        job: NewJob { handler: name.into(), ..NewJob::default() },
         overlap: Overlap::Allow,
         catch_up: CatchUp::None,
         catch_up_ms: 0,
@@ -245,9 +245,41 @@ fn each_second() -> SetSchedule {
         start_ms: None,
         end_ms: None,
     };
-    SetSchedule { name: EACH_SECOND.into(), schedule: Box::new(schedule), replace: false }
+    SetSchedule { name: name.into(), schedule: Box::new(schedule), replace: false }
 }
 
 fn has_paused(replica: &Replica) -> bool {
     replica.machine().service().jobs.paused_queues().next().is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_jobs::LeaseToken;
+
+    use super::*;
+
+    #[test]
+    fn an_entry_may_resume_a_queue_and_claim_from_it() {
+        let mut operator = Operator::of(EVERY - 1).unwrap();
+        let NewJob { queue, handler, payload, .. } = NewJob::default();
+        let (id, token, timeout_ms, steps, needs) = (JobId(1), LeaseToken(9), None, BTreeMap::new(), Vec::new());
+        let (attempt, max_attempts, deadline_ms) = (1, 1, 0);
+        let job = [ClaimedJob {
+            id,
+            token,
+            attempt,
+            max_attempts,
+            deadline_ms,
+            timeout_ms,
+            queue,
+            handler,
+            payload,
+            steps,
+            needs,
+        }];
+        operator.pauses.insert(Index(5), 1);
+        operator.resumes.insert(Index(9));
+        assert!(operator.claimed(Index(8), &job).is_err());
+        assert_eq!(operator.claimed(Index(9), &job), Ok(()));
+    }
 }

@@ -28,6 +28,8 @@ pub struct Counts {
     pub faults: BTreeMap<&'static str, u64>,
     /// Situations that the cluster reached, by kind. Seeds that never send a snapshot prove nothing about snapshots.
     pub reached: BTreeMap<&'static str, u64>,
+    /// The operations on jobs that were committed, by their names in `Op`.
+    pub operations: BTreeSet<String>,
     /// Acknowledged requests.
     pub acknowledged: u64,
     /// Acknowledged jobs.

@@ -37,6 +37,8 @@ pub(crate) enum Kind {
     RestoreCopy,
     ClockJump,
     ClockRate,
+    StepAllClocks,
+    CrashWrongClock,
     Transfer,
     AddNode,
     RemoveNode,
@@ -45,7 +47,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 28] = [
+    pub(crate) const ALL: [Kind; 30] = [
         Kind::Crash,
         Kind::CrashAll,
         Kind::CrashLeader,
@@ -68,6 +70,8 @@ impl Kind {
         Kind::LoseDisk,
         Kind::ClockJump,
         Kind::ClockRate,
+        Kind::StepAllClocks,
+        Kind::CrashWrongClock,
         Kind::Transfer,
         Kind::AddNode,
         Kind::RemoveNode,
@@ -80,6 +84,7 @@ impl Kind {
         match self {
             Kind::Crash
             | Kind::CrashAll
+            | Kind::CrashWrongClock
             | Kind::CrashLeader
             | Kind::CorruptDisk
             | Kind::CutFile
@@ -100,6 +105,7 @@ impl Kind {
             | Kind::FailWrite
             | Kind::FullDisk
             | Kind::ClockJump
+            | Kind::StepAllClocks
             | Kind::ClockRate => ActionKind::Fault,
             Kind::Transfer | Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters | Kind::Compact => {
                 ActionKind::Request
@@ -145,6 +151,8 @@ impl Kind {
             Kind::RestoreCopy => "restore-copy",
             Kind::ClockJump => "clock-jump",
             Kind::ClockRate => "clock-rate",
+            Kind::StepAllClocks => "step-all-clocks",
+            Kind::CrashWrongClock => "crash-wrong-clock",
             Kind::Transfer => "transfer",
             Kind::AddNode => "add-node",
             Kind::RemoveNode => "remove-node",
@@ -167,9 +175,15 @@ const FORGERY_STREAM: u64 = 14 << 32;
 /// One seed in so many restores old copies. This is not drawn, so that the other seeds stay as they were.
 const RESTORE_COPY_EVERY: u64 = 11;
 
+/// In this fraction of the seeds, every other fault is one of [`OF_CLOCKS`]: it takes several of them to mislead a group.
+const ABOUT_CLOCKS: f64 = 0.2;
+const OF_CLOCKS: [Kind; 5] =
+    [Kind::ClockJump, Kind::CrashWrongClock, Kind::ClockJump, Kind::StepAllClocks, Kind::ClockJump];
+
 /// The plan of one seed.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
+    /// A kind that is listed more often is drawn more often.
     pub(crate) kinds: Vec<Kind>,
     /// The mean time between two faults.
     pub(crate) every_us: u64,
@@ -199,7 +213,10 @@ impl Plan {
             Kind::RestoreCopy => seed.is_multiple_of(RESTORE_COPY_EVERY),
             _ => rng.random_bool(share),
         };
-        let kinds = Kind::ALL.into_iter().filter(is_drawn).collect();
+        let mut kinds: Vec<Kind> = Kind::ALL.into_iter().filter(is_drawn).collect();
+        if rng.random_bool(ABOUT_CLOCKS) {
+            kinds.extend(OF_CLOCKS.into_iter().cycle().take(kinds.len()));
+        }
         let slow = if rng.random_bool(0.1) { rng.random_range(20_000..150_000) } else { rng.random_range(300..20_000) };
         let mut sometimes = |most: f64| if rng.random_bool(0.5) { rng.random_range(0.0..most) } else { 0.0 };
         let conditions = NetworkConditions {

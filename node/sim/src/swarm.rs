@@ -28,7 +28,6 @@ use crate::{
     event::ClusterEvent,
     inject::{Injected, inject, repair_node},
     network::Traffic,
-    operator::Operator,
     outcome::{Counts, Outcome, SwarmOptions, reached},
     plan::{Kind, Plan},
     violation::Violation,
@@ -64,7 +63,7 @@ pub(crate) fn run_watched(seed: u64, options: &SwarmOptions, observer: Option<Ob
     let ended = catch_unwind(AssertUnwindSafe(|| {
         if let Some(observer) = observer {
             let nodes = run.cluster.ids().len();
-            let kinds: Vec<&str> = run.plan.kinds.iter().map(|kind| kind.name()).collect();
+            let kinds = Vec::from_iter(BTreeSet::from_iter(&run.plan.kinds).into_iter().map(|kind| kind.name()));
             let about = format!("# seed {seed}: {nodes} nodes, faults: {}", kinds.join(", "));
             run.cluster.watch(observer, false, [about]);
         }
@@ -92,7 +91,6 @@ struct Run<'a> {
     plan: Plan,
     cluster: Cluster,
     workload: Workload,
-    operator: Option<Operator>,
     watchers: Option<Watchers>,
     counts: Counts,
     transcript: Vec<String>,
@@ -106,9 +104,9 @@ impl Run<'_> {
         let cluster = Cluster::new(plan.options(nodes, rng.random()))?;
         let schedule = StdRng::seed_from_u64(rng.random());
         let (counts, transcript) = (Counts::default(), Vec::new());
-        let workload = Workload::new(plan.kinds.contains(&Kind::ClockJump));
-        let (operator, watchers) = (Operator::of(seed), Watchers::of(seed));
-        Ok(Run { seed, options, rng, schedule, plan, cluster, workload, operator, watchers, counts, transcript })
+        let watchers = Watchers::of(seed);
+        let workload = Workload::new(seed, watchers.is_none());
+        Ok(Run { seed, options, rng, schedule, plan, cluster, workload, watchers, counts, transcript })
     }
 
     fn phases(&mut self) -> Result<(), Violation> {
@@ -123,6 +121,7 @@ impl Run<'_> {
         self.counts.simulated_us = self.cluster.now_us();
         self.counts.events = self.cluster.events();
         self.counts.jobs = self.cluster.acknowledged().len() as u64;
+        self.counts.operations = self.cluster.committed_operations();
         self.counts.faults.extend(self.cluster.message_faults());
         self.counts.reached.extend(self.watchers.iter().flat_map(|watchers| &watchers.reached));
         self.counts.reached.insert("snapshot-lost", self.cluster.snapshots_lost());
@@ -142,9 +141,6 @@ impl Run<'_> {
             }
             if let Some(watchers) = &mut self.watchers {
                 watchers.step(&mut self.cluster)?;
-            }
-            if let Some(operator) = &mut self.operator {
-                operator.ask(&mut self.cluster)?;
             }
             if self.cluster.now_us() >= next_fault {
                 self.inject(number)?;
@@ -199,9 +195,7 @@ impl Run<'_> {
             if let Some(line) = words::line(&event).filter(|_| self.options.transcript) {
                 self.say(at_us, || line);
             }
-            if let (ClusterEvent::Answered(ticket, answer), Some(operator)) = (&event, &mut self.operator)
-                && let Some(reached) = operator.answered(*ticket, answer.as_ref())?
-            {
+            if let Some(reached) = self.workload.happened(&event)? {
                 *self.counts.reached.entry(reached).or_default() += 1;
             }
             let reached = match event {
@@ -266,7 +260,7 @@ impl Run<'_> {
                 let why = format!("no submit was acknowledged; {}", self.cluster.describe());
                 return Err(Violation::NotSettled { waited_ms: waited_us / 1000, healed, why });
             }
-            self.resume()?;
+            self.workload.resume(&mut self.cluster)?;
             for id in &core {
                 repair_node(&mut self.cluster, *id)?; // A planned disk fault may happen only now.
                 let leads = self.cluster.replica(*id).is_some_and(|r| r.raft().role() == RoleKind::Leader);
@@ -349,11 +343,6 @@ impl Run<'_> {
         Some(core)
     }
 
-    /// Resumes queues that the operator left paused.
-    fn resume(&mut self) -> Result<(), Violation> {
-        self.operator.as_mut().map_or(Ok(()), |operator| operator.resume(&mut self.cluster))
-    }
-
     /// Phase 3: everything is healed. The cluster must recover with every acknowledged job, and keep its leader.
     fn rest(&mut self, content: Option<Term>) -> Result<(), Violation> {
         self.cluster.heal();
@@ -364,7 +353,8 @@ impl Run<'_> {
             repair_node(&mut self.cluster, id)?;
         }
         let healed_at = self.cluster.now_us();
-        if content.is_none() && self.plan.kinds.contains(&Kind::ClockJump) {
+        if content.is_none() && [Kind::ClockJump, Kind::StepAllClocks].iter().any(|kind| self.plan.kinds.contains(kind))
+        {
             // The clocks may have been set right just now. Nodes go by the old readings for two more seconds, so a leader may
             // still hand over because of its clock.
             self.run_calmly()?;
@@ -375,7 +365,7 @@ impl Run<'_> {
             for id in self.cluster.ids() {
                 repair_node(&mut self.cluster, id)?;
             }
-            self.resume()?;
+            self.workload.resume(&mut self.cluster)?;
             let Err(why) = self.cluster.at_rest() else { break };
             let waited_us = self.cluster.now_us() - healed_at;
             if waited_us >= SETTLE_US {

@@ -85,6 +85,15 @@ pub enum Violation {
     /// A worker got a job of a paused queue.
     #[error("job {job} was claimed at {index}, although its queue was paused at {pause} and not resumed")]
     ClaimedPaused { job: JobId, index: Index, pause: Index },
+    /// Delays would end early.
+    #[error("log time on {node} is {ahead_ms} ms ahead, but the clocks of a majority were only {allowed_ms} ms ahead")]
+    TimeAhead { node: NodeId, ahead_ms: i64, allowed_ms: i64 },
+    /// A lease, an attempt, a registration or a session ended before its time had passed.
+    #[error("{what} has ended on {node} at least {early_ms} ms before its time")]
+    EndedEarly { what: String, node: NodeId, early_ms: u64 },
+    /// One of the laws in `workload/features.rs`.
+    #[error("the law \"{law}\" is broken: {evidence}")]
+    Feature { law: &'static str, evidence: String },
     /// A time of a schedule is neither in its history nor missed.
     #[error("the schedule of each second has no time {time_ms} on {node}, the next is {next_ms}")]
     TimeLost { node: NodeId, time_ms: u64, next_ms: u64 },

@@ -1,18 +1,29 @@
 //! The clients of a simulated cluster. They submit, claim, complete and read, sometimes ask the wrong node, and check
 //! the answers against each other.
+//!
+//! | file | content |
+//! |---|---|
+//! | `features` | a client for options, limits, workers, users and schedules, and their laws |
+//! | `promises` | the law that nothing ends before its time has passed |
+
+mod features;
+mod promises;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
-    Ack, AckBatch, Claim, FailBatch, Failure, JobId, Lease, LeaseToken, NewJob, Op, Release, Reply, SessionCall,
-    SessionRefusal, Submit,
+    Ack, AckBatch, Claim, FailBatch, Failure, Heartbeat, JobId, Lease, LeaseToken, NewJob, Op, Progress, Release,
+    Reply, Report, SessionCall, SessionRefusal, Snooze, Submit,
 };
 use raftdeck_node::group::{Applied, Machine, Ticket};
 use raftdeck_raft::{Index, NodeId};
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
+use self::{features::Features, promises::Promises};
 use crate::{
     cluster::{Cluster, Steer},
+    event::ClusterEvent,
+    operator::Operator,
     violation::Violation,
 };
 
@@ -24,6 +35,9 @@ const CALLERS: usize = 3;
 
 /// The fraction of their answers that is lost, so that they send calls again.
 const ANSWERS_LOST: f64 = 0.2;
+
+/// No claim asks for a longer lease, and every heartbeat for this one. So a heartbeat never shortens a lease.
+const LEASE_MS_MAX: u64 = 5_000;
 
 /// A client with a session, one call at a time.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,11 +57,11 @@ pub(crate) struct Workload {
     claimed: BTreeMap<JobId, BTreeSet<LeaseToken>>,
     /// Accepted reports of workers, by job: the lease, and the index of the report.
     settled: BTreeMap<JobId, Vec<(LeaseToken, Index)>>,
+    /// The leases under which a step was recorded. It has the token as its name.
+    reported: BTreeSet<(JobId, LeaseToken)>,
     /// When each job was completed.
     completed: BTreeMap<JobId, Index>,
     last_key: u64,
-    /// Whether idempotency keys may expire, because clocks jump ahead.
-    keys_expire: bool,
     /// The idempotency keys in each submit, in the order of its jobs.
     submitted_keys: BTreeMap<Ticket, Vec<Option<String>>>,
     /// The job of each idempotency key, and the index of its submit.
@@ -56,17 +70,45 @@ pub(crate) struct Workload {
     asked: BTreeMap<Ticket, (usize, Option<SessionCall>)>,
     /// The first answer to each call.
     answers: BTreeMap<(u64, u64), Applied>,
+    /// Whether it may use leases of keys.
+    has_keys: bool,
+    operator: Option<Operator>,
+    features: Features,
+    promises: Promises,
 }
 
 impl Workload {
-    pub(crate) fn new(keys_expire: bool) -> Workload {
-        Workload { keys_expire, ..Workload::default() }
+    pub(crate) fn new(seed: u64, has_keys: bool) -> Workload {
+        Workload { has_keys, operator: Operator::of(seed), ..Workload::default() }
+    }
+
+    /// Resumes queues that the operator left paused.
+    pub(crate) fn resume(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
+        self.operator.as_mut().map_or(Ok(()), |operator| operator.resume(cluster))
+    }
+
+    /// Shows the operator an event. Returns what it has achieved, if that is counted.
+    pub(crate) fn happened(&mut self, event: &ClusterEvent) -> Result<Option<&'static str>, Violation> {
+        let (ClusterEvent::Answered(ticket, answer), Some(operator)) = (event, &mut self.operator) else {
+            return Ok(None);
+        };
+        operator.answered(*ticket, answer.as_ref())
     }
 
     /// Sends a random request of a client.
     pub(crate) fn ask(&mut self, cluster: &mut Cluster, rng: &mut StdRng) -> Result<(), Violation> {
         let any = cluster.ids().into_iter().choose(rng).expect("a cluster has nodes");
         let node = if rng.random_bool(0.7) { cluster.leader().unwrap_or(any) } else { any };
+        self.promises.check(cluster, node)?;
+        self.operator.as_mut().map_or(Ok(()), |operator| operator.ask(cluster))?;
+        if self.has_keys && rng.random_bool(0.03) {
+            self.promises.grant(cluster, node, rng.random_range(1..6))?;
+        }
+        if rng.random_bool(0.3)
+            && let Some((ticket, op)) = self.features.ask(cluster, node, rng)?
+        {
+            self.promises.asked(ticket, op, cluster.now_us());
+        }
         let leaders = cluster.leaders();
         // A client that does not know the new leader reads from the old one: this is where stale reads would happen.
         if rng.random_bool(if leaders.len() > 1 { 0.6 } else { 0.2 }) {
@@ -77,12 +119,7 @@ impl Workload {
             return self.call(cluster, node, rng.random_range(0..CALLERS));
         }
         let op = self.op(rng);
-        let shown = match &op {
-            Op::Ack(AckBatch { acks }) => acks.iter().map(|a| (a.job, a.token)).collect(),
-            Op::Fail(FailBatch { failures }) => failures.iter().map(|f| (f.job, f.token)).collect(),
-            Op::Release(Release { leases }) => leases.iter().map(|lease| (lease.job, lease.token)).collect(),
-            _ => Vec::new(),
-        };
+        let (shown, asked) = (op.leases().iter().map(|lease| (lease.job, lease.token)).collect(), op.clone());
         let keys = match &op {
             Op::Submit(Submit { jobs }) => jobs.iter().map(|job| job.idempotency_key.clone()).collect(),
             _ => Vec::new(),
@@ -91,6 +128,7 @@ impl Workload {
             Op::Claim(_) if rng.random_bool(0.5) => cluster.wait(node, op, None, rng.random_range(1..200))?,
             op => cluster.request(node, op)?,
         };
+        self.promises.asked(ticket, asked, cluster.now_us());
         self.shown.insert(ticket, shown);
         self.submitted_keys.insert(ticket, keys);
         Ok(())
@@ -108,23 +146,34 @@ impl Workload {
     }
 
     fn op(&mut self, rng: &mut StdRng) -> Op {
-        let lease = self.leases.iter().copied().choose(rng);
-        match (rng.random_range(0..10_u8), lease) {
+        // Older leases have mostly ended.
+        let newest = if rng.random_bool(0.5) { 5 } else { usize::MAX };
+        let lease = self.leases.iter().rev().take(newest).copied().choose(rng);
+        match (rng.random_range(0..13_u8), lease) {
             (0..4, _) | (6.., None) => Op::Submit(Submit { jobs: self.new_jobs(rng) }),
             (4..6, _) => Op::Claim(Claim {
                 worker: "w".into(),
                 queues: Vec::new(),
                 handlers: vec!["echo".into()],
                 max_jobs: rng.random_range(1..4),
-                lease_ms: rng.random_range(1_000..5_000),
+                lease_ms: rng.random_range(1_000..LEASE_MS_MAX),
             }),
             (6..9, Some((job, token))) => {
                 Op::Ack(AckBatch { acks: vec![Ack { job, token, result: token.0.to_string().into() }] })
             }
-            (9.., Some((job, token))) if rng.random_bool(0.3) => {
-                Op::Release(Release { leases: vec![Lease { job, token }] })
+            (9, Some((job, token))) => {
+                Op::Heartbeat(Heartbeat { leases: vec![Lease { job, token }], lease_ms: LEASE_MS_MAX })
             }
-            (9.., Some((job, token))) => Op::Fail(FailBatch {
+            (10, Some((job, token))) => {
+                let progress =
+                    Progress { steps: [(token.to_string().into(), "done".into())].into(), ..Progress::default() };
+                Op::Report(Report { lease: Lease { job, token }, progress: Box::new(progress) })
+            }
+            (11, Some((job, token))) => {
+                let release = Release { leases: vec![Lease { job, token }] };
+                if rng.random_bool(0.5) { Op::Release(release) } else { Op::Snooze(Snooze { release, delay_ms: 300 }) }
+            }
+            (12.., Some((job, token))) => Op::Fail(FailBatch {
                 failures: vec![Failure {
                     job,
                     token,
@@ -150,6 +199,7 @@ impl Workload {
                     handler: "echo".into(),
                     payload: payload.into(),
                     delay_ms,
+                    timeout_ms: (key.is_none() && rng.random_bool(0.2)).then_some(1_500),
                     idempotency_key: key,
                     ..NewJob::default()
                 }
@@ -167,11 +217,13 @@ impl Workload {
                 Op::Submit(Submit { jobs: vec![NewJob { handler: ONLY_CALLED.into(), payload, ..NewJob::default() }] })
             }
         };
+        let asked = op.clone();
         let ticket = match op {
             // Some calls are sent again while the first one still waits.
             Op::Claim(_) => cluster.wait(node, op, call, call.map_or(0, |call| call.seq * 37 % 150))?,
             op => cluster.call(node, op, call)?,
         };
+        self.promises.asked(ticket, asked, cluster.now_us());
         self.asked.insert(ticket, (caller, call));
         Ok(())
     }
@@ -183,6 +235,8 @@ impl Workload {
             let surplus = self.leases.len().saturating_sub(50);
             self.leases.drain(..surplus);
         }
+        self.features.answered(ticket, applied)?;
+        self.promises.answered(ticket, applied);
         self.check_leases(ticket, applied)?;
         self.check_keys(ticket, applied)?;
         let Some((caller, call)) = self.asked.remove(&ticket).filter(|_| !rng.random_bool(ANSWERS_LOST)) else {
@@ -219,9 +273,28 @@ impl Workload {
             for job in jobs {
                 self.claimed.entry(job.id).or_default().insert(job.token);
                 touched.insert(job.id);
+                let mut reported = self.reported.range((job.id, LeaseToken(0))..(job.id, job.token));
+                if let Some((_, lost)) = reported.find(|(_, token)| !job.steps.contains_key(token.to_string().as_str()))
+                {
+                    let evidence =
+                        format!("job {} was claimed at {} without the step of lease {lost}", job.id, job.token);
+                    return Err(Violation::Feature { law: "later attempts get the steps of earlier ones", evidence });
+                }
             }
         }
         let shown = self.shown.remove(&ticket).unwrap_or_default();
+        let is_accepted = match &applied.reply {
+            Reply::Heartbeats(renewed) | Reply::QuietHeartbeats(renewed) => renewed.iter().all(Result::is_ok),
+            Reply::Reported(Ok(())) => {
+                self.reported.extend(&shown);
+                true
+            }
+            _ => false,
+        };
+        for (job, token) in shown.iter().copied().filter(|_| is_accepted) {
+            self.settled.entry(job).or_default().push((token, applied.index));
+            touched.insert(job);
+        }
         if let Reply::Acked(settled) | Reply::Failed(settled) | Reply::Released(settled) = &applied.reply {
             for ((job, token), _) in shown.iter().copied().zip(settled).filter(|(_, s)| s.is_ok_and(|s| !s.repeated)) {
                 self.settled.entry(job).or_default().push((token, applied.index));
@@ -252,7 +325,7 @@ impl Workload {
         let keys = self.submitted_keys.remove(&ticket).unwrap_or_default();
         let Reply::Submitted(Ok(jobs)) = &applied.reply else { return Ok(()) };
         for (key, job) in keys.into_iter().zip(jobs) {
-            let Some(key) = key.filter(|_| !self.keys_expire) else { continue };
+            let Some(key) = key else { continue };
             let index = Index(job.index);
             let (first, first_index) = *self.jobs_by_key.entry(key.clone()).or_insert((job.id, index));
             if first != job.id {

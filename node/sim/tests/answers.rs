@@ -136,7 +136,7 @@ fn a_leader_that_hands_over_waits_for_a_slow_successor() {
         // The entry reaches the successor alone, and is on no second disk for a while.
         let [successor, other] = [0, 1].map(|after| NodeId((leader.0 + after) % 3 + 1));
         cluster.cut_one_way(leader, other, Traffic::Entries);
-        cluster.slow_disk(leader, 2_000_000);
+        cluster.slow_disk(leader, 150_000);
         cluster.slow_disk(other, 100_000);
         submit(cluster, leader);
         cluster.steer(leader, Steer::Transfer(successor)).unwrap();

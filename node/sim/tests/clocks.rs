@@ -43,7 +43,8 @@ impl Busy {
     }
 
     fn step_clocks(&mut self, ahead_ms: i64) {
-        self.cluster.ids().into_iter().for_each(|id| self.cluster.set_clock(id, 100, ahead_ms));
+        self.cluster.set_clocks_right();
+        self.cluster.step_clocks(ahead_ms);
     }
 
     fn machine(&self) -> &Machine {

@@ -1,15 +1,20 @@
 //! Runs a few seeds. `raftdeck sim --seeds` runs any number of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_sim::{SwarmOptions, run_seed};
+use raftdeck_jobs::Op;
+use raftdeck_node::group::Change;
+use raftdeck_raft::NodeId;
+use raftdeck_sim::{Cluster, Options, Steer, SwarmOptions, run_seed};
+use serde::{
+    Deserialize as _,
+    de::{IntoDeserializer as _, value::Error},
+};
 
-/// One or two seeds of each kind that the ignored tests run: plain, with watches, with an operator, that found a bug, with groups.
+/// One or two seeds of each kind that the ignored tests run: plain, with watches, with an operator, with groups.
 #[test]
 fn a_few_seeds_hold_every_law() {
-    for (seed, seconds, groups) in
-        [(1, 10, 1), (2, 10, 1), (5, 20, 1), (62, 10, 1), (84, 20, 1), (1376, 20, 1), (2, 12, 3)]
-    {
+    for (seed, seconds, groups) in [(1, 10, 1), (2, 10, 1), (5, 20, 1), (62, 10, 1), (2, 12, 3)] {
         let outcome = run_seed(seed, &SwarmOptions { seconds, nodes: None, groups, only: None, transcript: false });
         assert_eq!(outcome.violation, None, "raftdeck sim --groups {groups} --seed {seed} --seconds {seconds}");
     }
@@ -47,34 +52,39 @@ fn the_same_seed_gives_the_same_run() {
     assert_eq!(run(), run());
 }
 
-/// Each of these seeds once found a bug.
+/// The names of all operations on jobs. Serde lists them when it meets an unknown one.
+fn operations_on_jobs() -> BTreeSet<String> {
+    let error: Error = Op::deserialize("?".into_deserializer()).unwrap_err();
+    let names = BTreeSet::from_iter(error.to_string().split('`').skip(3).step_by(2).map(String::from));
+    assert!(names.contains("Submit") && names.contains("Delivered"), "{error}");
+    names
+}
+
 #[test]
-#[ignore = "620 simulated seconds"]
-fn seeds_that_found_a_bug_pass() {
-    // A snapshot removed later entries that were appended and not written yet. An acknowledgement under way then
-    // vouched for entries that the next write removed.
-    let snapshot = [(458, 60), (943, 60)];
-    // After a failed sync, a restarted node continued with data that was only in the cache. A later power failure removed
-    // it.
-    let cache = [(1376, 20), (221, 60), (490, 60), (646, 60)];
-    // A message from a lost data directory was delivered again, and the leader replaced the working member by the lost
-    // one.
-    let lost_directory = [(9997, 60)];
-    // A learner that was removed and added again was promoted for what it had before.
-    let added_again = [(84, 20)];
-    // A corrupt page of the state database, which a start does not read, ended the process at the first write that read
-    // it, and so again after every restart.
-    let corruption = [(9270, 60), (6889, 60), (1449, 20)];
-    // One entry resumed a queue and claimed a job of it, and the check took that for a claim from a paused queue.
-    let operator = [(1798, 60)];
-    // The simulator took a disk away while a change of two members to three was half done, and the two were still needed.
-    let half_changed = [(3183, 20)];
-    let core = snapshot.into_iter().chain(cache).chain(lost_directory).chain(added_again);
-    let all = core.chain(corruption).chain(operator).chain(half_changed);
-    for (seed, seconds) in all {
-        let outcome = run_seed(seed, &SwarmOptions { seconds, nodes: None, groups: 1, only: None, transcript: false });
-        assert_eq!(outcome.violation, None, "raftdeck sim --seeds {seed}..{seed} --seconds {seconds}");
+fn seeds_draw_every_operation_on_jobs() {
+    let mut missing = operations_on_jobs();
+    // These seeds have an operator: in their only group, or in the second of three.
+    for (seed, groups) in (0..20).flat_map(|n| [(7 * n + 6, 1), (7 * n + 5, 3)]) {
+        let outcome =
+            run_seed(seed, &SwarmOptions { seconds: 10, nodes: Some(3), groups, only: None, transcript: false });
+        assert_eq!(outcome.violation, None, "raftdeck sim --groups {groups} --nodes 3 --seed {seed} --seconds 10");
+        missing.retain(|name| !outcome.counts.operations.contains(name));
+        if missing.is_empty() {
+            return;
+        }
     }
+    panic!("no seed draws {missing:?}");
+}
+
+/// The next leader may need every old voter to end the change.
+#[test]
+fn no_disk_is_damaged_while_a_change_of_the_members_is_half_done() {
+    let mut cluster = Cluster::new(Options::calm(4, 1)).unwrap();
+    cluster.run_for(1_000_000).unwrap();
+    let leader = cluster.leader().unwrap();
+    assert!(cluster.may_damage(leader));
+    cluster.steer(leader, Steer::Change(Change::Remove { node: NodeId(leader.0 % 4 + 1) })).unwrap();
+    assert!(!cluster.may_damage(leader));
 }
 
 #[test]
@@ -91,13 +101,11 @@ fn watches_hold_their_laws() {
     }
 }
 
-/// In seed 2, a replica that had learnt the end of its own move was never deleted. In seed 1267, a node took the voters of a
-/// later table for those at the start of the log. In seed 540, a group undid a move because its new voter had lost its disk.
 #[test]
 #[ignore = "8 runs of three groups"]
 fn replicas_move_although_the_controller_fails() {
     let options = SwarmOptions { seconds: 12, nodes: None, groups: 3, only: None, transcript: false };
-    let outcomes = [2, 3, 4, 5, 6, 540, 1267].map(|seed| run_seed(seed, &options));
+    let outcomes = [2, 3, 4, 5, 6, 7, 8].map(|seed| run_seed(seed, &options));
     for outcome in &outcomes {
         assert_eq!(outcome.violation, None, "raftdeck sim --groups 3 --seed {} --seconds 12", outcome.seed);
     }

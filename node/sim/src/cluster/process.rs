@@ -76,6 +76,7 @@ impl Cluster {
         bootstrap: Membership,
         seed: u64,
     ) -> Result<(), Violation> {
+        self.inherit_log_time(started.machine.now_ms());
         let Options { batch_entries_max, retention, timing, .. } = self.options;
         let node = self.nodes.get_mut(&id).expect("the node exists");
         node.tasks.clear();

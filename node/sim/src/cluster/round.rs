@@ -41,6 +41,8 @@ impl Cluster {
             return Ok(());
         }
         let inputs: Vec<Input> = own.into_iter().chain(std::mem::take(&mut up.asked)).chain(inputs).collect();
+        self.note_readings(id, &inputs);
+        let Some(up) = self.nodes.get_mut(&id).and_then(|node| node.up.as_mut()) else { return Ok(()) };
         let is_asked_to_change = inputs.iter().any(|input| matches!(input, Input::Change(..)));
         let effects = up.replica.handle((self.now_us - up.started_us) / 1000, inputs);
         let Effects { write, send, replies, answers, snapshots, events, diverged } = effects;
@@ -49,6 +51,7 @@ impl Cluster {
         }
         up.gathered.extend(write);
         self.checks.look(id, &up.replica)?;
+        self.check_log_time(id)?;
         for event in events {
             if let ReplicaEvent::Core(observed, _) = &event {
                 let Some(up) = self.nodes[&id].up.as_ref() else { return Ok(()) };

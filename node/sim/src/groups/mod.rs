@@ -86,7 +86,7 @@ impl Run<'_> {
             controllers: BTreeMap::new(),
             frozen: Vec::new(),
             table: nodes.first_table.clone(),
-            workloads: nodes.groups.iter().map(|_| Workload::new(plan.kinds.contains(&Kind::ClockJump))).collect(),
+            workloads: (0..options.groups as u64).map(|at| Workload::new(seed.wrapping_add(at), true)).collect(),
             counts: Counts::default(),
             transcript: Vec::new(),
             seed,
@@ -179,6 +179,9 @@ impl Run<'_> {
         let jobs: Vec<usize> = self.nodes.groups.iter().map(|group| group.acknowledged().len()).collect();
         loop {
             self.run_repaired()?;
+            for (workload, group) in self.workloads.iter_mut().zip(&mut self.nodes.groups) {
+                workload.resume(group)?;
+            }
             let mut rest = laws::at_rest(&self.nodes, &self.table);
             if self.controllers.values().any(|controller| controller.settled.is_none()) {
                 rest = rest.and(Err((GroupId::FIRST, "the controller is busy".into())));
@@ -260,6 +263,7 @@ impl Run<'_> {
                 {
                     self.say(|| format!("g{} {line}", at + 1));
                 }
+                self.workloads[at].happened(&event)?.into_iter().for_each(|name| self.reach(name));
                 match event {
                     ClusterEvent::Answered(ticket, Some(Ok(applied))) => {
                         self.counts.acknowledged += 1;
@@ -281,6 +285,7 @@ impl Run<'_> {
         counts.simulated_us = groups[0].now_us();
         for group in groups {
             counts.events += group.events();
+            counts.operations.extend(group.committed_operations());
             counts.jobs += group.acknowledged().len() as u64;
             group.message_faults().iter().for_each(|(name, times)| *counts.faults.entry(name).or_default() += times);
         }

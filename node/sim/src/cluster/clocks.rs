@@ -1,0 +1,80 @@
+//! The law of log time, by which delays end: it never gets further ahead of virtual time than the clocks of a majority were,
+//! as one node heard them at about the same time.
+
+use std::collections::BTreeMap;
+
+use raftdeck_node::group::Input;
+use raftdeck_raft::NodeId;
+
+use super::{Cluster, EPOCH_MS};
+use crate::violation::Violation;
+
+/// A node takes readings of a clock that differ by less for the same.
+const SLACK_MS: i64 = 2_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Readings {
+    /// For each node, the clocks that it has read lately and that were ahead: whose, by how much, and when in microseconds.
+    ahead: BTreeMap<NodeId, BTreeMap<(NodeId, i64), u64>>,
+    /// How far log time may be ahead.
+    allowed_ms: i64,
+}
+
+impl Cluster {
+    fn ahead_ms(&self, unix_ms: u64) -> i64 {
+        unix_ms.cast_signed() - (EPOCH_MS + self.now_us / 1000).cast_signed()
+    }
+
+    /// Steps all wall clocks, as a time server does.
+    pub fn step_clocks(&mut self, by_ms: i64) {
+        self.nodes.values_mut().for_each(|node| node.clock.ahead_ms += by_ms);
+    }
+
+    /// The nodes whose wall clock is ahead of another.
+    pub(crate) fn clocks_ahead(&self) -> Vec<NodeId> {
+        let least_ms = self.nodes.values().map(|node| node.clock.ahead_ms).min().unwrap_or(0);
+        let ahead = self.nodes.iter().filter(|(_, node)| node.clock.ahead_ms > least_ms);
+        ahead.map(|(id, _)| *id).collect()
+    }
+
+    /// A node starts with this log time, which may be that of another cluster.
+    pub(super) fn inherit_log_time(&mut self, log_ms: u64) {
+        self.readings.allowed_ms = self.readings.allowed_ms.max(self.ahead_ms(log_ms) - SLACK_MS);
+    }
+
+    /// A node is about to handle these inputs.
+    pub(super) fn note_readings(&mut self, id: NodeId, inputs: &[Input]) {
+        for input in inputs {
+            if let Input::Clock(of, unix_ms) = input
+                && let ahead_ms @ 1.. = self.ahead_ms(*unix_ms)
+            {
+                self.readings.ahead.entry(id).or_default().insert((*of, ahead_ms), self.now_us);
+            }
+        }
+        self.allow_log_time(id);
+    }
+
+    fn allow_log_time(&mut self, id: NodeId) {
+        let (Some(heard), Some(node)) = (self.readings.ahead.get_mut(&id), self.nodes.get(&id)) else { return };
+        // An election timeout on a slow clock, and a short pause of the process.
+        let lately_us = self.options.timing.election_max_ms * 25 * node.clock.tick_percent.max(100);
+        heard.retain(|_, at_us| self.now_us - *at_us <= lately_us);
+        let membership = node.up.as_ref().map(|up| up.replica.raft().membership());
+        if let Some(membership) = membership.filter(|membership| !membership.voters.is_empty()) {
+            let most = |voter| heard.range((voter, 0)..=(voter, i64::MAX)).next_back().map_or(0, |((_, ms), _)| *ms);
+            self.readings.allowed_ms = self.readings.allowed_ms.max(membership.reached(most));
+        }
+    }
+
+    /// Checks a node after a round.
+    pub(super) fn check_log_time(&mut self, id: NodeId) -> Result<(), Violation> {
+        self.allow_log_time(id); // The membership may have changed.
+        let ahead_ms = self.replica(id).map_or(0, |replica| self.ahead_ms(replica.machine().now_ms()));
+        let allowed_ms = self.readings.allowed_ms;
+        if ahead_ms <= allowed_ms + SLACK_MS {
+            Ok(())
+        } else {
+            Err(Violation::TimeAhead { node: id, ahead_ms, allowed_ms })
+        }
+    }
+}
