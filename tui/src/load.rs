@@ -1,26 +1,29 @@
 //! A light, mixed load: jobs of several handlers, queues, priorities and delays, a few of which fail on purpose.
 //!
-//! Each job that the cluster acknowledges is followed to its end. It must end once, and as it was meant to.
+//! Each job that the cluster acknowledges is followed to its end. It must end once, and as it was meant to. Its id must be higher
+//! than all that its group had given out before, and it must not begin before a job that it waits for has completed.
 
 use std::{
-    collections::BTreeSet,
-    sync::Arc,
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
 use raftdeck_jobs::JobState;
 use raftdeck_shared::{
     client::{Client, ClientError},
-    ids::JobId,
+    groups::group_of_job,
+    ids::{GroupId, JobId},
     states,
-    wire::{Job, NewJob, Submitted},
+    wire::{After, Job, NewJob, Submitted},
 };
 use serde::Serialize;
 use tokio::{
-    sync::mpsc,
+    sync::{Semaphore, mpsc, watch},
     task::JoinSet,
     time::{interval, sleep, timeout},
 };
+use tonic::Code;
 
 use crate::{
     cluster::CALL_WITHIN,
@@ -37,12 +40,23 @@ const LOOK_MIN: Duration = Duration::from_millis(50);
 const LOOK_MAX: Duration = Duration::from_secs(2);
 
 /// Most violations that are kept with their text.
-const VIOLATIONS_MAX: usize = 100;
+pub const VIOLATIONS_MAX: usize = 100;
+
+/// A job that another one waits for runs after this time, so that a child which begins too early is seen.
+const PARENT_DELAY_MS: u64 = 2_000;
+
+/// The load of `chaos` has at most the jobs of so many seconds open ...
+const OPEN_SECONDS: usize = 4;
+/// ... or so many.
+const OPEN_MIN: usize = 16;
+
+/// The client for the nodes that a cluster has at the time.
+pub type Clients = watch::Receiver<Arc<Client>>;
 
 /// Submits jobs until the result is dropped, and does not look at them again.
 pub fn submit(client: Arc<Client>, rate: u32) -> JoinSet<()> {
     let mut submitting = JoinSet::new();
-    submitting.spawn(submit_steadily(client, rate, None));
+    submitting.spawn(submit_steadily(watch::channel(client).1, rate, None, None));
     submitting
 }
 
@@ -53,6 +67,8 @@ pub struct Load {
     news: mpsc::UnboundedReceiver<News>,
     open: BTreeSet<u64>,
     pub totals: Totals,
+    /// Jobs that have waited for another one, and have ended.
+    pub children: u64,
     /// Jobs that were lost, or that did not end as they were meant to.
     pub violations: Vec<String>,
 }
@@ -75,19 +91,42 @@ pub struct Totals {
 /// What became of a job.
 #[derive(Debug)]
 pub enum News {
-    Acknowledged { id: u64, after: Duration },
+    Acknowledged {
+        id: u64,
+        after: Duration,
+    },
     Unanswered,
-    Ended { id: u64, finished_at_ms: u64, verdict: Result<JobState, String> },
-    Gone { id: u64 },
+    Ended {
+        id: u64,
+        finished_at_ms: u64,
+        verdict: Result<JobState, String>,
+    },
+    Gone {
+        id: u64,
+    },
+    /// A job has ended after the one that it waited for.
+    Waited,
+    Violation(String),
 }
 
 impl Load {
     /// Starts to submit this many jobs a second.
     pub fn start(client: Arc<Client>, rate: u32) -> Load {
+        Load::begin(watch::channel(client).1, rate, None)
+    }
+
+    /// As [`Load::start`]. Every fifth job is in one of `queues`, and a further job in one of them waits for it.
+    ///
+    /// While the jobs of some seconds have not ended, submits are left out: an overloaded cluster must be able to recover.
+    pub fn with_children(clients: Clients, rate: u32, queues: Vec<String>) -> Load {
+        Load::begin(clients, rate, Some(queues))
+    }
+
+    fn begin(clients: Clients, rate: u32, queues: Option<Vec<String>>) -> Load {
         let (sender, news) = mpsc::unbounded_channel();
         let mut submitting = JoinSet::new();
-        submitting.spawn(submit_steadily(client, rate, Some(sender)));
-        Load { submitting, news, open: BTreeSet::new(), totals: Totals::default(), violations: Vec::new() }
+        submitting.spawn(submit_steadily(clients, rate, queues, Some(sender)));
+        Load { submitting, news, open: BTreeSet::new(), totals: Totals::default(), children: 0, violations: Vec::new() }
     }
 
     /// Waits for the next news of a job, and counts it. None when all jobs have ended after [`Load::stop`].
@@ -117,6 +156,8 @@ impl Load {
                 self.totals.lost += 1;
                 self.violated(format!("job {id} was acknowledged and is gone"));
             }
+            News::Waited => self.children += 1,
+            News::Violation(what) => self.violated(what.clone()),
         }
         Some(news)
     }
@@ -156,27 +197,120 @@ impl Load {
 }
 
 /// A submit that waits for a leader does not delay the next one.
-async fn submit_steadily(client: Arc<Client>, rate: u32, news: Option<mpsc::UnboundedSender<News>>) {
+async fn submit_steadily(
+    clients: Clients,
+    rate: u32,
+    queues: Option<Vec<String>>,
+    news: Option<mpsc::UnboundedSender<News>>,
+) {
     let mut interval = interval(Duration::from_secs(1) / rate.max(1));
+    let slots = queues.as_ref().map_or(Semaphore::MAX_PERMITS, |_| (OPEN_SECONDS * rate as usize).max(OPEN_MIN));
+    let (slots, queues) = (Arc::new(Semaphore::new(slots)), queues.unwrap_or_default());
+    let submitter = Arc::new(Submitter { clients, news, newest: Mutex::default() });
     for number in 0_u64.. {
         interval.tick().await;
-        let (client, news) = (Arc::clone(&client), news.clone());
+        let slot = loop {
+            match Arc::clone(&slots).try_acquire_owned() {
+                Ok(slot) => break slot,
+                Err(_) => _ = interval.tick().await,
+            }
+        };
+        let (submitter, (job, meant)) = (Arc::clone(&submitter), job(number));
+        // Each pair of queues has its turn.
+        let (turn, all) = (number as usize / 5, queues.len());
+        let pair =
+            (all > 0 && number % 5 == 1).then(|| [turn, turn + 1 + turn / all].map(|at| queues[at % all].clone()));
         // Not part of the task that is stopped at the end: every job that was sent is followed.
         tokio::spawn(async move {
-            let (job, meant) = job(number);
-            let due = Duration::from_millis(job.delay_ms);
-            let asked = Instant::now();
-            let submitted = client.submit(job, CALL_WITHIN).await;
-            let Some(news) = news else { return };
-            let _ = news.send(match &submitted {
-                Ok(submitted) => News::Acknowledged { id: submitted.id, after: asked.elapsed() },
-                Err(_) => News::Unanswered,
-            });
-            if let Ok(submitted) = submitted {
-                sleep(due).await;
-                follow(&client, &submitted, meant, &news).await;
+            match pair {
+                Some(queues) => submitter.run_pair(job, queues).await,
+                None => submitter.run(job, meant, None).await,
             }
+            drop(slot);
         });
+    }
+}
+
+struct Submitter {
+    clients: Clients,
+    news: Option<mpsc::UnboundedSender<News>>,
+    /// The highest id that each group has acknowledged.
+    newest: Mutex<BTreeMap<GroupId, u64>>,
+}
+
+impl Submitter {
+    fn tell(&self, news: News) {
+        let _ = self.news.as_ref().map(|sender| sender.send(news)); // The reader may have gone.
+    }
+
+    async fn run(&self, job: NewJob, meant: JobState, parent: Option<&Submitted>) {
+        let due = Duration::from_millis(job.delay_ms);
+        if let Some(submitted) = self.submit(job).await {
+            sleep(due).await;
+            self.follow(&submitted, meant, parent).await;
+        }
+    }
+
+    async fn run_pair(&self, job: NewJob, [first, second]: [String; 2]) {
+        let Some(parent) = self.submit(NewJob { queue: first, delay_ms: PARENT_DELAY_MS, ..job.clone() }).await else {
+            return;
+        };
+        let child = NewJob { queue: second, after: vec![After { job: parent.id, ..After::default() }], ..job };
+        self.run(child, JobState::Completed, Some(&parent)).await;
+        self.follow(&parent, JobState::Completed, None).await;
+    }
+
+    async fn submit(&self, job: NewJob) -> Option<Submitted> {
+        let (client, before) = (self.clients.borrow().clone(), self.newest.lock().expect("no holder panics").clone());
+        let asked = Instant::now();
+        let submitted = client.submit(job, CALL_WITHIN).await.inspect_err(|_| self.tell(News::Unanswered)).ok()?;
+        let (id, group) = (submitted.id, group_of_job(submitted.id));
+        self.tell(News::Acknowledged { id, after: asked.elapsed() });
+        if let Some(before) = before.get(&group).filter(|before| **before >= id) {
+            self.tell(News::Violation(format!("job {id} got its id after job {before}: ids are used again")));
+        }
+        let mut newest = self.newest.lock().expect("no holder panics");
+        newest.entry(group).and_modify(|newest| *newest = id.max(*newest)).or_insert(id);
+        Some(submitted)
+    }
+
+    /// Polls a job until it has finished, or until no one reads the news.
+    async fn follow(&self, submitted: &Submitted, meant: JobState, mut parent: Option<&Submitted>) {
+        let (id, mut pause) = (submitted.id, LOOK_MIN);
+        while self.news.as_ref().is_some_and(|news| !news.is_closed()) {
+            sleep(pause).await;
+            pause = (2 * pause).min(LOOK_MAX);
+            let Ok(job) = self.read(submitted).await else { continue };
+            let Some(job) = job else { return self.tell(News::Gone { id }) };
+            // The parent is read after the child, so no clocks are compared.
+            if let Some(awaited) = parent.filter(|_| job.attempt > 0) {
+                let Ok(found) = self.read(awaited).await else { continue };
+                self.tell(judge_order(id, found.as_ref()));
+                parent = None;
+            }
+            if states::from_number(job.state).is_some_and(JobState::is_final) {
+                let (finished_at_ms, verdict) = (job.finished_at_ms.unwrap_or_default(), judge(&job, meant));
+                return self.tell(News::Ended { id, finished_at_ms, verdict });
+            }
+        }
+    }
+
+    async fn read(&self, submitted: &Submitted) -> Result<Option<Job>, ClientError> {
+        let client = self.clients.borrow().clone();
+        match client.get(JobId(submitted.id), submitted.index, CALL_WITHIN).await {
+            Err(ClientError::Refused { code: Code::NotFound, .. }) => Ok(None),
+            reply => reply.map(|reply| reply.job),
+        }
+    }
+}
+
+/// Judges a parent that was read after its child had begun. One that is gone is reported by itself.
+fn judge_order(child: u64, parent: Option<&Job>) -> News {
+    match parent.filter(|parent| states::from_number(parent.state) != Some(JobState::Completed)) {
+        Some(Job { id, state, .. }) => {
+            News::Violation(format!("job {child} began while job {id}, which it waits for, was {}", job_state(*state)))
+        }
+        None => News::Waited,
     }
 }
 
@@ -198,30 +332,6 @@ fn job(number: u64) -> (NewJob, JobState) {
         ..NewJob::default()
     };
     (job, meant)
-}
-
-/// Polls a job until it has finished, or until `news` is closed.
-async fn follow(client: &Client, submitted: &Submitted, meant: JobState, news: &mpsc::UnboundedSender<News>) {
-    let Submitted { id, index, .. } = *submitted;
-    let mut pause = LOOK_MIN;
-    while !news.is_closed() {
-        sleep(pause).await;
-        pause = (2 * pause).min(LOOK_MAX);
-        let job = match client.get(JobId(id), index, CALL_WITHIN).await {
-            Ok(reply) => reply.job,
-            Err(ClientError::Refused { .. }) => None,
-            Err(ClientError::NotDone(_) | ClientError::Unknown(_)) => continue,
-        };
-        let Some(job) = job else {
-            let _ = news.send(News::Gone { id });
-            return;
-        };
-        if states::from_number(job.state).is_some_and(JobState::is_final) {
-            let (finished_at_ms, verdict) = (job.finished_at_ms.unwrap_or_default(), judge(&job, meant));
-            let _ = news.send(News::Ended { id, finished_at_ms, verdict });
-            return;
-        }
-    }
 }
 
 /// Checks that a job has ended once, and as it was meant to.
@@ -262,6 +372,16 @@ mod tests {
         assert_eq!(judge(&failed, JobState::Discarded), Ok(JobState::Discarded));
     }
 
+    #[test]
+    fn a_child_must_not_begin_before_its_parent_has_completed() {
+        let parent = |state: JobState| Job { id: 7, state: state.number().into(), ..Job::default() };
+        assert!(matches!(judge_order(8, Some(&parent(JobState::Completed))), News::Waited));
+        let early = judge_order(8, Some(&parent(JobState::Running)));
+        assert!(
+            matches!(early, News::Violation(why) if why == "job 8 began while job 7, which it waits for, was running")
+        );
+    }
+
     #[tokio::test]
     async fn jobs_that_did_not_end_are_lost() {
         let (sender, news) = mpsc::unbounded_channel();
@@ -270,6 +390,7 @@ mod tests {
             news,
             open: BTreeSet::new(),
             totals: Totals::default(),
+            children: 0,
             violations: Vec::new(),
         };
         let acknowledged = |id| News::Acknowledged { id, after: Duration::ZERO };

@@ -54,6 +54,7 @@ impl Second {
             }
             News::Unanswered => self.unanswered += 1,
             News::Ended { .. } | News::Gone { .. } => self.ended += 1,
+            News::Waited | News::Violation(_) => {}
         }
     }
 

@@ -331,7 +331,7 @@ impl Folder {
     }
 
     /// Returns the last `error:` line in the log since `log_from`, else the last line.
-    fn last_error(&self, node: &NodeEntry, log_from: u64) -> String {
+    pub fn last_error(&self, node: &NodeEntry, log_from: u64) -> String {
         let path = self.log(node);
         let lines = Log::new(path.clone(), log_from, LAST_ERROR_BYTES).more().unwrap_or_default();
         let mut lines = lines.iter().rev().map(|line| line.trim()).filter(|line| !line.is_empty());

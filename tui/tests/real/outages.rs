@@ -150,3 +150,14 @@ async fn a_restore_keeps_tls_retention_and_handlers() {
     assert!(refusal.code == 1 && refusal.err.starts_with("error: the backup has 1 user, and"), "{refusal:?}");
     assert!(restore(&backup, &["--tls"]).0.run("user list").contains("shop"));
 }
+
+#[test]
+fn chaos_replaces_the_disk_of_a_drained_node_and_checks_all_its_load() {
+    let folder = tempfile::tempdir().unwrap();
+    let (dir, report) = (folder.path().display(), folder.path().join("report.html"));
+    let options = "--nodes 4 --groups 3 --seed 1 --for 3s --leader-within 30s --json";
+    let line = format!("chaos {options} --dir {dir} --report {}", report.display());
+    let verdict = Cluster::call_elsewhere(&Vec::from_iter(line.split(' '))).json();
+    assert_eq!((&verdict["passed"], &verdict["faults"]["drained disks"]), (&json!(true), &json!(1)), "{verdict}");
+    assert!(verdict["checked"].as_object().unwrap().values().all(|count| count.as_u64() > Some(0)), "{verdict}");
+}

@@ -1,8 +1,12 @@
 //! `chaos`: faults from a seed on a real cluster, while jobs are submitted; a verdict and a report.
 //!
-//! `plan` draws the faults, `run` injects them and checks what happens, and `report` and `chart` show it.
+//! `plan` draws the faults, `run` injects them and checks what happens, and `report` and `chart` show it. `acts` changes
+//! disks and members. `checks` has the load of schedules, keys and locks, and `audit` reads finished jobs again.
 
+mod acts;
+mod audit;
 mod chart;
+mod checks;
 mod plan;
 mod report;
 mod run;
@@ -11,7 +15,10 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use anyhow::Context as _;
 use clap::Args;
-use raftdeck_shared::cluster::NODES_MAX;
+use raftdeck_shared::{
+    cluster::{GroupSettings, NODES_MAX},
+    groups::GROUPS_MAX,
+};
 use serde_json::json;
 
 use self::run::Settings;
@@ -35,15 +42,24 @@ pub struct Chaos {
     /// Seed that the faults are drawn from [default: a new one]
     #[arg(long)]
     seed: Option<u64>,
-    /// Start a throwaway cluster with this many nodes, instead of using a running one
+    /// Start a throwaway cluster with this many nodes, instead of using a running one; its disks and members change, too
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     nodes: Option<u8>,
-    /// Jobs per second
+    /// Number of Raft groups of that cluster [default: 1]
+    #[arg(long, value_name = "G", requires = "nodes", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
+    groups: Option<u8>,
+    /// Number of nodes that hold each group [default: 3]
+    #[arg(long, value_name = "R", requires = "groups", value_parser = clap::value_parser!(u8).range(1..=9))]
+    replicas: Option<u8>,
+    /// Jobs per second, as far as the cluster keeps up
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rate: u32,
-    /// Time in which a leader must be elected after faults have ended
+    /// Time in which each group must elect a leader after faults have ended
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = values::duration)]
     leader_within: Duration,
+    /// Time in which nodes must start, replicas must move or be refilled, and the last jobs must end
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = values::duration)]
+    recover_within: Duration,
     /// HTML file for the report; an older one is replaced [default: raftdeck-chaos-SEED.html]
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -59,8 +75,14 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: Out) -> Result<(
             let mut file = new_file(ports::free(usize::from(nodes))?);
             file.enable_faults = true;
             file.executor.lease_ms = LEASE_MS;
+            file.groups = args.group_settings(nodes)?;
+            file.jobs.keep_finished = audit::KEPT_PER_GROUP * file.groups.count as u64;
             let own = Temporary::create("chaos", cluster_args.dir.as_deref(), &file)?;
-            signals.or("chaos", own.start()).await?;
+            // Nodes that are only slow get more time in the run.
+            let is_running = || own.folder.file.nodes.iter().all(|node| own.folder.process(node).is_some());
+            let start =
+                async { own.start().await.map(drop).or_else(|why| if is_running() { Ok(()) } else { Err(why) }) };
+            signals.or("chaos", start).await?;
             Some(own)
         }
     };
@@ -68,7 +90,8 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: Out) -> Result<(
         Some(own) => Target::of_folder(&own.folder),
         None => Target::find(cluster_args)?,
     };
-    let settings = Settings { seed, length: args.length, rate: args.rate, leader_within: args.leader_within };
+    let Chaos { length, rate, leader_within, recover_within, .. } = *args;
+    let settings = Settings { seed, length, rate, leader_within, recover_within, is_throwaway: own.is_some() };
     out.note(&format!("chaos with seed {seed} for {}", format_duration(args.length)))?;
     // A folder that cannot be written is noticed before the run.
     fs::write(&path, "").with_context(|| path.display().to_string())?;
@@ -86,9 +109,29 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: Out) -> Result<(
 }
 
 impl Chaos {
+    fn group_settings(&self, nodes: u8) -> Result<GroupSettings, Failure> {
+        let (count, default) = (self.groups.unwrap_or(1).into(), GroupSettings::default());
+        match self.replicas {
+            Some(replicas) if replicas > nodes => {
+                Err(Failure::Usage(format!("--replicas is {replicas}, the limit is the number of nodes, {nodes}")))
+            }
+            Some(replicas) if count == 1 && replicas != nodes => Err(Failure::Usage(
+                "--replicas needs --groups of 2 or more: a single group has a replica on every node".into(),
+            )),
+            _ if count == 1 => Ok(default),
+            replicas => Ok(GroupSettings {
+                count,
+                replicas: replicas.map_or(default.replicas.min(nodes.into()), usize::from),
+                ..default
+            }),
+        }
+    }
+
     /// The command line that injects the same faults again.
     fn again(&self, seed: u64) -> String {
-        let nodes = self.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
+        let options = [("nodes", self.nodes), ("groups", self.groups), ("replicas", self.replicas)];
+        let nodes: String =
+            options.iter().filter_map(|(name, value)| Some(format!(" --{name} {}", (*value)?))).collect();
         format!("raftdeck chaos --seed {seed} --for {} --rate {}{nodes}", format_duration(self.length), self.rate)
     }
 }

@@ -32,10 +32,26 @@ pub(super) enum Kind {
     SlowDisk,
     Freeze,
     Clock,
+    NewDisk,
+    DrainedDisks,
+    Drain,
+    Add,
+    Remove,
+}
+
+/// An act of an operator. Its nodes follow from `choice` and from the members at the time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Act {
+    pub kind: Kind,
+    pub choice: usize,
+    /// The id file beside the data directory stays.
+    pub keeps_id: bool,
+    /// The node that is removed may be any.
+    pub hits_any: bool,
 }
 
 impl Kind {
-    pub(super) const ALL: [Kind; 8] = [
+    pub(super) const FAULTS: [Kind; 8] = [
         Kind::Kill,
         Kind::Cut,
         Kind::OneWayCut,
@@ -45,6 +61,9 @@ impl Kind {
         Kind::Freeze,
         Kind::Clock,
     ];
+
+    /// In the order of their first turn.
+    pub(super) const ACTS: [Kind; 5] = [Kind::DrainedDisks, Kind::NewDisk, Kind::Add, Kind::Remove, Kind::Drain];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -56,6 +75,11 @@ impl Kind {
             Kind::SlowDisk => "slow disk",
             Kind::Freeze => "freeze",
             Kind::Clock => "clock",
+            Kind::NewDisk => "new disk",
+            Kind::DrainedDisks => "drained disks",
+            Kind::Drain => "drain",
+            Kind::Add => "add",
+            Kind::Remove => "remove",
         }
     }
 
@@ -75,7 +99,7 @@ pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str
         order.swap(0, place);
     }
     let is_possible = |kind: &Kind| (can_restart || *kind != Kind::Kill) && (nodes.len() > 1 || !kind.needs_link());
-    let mut kinds: Vec<Kind> = Kind::ALL.into_iter().filter(is_possible).collect();
+    let mut kinds: Vec<Kind> = Kind::FAULTS.into_iter().filter(is_possible).collect();
     kinds.shuffle(&mut random);
     kinds.truncate(if random.random_bool(0.3) { 2 } else { 1 });
     // The other fault could not be injected on a node that was killed before.
@@ -86,6 +110,20 @@ pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str
         lasts: Duration::from_millis(random.random_range(1_000..8_000)),
         calm: Duration::from_millis(random.random_range(2_000..5_000)),
     }
+}
+
+/// Draws the act of a round. Each kind has its turn, and then there are some rounds in which any act or none comes.
+pub(super) fn draw_act(seed: u64, number: u64) -> Option<Act> {
+    let mut random = StdRng::seed_from_u64(!seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number));
+    let all = Kind::ACTS.len() as u64;
+    let place =
+        Some(number % (3 * all)).filter(|place| *place < all).unwrap_or_else(|| random.random_range(0..2 * all));
+    Some(Act {
+        kind: *Kind::ACTS.get(place as usize)?,
+        choice: random.random_range(0..1 << 16),
+        keeps_id: random.random_bool(0.3),
+        hits_any: random.random_bool(0.1),
+    })
 }
 
 /// The first node of the order is the one that is hit.
@@ -124,6 +162,7 @@ fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<String> {
             let sign = if random.random_bool(0.5) { "-" } else { "" };
             vec![format!("clock {victim} --offset {sign}{}s", random.random_range(3..90))]
         }
+        Kind::NewDisk | Kind::DrainedDisks | Kind::Drain | Kind::Add | Kind::Remove => Vec::new(),
     }
 }
 
@@ -151,7 +190,14 @@ mod tests {
                 kinds.extend(round.faults.iter().map(|fault| fault.kind));
             }
         }
-        assert_eq!(kinds, Kind::ALL.into());
+        assert_eq!(kinds, Kind::FAULTS.into());
+    }
+
+    #[test]
+    fn each_act_has_its_turn_and_some_rounds_have_none() {
+        let kinds: Vec<Option<Kind>> = (0..100).map(|number| Some(draw_act(7, number)?.kind)).collect();
+        assert_eq!(kinds[..5], Kind::ACTS.map(Some));
+        assert!(kinds.contains(&None));
     }
 
     #[test]

@@ -60,6 +60,7 @@ fn summary(record: &Record, verdict: &Verdict) -> String {
         ("Cluster", format!("{}, {} nodes, release {}", record.cluster, verdict.nodes, record.version)),
         ("Time", format!("{} for {}", date(record.started_at_ms), since(record.length))),
         ("Acknowledged jobs", format!("{}: {ended}, {bad}", jobs.submitted)),
+        ("Also checked", verdict.checked.to_string()),
         ("Submits without an answer", jobs.unanswered.to_string()),
         (
             "Latency of a submit",
