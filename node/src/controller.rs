@@ -40,19 +40,17 @@ async fn lead(view: &NodeView, credentials: &Credentials) {
     let mut settled = None;
     loop {
         let led_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let cluster = Arc::clone(&view.cluster);
         let look = view.handle.look(move |replica, _| {
-            replica
-                .machine()
-                .service()
-                .placement
-                .table()
-                .map(|table| Survey::of(replica.raft(), table, led_ms, patience))
+            let (raft, placement) = (replica.raft(), &replica.machine().service().placement);
+            let creation = || placement.creation(setup::first_table(&cluster).ok()?, raft.membership());
+            placement.table().map(|table| Survey::of(raft, table, led_ms, patience)).ok_or_else(creation)
         });
         let op = match look.await {
             Err(_) => return,
-            Ok(None) => setup::first_table(&view.cluster).ok().map(Op::Create),
-            Ok(Some(None)) => None,
-            Ok(Some(Some(mut survey))) => {
+            Ok(Err(creation)) => creation,
+            Ok(Ok(None)) => None,
+            Ok(Ok(Some(mut survey))) => {
                 ask_nodes(view, credentials, &mut survey).await;
                 decide(survey, &mut settled).await
             }

@@ -36,7 +36,7 @@ use crate::{
     controller, etcd, executor,
     faults::Faults,
     free_space::{self, FreeSpace},
-    group::{Replica, placement},
+    group::{Replica, founding::Start},
     metrics::{self, Source},
     observe::Observer,
     planned_stop,
@@ -178,6 +178,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         latencies: Arc::default(),
         audit: Arc::new(audit),
         table: SharedTable::default(),
+        standing: watch::Sender::default(),
         handles: Arc::clone(&handles),
         group: GroupId::FIRST,
         executing: Arc::clone(&executing),
@@ -277,25 +278,25 @@ fn assemble_groups(
     let NodeView { cluster, faults, latencies, .. } = view;
     let (count, joins) = (groups.len(), joins || groups[0].found.joins);
     let storage = membership::storage_id(&view.storage_id).expect("the storage makes its own ids");
-    let setup =
-        Arc::new(Setup { cluster: Arc::clone(cluster), node: view.node, storage, started: view.started.into() });
+    let (node, started, standing) = (view.node, view.started.into(), view.standing.clone());
+    let setup = Arc::new(Setup { cluster: Arc::clone(cluster), node, storage, started, standing });
     let directory: Arc<dyn Files> = Arc::new(directory.clone());
-    // The stored table comes first, because the cluster file changes when nodes come and go.
-    let table = match groups[0].machine.service().placement.table() {
-        None if count > 1 && !joins => Some(setup::first_table(cluster)?),
-        stored => stored.cloned(),
+    let stored = groups[0].machine.service().placement.clone();
+    let first_table = match stored.table() {
+        _ if joins || count == 1 => None,
+        Some(table) => Some(table.clone()), // The nodes of the cluster file may no longer suffice for one.
+        None => Some(setup::first_table(cluster)?),
     };
+    let beginning = Start { node, storage, first_table: first_table.as_ref(), stored: &stored };
     let assemble = |(group, (opened, inbox)): (GroupId, (OpenedGroup, Inbox))| {
         let OpenedGroup { state, mut state_store, found: Found { hard, start, entries, .. }, machine } = opened;
         let (end, applied) = (start.index.0 + entries.len() as u64, Index(machine.applied()));
         span(group, count).in_scope(|| {
             info!("log begins after {}, ends at {end}, {}, state as of {}", start.index, hard.term, applied.0);
         });
-        let bootstrap = match &table {
-            // A new member has no membership until the leader sends it one in the log.
-            _ if joins => Membership::default(),
-            Some(table) => placement::bootstrap(table, group, view.node),
-            None => Membership::of(cluster.founders().map(|node| node.id)),
+        let bootstrap = match count {
+            1 if !joins => Membership::of(cluster.founders().map(|node| node.id)),
+            _ => beginning.first_members(group, end == 0),
         };
         let replica = setup.replica(group, bootstrap, Restart { hard, start, entries, applied }, machine);
         state_store.retention = Arc::new(cluster.jobs.clone());

@@ -6,10 +6,10 @@ use raftdeck_jobs::{Jobs, limits::LIVE_BYTES_MAX};
 use raftdeck_placement::{Steward, Table, Zone};
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, StorageId};
 use raftdeck_shared::cluster::ClusterFile;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 use crate::{
-    group::{Machine, Replica, Retention, State},
+    group::{Machine, Replica, Retention, State, founding::Standing},
     observe::wall_ms,
 };
 
@@ -22,6 +22,8 @@ pub(crate) struct Setup {
     pub(crate) node: NodeId,
     pub(crate) storage: StorageId,
     pub(crate) started: Instant,
+    /// The driver of group 1 publishes it.
+    pub(crate) standing: watch::Sender<Standing>,
 }
 
 impl Setup {
@@ -48,6 +50,7 @@ impl Setup {
             election_ticks_min: self.ticks(timing.election_min_ms),
             election_ticks_max: self.ticks(timing.election_max_ms),
             always_wait: timing.always_wait,
+            witnesses: nodes.iter().filter(|node| node.joins && group == GroupId::FIRST).map(|node| node.id).collect(),
             ..Config::new(self.node, self.storage, bootstrap, seed)
         };
         Replica::new(group, config, found, machine, Retention::new(log.keep_entries, log.keep_bytes / replicas_here))

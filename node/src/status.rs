@@ -13,7 +13,7 @@ use std::{
 use futures_util::future::try_join_all;
 use raftdeck_jobs::{HandlerFigures, Jobs, Name, QueueCounts};
 use raftdeck_placement::{State, Table, report};
-use raftdeck_raft::{GroupId, Index, NodeId, PeerView, RoleKind, Sending};
+use raftdeck_raft::{GroupId, Index, NodeId, PeerView, Raft, RoleKind, Sending};
 use raftdeck_shared::{cluster::ClusterFile, wire};
 
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
     codec::{membership, observation::role_to_wire},
     faults::Faults,
     free_space::FreeSpace,
-    group::Replica,
+    group::{Replica, founding::Standing},
     handle::{Handle, RequestError, SharedTable},
     latency::Latencies,
     observe::{Observer, wall_ms},
@@ -59,6 +59,7 @@ pub struct NodeView {
     /// The number of jobs that this node's executor runs.
     pub executing: Arc<AtomicU64>,
     pub table: SharedTable,
+    pub standing: tokio::sync::watch::Sender<Standing>,
     /// One for each group.
     pub handles: Arc<[Handle]>,
     /// The selected group, to which the fields below belong.
@@ -125,8 +126,16 @@ impl NodeView {
         status.executing = self.executing.load(Ordering::Relaxed);
         status.known = self.book.known();
         if self.handles.len() > 1 {
-            status.groups =
-                try_join_all(self.handles.iter().map(|handle| handle.look(|replica, _| group_status(replica)))).await?;
+            let standing = self.table.borrow().is_some().then(|| Arc::new(self.standing.borrow().clone()));
+            let looks = self.handles.iter().map(|handle| {
+                let standing = standing.clone();
+                handle.look(move |replica, _| wire::GroupStatus {
+                    emptied: standing.as_ref().is_some_and(|standing| standing.is_emptied(replica)),
+                    wanted_generation: standing.map_or(0, |standing| standing.lineage.generation(replica.group())),
+                    ..group_status(replica)
+                })
+            });
+            status.groups = try_join_all(looks).await?;
             status.zone = self.cluster.by_id(self.node).map(|node| node.zone.clone()).unwrap_or_default();
             if let Some(table) = &*self.table.borrow() {
                 add_table(&mut status, table);
@@ -179,12 +188,20 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         joining: (&membership.voters - &membership.outgoing).iter().filter(|_| is_joint).map(|node| node.0).collect(),
         leaving: membership.outgoing.difference(&membership.voters).map(|node| node.0).collect(),
         learners: membership.learners.keys().map(|node| node.0).collect(),
-        damaged: raft.is_damaged(),
+        damaged: raft.is_damaged() || is_halted(raft),
+        last_term: raft.log().last().1.0,
+        generation: raft.origin().generation,
+        second_copy: raft.is_second_copy(),
         live_jobs: state.jobs.live_count() as u64,
         settled_epoch: report.as_ref().map(|report| report.epoch.0),
         has_moved: report.is_some_and(|report| report.has_moved),
         ..Default::default()
     }
+}
+
+/// No majority can count on such a replica.
+fn is_halted(raft: &Raft) -> bool {
+    raft.is_second_copy() || raft.is_superseded()
 }
 
 /// Adds the placement table to a status that has all groups.
@@ -260,7 +277,9 @@ pub fn replica_status(
         state_hash: machine.state_hash(),
         voters: raft.membership().voters.union(&raft.membership().outgoing).map(|n| n.0).collect(),
         membership: Some(membership::to_wire(raft.membership())),
-        damaged: raft.is_damaged(),
+        damaged: raft.is_damaged() || is_halted(raft),
+        generation: raft.origin().generation,
+        second_copy: raft.is_second_copy(),
         clock_ahead_ms: replica.clock_off_by_ms(),
         heard_ms: raft.leaderless_ticks() * tick_ms,
         election_left_ms: left * tick_ms,

@@ -45,7 +45,8 @@
 //! all other nodes must get it too: a node with an empty log would otherwise take the rest of the file for the whole cluster.
 //!
 //! The very first election needs all first members, because a node that cannot be asked may have the log of a cluster that
-//! the others have lost. If one of them cannot start, give it `joins = true` in the file of every node, and add it later.
+//! the others have lost. If one of them cannot start, give it `joins = true` in the file of every node, and add it later. The
+//! election waits for such a node for ten election timeouts.
 //!
 //! Laws: node ids and names are unique, no address is used twice, addresses are loopback unless there is TLS or two lines allow others (a name
 //! is checked when it is looked up), a handler has one of `command`, `url` and `external`, and an unknown key is an error (a misspelt limit that is silently ignored is

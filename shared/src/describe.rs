@@ -246,6 +246,7 @@ fn request(request: &Request, names: Names<'_>) -> String {
             Some(Place::Leader(moved)) => format!("let {} lead group {}", name(moved.to), moved.group),
             None => "change the placement".into(),
         },
+        Request::Recover(request) => format!("recover group {} on {}", request.group, name(request.node)),
         Request::SetLimits(queue) => format!("set the limits of queue {queue}"),
         Request::Backup(_) => "make a backup".into(),
         Request::ChangeUser(request) => user_change(request),
@@ -285,6 +286,7 @@ fn message_error(refused: &MessageRefused, term: Term, names: Names<'_>) -> Stri
             format!("it contradicts committed entry {number}; its sender may run on an old copy of its disk")
         }
         MessageError::UnreadableEntry => format!("entry {number} cannot be read; a newer release may have written it"),
+        MessageError::OtherOrigin => "its sender has a log with another origin: the group was founded twice".into(),
     }
 }
 

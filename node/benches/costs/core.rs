@@ -83,7 +83,15 @@ impl Frame {
         let entry = |index| Entry { index: Index(index), term: Term(2), kind: EntryKind::Command(payload()) };
         let append = Append { prev: (Index(9), Term(2)), entries: (10..74).map(entry).collect(), commit: Index(9) };
         let (from, storage, to) = (NodeId(1), StorageId(1), NodeId(2));
-        Frame(Envelope { id: 1, from, storage, to, term: Term(2), body: Body::Append(append) })
+        Frame(Envelope {
+            id: 1,
+            origin: raftdeck_raft::Origin::default(),
+            from,
+            storage,
+            to,
+            term: Term(2),
+            body: Body::Append(append),
+        })
     }
 }
 

@@ -49,7 +49,7 @@ fn end_moves(table: &mut Table, observed: &Observed) {
         match observed.reports.get(id).filter(|report| report.epoch == group.epoch) {
             Some(report) if report.has_moved => group.complete_move(),
             Some(_) if moving.abandoned => group.moving = None,
-            _ if has_target && observed.has_quorum(group) => {}
+            _ if has_target && observed.has_quorum(*id, group) => {}
             _ => group.moving = Some(Move { abandoned: true, ..moving }),
         }
     }

@@ -37,7 +37,8 @@ pub(crate) fn replicas(table: &Table, observed: &Observed) -> Layout {
     assign(table, groups.iter().map(|(id, group)| (*id, group.replicas.len())), |id, node| {
         let (group, state) = (&groups[&id], table.nodes[&node].state);
         if !group.replicas.contains(&node) {
-            return (state == State::Active && observed.answers(node) && observed.has_quorum(group)).then_some(COPY);
+            return (state == State::Active && observed.answers(node) && observed.has_quorum(id, group))
+                .then_some(COPY);
         }
         Some(match (state, observed.answers(node)) {
             (State::Active, true) if group.is_pinned => -PINNED,
@@ -63,7 +64,7 @@ pub(crate) fn leaders(table: &Table, observed: &Observed) -> BTreeMap<GroupId, N
         if node == group.leader {
             return Some(if group.is_pinned { cost - PINNED } else { cost });
         }
-        (group.replicas.contains(&node) && observed.has_quorum(group)).then_some(cost + TRANSFER)
+        (group.replicas.contains(&node) && observed.has_quorum(id, group)).then_some(cost + TRANSFER)
     });
     leaders.into_iter().filter_map(|(id, nodes)| Some((id, *nodes.first()?))).collect()
 }

@@ -16,6 +16,7 @@ mod controller;
 mod flow;
 mod goal;
 mod hashing;
+mod lineage;
 mod observed;
 mod restart;
 mod service;
@@ -25,6 +26,7 @@ mod table;
 
 pub use compare::{Change, Comparison, Load, compare, compare_running};
 pub use controller::plan;
+pub use lineage::{GENERATIONS_MAX, Lineage, PER_GENERATION, Recovery};
 pub use observed::{Observed, Report};
 pub use restart::{Obstacle, ObstacleKind, Readiness, RestartStep, next_restart};
 pub use service::{Op, Placement};

@@ -1,6 +1,6 @@
 //! What the controller knows about nodes and groups, in addition to the placement table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_raft::{GroupId, NodeId};
 
@@ -22,6 +22,8 @@ pub struct Observed {
     pub silent_ms: BTreeMap<NodeId, u64>,
     /// Reports may be old or missing.
     pub reports: BTreeMap<GroupId, Report>,
+    /// Groups whose leader has answered. After a recovery, a group has a quorum with fewer voters than its row lists.
+    pub led: BTreeSet<GroupId>,
 }
 
 impl Observed {
@@ -29,7 +31,11 @@ impl Observed {
         !self.silent_ms.contains_key(&node)
     }
 
-    pub(crate) fn has_quorum(&self, group: &Group) -> bool {
+    pub(crate) fn has_quorum(&self, id: GroupId, group: &Group) -> bool {
+        self.led.contains(&id) || self.hears_majority(group)
+    }
+
+    pub(crate) fn hears_majority(&self, group: &Group) -> bool {
         group.replicas.iter().filter(|node| self.answers(**node)).count() > group.replicas.len() / 2
     }
 }

@@ -1,12 +1,12 @@
 //! The part of a group's replicated state that concerns placement.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use raftdeck_machine::{Persisted, Tracked};
-use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_raft::{GroupId, Membership, NodeId, Origin, StorageId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Group, Order, Refusal, State, Table, Zone};
+use crate::{Group, Lineage, Order, Recovery, Refusal, State, Table, Zone};
 
 /// An operation in the log. New ones are added at the end: the position of a variant is its number there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,11 +34,40 @@ pub enum Op {
     },
     /// Forgets the table and the row, in any group: a cluster that is restored from a backup has other nodes.
     Clear,
+    /// Records the origin of a group in its own log, unless it has one of that generation.
+    Found(Origin),
+    /// As `Create`, and lets these data directories found the other groups.
+    CreateFor(Table, BTreeMap<NodeId, StorageId>),
+    Recover(Recovery),
+    /// Records the generations that the groups have in a backup.
+    Resume(BTreeMap<GroupId, u32>),
 }
 
-/// The placement table in group 1, and in each group the row that it follows. Empty in a cluster with one group.
+impl Op {
+    /// The format that a node must read to apply this operation.
+    pub fn format(&self) -> u32 {
+        if matches!(self, Op::Found(_) | Op::CreateFor(..) | Op::Recover(_) | Op::Resume(_)) { 4 } else { 3 }
+    }
+}
+
+/// The placement table and the lineage in group 1, and in each group its origin and the row that it follows.
 #[derive(Clone, Debug, Default)]
-pub struct Placement(Tracked<Stored>);
+pub struct Placement {
+    stored: Tracked<Stored>,
+    origins: Tracked<Origins>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Origins {
+    own: Origin,
+    lineage: Lineage,
+}
+
+impl raftdeck_machine::Table for Origins {
+    const NAME: &'static str = "origins";
+    type Key = u64;
+    type Value = Origins;
+}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Stored {
@@ -57,15 +86,40 @@ const KEY: u64 = 1;
 
 impl Placement {
     pub fn table(&self) -> Option<&Table> {
-        self.0.get(&KEY)?.table.as_ref()
+        self.stored.get(&KEY)?.table.as_ref()
     }
 
     pub fn followed(&self) -> Option<&Group> {
-        self.0.get(&KEY)?.followed.as_ref()
+        self.stored.get(&KEY)?.followed.as_ref()
+    }
+
+    pub fn origin(&self) -> Origin {
+        self.origins.get(&KEY).map(|origins| origins.own).unwrap_or_default()
+    }
+
+    pub fn lineage(&self) -> &Lineage {
+        static NONE: Lineage = Lineage { charter: BTreeMap::new(), generations: BTreeMap::new() };
+        self.origins.get(&KEY).map_or(&NONE, |origins| &origins.lineage)
+    }
+
+    /// Returns the operation that creates the first table, once group 1 knows the data directories of its nodes.
+    pub fn creation(&self, table: Table, members: &Membership) -> Option<Op> {
+        if self.was_placed() {
+            return Some(Op::Create(table));
+        }
+        let storage = |node| members.storages.get(node).copied().or_else(|| members.learners.get(node)?.storage);
+        let founders = table.nodes.keys().filter(|node| members.contains(**node));
+        let charter = founders.map(|node| Some((*node, storage(node)?))).collect::<Option<_>>()?;
+        Some(Op::CreateFor(table, charter))
+    }
+
+    /// True in a restored or recovered cluster, too: its groups have logs.
+    fn was_placed(&self) -> bool {
+        !self.stored.is_empty() || self.origin().generation > 0
     }
 
     pub fn apply(&mut self, op: &Op) -> Result<(), Refusal> {
-        let mut stored = self.0.get(&KEY).cloned().unwrap_or_default();
+        let mut stored = self.stored.get(&KEY).cloned().unwrap_or_default();
         let table = stored.table.as_mut().ok_or(Refusal::NoTable);
         match op.clone() {
             Op::Follow(row) => stored.followed = stored.followed.filter(|old| old.epoch > row.epoch).or(Some(row)),
@@ -78,19 +132,49 @@ impl Placement {
             Op::Undrain(node) => table?.set_state(node, State::Active)?,
             Op::MoveReplica { group, from, to } => table?.move_by_hand(group, Some(from), to)?,
             Op::MoveLeader { group, to } => table?.move_by_hand(group, None, to)?,
-            Op::Clear => stored = Stored::default(),
+            Op::Clear => {
+                stored = Stored::default();
+                if let Some(origins) = self.origins.get_mut(&KEY) {
+                    origins.lineage.charter.clear();
+                }
+            }
+            Op::Found(origin) => {
+                if !self.origin().is_recorded() || self.origin().generation < origin.generation {
+                    self.origins_mut().own = origin;
+                }
+                return Ok(());
+            }
+            Op::CreateFor(new, charter) => {
+                if !self.was_placed() {
+                    self.origins_mut().lineage.charter = charter;
+                }
+                stored.table = stored.table.or(Some(new));
+            }
+            Op::Resume(generations) => self.origins_mut().lineage.generations = generations,
+            Op::Recover(recovery) => {
+                recovery.check_after(self.lineage().generation(recovery.group))?;
+                table?.recover(&recovery)?;
+                self.origins_mut().lineage.generations.insert(recovery.group, recovery.generation);
+            }
         }
-        self.0.insert(KEY, stored);
+        self.stored.insert(KEY, stored);
         Ok(())
     }
 
-    pub fn persisted(&mut self) -> &mut dyn Persisted {
-        &mut self.0
+    fn origins_mut(&mut self) -> &mut Origins {
+        if self.origins.is_empty() {
+            self.origins.insert(KEY, Origins::default());
+        }
+        self.origins.get_mut(&KEY).expect("it exists now")
     }
 
-    /// The share in the state hash; 0 while this is empty.
+    pub fn persisted(&mut self) -> [&mut dyn Persisted; 2] {
+        [&mut self.stored, &mut self.origins]
+    }
+
+    /// The share in the state hash; 0 while this is empty. Origins are compared with every message instead.
     pub fn digest(&self) -> u64 {
-        self.0.digest()
+        self.stored.digest()
     }
 }
 
@@ -99,7 +183,9 @@ impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Op::Follow(row) => write!(f, "follow the placement of epoch {}", row.epoch.0),
-            Op::Create(table) => write!(f, "place {} groups on {} nodes", table.groups.len(), table.nodes.len()),
+            Op::Create(table) | Op::CreateFor(table, _) => {
+                write!(f, "place {} groups on {} nodes", table.groups.len(), table.nodes.len())
+            }
             Op::Order(order) => write!(f, "change the placement of {} groups", order.groups.len()),
             Op::AddNode(node, _) => write!(f, "add {node} to the placement table"),
             Op::RemoveNode(node) => write!(f, "remove {node} from the placement table"),
@@ -109,6 +195,9 @@ impl fmt::Display for Op {
             Op::MoveReplica { group, from, to } => write!(f, "move group {} from {from} to {to}", group.0),
             Op::MoveLeader { group, to } => write!(f, "let {to} lead group {}", group.0),
             Op::Clear => f.write_str("clear the placement"),
+            Op::Resume(_) => f.write_str("record the generations"),
+            Op::Found(_) => f.write_str("record the origin"),
+            Op::Recover(recovery) => write!(f, "recover group {} on {}", recovery.group.0, recovery.node),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_raft::{GroupId, NodeId, Raft, RoleKind, Term};
 
-use crate::{Observed, Op, Report, Table, Zone, plan};
+use crate::{Group, Observed, Op, Report, Table, Zone, plan};
 
 /// What the leader of group 1 knows at one moment. Equal surveys lead to the same operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Survey {
             // The time is rounded, so that the survey stays the same while nothing happens.
             (ms >= silent_after_ms).then_some((*node, if ms >= dead_after_ms { dead_after_ms } else { 0 }))
         });
-        let observed = Observed { silent_ms: silent.collect(), reports: BTreeMap::new() };
+        let observed = Observed { silent_ms: silent.collect(), ..Observed::default() };
         let members = members.into_iter().collect();
         Some(Survey {
             term: raft.term(),
@@ -55,9 +55,10 @@ impl Survey {
         })
     }
 
-    /// The nodes whose answers are needed: new ones, and those that may lead a moving group.
+    /// The nodes whose answers are needed: new ones, and those that may lead a group that moves or seems to have no quorum.
     pub fn to_ask(&self) -> Vec<NodeId> {
-        let moves = |node| self.table.groups.values().any(|group| group.moving.is_some() && group.uses(node));
+        let is_open = |group: &Group| group.moving.is_some() || !self.observed.hears_majority(group);
+        let moves = |node| self.table.groups.values().any(|group| is_open(group) && group.uses(node));
         let is_needed =
             |node: &NodeId| self.observed.answers(*node) && (moves(*node) || !self.table.nodes.contains_key(node));
         self.members.iter().copied().filter(is_needed).collect()
@@ -66,6 +67,8 @@ impl Survey {
     /// Adds the answer of a node.
     pub fn add(&mut self, node: NodeId, zone: Zone, reports: impl IntoIterator<Item = (GroupId, Report)>) {
         self.zones.insert(node, zone);
+        let reports: Vec<(GroupId, Report)> = reports.into_iter().collect();
+        self.observed.led.extend(reports.iter().map(|(id, _)| *id));
         let is_current =
             |(id, report): &(GroupId, Report)| self.table.groups.get(id).is_some_and(|row| row.epoch == report.epoch);
         self.observed.reports.extend(reports.into_iter().filter(is_current));

@@ -107,6 +107,8 @@ pub enum Refusal {
     Leaving(NodeId),
     #[error("a replica of group {} is moving already", .0.0)]
     Moving(GroupId),
+    #[error("group {} is at generation {generation} already", group.0)]
+    Recovered { group: GroupId, generation: u32 },
     #[error("the cluster has no placement table")]
     NoTable,
     #[error("the order is from term {order}, the controller has term {table}")]

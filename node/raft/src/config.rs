@@ -1,5 +1,7 @@
 //! What a node is given when it starts: its configuration and the state found on its disk.
 
+use std::collections::BTreeSet;
+
 use crate::{Entry, HardState, Index, LogStart, Membership, NodeId, StorageId, progress::Window};
 
 /// The configuration of a node.
@@ -11,6 +13,8 @@ pub struct Config {
     pub storage: StorageId,
     /// The members as long as the log holds no membership: empty on a node that is to join an existing group.
     pub bootstrap: Membership,
+    /// Nodes that may have joined the group later. They are asked before the first election, in case they have its log.
+    pub witnesses: BTreeSet<NodeId>,
     /// Ticks between two heartbeats of a leader.
     pub heartbeat_ticks: u32,
     /// The shortest election timeout.
@@ -43,6 +47,7 @@ impl Config {
             id,
             storage,
             bootstrap,
+            witnesses: BTreeSet::new(),
             heartbeat_ticks: 5,
             election_ticks_min: 30,
             election_ticks_max: 60,

@@ -11,14 +11,15 @@
 //!   lose the end of its log, campaign again in the same term, and be elected by votes that were given to the log it
 //!   has lost;
 //! - a candidate's vote for itself counts only when it is on disk;
-//! - a node with an empty log campaigns only if every voter would vote for it, and so has an empty log, too. Otherwise
+//! - a node with an empty log campaigns only if every member would vote for it, and so has an empty log, too. Otherwise
 //!   members that all lost their disks would begin a second log beside the one that the others still have. The first
-//!   entry answers this question for good.
+//!   entry answers this question for good. A witness ([`Config::witnesses`](crate::Config)) can prevent it as well, but
+//!   is not awaited for ever: it may never have run.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     Body, Cause, EntryKind, Index, NodeId, Observation, Raft, RoleKind, Sending, StorageId, Term, VoteRefusal,
@@ -28,6 +29,9 @@ use crate::{
     role::{Leader, Role},
 };
 
+/// The first election waits for a silent witness for so many of the longest election timeouts.
+const WITNESS_TIMEOUTS: u64 = 10;
+
 impl Node {
     /// Whether this node may ask for votes: it is a voter, with this data directory, and its disk is whole. It may
     /// still be needed when an uncommitted entry removes it: the other nodes may be no majority of the membership
@@ -35,14 +39,30 @@ impl Node {
     pub(crate) fn may_campaign(&self) -> bool {
         let memberships = [self.membership(), self.log.membership_at(self.commit)];
         let is_voter = memberships.iter().any(|m| m.counts(self.id(), self.config.storage));
-        self.damage().is_none() && !self.is_installing() && is_voter
+        self.damage().is_none() && !self.is_installing() && !self.is_halted() && is_voter
     }
 
-    /// The first voter that must still grant its pre-vote, although a majority has: see the last law above.
+    /// The nodes that are asked before the first election; none if the log has entries.
+    fn asked_first(&self) -> BTreeSet<NodeId> {
+        if self.log.last().0 > Index(0) {
+            return BTreeSet::new();
+        }
+        self.membership().members().iter().chain(&self.config.witnesses).chain(&self.objectors).copied().collect()
+    }
+
+    /// The first node that must still grant its pre-vote, although a majority has: see the last law above.
     fn missing_founder(&self, votes: &BTreeMap<NodeId, bool>) -> Option<NodeId> {
-        let is_missing = |node: &NodeId| self.membership().is_voter(*node) && votes.get(node) != Some(&true);
-        let is_empty = self.log.last().0 == Index(0);
-        self.membership().members().into_iter().find(is_missing).filter(|_| is_empty)
+        let awaits_all = self.now < WITNESS_TIMEOUTS * u64::from(self.config.election_ticks_max);
+        let is_needed = |node| awaits_all || self.membership().contains(node) || self.objectors.contains(&node);
+        self.asked_first().into_iter().find(|node| is_needed(*node) && votes.get(node) != Some(&true))
+    }
+
+    /// A node has shown that it has a log. Its silence no longer counts as consent to a first election.
+    pub(crate) fn note_objector(&mut self, node: NodeId) {
+        let membership = self.membership();
+        if self.log.last().0 == Index(0) && membership.is_voter(self.id()) && !membership.contains(node) {
+            self.objectors.insert(node);
+        }
     }
 
     fn other_voters(&self) -> Vec<NodeId> {
@@ -92,7 +112,10 @@ impl Raft {
         self.node.restart_election_timer();
         self.node.observe(Observation::Became { role: RoleKind::PreCandidate, cause });
         let (term, last) = (self.term().next(), self.node.log.last());
-        for peer in self.node.other_voters() {
+        let mut asked = self.node.asked_first();
+        asked.extend(self.node.other_voters());
+        asked.remove(&self.id());
+        for peer in asked {
             self.node.ask_about_term(peer, term, Body::RequestVote { pre: true, transfer: false, last });
         }
         self.count_votes();
@@ -190,7 +213,11 @@ impl Raft {
         asked: Term,
         refused: Option<VoteRefusal>,
     ) {
-        if !self.node.membership().counts(voter, storage) {
+        let is_witness = pre && !self.node.membership().is_voter(voter) && self.node.asked_first().contains(&voter);
+        if is_witness && refused.is_some() {
+            self.node.note_objector(voter);
+        }
+        if !is_witness && !self.node.membership().counts(voter, storage) {
             return; // The sender is no voter, or not with this data directory.
         }
         let term = self.term();
@@ -212,7 +239,7 @@ impl Raft {
             Role::Candidate { votes, .. } => (votes, false),
             Role::Follower { .. } | Role::Leader(_) => return,
         };
-        let granted = votes.values().filter(|vote| **vote).count();
+        let granted = votes.iter().filter(|(node, vote)| **vote && self.node.membership().is_voter(**node)).count();
         match self.node.membership().tally(votes) {
             Tally::Won if pre && self.node.missing_founder(votes).is_some() => {}
             Tally::Won if pre => self.start_campaign(Cause::PreVoteWon { votes: granted }, false),

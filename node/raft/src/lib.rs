@@ -36,6 +36,7 @@
 //! | `raft` | the inputs and the output; terms and changes of the role |
 //! | `status` | what can be read from a node |
 //! | `refusal` | messages that no correct node sends |
+//! | `origin` | which founding a log descends from; generations of a group that was recovered |
 //! | `election` | timeouts, pre-votes and votes |
 //! | `replication` | appends, agreement of logs, heartbeats, commitment |
 //! | `thrift` | a busy leader sends at once only to a majority |
@@ -83,6 +84,7 @@ mod message;
 mod model;
 mod node;
 mod observation;
+mod origin;
 mod output;
 mod progress;
 mod quorum;
@@ -107,6 +109,7 @@ pub use log::{Entry, EntryKind, Log, LogStart};
 pub use membership::{Learner, Membership};
 pub use message::{Append, Body, Chunk, Envelope, Rejection, SnapshotId, SnapshotMeta, StateHash, VoteRefusal};
 pub use observation::{Cause, Observation, Observed, TransferOutcome};
+pub use origin::Origin;
 pub use output::{Damage, HardState, Output, ReadError, SnapshotTask, Write};
 pub use progress::Sending;
 pub use quorum::majority;

@@ -111,6 +111,18 @@ impl Log {
         }
     }
 
+    /// Sets the membership before the first entry, unless it is known or no longer matters.
+    pub(crate) fn set_first_membership(&mut self, membership: Membership) {
+        if self.start == LogStart::default() {
+            self.start.membership = membership;
+        }
+    }
+
+    /// The index of the first entry that holds a membership.
+    pub(crate) fn first_membership_index(&self) -> Option<Index> {
+        self.memberships.first().map(|(index, _)| *index)
+    }
+
     /// Where the log begins.
     #[must_use]
     pub fn start(&self) -> &LogStart {

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use crate::{Entry, Index, LogStart, NodeId, ReadRound, StorageId, Term};
+use crate::{Entry, Index, LogStart, NodeId, Origin, ReadRound, StorageId, Term};
 
 /// A message with its sender and receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -19,6 +19,8 @@ pub struct Envelope {
     pub storage: StorageId,
     /// The receiver.
     pub to: NodeId,
+    /// The origin of the sender's log.
+    pub origin: Origin,
     /// The sender's term, see the first law above.
     pub term: Term,
     /// The message itself.

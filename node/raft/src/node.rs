@@ -5,9 +5,11 @@
 //! are on disk: a node must not come back from a crash in a lower term than it has shown. A message that vouches for
 //! entries or votes waits for the write that holds them.
 
+use std::collections::BTreeSet;
+
 use crate::{
-    Body, Cause, Config, Damage, Envelope, HardState, Index, Log, Membership, NodeId, Observation, Observed, Output,
-    ReadToken, Restart, SnapshotMeta, StateHash, Term, Write, WriteSeq, timer::ElectionTimer,
+    Body, Cause, Config, Damage, Envelope, HardState, Index, Log, Membership, NodeId, Observation, Observed, Origin,
+    Output, ReadToken, Restart, SnapshotMeta, StateHash, Term, Write, WriteSeq, timer::ElectionTimer,
 };
 
 /// The state of a node, except for what only its role has.
@@ -41,6 +43,12 @@ pub(crate) struct Node {
     pub(crate) output: Output,
     /// What heartbeats and their replies say about the state machine.
     pub(crate) state: Option<StateHash>,
+    pub(crate) origin: Origin,
+    /// The newest generation of the group that this node knows of.
+    pub(crate) newest_generation: u32,
+    pub(crate) is_second_copy: bool,
+    /// Nodes outside the first membership that have shown a log while this one was empty.
+    pub(crate) objectors: BTreeSet<NodeId>,
     /// Term, vote and damage as of the newest write that holds a change of them, and the number of that write.
     written: (HardState, WriteSeq),
     last_write: WriteSeq,
@@ -105,6 +113,10 @@ impl Node {
             delivered: applied,
             output: Output::default(),
             state: None,
+            origin: Origin::default(),
+            newest_generation: 0,
+            is_second_copy: false,
+            objectors: BTreeSet::new(),
             written: (hard, WriteSeq(0)),
             last_write: WriteSeq(0),
             persisted: WriteSeq(0),
@@ -202,7 +214,8 @@ impl Node {
 
     fn envelope(&mut self, to: NodeId, term: Term, body: Body) -> Envelope {
         self.messages_sent += 1;
-        Envelope { id: self.messages_sent, from: self.config.id, storage: self.config.storage, to, term, body }
+        let (from, storage) = (self.config.id, self.config.storage);
+        Envelope { id: self.messages_sent, from, storage, to, origin: self.origin, term, body }
     }
 
     /// Adds to the output what is not part of any write yet. Returns the number of the new write, if there is one.

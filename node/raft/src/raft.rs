@@ -68,12 +68,13 @@ impl Raft {
 
     /// A message arrived.
     pub fn receive(&mut self, envelope: Envelope) {
-        let refusal = self.message_refusal(&envelope);
-        let Envelope { id: message, from, storage, to, term, body } = envelope;
-        assert_eq!(to, self.node.id(), "a message for another node was delivered here");
-        if from == to {
-            return; // Another process uses this node's id.
+        assert_eq!(envelope.to, self.node.id(), "a message for another node was delivered here");
+        // If the sender is this node, another process uses its id.
+        if envelope.from == envelope.to || !self.screen(&envelope) {
+            return;
         }
+        let refusal = self.message_refusal(&envelope);
+        let Envelope { id: message, from, storage, term, body, .. } = envelope;
         if let Some(why) = refusal {
             return self.refuse(from, message, why);
         }
@@ -258,6 +259,7 @@ impl Raft {
             self.become_follower(Some(leader), Cause::OtherLeads { leader, message });
             self.node.observe(Observation::LeaderFound { leader, message });
             self.node.end_transfer_to(leader);
+            self.node.note_objector(leader);
         }
         self.node.leader_heard_at = Some(self.node.now);
         self.node.restart_election_timer();

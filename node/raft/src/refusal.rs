@@ -23,6 +23,8 @@ pub enum MessageRefusal {
     Contradiction(Index),
     /// This program cannot read the entry at this index.
     Unreadable(Index),
+    /// The sender's log descends from another founding of the group.
+    OtherOrigin,
 }
 
 impl Raft {

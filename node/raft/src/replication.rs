@@ -80,10 +80,11 @@ impl Leader {
     /// A follower has heard this leader.
     pub(crate) fn handle_heartbeat_reply(&mut self, node: &mut Node, peer: NodeId, read: ReadRound, damaged: bool) {
         let progress = self.progress_of(peer);
+        let has_lost_entries = damaged && !progress.is_damaged();
         progress.set_damaged(damaged);
         progress.confirm_read_round(read);
         // The follower is alive: if it owes the answer to an append, that append or its answer was lost.
-        if progress.is_overdue(node.now, u64::from(node.config.election_ticks_min)) {
+        if has_lost_entries || progress.is_overdue(node.now, u64::from(node.config.election_ticks_min)) {
             self.resend(node, peer);
         }
         self.confirm_reads(node);
@@ -126,7 +127,11 @@ impl Node {
                 self.offer_snapshot(peer, progress);
                 return;
             };
-            let entries = self.log.batch(progress.next(), self.config.batch_entries_max, self.config.batch_bytes_max);
+            // The first membership entry binds the founders to their directories. A new disk that had only the entries before it
+            // would take itself for a founder.
+            let binding = self.log.first_membership_index().filter(|_| prev == Index(0));
+            let entries_max = self.config.batch_entries_max.max(binding.map_or(0, |index| index.0 as usize));
+            let entries = self.log.batch(progress.next(), entries_max, self.config.batch_bytes_max);
             let last = entries.last().map_or(prev, |entry| entry.index);
             progress.sent_commit(self.commit.min(last));
             progress.sent(last, entries.iter().map(Entry::weight_bytes).sum(), self.now);

@@ -37,7 +37,15 @@ impl TestLeader {
 
     pub(crate) fn receive(&mut self, from: u64, storage: u128, term: Term, body: Body) {
         let (from, storage) = (NodeId(from), StorageId(storage));
-        self.raft.receive(Envelope { id: 1, from, storage, to: NodeId(1), term, body });
+        self.raft.receive(Envelope {
+            id: 1,
+            origin: crate::Origin::default(),
+            from,
+            storage,
+            to: NodeId(1),
+            term,
+            body,
+        });
     }
 
     /// Lets n2 acknowledge the whole log.

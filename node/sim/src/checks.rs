@@ -10,8 +10,8 @@ use std::{
 
 use raftdeck_node::group::{Replica, Ticket};
 use raftdeck_raft::{
-    Body, Cause, Config, Entry, EntryKind, Envelope, Index, Membership, NodeId, Observation, Observed, RoleKind,
-    StorageId, Term,
+    Body, Cause, Config, Entry, EntryKind, Envelope, Index, LogStart, Membership, NodeId, Observation, Observed,
+    RoleKind, StorageId, Term,
 };
 
 use crate::{forgery::FORGED, violation::Violation};
@@ -20,6 +20,9 @@ use crate::{forgery::FORGED, violation::Violation};
 #[derive(Debug, Default)]
 pub(crate) struct Checks {
     leaders: BTreeMap<Term, NodeId>,
+    /// Where the log begins since a recovery or a restore. Of earlier entries nothing is promised any more.
+    base: LogStart,
+    /// The entries after the base.
     committed: Vec<Entry>,
     /// For each of them, the term of the node that committed it first.
     committed_in: Vec<Term>,
@@ -75,6 +78,21 @@ impl Checks {
         if shown <= term { Ok(()) } else { Err(Violation::Fell { node, what: "term", from: shown.0, to: term.0 }) }
     }
 
+    /// The log begins anew, far after its end.
+    pub(crate) fn begin_at(&mut self, start: LogStart) {
+        self.chains.insert((start.index, start.term), 0);
+        (self.committed, self.committed_in, self.base) = (Vec::new(), Vec::new(), start);
+        self.seen.values_mut().for_each(|seen| seen.now_ms = 0);
+    }
+
+    pub(crate) fn base(&self) -> &LogStart {
+        &self.base
+    }
+
+    fn place(&self, index: Index) -> usize {
+        usize::try_from(index.0 - self.base.index.0 - 1).expect("a simulated log is short")
+    }
+
     /// A node sends a message. It has not entered the term of a request for a pre-vote.
     pub(crate) fn sent(&mut self, envelope: &Envelope) -> Result<(), Violation> {
         let (node, term) = (envelope.from, envelope.term);
@@ -112,7 +130,7 @@ impl Checks {
         let raft = replica.raft();
         let (last, last_term) = raft.log().last();
         let seen = self.seen.entry(node).or_default();
-        let now_ms = replica.machine().now_ms();
+        let now_ms = if raft.commit() < self.base.index { 0 } else { replica.machine().now_ms() };
         for (what, from, to) in [
             ("term", seen.term.0, raft.term().0),
             ("commit index", seen.commit.0, raft.commit().0),
@@ -135,15 +153,15 @@ impl Checks {
         }
         let applied = replica.machine().applied();
         let has_new_state = seen.compared.replace(applied) != Some(applied);
-        let news = seen.commit.next();
+        let news = seen.commit.max(self.base.index).next();
         let led = leads.then_some((raft.term(), last, last_term));
         *seen = Seen { term: raft.term(), commit: raft.commit(), now_ms, led, ..*seen };
         self.matched_grows(node, replica)?;
         for entry in raft.log().range(news, raft.commit()) {
-            match self.committed.get(place(entry.index)) {
+            match self.committed.get(self.place(entry.index)) {
                 Some(known) if known == entry => {}
                 Some(_) => return Err(Violation::CommittedChanged { node, index: entry.index }),
-                None if place(entry.index) == self.committed.len() => {
+                None if self.place(entry.index) == self.committed.len() => {
                     self.committed.push(entry.clone());
                     self.committed_in.push(replica.raft().term());
                 }
@@ -331,7 +349,10 @@ impl Checks {
         memberships: &[&Membership],
     ) -> Result<(), Violation> {
         self.acknowledged = self.acknowledged.max(index);
-        let term = self.committed.get(place(index)).map_or(Term(0), |e| e.term);
+        if index <= self.base.index {
+            return Ok(());
+        }
+        let term = self.committed.get(self.place(index)).map_or(Term(0), |e| e.term);
         let on = durable(index, term);
         if memberships.iter().any(|m| m.majority_of(|n| on.contains(&n))) {
             return Ok(());
@@ -348,12 +369,16 @@ impl Checks {
     pub(crate) fn read_ends(&mut self, ticket: Ticket, index: Option<Index>) -> Result<(), Violation> {
         let (Some(acknowledged), Some(index)) = (self.reads.remove(&ticket), index) else { return Ok(()) };
         self.acknowledged = self.acknowledged.max(index);
-        if index >= acknowledged { Ok(()) } else { Err(Violation::StaleRead { index, acknowledged }) }
+        if index >= acknowledged || index < self.base.index {
+            Ok(())
+        } else {
+            Err(Violation::StaleRead { index, acknowledged })
+        }
     }
 
     /// The highest index that was ever committed.
     pub(crate) fn committed(&self) -> Index {
-        Index(self.committed.len() as u64)
+        Index(self.base.index.0 + self.committed.len() as u64)
     }
 
     pub(crate) fn committed_entries(&self) -> &[Entry] {
@@ -391,8 +416,4 @@ fn membership_follows(node: NodeId, replica: &Replica, index: Index) -> Result<(
         (true, true) => before.voters == now.voters && before.outgoing == now.outgoing,
     };
     if follows { Ok(()) } else { Err(Violation::MajoritiesDisjoint { node, index }) }
-}
-
-fn place(index: Index) -> usize {
-    usize::try_from(index.prev().0).expect("a simulated log is short")
 }

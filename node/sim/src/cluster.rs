@@ -16,6 +16,7 @@
 //! | `clocks` | steps of the clocks, and the law of log time |
 //! | `recovery` | what must hold when all faults have ended |
 //! | `placed` | the cluster as one of several groups |
+//! | `renewal` | an operator recovers the group, or restores it from a backup |
 //! | `watch` | reports to an observer, such as the console |
 //! | `observer` | what an observer gets, and in which order |
 
@@ -27,6 +28,7 @@ pub(crate) mod placed;
 mod process;
 mod programs;
 mod recovery;
+pub(crate) mod renewal;
 mod round;
 mod watch;
 mod writes;
@@ -40,7 +42,7 @@ use std::{
 use raftdeck_jobs::JobId;
 use raftdeck_keys::Span;
 use raftdeck_node::group::{Change, Command, Input, Op, Outcome, Replica, Reply, Retention, Ticket};
-use raftdeck_placement::{Steward, Table};
+use raftdeck_placement::{Placement, Steward, Table};
 use raftdeck_raft::{EntryKind, Envelope, GroupId, Index, NodeId, RoleKind, SnapshotTask, StorageId, Write};
 use raftdeck_shared::{cluster::Timing, wire::DiskSpace};
 use rand::{SeedableRng as _, rngs::StdRng};
@@ -185,8 +187,10 @@ struct Node {
     is_off: bool,
     /// It is a founder of its group, or was sent a message.
     is_needed: bool,
-    /// The placement table that the node had when it started.
-    table: Option<Table>,
+    /// The data directory and the placement that its replica of group 1 had when it started.
+    first: (StorageId, Placement),
+    /// It started as a new member. Each group has a disk of its own here, so that may be so in one of them.
+    joins: bool,
     work: placed::Work,
 }
 
@@ -211,6 +215,12 @@ pub struct Cluster {
     /// The last ticket of a request that does not come from a scenario's numbered clients.
     last_unnumbered: u64,
     acknowledged: BTreeSet<JobId>,
+    /// The entry that made each of these jobs.
+    submitted_at: BTreeMap<JobId, Index>,
+    /// How often the group was recovered.
+    generation: u32,
+    /// The job ids that restores have left out.
+    restored_ids: u64,
     events: Vec<(u64, ClusterEvent)>,
     events_handled: u64,
     /// The node whose disk was damaged last, and the commit index at that time.
@@ -263,6 +273,9 @@ impl Cluster {
             last_ticket: 0,
             last_unnumbered: ask::UNNUMBERED,
             acknowledged: BTreeSet::new(),
+            submitted_at: BTreeMap::new(),
+            generation: 0,
+            restored_ids: 0,
             events: Vec::new(),
             events_handled: 0,
             damaged: None,
@@ -292,7 +305,8 @@ impl Cluster {
             up: None,
             is_off: false,
             is_needed: false,
-            table: None,
+            first: Default::default(),
+            joins: false,
             work: placed::Work::default(),
         })
     }

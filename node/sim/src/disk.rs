@@ -8,14 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_jobs::{Job, JobId, JobState};
 use raftdeck_node::{
     codec::membership::storage_id,
-    group::{Changes, Input, Machine},
+    group::{Changes, Input, Machine, recovery::Order},
     storage::{
-        self, Files as _, GENERATION, Identity, JobFilter, LOG, LogStore, StateStore, StorageError,
+        self, BACKUP, Files, GENERATION, GroupFiles, INSTALLING, Identity, JobFilter, LOG, LogStore, StateStore,
+        StorageError,
+        backup::{self, BackupError},
+        recovery::{self, Before, Recovered},
+        restore,
+        set_aside::{self, Tail},
         snapshot::{self, Sealed},
     },
 };
 use raftdeck_raft::{
-    GroupId, HardState, Index, LogStart, NodeId, Restart, SnapshotTask, StorageId, Term, Write, WriteSeq,
+    GroupId, HardState, Index, LogStart, Membership, NodeId, Restart, SnapshotTask, StorageId, Term, Write, WriteSeq,
 };
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
@@ -239,6 +244,50 @@ impl Disk {
         open.sealed = None;
         let hard = open.log.delete_group(&mut open.log_conn, GroupId::FIRST)?;
         snapshot::install_empty(&mut open.state_conn, &self.drive).map(|()| hard)
+    }
+
+    /// Keeps a copy of the replica.
+    pub(crate) fn set_aside(&self, group: GroupId, tail: Tail) -> Result<(), StorageError> {
+        let open = self.open.as_ref().expect("the node is up");
+        set_aside::keep(&open.state_conn, &self.drive, &open.state, group, tail)
+    }
+
+    /// Begins a new generation of the group. Sometimes the process ends in the middle.
+    pub(crate) fn recover(&mut self, order: &Order, before: Before) -> Result<Option<Recovered>, StorageError> {
+        if self.rng.random_bool(0.1) {
+            self.drive.kill_after(self.rng.random_range(0..8 * OPERATIONS_MAX));
+        }
+        let open = self.open.as_mut().expect("the node is up");
+        let files = GroupFiles { files: &self.drive as &dyn Files, group: GroupId::FIRST };
+        let Ok(recovered) = recovery::install(&mut open.state_conn, &files, &open.state, order, before)? else {
+            return Ok(None);
+        };
+        open.sealed = None;
+        self.write(&[recovered.write()]).map(|_| Some(recovered))
+    }
+
+    /// The database of a backup, and its last entry.
+    pub(crate) fn back_up(&self, group: GroupId, tail: Tail) -> Result<(Vec<u8>, u64), StorageError> {
+        let (open, files) = (self.open.as_ref().expect("the node is up"), &self.drive);
+        backup::copy(&open.state_conn, files)?;
+        backup::add_entries(files, &open.state, group, tail)?;
+        let index = backup::seal(files)?.1.index;
+        Ok((files.save().remove(BACKUP).expect("it was sealed"), index))
+    }
+
+    /// Begins a new disk with the database of a backup.
+    pub(crate) fn restore(
+        &mut self,
+        database: &[u8],
+        group: (GroupId, &[u64]),
+        members: Membership,
+    ) -> Result<(), BackupError> {
+        self.drive.lose();
+        self.drive.reopen();
+        let mut opened = storage::open_groups(&self.drive, 1, &self.identity)?;
+        self.drive.write_at(INSTALLING, 0, database)?;
+        let files = GroupFiles { files: &self.drive as &dyn Files, group: GroupId::FIRST };
+        restore::restore_group(&files, &mut opened, group, members)
     }
 
     /// The node crashes while it writes `under_way`.

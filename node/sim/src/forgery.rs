@@ -37,6 +37,14 @@ impl Forgery {
             }
             Forgery::Garbage => (next_term, append(log.last(), EntryKind::Command(Bytes::from_static(b"\xff")))),
         };
-        Some(Envelope { id: FORGED, from, storage: StorageId::default(), to: to.id(), term, body })
+        Some(Envelope {
+            id: FORGED,
+            origin: raftdeck_raft::Origin::default(),
+            from,
+            storage: StorageId::default(),
+            to: to.id(),
+            term,
+            body,
+        })
     }
 }

@@ -74,7 +74,7 @@ pub use forgery::Forgery;
 pub use group_words::{GroupFilter, GroupRow, GroupRows};
 pub use lesson::{Lesson, Step};
 pub use network::{Arrival, NetworkConditions, Traffic};
-pub use outcome::{Counts, Outcome, SwarmOptions};
+pub use outcome::{ANY_GROUPS, Counts, Outcome, SwarmOptions};
 pub use parallel::run_seeds;
 pub use part::{PANES, Part, VIEWS};
 pub use play::{Mark, PlayError, Player, play, rewrite};

@@ -6,6 +6,9 @@ use raftdeck_raft::{Observation, RoleKind, Sending, TransferOutcome};
 
 use crate::violation::Violation;
 
+/// As [`SwarmOptions::groups`]: each seed draws 1 to 16.
+pub const ANY_GROUPS: usize = 0;
+
 /// The options of a run.
 #[derive(Clone, Debug)]
 pub struct SwarmOptions {
@@ -13,7 +16,7 @@ pub struct SwarmOptions {
     pub seconds: u64,
     /// The number of nodes; if `None`, 3 to 7 at random, or 3 to 20 with several groups.
     pub nodes: Option<u64>,
-    /// The number of Raft groups. An observer can follow only a run with one.
+    /// The number of Raft groups, or [`ANY_GROUPS`]. An observer can follow only a run with one.
     pub groups: usize,
     /// The numbers of the faults to keep; all if `None`.
     pub only: Option<BTreeSet<u32>>,

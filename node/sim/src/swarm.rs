@@ -48,7 +48,7 @@ const DELAY_MS: u64 = 1_000;
 /// Runs one seed. A failed assertion of the simulated code is a violation like any other.
 #[must_use]
 pub fn run_seed(seed: u64, options: &SwarmOptions) -> Outcome {
-    if options.groups > 1 { crate::groups::run(seed, options) } else { run_watched(seed, options, None) }
+    if options.groups != 1 { crate::groups::run(seed, options) } else { run_watched(seed, options, None) }
 }
 
 /// Like [`run_seed`], with an observer. When the observer leaves, this panics with [`ObserverLeft`].

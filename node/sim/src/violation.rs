@@ -49,6 +49,12 @@ pub enum Violation {
     /// An acknowledged job is missing.
     #[error("job {job} was acknowledged, but {node} does not have it")]
     Lost { job: JobId, node: NodeId },
+    /// Two jobs have one id.
+    #[error("the id {job} was given out at index {first} and again at index {second}")]
+    IdReused { job: JobId, first: Index, second: Index },
+    /// A rolling restart stopped a node that a group needed.
+    #[error("a rolling restart stopped {node}, and took the quorum of group {group}")]
+    QuorumTaken { node: NodeId, group: u64 },
     /// A request was executed more than once.
     #[error("{what} was executed {times} times on {node}")]
     DoneTwice { what: String, times: usize, node: NodeId },

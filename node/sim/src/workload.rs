@@ -95,6 +95,12 @@ impl Workload {
         operator.answered(*ticket, answer.as_ref())
     }
 
+    /// Forgets all that was promised, because the group was recovered or restored. Names are not used again.
+    pub(crate) fn forget(&mut self, seed: u64) {
+        let (last_key, features) = (self.last_key + 1, self.features.successor());
+        *self = Workload { last_key, features, ..Workload::new(seed, self.has_keys) };
+    }
+
     /// Sends a random request of a client.
     pub(crate) fn ask(&mut self, cluster: &mut Cluster, rng: &mut StdRng) -> Result<(), Violation> {
         let any = cluster.ids().into_iter().choose(rng).expect("a cluster has nodes");

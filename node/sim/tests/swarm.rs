@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_jobs::Op;
 use raftdeck_node::group::Change;
 use raftdeck_raft::NodeId;
-use raftdeck_sim::{Cluster, Options, Steer, SwarmOptions, run_seed};
+use raftdeck_sim::{ANY_GROUPS, Cluster, Options, Steer, SwarmOptions, run_seed};
 use serde::{
     Deserialize as _,
     de::{IntoDeserializer as _, value::Error},
@@ -116,3 +116,31 @@ fn replicas_move_although_the_controller_fails() {
     }
     assert_eq!(run_seed(2, &options).counts, outcomes[0].counts, "the same seed gives the same run");
 }
+
+#[test]
+fn seeds_draw_every_act_of_an_operator() {
+    let mut missing = BTreeSet::from(ACTS);
+    let options = SwarmOptions { seconds: 12, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
+    for seed in 1..=300 {
+        let outcome = run_seed(seed, &options);
+        assert_eq!(outcome.violation, None, "raftdeck sim --groups any --seed {seed} --seconds 12");
+        missing.retain(|act| !outcome.counts.faults.contains_key(act));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed draws {missing:?}");
+}
+
+const ACTS: [&str; 10] = [
+    "add-node",
+    "drain",
+    "remove-node",
+    "new-disk",
+    "restore-copy",
+    "backup-and-restore",
+    "recover",
+    "recover-empty",
+    "recover-set-aside",
+    "rolling-restart",
+];

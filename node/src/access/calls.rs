@@ -65,6 +65,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Admin/HealFaults" => OPERATORS,
         "/raftdeck.v1.Admin/AddMember" | "/raftdeck.v1.Admin/RemoveMember" | "/raftdeck.v1.Admin/InjectFault" => ADMINS,
 
+        "/raftdeck.v1.Groups/AnnounceRecovery" | "/raftdeck.v1.Groups/Recover" => ADMINS,
         "/raftdeck.v1.Access/Users" | "/raftdeck.v1.Access/ChangeUser" => ADMINS,
 
         "/raftdeck.v1.Peer/Exchange" | "/raftdeck.v1.Jobs/Keys" | "/raftdeck.v1.Groups/Deliver" => Callers::Nodes,

@@ -21,6 +21,7 @@ use crate::{
     status::NodeView,
     storage::{
         BACKUP, Files, STATE, StorageError, backup,
+        set_aside::Tail,
         snapshot::{self, Sealed},
     },
 };
@@ -122,14 +123,11 @@ impl Backup {
 
     /// The log is read first: the state database only advances, so there is no gap between the two.
     async fn copy_with_log(&self) -> Result<(), Status> {
-        let end_of_log = self.view.handle.look(|replica, persisted| {
-            let raft = replica.raft();
-            (raft.log().range(persisted.next(), raft.log().last().0).to_vec(), raft.membership().clone())
-        });
-        let (entries, members) = end_of_log.await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let tail = self.view.handle.look(|replica, persisted| Tail::of(replica.raft(), persisted)).await;
+        let tail = tail.map_err(|error| Status::unavailable(error.to_string()))?;
         self.copy().await?;
         let (store, group) = (self.state_db.store.clone(), self.view.group);
-        self.on_disk(move |files| backup::add_entries(files, &store, group, &entries, members)).await
+        self.on_disk(move |files| backup::add_entries(files, &store, group, tail)).await
     }
 
     async fn send_database(&self, sealed: Arc<Sealed>) -> Result<(), Status> {

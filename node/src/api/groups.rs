@@ -29,14 +29,40 @@ impl Groups for JobsService {
             }
             Change::Leader(wire::LeaderMove { group, to }) => Op::MoveLeader { group: GroupId(group), to: NodeId(to) },
         };
+        let placed = self.change_table(op).await;
+        operator::record(&self.view, &Caller::of(&request), Asked::Place(*request.get_ref()), &placed);
+        Ok(Response::new(wire::PlaceReply { index: placed? }))
+    }
+
+    async fn announce_recovery(
+        &self,
+        request: Request<wire::RecoverRequest>,
+    ) -> Result<Response<wire::PlaceReply>, Status> {
+        let recovery = self.recovery_of(request.get_ref())?;
+        if recovery.group == GroupId::FIRST {
+            return Err(Status::invalid_argument("the recovery of group 1 is not announced"));
+        }
+        let placed = self.change_table(Op::Recover(recovery)).await;
+        operator::record(&self.view, &Caller::of(&request), Asked::Recover(request.get_ref().clone()), &placed);
+        Ok(Response::new(wire::PlaceReply { index: placed? }))
+    }
+
+    async fn recover(&self, request: Request<wire::RecoverRequest>) -> Result<Response<wire::RecoverReply>, Status> {
+        let reply = self.continue_group(request.get_ref()).await;
+        operator::record(&self.view, &Caller::of(&request), Asked::Recover(request.get_ref().clone()), &reply);
+        reply.map(Response::new)
+    }
+}
+
+impl JobsService {
+    /// Returns the index of the change.
+    async fn change_table(&self, op: Op) -> Result<u64, Status> {
         let applied = within(&self.view, CHANGE_MAX, self.handle().request_other(op.into(), None)).await;
-        let placed = applied.and_then(|applied| match applied.reply {
+        applied.and_then(|applied| match applied.reply {
             Reply::Placement(outcome) => {
                 outcome.map(|()| applied.index.0).map_err(|refusal| Status::aborted(refusal.to_string()))
             }
             other => Err(Status::internal(format!("not the reply to a change of the placement: {other:?}"))),
-        });
-        operator::record(&self.view, &Caller::of(&request), Asked::Place(*request.get_ref()), &placed);
-        Ok(Response::new(wire::PlaceReply { index: placed? }))
+        })
     }
 }

@@ -48,6 +48,7 @@ mod operations;
 mod options;
 pub(crate) mod outbox;
 mod reads;
+mod recovery;
 mod refusal;
 mod retry;
 mod routing;

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use raftdeck_raft::{
-    Append, Body, Chunk, Entry, EntryKind, Envelope, GroupId, Index, LogStart, NodeId, ReadRound, Rejection,
+    Append, Body, Chunk, Entry, EntryKind, Envelope, GroupId, Index, LogStart, NodeId, Origin, ReadRound, Rejection,
     SnapshotId, SnapshotMeta, StateHash, StorageId, Term, VoteRefusal,
 };
 use raftdeck_shared::wire::{self, append_reply::Outcome, raft_message};
@@ -15,7 +15,7 @@ use super::membership;
 #[must_use]
 pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
     // The id of the data directory was sent once, at the start of the stream.
-    let Envelope { id, from, storage: _, to, term, body } = envelope;
+    let Envelope { id, from, storage: _, to, origin, term, body } = envelope;
     let body = match body {
         Body::RequestVote { pre, transfer, last: (index, term) } => {
             let (last_index, last_term) = (index.0, term.0);
@@ -67,7 +67,8 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
             raft_message::Body::SnapshotChunk(wire::SnapshotChunk { index, checksum, offset, data: bytes, crc })
         }
     };
-    wire::RaftMessage { group: group.0, from: from.0, to: to.0, term: term.0, message_id: id, body: Some(body) }
+    let (Origin { generation, id: origin }, body) = (origin, Some(body));
+    wire::RaftMessage { group: group.0, from: from.0, to: to.0, term: term.0, message_id: id, origin, generation, body }
 }
 
 fn append_reply(outcome: Outcome, damaged: bool) -> raft_message::Body {
@@ -189,6 +190,7 @@ pub fn decode(message: wire::RaftMessage, storage: StorageId) -> Result<(GroupId
         from: NodeId(message.from),
         storage,
         to: NodeId(message.to),
+        origin: Origin { generation: message.generation, id: message.origin },
         term: Term(message.term),
         body,
     };
@@ -258,7 +260,8 @@ mod tests {
         ];
         for body in votes.into_iter().chain(others) {
             let (from, storage, to) = (NodeId(1), StorageId(7), NodeId(2));
-            let envelope = Envelope { id: 11, from, storage, to, term: Term(3), body };
+            let envelope =
+                Envelope { id: 11, origin: Origin { generation: 2, id: 7 }, from, storage, to, term: Term(3), body };
             assert_eq!(decode(encode(GroupId(1), envelope.clone()), storage), Ok((GroupId(1), envelope)));
         }
     }

@@ -97,6 +97,7 @@ fn core_to_wire(tick: Duration, what: &Observation, details: &Details) -> What {
                 MessageRefusal::SecondLeader { leader } => (MessageError::SecondLeader, leader.0),
                 MessageRefusal::Contradiction(Index(index)) => (MessageError::Contradiction, index),
                 MessageRefusal::Unreadable(Index(index)) => (MessageError::UnreadableEntry, index),
+                MessageRefusal::OtherOrigin => (MessageError::OtherOrigin, 0),
             };
             let (peer, error, text) = (from.0, error.into(), String::new());
             What::MessageRefused(wire::MessageRefused { peer, error, number, text })

@@ -15,14 +15,16 @@
 //! | `state` | the service that the nodes run: jobs, keys, users and placement |
 //! | `guard` | which requests of clients a replica gets |
 //! | `placement` | what the placement table means for a replica, in a cluster with several groups |
+//! | `founding`, `recovery` | which node may found a group; how a group continues after the loss of its quorum |
 //!
-//! All files but the last three work for any [`Service`](raftdeck_machine::Service).
+//! All files but the last five work for any [`Service`](raftdeck_machine::Service).
 
 mod compaction;
 mod comparison;
 mod disk_space;
 mod effects;
 mod formats;
+pub mod founding;
 mod guard;
 mod input;
 mod log_time;
@@ -30,6 +32,7 @@ mod long_poll;
 mod membership;
 pub mod placement;
 mod reads;
+pub mod recovery;
 mod replica;
 mod state;
 #[cfg(test)]

@@ -4,22 +4,9 @@
 //! leader adds it. So replicas are never created or destroyed, and a late message cannot revive one.
 
 use raftdeck_placement::{Epoch, Op, Step, Steward, Table};
-use raftdeck_raft::{EntryKind, GroupId, Index, Learner, Membership, NodeId};
+use raftdeck_raft::{EntryKind, GroupId, Index};
 
 use super::{Change, Command, Input, Replica, Ticket};
-
-/// Returns the membership that a founder of the cluster assumes while the log of a group has none.
-#[must_use]
-pub fn bootstrap(table: &Table, group: GroupId, node: NodeId) -> Membership {
-    let voters = table.founders(group);
-    let mut membership = Membership::of(voters.iter().copied());
-    if group == GroupId::FIRST {
-        let others = table.nodes().keys().filter(|node| !voters.contains(node));
-        membership.learners = others.map(|node| (*node, Learner::default())).collect();
-    }
-    let is_here = group == GroupId::FIRST || table.groups()[&group].uses(node);
-    if is_here && membership.contains(node) { membership } else { Membership::default() }
-}
 
 /// Returns the input that brings a group closer to the table. The replica must handle it before any other.
 pub fn next_input(

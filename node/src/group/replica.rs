@@ -22,7 +22,7 @@ use raftdeck_machine::{
 };
 use raftdeck_raft::{
     Body, Cause, Config, Entry, EntryKind, Envelope, GroupId, Index, LogStart, MessageRefusal, NodeId, Observation,
-    Observed, ProposeError, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
+    Observed, Origin, ProposeError, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
 };
 
 use super::{
@@ -31,6 +31,7 @@ use super::{
     disk_space::DiskSpaces,
     effects::{Applied, Details, Effects, Event, Outcome, Refused},
     formats::Formats,
+    founding::{self, Founded, ORIGIN_FORMAT},
     input::{Input, Ticket, Waiting},
     log_time::LogTime,
     long_poll::LongPolls,
@@ -128,7 +129,7 @@ pub struct Replica<S: Service> {
     formats: Formats,
 }
 
-impl<S: Service> Replica<S> {
+impl<S: Founded> Replica<S> {
     /// A replica with the state found on its disk. `machine` has applied the log up to `found.applied`.
     #[must_use]
     pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine<S>, retention: Retention) -> Self {
@@ -137,9 +138,11 @@ impl<S: Service> Replica<S> {
         let deposed_after_ticks = u64::from(config.heartbeat_ticks);
         let disk_spaces = DiskSpaces::new(config.election_ticks_max);
         let log_time = LogTime::new(machine.now_ms(), config.election_ticks_max);
+        let mut raft = Raft::new(config, found);
+        raft.set_origin(machine.service().origin());
         Replica {
             group,
-            raft: Raft::new(config, found),
+            raft,
             machine,
             waiting: BTreeMap::new(),
             held: VecDeque::new(),
@@ -304,7 +307,13 @@ impl<S: Service> Replica<S> {
         if let Some(entry) = entries.iter().find(|entry| !Self::can_read(entry)) {
             return self.raft.refuse(envelope.from, envelope.id, MessageRefusal::Unreadable(entry.index));
         }
-        let (sender, state) = ((envelope.from, envelope.storage), said_state(&envelope.body));
+        if founding::is_unchartered(self.group, &self.raft, &envelope) {
+            return;
+        }
+        // A replica gives up its state only for one with the same origin, or for a later generation.
+        let own = self.raft.origin();
+        let is_related = envelope.origin == own || envelope.origin.generation > own.generation;
+        let (sender, state) = ((envelope.from, envelope.storage), said_state(&envelope.body).filter(|_| is_related));
         self.raft.receive(envelope);
         if let Some(said) = state
             && self.comparison.heard(sender, said, &mut self.raft, &self.machine)
@@ -401,8 +410,22 @@ impl<S: Service> Replica<S> {
             && (self.machine.skipped().is_some() || self.formats.knows_all(&self.raft))
     }
 
+    /// Records the origin of the log with the first operation of a client, as soon as all members can read that.
+    fn add_origin(&self, proposals: &mut [Proposal<S>]) {
+        let origin = self.raft.origin();
+        if origin.is_recorded() || self.older_member(ORIGIN_FORMAT).is_some() || !self.formats.knows_all(&self.raft) {
+            return;
+        }
+        let stamp_ms = proposals[0].command.stamp_ms;
+        let Some(op) = S::record_origin(Origin::new(origin.generation, stamp_ms, self.raft.id())) else { return };
+        if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.takes(&op)) {
+            proposal.add(Call { op, session: None }, None);
+        }
+    }
+
     fn propose(&mut self, mut proposals: Vec<Proposal<S>>, now_ms: u64, effects: &mut Effects<S>) {
         let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
+        self.add_origin(&mut proposals);
         if self.may_skip_time() {
             // If the log has no such command yet, this is the first.
             let term = self.machine.skipped().map(|_| self.raft.term());
@@ -470,6 +493,9 @@ impl<S: Service> Replica<S> {
         }
         for entry in output.committed {
             self.apply(&entry, effects);
+        }
+        if !self.raft.origin().is_recorded() {
+            self.raft.set_origin(self.machine.service().origin());
         }
         let applied = Index(self.machine.applied());
         self.reads.answer(output.reads, applied, self.ticks, &mut effects.answers);
@@ -582,6 +608,7 @@ impl<S: Service> Replica<S> {
         self.raft.snapshot_installed(meta);
         machine.take_settings(self.machine.service());
         self.machine = machine;
+        self.raft.set_origin(self.machine.service().origin());
         let passed = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
         let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets).collect();
         self.refuse(tickets, &Refused::Unknown, effects);
@@ -638,6 +665,10 @@ impl<S: Service> Replica<S> {
     #[must_use]
     pub fn raft(&self) -> &Raft {
         &self.raft
+    }
+
+    pub(super) fn raft_mut(&mut self) -> &mut Raft {
+        &mut self.raft
     }
 
     /// By how many milliseconds this node's clock is ahead, or behind if negative; 0 if it is right. A node whose clock

@@ -70,7 +70,7 @@ impl Op {
             Self::Jobs(op) => op.format(),
             Self::Keys(op) => op.format(),
             Self::Users(_) => 1,
-            Self::Placement(_) => 3,
+            Self::Placement(op) => op.format(),
         }
     }
 
@@ -322,7 +322,8 @@ impl Service for State {
     fn tables(&mut self) -> Vec<&mut dyn Persisted> {
         let mut tables = Service::tables(&mut self.jobs);
         tables.extend(self.keys.tables());
-        tables.extend([self.users.table(), self.placement.persisted()]);
+        tables.push(self.users.table());
+        tables.extend(self.placement.persisted());
         tables
     }
 

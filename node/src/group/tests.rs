@@ -106,6 +106,8 @@ impl Waitlist<Op> for BTreeMap<u64, Op> {
     }
 }
 
+impl super::founding::Founded for Number {}
+
 impl Service for Number {
     type Op = Op;
     type Reply = Reply;

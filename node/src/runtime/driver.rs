@@ -8,16 +8,18 @@
 //! writes are collected and become one transaction (group commit). Changes of the state machine are written to the
 //! state database in the same way, at most four times a second.
 
+mod renewal;
+
 use std::{collections::HashMap, future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use raftdeck_placement::{Steward, Table};
-use raftdeck_raft::{GroupId, Index, Membership, Restart, RoleKind, Term, Write};
+use raftdeck_raft::{GroupId, Index, RoleKind, Term, Write};
 use raftdeck_shared::wire::{ClockCompared, observation::What};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, timeout},
 };
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::{
     disk::{Disk, Persisting, Writing},
@@ -27,11 +29,11 @@ use super::{
 };
 use crate::{
     faults::Faults,
-    group::{Effects, Guard, Input, Op, Refused, Replica, Ticket, placement},
+    group::{Effects, Guard, Input, Op, Refused, Replica, Ticket, founding::Standing, recovery::Order},
     latency::Commits,
     observe::{Observer, wall_ms},
     setup::Setup,
-    storage::{self, StorageError},
+    storage::StorageError,
     transport::Outbox,
 };
 
@@ -100,6 +102,9 @@ pub struct Driver {
     started_at: Instant,
     /// The state of this node is wrong as of this entry.
     diverged: Option<Index>,
+    /// An operator's order that waits until the disk is idle.
+    recovery: Option<(Order, oneshot::Sender<Result<Index, Refused>>)>,
+    known_second_copy: bool,
 }
 
 impl Driver {
@@ -149,6 +154,8 @@ impl Driver {
             ticked_at: Instant::now(),
             started_at: Instant::now(),
             diverged: None,
+            recovery: None,
+            known_second_copy: false,
         }
     }
 
@@ -205,16 +212,26 @@ impl Driver {
                     self.round([]);
                 }
             }
-            if let Some(index) = self.diverged {
-                return Err(storage::give_up(&*self.disk.directory, index));
+            if let Some(index) = self.diverged.take() {
+                complete(writing.take()).await?;
+                complete(persisting.take()).await?;
+                complete(snapshotting.take()).await?;
+                self.give_up(index).await?;
+            }
+            let is_disk_idle = writing.is_none() && persisting.is_none() && snapshotting.is_none();
+            if let Some((order, answer)) = self.recovery.take_if(|_| is_disk_idle && self.collected.is_empty()) {
+                let _ = answer.send(self.recover(order).await?); // The caller may have given up.
             }
             if self.has_several_groups() && self.ticked_at >= self.placed_at + PLACE_EVERY {
-                self.follow_table(writing.is_none() && persisting.is_none() && snapshotting.is_none()).await?;
+                self.follow_table(is_disk_idle).await?;
             }
             if writing.is_none() && !self.collected.is_empty() {
                 writing = Some(self.disk.write(std::mem::take(&mut self.collected)));
             }
             if snapshotting.is_none() {
+                if persisting.is_none() && self.snapshots.installs_next() && self.replica.raft().is_superseded() {
+                    self.set_aside().await?;
+                }
                 snapshotting = self.snapshots.begin(persisting.is_some(), &self.replica);
             }
             let may_persist = persisting.is_none() && !self.snapshots.is_installing();
@@ -225,18 +242,11 @@ impl Driver {
             }
         }
         // Writes that were only collected are dropped: nothing in them was acknowledged.
-        if let Some(writing) = writing {
-            writing.await?;
-        }
+        complete(writing).await?;
         // The next start has these entries in the log, and removes an incomplete copy.
         let rest = async {
-            if let Some(persisting) = persisting {
-                persisting.await?;
-            }
-            if let Some(snapshotting) = snapshotting {
-                snapshotting.await?;
-            }
-            Ok(())
+            complete(persisting).await?;
+            complete(snapshotting).await
         };
         timeout(STATE_WRITTEN_WITHIN, rest).await.unwrap_or(Ok(()))
     }
@@ -272,31 +282,6 @@ impl Driver {
             // This node is not a member, so it starts no election.
             Some(_) => ticks.until_multiple_of(election),
         }
-    }
-
-    /// Takes a step towards the placement table, or deletes the data of a replica that has moved away.
-    async fn follow_table(&mut self, is_disk_idle: bool) -> Result<(), StorageError> {
-        self.placed_at = self.ticked_at;
-        let (now_ms, ticket) = (self.now_ms(), self.next_ticket());
-        let (input, has_moved) = match &*self.table.borrow() {
-            Some(table) => (
-                placement::next_input(&mut self.steward, &self.replica, table, now_ms, ticket),
-                placement::has_moved_away(&self.replica, table),
-            ),
-            None => return Ok(()),
-        };
-        if has_moved && is_disk_idle && self.collected.is_empty() {
-            let (group, hard) = (self.disk.group, self.disk.delete_all().await?);
-            let found = Restart { hard, start: Default::default(), entries: Vec::new(), applied: Index(0) };
-            let empty = self.setup.replica(group, Membership::default(), found, storage::new_machine(group));
-            self.replica.replace(empty);
-            (self.snapshots, self.persisted, self.started_at) = (Snapshots::new(&self.disk), Index(0), Instant::now());
-            self.steward = self.setup.steward(group);
-            info!("this replica has moved away; its data is deleted");
-        } else if let Some(input) = input {
-            self.round([input]);
-        }
-        Ok(())
     }
 
     /// Waits while a fault pauses the replica. Requests wait too, but the state of the replica can still be read.
@@ -368,6 +353,7 @@ impl Driver {
         if let Some(table) = state.placement.table()
             && self.table.borrow().as_ref().map(Table::epoch) != Some(table.epoch())
         {
+            self.setup.standing.send_replace(Standing::of(&self.replica));
             self.table.send_replace(Some(table.clone()));
         }
         // The term is compared too, because a truncation may have put another entry at the same index.
@@ -423,13 +409,14 @@ impl Driver {
             }
             Request::Control(control, answer) => {
                 let ticket = self.next_ticket();
-                self.control_callers.insert(ticket, answer);
                 inputs.push(match control {
                     Control::Read => Input::Read(ticket),
                     Control::Transfer(target) => Input::Transfer(ticket, target),
                     Control::Change(change) => Input::Change(ticket, change),
                     Control::Compact => Input::Compact(ticket),
+                    Control::Recover(order) => return self.recovery = Some((*order, answer)),
                 });
+                self.control_callers.insert(ticket, answer);
             }
             Request::Look(look) => look(&self.replica, self.persisted),
         }
@@ -507,6 +494,14 @@ impl Driver {
         if std::mem::replace(&mut self.known_role, role) != role {
             info!("{} in {}, log ends at {}", role.as_str(), raft.term(), raft.log().last().0);
         }
+        if raft.is_second_copy() && !std::mem::replace(&mut self.known_second_copy, true) {
+            error!(
+                "this replica is a second copy of its group: it keeps its data and halts; give this node an empty directory"
+            );
+            if self.disk.group == GroupId::FIRST {
+                self.setup.standing.send_replace(Standing::of(&self.replica));
+            }
+        }
         let is_leaderless = raft.leader().is_none() || raft.hands_over();
         self.leaderless_since = is_leaderless.then(|| self.leaderless_since.unwrap_or_else(Instant::now));
         let ahead_ms = self.replica.clock_off_by_ms();
@@ -534,6 +529,14 @@ impl Driver {
         });
         let revision = self.replica.machine().service().keys.revision();
         self.inbox.revision.send_if_modified(|known| std::mem::replace(known, revision) != revision);
+    }
+}
+
+/// Waits for the task under way, if there is one, and drops its result.
+async fn complete<T>(under_way: Option<impl Future<Output = Result<T, StorageError>>>) -> Result<(), StorageError> {
+    match under_way {
+        Some(task) => task.await.map(drop),
+        None => Ok(()),
     }
 }
 

@@ -91,6 +91,8 @@ pub enum Control {
     Change(Change),
     /// Compact the log as far as possible.
     Compact,
+    /// Continue the group from this node.
+    Recover(Box<group::recovery::Order>),
 }
 
 /// An event of the transport.

@@ -79,10 +79,14 @@ impl Snapshots {
         self.installing
     }
 
+    pub(crate) fn installs_next(&self) -> bool {
+        matches!(self.waiting.front(), Some(SnapshotTask::Install(_)))
+    }
+
     /// Begins the next task. `persisting` says whether the state database is being written: then a snapshot cannot
     /// replace it yet.
     pub(crate) fn begin(&mut self, persisting: bool, replica: &Replica) -> Option<Work> {
-        if persisting && matches!(self.waiting.front(), Some(SnapshotTask::Install(_))) {
+        if persisting && self.installs_next() {
             self.installing = true;
             return None;
         }

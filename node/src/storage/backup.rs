@@ -16,7 +16,7 @@
 use std::io::{self, Read};
 
 use prost::Message as _;
-use raftdeck_raft::{Entry, GroupId, Index, LogStart, Membership, Term};
+use raftdeck_raft::{GroupId, Index, LogStart, Membership, Term};
 use raftdeck_shared::wire::BackupHeader;
 use thiserror::Error;
 use tokio_rusqlite::rusqlite::Connection;
@@ -26,7 +26,7 @@ use super::{
     directory::Files,
     error::StorageError,
     opening::new_machine,
-    restore::apply,
+    set_aside::{Merged, Tail},
     snapshot::{self, CHUNK_BYTES, Sealed},
     sqlite::{checkpoint, close},
     state_store::{self, StateStore},
@@ -76,33 +76,13 @@ pub fn copy(conn: &Connection, files: &dyn Files) -> Result<(), StorageError> {
     snapshot::copy_to(conn, files, BACKUP)
 }
 
-/// Applies the end of a replica's log to the copy: `entries` begin no later than after the copy, and end with `members`.
-/// Without a quorum, no replica can tell which of them were acknowledged.
+/// Applies the end of a replica's log to the copy. Without a quorum, no replica can tell which of these entries were
+/// acknowledged.
 ///
 /// # Errors
 /// The copy is damaged or cannot be written, or the entries do not continue it.
-pub fn add_entries(
-    files: &dyn Files,
-    store: &StateStore,
-    group: GroupId,
-    entries: &[Entry],
-    members: Membership,
-) -> Result<(), StorageError> {
-    let mut conn = files.connect(BACKUP)?;
-    let read = state_store::read_prepared(&conn)?;
-    let applied = Index(read.machine.applied());
-    if let Some(last) = entries.last().filter(|last| last.index > applied) {
-        let term = read.position.map(|position| position.start.term);
-        let is_other = |entry: &Entry| entry.index == applied && term.is_some_and(|term| term != entry.term);
-        if entries[0].index > applied.next() || entries.iter().any(is_other) {
-            return Err(StorageError::Damaged(format!("the log does not continue the state as of entry {applied}")));
-        }
-        let mut machine = if applied == Index(0) { new_machine(group) } else { read.machine };
-        entries.iter().try_for_each(|entry| apply(&mut machine, entry))?;
-        let start = LogStart { index: last.index, term: last.term, membership: members };
-        store.write(&mut conn, &machine.take_changes(), &start)?;
-    }
-    close(conn)
+pub fn add_entries(files: &dyn Files, store: &StateStore, group: GroupId, tail: Tail) -> Result<(), StorageError> {
+    Merged::open(files, (group, BACKUP), |_, _| tail)?.close(store.storage_id()).map(drop)
 }
 
 /// Makes a copy for a group of which nothing is left at the time `at_ms`. `known` is the highest index of another group.

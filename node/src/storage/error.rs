@@ -30,8 +30,10 @@ pub enum StorageError {
     /// A newer release wrote the file.
     #[error("{file} has format {found}, this program reads formats up to {newest}")]
     Format { file: &'static str, found: i64, newest: i64 },
-    /// The log and the state are not those of the other nodes. The next start begins as a new member.
-    #[error("the state as of entry {0} differs from that of a majority; this node starts over as a new member")]
+    /// The log and the state are not those of the other nodes. The next start begins without them.
+    #[error(
+        "the state as of entry {0} differs from that of a majority; it is set aside, and the next start refills this node"
+    )]
     Diverged(Index),
     #[error("{0} is in use by another process")]
     InUse(&'static str),

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, LogStart, NodeId, Term};
+use raftdeck_raft::{Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term};
 use tokio_rusqlite::{
     params,
     rusqlite::{Connection, OptionalExtension as _, Row},
@@ -111,6 +111,15 @@ impl Beginning {
     }
 }
 
+/// The membership as of the last entry.
+pub(super) fn newest_membership<'a>(beginning: &'a Beginning, entries: &'a [Entry]) -> &'a Membership {
+    let newest = entries.iter().rev().find_map(|entry| match &entry.kind {
+        EntryKind::Membership(membership) => Some(&**membership),
+        EntryKind::Noop | EntryKind::Command(_) => None,
+    });
+    newest.unwrap_or(&beginning.start.membership)
+}
+
 /// The part of the stored log that could be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LogRead {
@@ -130,6 +139,10 @@ impl LogRead {
     pub(super) fn is_untouched(&self) -> bool {
         let empty = self.entries.is_empty() && self.beginning.start.index == Index(0);
         self.trouble.is_none() && empty && self.hard.unwrap_or_default() == HardState::default()
+    }
+
+    pub(super) fn membership(&self) -> &Membership {
+        newest_membership(&self.beginning, &self.entries)
     }
 
     /// The end of this log, without term and vote.
@@ -191,6 +204,18 @@ pub(super) fn read_logs(conn: &mut Connection, groups: usize, wanted: &Identity)
         check_file(conn, groups).or_else(|error| reads[0].note_damage(error))?;
     }
     Ok(reads)
+}
+
+/// Reads the log of one group, whichever node the file belongs to.
+pub(super) fn read_any_log(conn: &mut Connection, group: GroupId) -> Result<LogRead, StorageError> {
+    let mut read = LogRead::default();
+    let unknown = Identity { cluster_id: String::new(), node: NodeId(0) };
+    let owned = prepare(conn, LOG, "FULL").and_then(|()| match read_owner(conn, &unknown, &mut read) {
+        Err(StorageError::OtherNode { found, .. }) => read_owner(conn, &found, &mut read),
+        owned => owned,
+    });
+    owned.and_then(|()| read_group(conn, group, &mut read)).or_else(|error| read.note_damage(error))?;
+    Ok(read)
 }
 
 fn read_group(conn: &Connection, group: GroupId, read: &mut LogRead) -> Result<(), StorageError> {

@@ -26,6 +26,7 @@
 //! | `snapshot` | copies of the state database, sent and received |
 //! | `backup` | copies of the state database as files of an operator |
 //! | `restore` | begins a new cluster with the state of a backup, or of the last node of another cluster |
+//! | `recovery`, `set_aside` | continues one group from this node; keeps and reads the data that a node has given up |
 //! | `checksum` | checksums of rows, and the hash chain of the log |
 //! | `directory`, `group_files` | the file operations that storage needs; the files of one group |
 //! | `sqlite` | connections to SQLite |
@@ -54,8 +55,10 @@ mod log_read;
 mod log_store;
 mod mark;
 mod opening;
+pub mod recovery;
 pub mod restore;
 mod retention;
+pub mod set_aside;
 pub mod snapshot;
 mod sqlite;
 mod state_store;
@@ -82,7 +85,7 @@ pub const GENERATION: &str = "generation";
 /// The state machine.
 pub const STATE: &str = "state.db";
 /// A snapshot that becomes the state machine.
-const INSTALLING: &str = "installing.db";
+pub const INSTALLING: &str = "installing.db";
 /// A copy of the state machine that is being sent as a backup.
 pub const BACKUP: &str = "backup.db";
 

@@ -11,7 +11,7 @@
 //! | the state database is corrupt or too old, and the log was compacted | empty, and damaged up to the last entry that it is known to have had |
 //! | the state database is missing, because an earlier run found it corrupt ([`StateStore::persist`]) | as with a corrupt one |
 //! | the last entry of the state database is not in the log | with a log that begins after the state database; damaged, unless the mark ends there too or a snapshot had just been installed |
-//! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
+//! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state of the only group differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
 //! | the files belong to another node or cluster, are in use, or are an old copy of the only voter | not at all: this is an error |
 //!
 //! Term and vote are taken from the mark or the log, whichever has the higher term. The mark is on disk before any vote
@@ -20,7 +20,7 @@
 //!
 //! All groups share the log file, the mark and the storage id, so the last two rows concern them all. The others are decided for each group.
 //!
-//! A file that is replaced is kept as `NAME.damaged`, the newest of each name.
+//! A file that is replaced is kept as `NAME.damaged`, the newest of each name ([`super::set_aside`]).
 //!
 //! Before the node answers any request, it writes the files that it found once more and syncs them. They may exist only
 //! in the page cache: after a failed fsync the pages count as clean, so the next process reads them as if they were on
@@ -29,7 +29,7 @@
 
 use std::io;
 
-use raftdeck_raft::{Damage, Entry, EntryKind, GroupId, HardState, Index, Membership, Write, WriteSeq};
+use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, Membership, Write, WriteSeq};
 use raftdeck_shared::groups::job_id_offset;
 use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
 use tracing::warn;
@@ -40,7 +40,7 @@ use super::{
     error::StorageError,
     generation::{advance_generation, is_old_copy},
     group_files::GroupFiles,
-    log_read::{Beginning, LogRead, Owner, read_logs},
+    log_read::{Beginning, LogRead, Owner, newest_membership, read_logs},
     log_store::{Found, LogStore},
     mark::{LogEnd, Mark, Reading},
     snapshot,
@@ -381,11 +381,7 @@ pub(super) fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
 impl Plan {
     /// The newest membership in the log.
     pub(super) fn membership(&self) -> &Membership {
-        let newest = self.entries.iter().rev().find_map(|entry| match &entry.kind {
-            EntryKind::Membership(membership) => Some(&**membership),
-            EntryKind::Noop | EntryKind::Command(_) => None,
-        });
-        newest.unwrap_or(&self.beginning.start.membership)
+        newest_membership(&self.beginning, &self.entries)
     }
 
     /// Begins with an empty log and a new state database.

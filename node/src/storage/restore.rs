@@ -12,7 +12,7 @@ use std::{
     io::Read,
 };
 
-use raftdeck_placement::{Op, Refusal};
+use raftdeck_placement::Refusal;
 use raftdeck_raft::{
     Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq,
 };
@@ -29,7 +29,7 @@ use super::{
     snapshot, state_store,
 };
 use crate::{
-    group::{Command, Machine, placement::bootstrap},
+    group::{Command, Machine, founding, recovery},
     setup::first_table,
 };
 
@@ -37,7 +37,7 @@ use crate::{
 pub const SKIPPED: u64 = 1_000_000_000;
 
 /// The settings of the new cluster say which jobs are deleted, once it runs.
-const KEEP_ALL: JobSettings =
+pub(super) const KEEP_ALL: JobSettings =
     JobSettings { keep_finished: u64::MAX, keep_finished_days: u32::MAX, queues: BTreeMap::new() };
 
 /// What the directory of a node has, if that node is the only one left.
@@ -64,7 +64,7 @@ pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, 
         return Ok(vec![Membership::of(cluster.founders().map(|node| node.id))]);
     }
     let table = first_table(cluster)?;
-    Ok(table.groups().keys().map(|group| bootstrap(&table, *group, node)).collect())
+    Ok(table.groups().keys().map(|group| founding::founders(&table, *group, node)).collect())
 }
 
 /// Prepares a new directory for one of the [`founders`] of a new cluster. All founders start with the same backup, which must
@@ -93,22 +93,36 @@ fn restore_groups(
 ) -> Result<(), BackupError> {
     let io = StorageError::io(STATE);
     let members = |group: GroupId| founders.get(group.position()).filter(|members| !members.voters.is_empty());
-    backup::read(file, |group, at, part| match members(group) {
+    let headers = backup::read(file, |group, at, part| match members(group) {
         Some(_) => GroupFiles { files, group }.write_at(INSTALLING, at, part).map_err(&io),
         None => Ok(()),
     })?;
+    let indexes: Vec<u64> = headers.iter().map(|header| header.index).collect();
     // Group 1 comes last, because the cluster cannot start without it.
     for group in (1..=founders.len() as u64).rev().map(GroupId) {
         let Some(members) = members(group) else { continue };
-        let own = &mut opened.groups[group.position()];
-        let term = take_state(&GroupFiles { files, group }, own)?;
-        if founders.len() > 1 {
-            let clear = Command::of(0, Op::Clear, None);
-            let _ = own.machine.apply(own.machine.applied() + 1, &clear); // It cannot fail.
-        }
-        begin(&mut opened, group, term, members.clone())?;
+        restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone())?;
     }
     Ok(())
+}
+
+/// Begins a group with the database of a backup, which is in the file [`INSTALLING`]. `indexes` are the last entries of all
+/// groups in the backup. The simulator keeps each group as the first of a disk, so `files` may name another one.
+///
+/// # Errors
+/// The database is damaged, or the disk fails.
+pub fn restore_group(
+    files: &GroupFiles<&dyn Files>,
+    opened: &mut OpenedNode,
+    (group, indexes): (GroupId, &[u64]),
+    members: Membership,
+) -> Result<(), BackupError> {
+    let own = &mut opened.groups[files.group.position()];
+    let term = take_state(files, own)?;
+    if indexes.len() > 1 {
+        recovery::resume(&mut own.machine, group, indexes);
+    }
+    Ok(begin(opened, files.group, term, members)?)
 }
 
 /// Replaces the state by the copy from a backup, and returns the term of its last entry.

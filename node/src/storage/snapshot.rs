@@ -67,7 +67,7 @@ fn io(source: std::io::Error) -> StorageError {
 
 /// Removes the copies that an earlier run was sending or installing. One that it was receiving stays.
 pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
-    for name in [SNAPSHOT, NEXT, INSTALLING, BACKUP] {
+    for name in [SNAPSHOT, NEXT, INSTALLING, BACKUP, super::set_aside::ASIDE] {
         for suffix in ["", "-journal", "-wal"] {
             files.remove(&format!("{name}{suffix}")).map_err(io)?;
         }

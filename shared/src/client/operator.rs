@@ -76,6 +76,19 @@ impl Client {
         self.ask(within, Repeat::Forbidden, request, |c, r| async move { GroupsClient::new(c).place(r).await }).await
     }
 
+    /// Takes the first step to continue a group that has lost its quorum.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn announce_recovery(
+        &self,
+        request: wire::RecoverRequest,
+        within: Duration,
+    ) -> Result<wire::PlaceReply, ClientError> {
+        let announce = |c, r| async move { GroupsClient::new(c).announce_recovery(r).await };
+        self.ask(within, Repeat::Forbidden, request, announce).await
+    }
+
     /// Lists the users.
     ///
     /// # Errors

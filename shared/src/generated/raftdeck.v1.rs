@@ -696,6 +696,32 @@ pub mod place_request {
         Leader(super::LeaderMove),
     }
 }
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoverRequest {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// continues the group
+    #[prost(uint64, tag = "2")]
+    pub node: u64,
+    /// above any that the group has had
+    #[prost(uint32, tag = "3")]
+    pub generation: u32,
+    #[prost(enumeration = "RecoverySource", tag = "4")]
+    pub source: i32,
+    /// the nodes that can hold its other replicas
+    #[prost(uint64, repeated, tag = "5")]
+    pub answering: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoverReply {
+    /// the last entry of the source
+    #[prost(uint64, tag = "1")]
+    pub last: u64,
+}
 /// After a move by hand, the controller restores the balance with other groups if it can.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -760,6 +786,17 @@ pub struct GroupStatus {
     /// with settled_epoch: the group has completed the move of that epoch
     #[prost(bool, tag = "12")]
     pub has_moved: bool,
+    #[prost(uint64, tag = "13")]
+    pub last_term: u64,
+    /// of this replica: how often the group was recovered
+    #[prost(uint32, tag = "14")]
+    pub generation: u32,
+    /// it has no entries, and may not found the group: its disk is new, or has lost them
+    #[prost(bool, tag = "15")]
+    pub emptied: bool,
+    /// it has halted, because the group was founded before its log began
+    #[prost(bool, tag = "16")]
+    pub second_copy: bool,
     /// The node's copy of the placement table; empty until group 1 has had a leader.
     #[prost(uint64, tag = "20")]
     pub epoch: u64,
@@ -769,11 +806,44 @@ pub struct GroupStatus {
     pub wanted_leader: u64,
     #[prost(message, optional, tag = "23")]
     pub moving: ::core::option::Option<ReplicaMove>,
+    #[prost(uint32, tag = "24")]
+    pub wanted_generation: u32,
     /// In a joint membership of the node's own replica: the voters that only the new set has, and those that only the old one has.
     #[prost(uint64, repeated, tag = "30")]
     pub joining: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, repeated, tag = "31")]
     pub leaving: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RecoverySource {
+    /// the node's state, and all entries of its log
+    Replica = 0,
+    /// the files of the group that the node has set aside
+    SetAside = 1,
+    Empty = 2,
+}
+impl RecoverySource {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Replica => "RECOVERY_SOURCE_REPLICA",
+            Self::SetAside => "RECOVERY_SOURCE_SET_ASIDE",
+            Self::Empty => "RECOVERY_SOURCE_EMPTY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RECOVERY_SOURCE_REPLICA" => Some(Self::Replica),
+            "RECOVERY_SOURCE_SET_ASIDE" => Some(Self::SetAside),
+            "RECOVERY_SOURCE_EMPTY" => Some(Self::Empty),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod groups_client {
@@ -886,6 +956,51 @@ pub mod groups_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Groups", "Place"));
             self.inner.unary(req, path, codec).await
         }
+        /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
+        /// places the group anew. The leader of group 1 answers.
+        pub async fn announce_recovery(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecoverRequest>,
+        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Groups/AnnounceRecovery",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Groups", "AnnounceRecovery"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The second step. The node of the request answers: it continues the group alone. What only other replicas have is lost.
+        pub async fn recover(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecoverRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Groups/Recover",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Recover"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
         pub async fn deliver(
             &mut self,
@@ -929,6 +1044,17 @@ pub mod groups_server {
             &self,
             request: tonic::Request<super::PlaceRequest>,
         ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
+        /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
+        /// places the group anew. The leader of group 1 answers.
+        async fn announce_recovery(
+            &self,
+            request: tonic::Request<super::RecoverRequest>,
+        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
+        /// The second step. The node of the request answers: it continues the group alone. What only other replicas have is lost.
+        async fn recover(
+            &self,
+            request: tonic::Request<super::RecoverRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status>;
         /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
         async fn deliver(
             &self,
@@ -1039,6 +1165,92 @@ pub mod groups_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PlaceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Groups/AnnounceRecovery" => {
+                    #[allow(non_camel_case_types)]
+                    struct AnnounceRecoverySvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::RecoverRequest>
+                    for AnnounceRecoverySvc<T> {
+                        type Response = super::PlaceReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecoverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::announce_recovery(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AnnounceRecoverySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Groups/Recover" => {
+                    #[allow(non_camel_case_types)]
+                    struct RecoverSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::RecoverRequest>
+                    for RecoverSvc<T> {
+                        type Response = super::RecoverReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecoverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::recover(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RecoverSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4731,6 +4943,12 @@ pub struct RaftMessage {
     /// counts the sender's messages; observations of both nodes have it
     #[prost(uint64, tag = "5")]
     pub message_id: u64,
+    /// names the founding that the sender's log descends from; 0: not recorded yet
+    #[prost(fixed64, tag = "6")]
+    pub origin: u64,
+    /// how often the group was recovered
+    #[prost(uint32, tag = "7")]
+    pub generation: u32,
     #[prost(
         oneof = "raft_message::Body",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
@@ -5715,7 +5933,7 @@ pub struct OperatorRequest {
     pub principal: ::prost::alloc::string::String,
     #[prost(
         oneof = "operator_request::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 29"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 29, 40"
     )]
     pub request: ::core::option::Option<operator_request::Request>,
 }
@@ -5775,6 +5993,8 @@ pub mod operator_request {
         Etcd(super::EtcdCall),
         #[prost(message, tag = "29")]
         Place(super::PlaceRequest),
+        #[prost(message, tag = "40")]
+        Recover(super::RecoverRequest),
     }
 }
 /// An administrative call of etcd's API.
@@ -6107,6 +6327,8 @@ pub enum MessageError {
     Contradiction = 4,
     /// a newer release may have written it
     UnreadableEntry = 5,
+    /// the sender's log descends from another founding of the group
+    OtherOrigin = 6,
 }
 impl MessageError {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6121,6 +6343,7 @@ impl MessageError {
             Self::SecondLeader => "MESSAGE_ERROR_SECOND_LEADER",
             Self::Contradiction => "MESSAGE_ERROR_CONTRADICTION",
             Self::UnreadableEntry => "MESSAGE_ERROR_UNREADABLE_ENTRY",
+            Self::OtherOrigin => "MESSAGE_ERROR_OTHER_ORIGIN",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6132,6 +6355,7 @@ impl MessageError {
             "MESSAGE_ERROR_SECOND_LEADER" => Some(Self::SecondLeader),
             "MESSAGE_ERROR_CONTRADICTION" => Some(Self::Contradiction),
             "MESSAGE_ERROR_UNREADABLE_ENTRY" => Some(Self::UnreadableEntry),
+            "MESSAGE_ERROR_OTHER_ORIGIN" => Some(Self::OtherOrigin),
             _ => None,
         }
     }
@@ -6351,6 +6575,12 @@ pub struct NodeStatus {
     /// the disk lost acknowledged entries, and is being refilled
     #[prost(bool, tag = "56")]
     pub damaged: bool,
+    /// how often the group was recovered
+    #[prost(uint32, tag = "90")]
+    pub generation: u32,
+    /// it has halted, because the group was founded before its log began
+    #[prost(bool, tag = "91")]
+    pub second_copy: bool,
     /// by how much this node's clock is ahead of the majority's; 0: less than 2 s
     #[prost(sint64, tag = "60")]
     pub clock_ahead_ms: i64,

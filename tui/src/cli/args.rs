@@ -106,7 +106,7 @@ pub enum Verb {
     /// Create and revoke tokens, with which users call without a certificate
     #[command(subcommand)]
     Token(Token),
-    /// Turn a surviving node into a new cluster, after most nodes are lost for good
+    /// Continue a group or a cluster from a surviving node, after most nodes are lost for good
     Recover(Recover),
     /// List active and past faults, with their effect
     Faults,

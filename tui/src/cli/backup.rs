@@ -108,7 +108,7 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
 }
 
 /// Creates a file in the same folder, which only its owner can read.
-fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
+pub(super) fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     Ok(tempfile::Builder::new().prefix(".raftdeck-backup-").tempfile_in(folder)?)
 }

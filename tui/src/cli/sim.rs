@@ -16,7 +16,8 @@ use std::{
 };
 
 use clap::Args;
-use raftdeck_sim::{Outcome, Scenario, SwarmOptions, run_seeds, shrink};
+use raftdeck_shared::groups::GROUPS_MAX;
+use raftdeck_sim::{ANY_GROUPS, Outcome, Scenario, SwarmOptions, run_seeds, shrink};
 use serde_json::json;
 
 use super::Out;
@@ -43,9 +44,9 @@ pub struct Sim {
     /// Nodes at the start [default: 3 to 7, by seed; with several groups, 3 to 20]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50))]
     nodes: Option<u8>,
-    /// Raft groups; with several, nodes come and go and replicas move
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=64), conflicts_with = "file")]
-    groups: u8,
+    /// Raft groups; with several, nodes come and go and replicas move. `any`: 1 to 16, by seed
+    #[arg(long, default_value_t = 1, value_parser = groups, conflicts_with = "file")]
+    groups: usize,
     /// Only these faults, by number, as a reduced seed prints them
     #[arg(long, value_name = "N,..", value_delimiter = ',')]
     only: Option<Vec<u32>>,
@@ -61,6 +62,11 @@ fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
     let range = text.split_once("..").and_then(|(first, last)| Some(first.parse().ok()?..=last.parse().ok()?));
     let range = range.filter(|range: &RangeInclusive<u64>| !range.is_empty());
     range.ok_or_else(|| "expected a range of seeds such as 1..100".to_owned())
+}
+
+fn groups(text: &str) -> Result<usize, String> {
+    let count = text.parse().ok().filter(|count| (1..=GROUPS_MAX).contains(count));
+    count.or((text == "any").then_some(ANY_GROUPS)).ok_or_else(|| format!("expected 1 to {GROUPS_MAX}, or any"))
 }
 
 /// Failing seeds that are reduced: each takes many runs.
@@ -100,7 +106,7 @@ fn options(args: &Sim) -> SwarmOptions {
     SwarmOptions {
         seconds: args.seconds,
         nodes: args.nodes.map(u64::from),
-        groups: args.groups.into(),
+        groups: args.groups,
         only,
         transcript: args.trace,
     }
@@ -180,7 +186,11 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: Out) -> Result<(), Failur
 }
 
 fn again(args: &Sim, seed: u64, only: Option<&BTreeSet<u32>>) -> String {
-    let groups = if args.groups > 1 { format!(" --groups {}", args.groups) } else { String::new() };
+    let groups = match args.groups {
+        1 => String::new(),
+        ANY_GROUPS => " --groups any".into(),
+        groups => format!(" --groups {groups}"),
+    };
     let nodes = args.nodes.map(|n| format!(" --nodes {n}")).unwrap_or_default();
     let only = only.map(|only| only.iter().map(u32::to_string).collect::<Vec<_>>().join(","));
     let only = only.filter(|only| !only.is_empty()).map(|only| format!(" --only {only}")).unwrap_or_default();

@@ -166,7 +166,9 @@ impl Report {
         let worst = *self.outages.iter().max()?;
         let what = if worst == State::Electing { "no leader".to_owned() } else { worst.to_string() };
         let groups = count(self.outages.iter().filter(|state| **state == worst).count(), "group");
-        Some(if self.groups.is_empty() {
+        Some(if worst == State::Lost {
+            format!("all replicas of {groups} are lost: see `raftdeck recover --help`")
+        } else if self.groups.is_empty() {
             format!("{what}: nothing can be committed")
         } else {
             format!("{what} in {groups}")
@@ -262,6 +264,12 @@ pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
     out.print(&report, || report.text(out.columns))?;
     if let Some(outage) = report.outage() {
         return Err(outage.into());
+    }
+    if let Some(status) = view.statuses().find(|status| status.second_copy) {
+        let name = view.name_of(status.node);
+        return Err(
+            format!("{name} has a second copy of the cluster, and has halted: give it an empty directory").into()
+        );
     }
     let mut peers = view.statuses().flat_map(|status| &status.peers);
     match peers.find(|peer| peer.differs_at > 0) {

@@ -22,6 +22,8 @@ pub enum State {
     Degraded,
     Electing,
     NoQuorum,
+    /// All its replicas have lost their data. It serves nothing until an operator recovers it.
+    Lost,
 }
 
 impl State {
@@ -38,6 +40,7 @@ impl fmt::Display for State {
             State::Degraded => "degraded",
             State::Electing => "electing",
             State::NoQuorum => "no quorum",
+            State::Lost => "lost",
         })
     }
 }
@@ -87,14 +90,15 @@ pub fn only(status: &NodeStatus) -> GroupStatus {
     let joining = current.difference(&outgoing).filter(|_| !outgoing.is_empty()).map(|node| node.0).collect();
     let leaving = outgoing.difference(&current).map(|node| node.0).collect();
     let own = GroupStatus { id, term, leader, in_touch, commit, last, damaged, live_jobs, ..GroupStatus::default() };
-    GroupStatus { voters, joining, leaving, ..own }
+    let NodeStatus { last_term, generation, second_copy, .. } = *status;
+    GroupStatus { voters, joining, leaving, last_term, generation, second_copy, ..own }
 }
 
 fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<Group> {
     let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Nodes>();
     let all = || statuses.iter().filter_map(|status| Some((*status, status.groups.get(id.position())?)));
     let (_, row) = all().max_by_key(|(_, own)| (own.epoch, own.replicas.len()))?;
-    let (_, newest) = all().max_by_key(|(_, own)| (!own.voters.is_empty(), own.commit, own.last))?;
+    let (_, newest) = all().max_by_key(|(_, own)| (!own.voters.is_empty(), !own.second_copy, own.commit, own.last))?;
     let replicas = nodes(if row.replicas.is_empty() { &newest.voters } else { &row.replicas });
     let moving = row.moving.map(|moving| (NodeId(moving.from), NodeId(moving.to)));
     // A group completes a move before the table shows that.
@@ -121,7 +125,10 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     let is_joint = !newest.joining.is_empty() || !newest.leaving.is_empty();
     network.voters.outgoing = if is_joint { &voting - &nodes(&newest.joining) } else { Nodes::new() };
     network.voters.current = &voting - &nodes(&newest.leaving);
+    let answers = |node: &NodeId| all().any(|(status, _)| status.node == node.0);
+    let is_emptied = all().any(|(status, own)| own.emptied && replicas.contains(&NodeId(status.node)));
     let state = match leader {
+        _ if is_emptied && replicas.iter().all(answers) && all().all(|(_, own)| own.last == 0) => State::Lost,
         _ if !network.has_quorum() => State::NoQuorum,
         None => State::Electing,
         Some(_) if !missing.is_empty() => State::Degraded,
@@ -130,7 +137,7 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     };
     Some(Group {
         id,
-        leader: leader.filter(|_| state != State::NoQuorum),
+        leader: leader.filter(|_| state < State::NoQuorum),
         wanted_leader: (row.wanted_leader != 0).then_some(NodeId(row.wanted_leader)),
         term,
         commit: newest.commit,

@@ -64,7 +64,7 @@ pub(super) fn replicas(view: &View, node: NodeId) -> usize {
 
 /// Fails if a group of the node cannot change its members.
 pub(super) fn check_quorums(view: &View, node: NodeId) -> Result<(), String> {
-    let stuck = view.groups().into_iter().find(|group| group.uses(node) && group.state == State::NoQuorum);
+    let stuck = view.groups().into_iter().find(|group| group.uses(node) && group.state >= State::NoQuorum);
     stuck.map_or(Ok(()), |group| {
         Err(format!("group {} has no quorum, so its replica on {} cannot move", group.id.0, view.name_of(node.0)))
     })

@@ -146,7 +146,7 @@ async fn a_backup_of_all_groups_is_restored_on_other_nodes() {
     let [backup, short] = ["backup", "short"].map(|name| old.path(name).display().to_string());
     assert!(old.run(&format!("backup {backup}")).contains("1 jobs of 3 groups"));
     old.run("down");
-    refuses(&old, "recover n2", 1, "needs a cluster with one group");
+    refuses(&old, "recover n2", 1, "name the groups without a quorum with --group");
 
     let (mut new, bytes) = (Cluster::empty(), fs::read(&backup).unwrap());
     fs::write(&short, &bytes[..bytes.windows(15).rposition(|part| part == b"raftdeck backup").unwrap()]).unwrap();

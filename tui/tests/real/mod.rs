@@ -11,6 +11,7 @@ mod doctor;
 mod elastic;
 mod etcd;
 mod faults;
+mod founding;
 mod groups;
 mod handlers;
 pub(crate) mod json;

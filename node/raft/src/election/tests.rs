@@ -8,7 +8,15 @@ fn follower(seed: u64) -> Raft {
     let members = Membership::of([1, 2, 3].map(NodeId));
     let mut raft = Raft::new(Config::new(NodeId(2), StorageId(2), members, seed), Restart::default());
     let body = Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None };
-    raft.receive(Envelope { id: 1, from: LEADER, storage: StorageId(1), to: NodeId(2), term: Term(1), body });
+    raft.receive(Envelope {
+        id: 1,
+        origin: crate::Origin::default(),
+        from: LEADER,
+        storage: StorageId(1),
+        to: NodeId(2),
+        term: Term(1),
+        body,
+    });
     raft
 }
 

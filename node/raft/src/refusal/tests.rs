@@ -24,7 +24,15 @@ fn append(prev: (u64, u64), entries: Vec<Entry>) -> Body {
 /// Delivers a message and returns why it was refused.
 fn receive(raft: &mut Raft, from: u64, term: u64, body: Body) -> Option<MessageRefusal> {
     let (from, storage) = (NodeId(from), StorageId(from.into()));
-    raft.receive(Envelope { id: 1, from, storage, to: raft.id(), term: Term(term), body });
+    raft.receive(Envelope {
+        id: 1,
+        origin: crate::Origin::default(),
+        from,
+        storage,
+        to: raft.id(),
+        term: Term(term),
+        body,
+    });
     let Output { observations, after, .. } = raft.take_output();
     raft.persisted(after);
     observations.into_iter().find_map(|observed| match observed.what {

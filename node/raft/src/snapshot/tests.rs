@@ -35,7 +35,15 @@ fn carry_out(raft: &mut Raft) -> Output {
 
 fn receive(raft: &mut Raft, from: NodeId, body: Body) {
     let term = raft.term();
-    raft.receive(Envelope { id: 1, from, storage: StorageId(from.0.into()), to: LEADER, term, body });
+    raft.receive(Envelope {
+        id: 1,
+        origin: crate::Origin::default(),
+        from,
+        storage: StorageId(from.0.into()),
+        to: LEADER,
+        term,
+        body,
+    });
 }
 
 fn meta(raft: &Raft, checksum: u128) -> SnapshotMeta {

@@ -1,11 +1,15 @@
 //! The cluster as one of several groups: its replicas follow the placement table, as the driver makes them.
 
 use raftdeck_node::{
-    group::{Input, Ticket, placement},
+    group::{
+        Input, Ticket,
+        founding::{Standing, Start},
+        placement,
+    },
     storage::new_machine,
 };
 use raftdeck_placement::{Op, Table};
-use raftdeck_raft::{EntryKind, GroupId, Index, LogStart, Membership, NodeId, Restart};
+use raftdeck_raft::{EntryKind, GroupId, Index, LogStart, Membership, NodeId, Restart, StorageId};
 use rand::RngExt as _;
 
 use super::{Cluster, Options};
@@ -21,13 +25,15 @@ pub(crate) struct Work {
 }
 
 impl Cluster {
-    /// Makes a group whose replicas are all off.
-    pub(crate) fn placed(options: Options, tick_us: u64, group: GroupId, table: &Table) -> Cluster {
-        let mut cluster =
-            Cluster { group, tick_us, first_table: Some(table.clone()), ..Cluster::without_nodes(options) };
-        for &id in table.nodes().keys() {
+    /// Makes a group whose replicas are all off. Without a table, it is the only one of its cluster.
+    pub(crate) fn placed(options: Options, tick_us: u64, group: GroupId, table: Option<&Table>) -> Cluster {
+        let mut cluster = Cluster { group, tick_us, first_table: table.cloned(), ..Cluster::without_nodes(options) };
+        cluster.options.bound = false;
+        for id in (1..=cluster.options.nodes).map(NodeId) {
             cluster.switch_off(id);
-            cluster.add_node(id).is_needed = table.groups()[&group].uses(id);
+            let node = cluster.add_node(id);
+            node.is_needed = table.is_none_or(|table| table.groups()[&group].uses(id));
+            node.founded = Some(StorageId::default());
         }
         cluster
     }
@@ -45,7 +51,7 @@ impl Cluster {
     /// Starts a replica. `first` is group 1, unless this is.
     pub(crate) fn switch_on(&mut self, id: NodeId, first: Option<&Cluster>) -> Result<(), Violation> {
         let node = self.add_node(id);
-        (node.is_off, node.table) = (false, first.and_then(|first| first.nodes[&id].table.clone()));
+        (node.is_off, node.first) = (false, first.map(|first| first.nodes[&id].first.clone()).unwrap_or_default());
         self.start(id)
     }
 
@@ -77,12 +83,14 @@ impl Cluster {
     }
 
     pub(super) fn bootstrap_by_table(&mut self, id: NodeId, started: &Started) -> Membership {
-        let first = self.first_table.as_ref().filter(|first| first.nodes().contains_key(&id) && !started.joins);
+        let first_table = self.first_table.as_ref().filter(|first| first.nodes().contains_key(&id) && !started.joins);
         let node = self.nodes.get_mut(&id).expect("the node exists");
         if self.group == GroupId::FIRST {
-            node.table = started.machine.service().placement.table().or(first).cloned();
+            node.first = (started.storage, started.machine.service().placement.clone());
         }
-        first.and(node.table.as_ref()).map(|table| placement::bootstrap(table, self.group, id)).unwrap_or_default()
+        let is_empty = started.restart.start.index == Index(0) && started.restart.entries.is_empty();
+        Start { node: id, storage: node.first.0, first_table, stored: &node.first.1 }
+            .first_members(self.group, is_empty)
     }
 
     /// Proposes a change of the table.
@@ -102,9 +110,13 @@ impl Cluster {
         let ticket = self.unnumbered(Cluster::next_ticket);
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let Some(up) = node.up.as_mut().filter(|up| up.paused.is_none()) else { return Ok(false) };
-        let stored =
-            first.map_or_else(|| up.replica.machine().service().placement.table(), |first| first.stored_table(id));
-        let Some(table) = stored.or(node.table.as_ref()) else { return Ok(false) };
+        let Some(own_first) = first.map_or(Some(&up.replica), |first| first.replica(id)) else { return Ok(false) };
+        let mut standing = Standing::of(own_first);
+        standing.may_found &= !node.joins;
+        let own_table = own_first.machine().service().placement.table().filter(|_| first.is_none()).cloned();
+        let table = first.map_or(own_table.as_ref(), |first| first.stored_table(id));
+        let Some(table) = table else { return Ok(false) };
+        standing.tell(&mut up.replica, table);
         let now_ms = (self.now_us - up.started_us) / 1000;
         let input = placement::next_input(&mut up.steward, &up.replica, table, now_ms, ticket);
         let is_idle = up.under_way.is_empty() && up.asked.is_empty() && node.tasks.is_empty() && !node.disk_held;
@@ -119,8 +131,12 @@ impl Cluster {
     }
 
     fn delete(&mut self, id: NodeId) -> Result<(), Violation> {
-        let storage = self.replica(id).expect("the node is up").raft().storage();
-        if self.committed_membership().is_some_and(|membership| membership.counts(id, storage)) {
+        let raft = self.replica(id).expect("the node is up").raft();
+        let (storage, is_superseded) = (raft.storage(), raft.is_superseded());
+        if is_superseded && !self.set_aside(id) {
+            return Ok(());
+        }
+        if !is_superseded && self.committed_membership().is_some_and(|membership| membership.counts(id, storage)) {
             return Err(Violation::VoterDeleted { node: id });
         }
         self.checks.note_damage(id);
@@ -138,15 +154,19 @@ impl Cluster {
 
     /// The newest membership that any node has committed.
     pub(crate) fn committed_membership(&self) -> Option<&Membership> {
-        self.committed_entries().iter().rev().find_map(|entry| match &entry.kind {
+        let newest = self.committed_entries().iter().rev().find_map(|entry| match &entry.kind {
             EntryKind::Membership(membership) => Some(&**membership),
             EntryKind::Noop | EntryKind::Command(_) => None,
-        })
+        });
+        newest.or(Some(&self.checks.base().membership).filter(|first| !first.voters.is_empty()))
     }
 
     /// Whether the group can recover if a node or its disk is lost. This is [`Cluster::may_damage`] for the nodes that vote
     /// or are about to.
     pub(crate) fn may_lose(&self, id: NodeId) -> bool {
+        if self.first_table.is_none() {
+            return self.may_damage(id);
+        }
         let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) else { return false };
         let Some(row) = leader.machine().service().placement.followed() else { return false };
         let membership = leader.raft().membership();

@@ -10,7 +10,7 @@ use raftdeck_node::{
     storage::{StorageError, new_machine},
 };
 use raftdeck_placement::Steward;
-use raftdeck_raft::{Config, Membership, NodeId, StorageId};
+use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
 use rand::RngExt as _;
 use tokio_rusqlite::rusqlite::ErrorCode;
 
@@ -60,6 +60,7 @@ impl Cluster {
             }
             Err(error) => return Err(Violation::Storage { node: id, error: error.to_string() }),
         };
+        node.joins = started.joins;
         let is_founder = node.founded.is_some() && !started.joins;
         let bootstrap = match self.first_table {
             Some(_) => self.bootstrap_by_table(id, &started),
@@ -77,7 +78,9 @@ impl Cluster {
         seed: u64,
     ) -> Result<(), Violation> {
         self.inherit_log_time(started.machine.now_ms());
+        self.note_generation(&started);
         let Options { batch_entries_max, retention, timing, .. } = self.options;
+        let witnesses = self.later_nodes().filter(|_| self.group == GroupId::FIRST).collect();
         let node = self.nodes.get_mut(&id).expect("the node exists");
         node.tasks.clear();
         node.is_installing = false;
@@ -88,6 +91,7 @@ impl Cluster {
             election_ticks_max: ticks(timing.election_max_ms),
             always_wait: timing.always_wait,
             batch_entries_max,
+            witnesses,
             ..Config::new(id, started.storage, bootstrap, seed)
         };
         let persisted = started.restart.applied;
@@ -120,6 +124,11 @@ impl Cluster {
         // Real nodes do not tick at the same instant.
         self.schedule(self.tick_us + id.0 * 100, id, Scheduled::Tick(id));
         Ok(())
+    }
+
+    /// The nodes that have `joins` in the cluster file.
+    pub(crate) fn later_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.keys().copied().filter(|id| id.0 > self.options.nodes)
     }
 
     /// The members when the group was founded. A node that lost its disk starts with them too, but is not bound to the

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use raftdeck_raft::NodeId;
-use raftdeck_shared::groups::job_id_offset;
 
 use super::Cluster;
 use crate::{operator::Operator, violation::Violation, words, workload::Workload};
@@ -16,7 +15,7 @@ impl Cluster {
             Workload::done_once(id, machine)?;
             Operator::fired_once(id, machine)?;
             let kept = machine.service().jobs.total_counts().total();
-            if let Some(job) = self.acknowledged().iter().find(|job| job.0 > job_id_offset(self.group) + kept) {
+            if let Some(job) = self.acknowledged().iter().find(|job| job.0 > self.id_offset() + kept) {
                 return Err(Violation::Lost { job: *job, node: id });
             }
         }
@@ -43,7 +42,8 @@ impl Cluster {
         if let Some(queue) = leads.machine().service().jobs.paused_queues().next() {
             return Err(format!("queue {queue} is paused"));
         }
-        if let Some((node, _)) = membership.learners.iter().find(|(_, learner)| learner.promote) {
+        if let Some((node, _)) = membership.learners.iter().find(|(id, learner)| learner.promote && !self.is_off(**id))
+        {
             return Err(format!("{node} is not promoted"));
         }
         for id in self.members() {

@@ -120,6 +120,12 @@ impl Cluster {
         self.checks.acknowledged(*index, durable, &memberships)?;
         if let Reply::Submitted(Ok(jobs)) = reply {
             self.acknowledged.extend(jobs.iter().map(|j| j.id));
+            for (job, second) in jobs.iter().filter(|job| !job.duplicate).map(|job| (job.id, Index(job.index))) {
+                let first = *self.submitted_at.entry(job).or_insert(second);
+                if first != second {
+                    return Err(Violation::IdReused { job, first, second });
+                }
+            }
         }
         Ok(())
     }

@@ -99,6 +99,10 @@ impl Cluster {
     }
 
     pub(super) fn snapshot_done(&mut self, id: NodeId, run: u64, task: SnapshotTask) -> Result<(), Violation> {
+        let is_superseded = self.nodes[&id].run == run && self.replica(id).is_some_and(|r| r.raft().is_superseded());
+        if is_superseded && matches!(task, SnapshotTask::Install(_)) && !self.set_aside(id) {
+            return Ok(());
+        }
         let Some(node) = self.nodes.get_mut(&id).filter(|n| n.run == run && n.up.is_some()) else { return Ok(()) };
         node.tasks.pop_front();
         node.is_installing = false;

@@ -52,7 +52,8 @@ impl Controller {
             self.since_ms = now_ms;
         }
         let Some(table) = first.stored_table(self.node) else {
-            self.decided = Some(Op::Create(nodes.first_table.clone()));
+            let placement = &replica.machine().service().placement;
+            self.decided = placement.creation(nodes.first_table.clone(), replica.raft().membership());
             return Ok(());
         };
         let Some(mut survey) = Survey::of(replica.raft(), table, now_ms - self.since_ms, patience) else {

@@ -3,12 +3,13 @@
 use raftdeck_placement::{Group, State, Table};
 use raftdeck_raft::{GroupId, Index, NodeId};
 
-use super::nodes::Nodes;
+use super::{disaster::Rescue, nodes::Nodes};
 use crate::{cluster::Cluster, violation::Violation};
 
 /// At all times, the newest table lists every voter. Otherwise an operator could remove a node that a group needs.
-pub(super) fn voters_are_listed(nodes: &Nodes, table: &Table) -> Result<(), Violation> {
-    for (group, (id, row)) in nodes.groups.iter().zip(table.groups()) {
+pub(super) fn voters_are_listed(nodes: &Nodes, table: &Table, rescue: Option<&Rescue>) -> Result<(), Violation> {
+    let is_placed = |group: &Cluster| nodes.groups.len() > 1 && !rescue.is_some_and(|r| r.is_misplaced(nodes, group));
+    for (group, (id, row)) in nodes.groups.iter().zip(table.groups()).filter(|(group, _)| is_placed(group)) {
         let mut voters = group.committed_membership().into_iter().flat_map(|m| m.voters.iter().chain(&m.outgoing));
         if let Some(&node) = voters.find(|node| !row.uses(**node)) {
             return Err(Violation::VoterUnlisted { node, group: id.0, epoch: table.epoch().0 });
@@ -19,6 +20,9 @@ pub(super) fn voters_are_listed(nodes: &Nodes, table: &Table) -> Result<(), Viol
 
 /// Returns what is left to do after all faults have ended.
 pub(super) fn at_rest(nodes: &Nodes, table: &Table) -> Result<(), (GroupId, String)> {
+    if let [only] = &nodes.groups[..] {
+        return only.at_rest().map_err(|why| (GroupId::FIRST, why));
+    }
     for (group, (id, row)) in nodes.groups.iter().zip(table.groups()) {
         group.at_rest().and_then(|()| follows(nodes, group, row)).map_err(|why| (*id, why))?;
     }
@@ -34,7 +38,10 @@ fn follows(nodes: &Nodes, group: &Cluster, row: &Group) -> Result<(), String> {
     let leader = group.replica(row.leader).filter(|_| group.leader() == Some(row.leader));
     let membership = leader.ok_or("the wanted leader does not lead")?.raft().membership();
     let is_first = group.group() == GroupId::FIRST;
-    if membership.voters != row.replicas || !(is_first || membership.learners.is_empty()) {
+    // A recovered group does not give votes to the dead nodes for which there was no spare one.
+    let stays_out = |id: &NodeId| group.generation() > 0 && nodes.first().is_off(*id) && row.replicas.contains(id);
+    let has_voters = membership.voters.symmetric_difference(&row.replicas).all(stays_out);
+    if !has_voters || !(is_first || membership.learners.keys().all(stays_out)) {
         return Err("the members differ from the table".into());
     }
     for node in nodes.first().members().into_iter().filter(|node| !is_first && group.is_needed(*node)) {

@@ -1,32 +1,39 @@
 //! Runs a seed with several groups. Faults hit whole nodes while clients work and an operator changes the cluster. Then all
 //! faults end, and the groups must come to rest in a good placement with every acknowledged job.
+//!
+//! With one group there is no table and no controller, and the faults change the members.
 
 mod controller;
+mod disaster;
 mod laws;
 mod nodes;
 mod operator;
+mod routines;
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
 use raftdeck_node::group::Event;
 use raftdeck_placement::{Patience, Table};
-use raftdeck_raft::{GroupId, NodeId, Term};
+use raftdeck_raft::{GroupId, Index, NodeId, Term};
 use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use self::{
     controller::Controller,
+    disaster::Rescue,
     nodes::{Nodes, STEP_MS},
+    routines::Routine,
 };
 use crate::{
     cluster::{Cluster, placed::Work},
     event::ClusterEvent,
     inject::{Injected, inject_at, repair_node},
     network::Traffic,
-    outcome::{Counts, Outcome, SwarmOptions, reached},
+    outcome::{ANY_GROUPS, Counts, Outcome, SwarmOptions, reached},
     plan::{Kind, Plan},
     violation::Violation,
     words,
@@ -64,8 +71,13 @@ struct Run<'a> {
     table: Table,
     /// The nodes that get heartbeats of group 1, but no entries.
     frozen: Vec<NodeId>,
-    /// One for each group. Group 1 has no queues.
+    routine: Option<Routine>,
+    /// Since a group has lost its majority.
+    rescue: Option<Rescue>,
+    /// One for each group. Of several, group 1 has no queues.
     workloads: Vec<Workload>,
+    /// Where the log of each group began when its clients did.
+    bases: Vec<Index>,
     counts: Counts,
     transcript: Vec<String>,
 }
@@ -74,19 +86,29 @@ impl Run<'_> {
     fn new(seed: u64, options: &SwarmOptions) -> Run<'_> {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut plan = Plan::draw(&mut rng, seed);
-        // The operator changes the members, through the table.
-        plan.kinds.retain(|kind| !matches!(kind, Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters));
+        let groups = match options.groups {
+            // Most seeds have few groups, because they are quicker.
+            ANY_GROUPS => [1, 2, 2, 2, 3, 3, 4, rng.random_range(5..=16)][rng.random_range(0..8)],
+            groups => groups,
+        };
+        if groups > 1 {
+            // The operator changes the members, through the table.
+            plan.kinds.retain(|kind| !matches!(kind, Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters));
+        }
         // In a small cluster, faults and moves meet more often.
         let most = if rng.random_bool(0.3) { 20 } else { 7 };
         let count = options.nodes.unwrap_or(rng.random_range(3..=most));
-        let nodes = Nodes::draw(count, options.groups, &plan, &mut rng);
+        let nodes = Nodes::draw(count, groups, &plan, &mut rng);
         let silent_after_ms = 2 * Timing::default().election_max_ms;
         Run {
             patience: Patience { tick_ms: STEP_MS, silent_after_ms, dead_after_ms: 1000 * rng.random_range(1..=4) },
             controllers: BTreeMap::new(),
             frozen: Vec::new(),
+            routine: None,
+            rescue: None,
             table: nodes.first_table.clone(),
-            workloads: (0..options.groups as u64).map(|at| Workload::new(seed.wrapping_add(at), true)).collect(),
+            workloads: (0..groups as u64).map(|at| Workload::new(seed.wrapping_add(at), true)).collect(),
+            bases: vec![Index(0); groups],
             counts: Counts::default(),
             transcript: Vec::new(),
             seed,
@@ -102,10 +124,12 @@ impl Run<'_> {
         self.nodes.first().ids().into_iter().try_for_each(|node| self.nodes.add(node))?;
         // Each fault has random numbers of its own, so that leaving out one does not change the others.
         let mut schedule = StdRng::seed_from_u64(self.rng.random());
+        // A third of the seeds may lose data by an operator's decision, and so check less.
+        let kinds = if schedule.random_bool(0.33) { 28 } else { 23 };
         let (mut next_ms, mut number, mut waiting) = (self.plan.every_us / 1000, 0, None);
         while self.nodes.now_ms() < self.options.seconds * 1000 {
             if self.rng.random_bool(0.3) {
-                let at = self.rng.random_range(1..self.options.groups);
+                let at = self.rng.random_range(self.with_queues());
                 self.workloads[at].ask(&mut self.nodes.groups[at], &mut self.rng)?;
             }
             if self.nodes.now_ms() >= next_ms {
@@ -114,12 +138,17 @@ impl Run<'_> {
                 let rng = &mut StdRng::seed_from_u64(schedule.random());
                 if self.options.only.as_ref().is_none_or(|only| only.contains(&number)) {
                     self.counts.injected.push(number);
-                    match rng.random_range(0..20) {
+                    match rng.random_range(0..kinds) {
                         0 => waiting = Some((number, FOR_CONTROLLER[rng.random_range(0..3)].0)),
-                        1..8 => self.inject(number, &self.plan.clone(), rng.random_range(0..self.options.groups))?,
+                        1..8 => {
+                            self.inject(number, &self.plan.clone(), rng.random_range(0..self.nodes.groups.len()))?
+                        }
                         // Moves need more working nodes than a single group does.
                         8..11 => self.inject(number, &Plan { repairs: 1.0, ..self.plan.clone() }, 0)?,
                         11 => self.freeze_tables(number, rng),
+                        20..23 => self.routine = self.routine.take().or_else(|| Routine::draw(&self.nodes, rng)),
+                        23..27 => self.strike(number, rng),
+                        27 => self.restore(number, rng)?,
                         _ => operator::act(&mut self.nodes, rng)?
                             .into_iter()
                             .for_each(|act| self.note_fault(number, act)),
@@ -132,6 +161,46 @@ impl Run<'_> {
                 self.frozen.iter().for_each(|node| self.nodes.groups[0].cut_one_way(leader, *node, Traffic::Entries));
             }
             self.step()?;
+        }
+        Ok(())
+    }
+
+    /// The positions of the groups that have queues.
+    fn with_queues(&self) -> Range<usize> {
+        usize::from(self.nodes.groups.len() > 1)..self.nodes.groups.len()
+    }
+
+    fn strike(&mut self, number: u32, rng: &mut StdRng) {
+        let Some((rescue, harm)) = disaster::strike(&mut self.nodes, rng) else { return };
+        self.rescue.get_or_insert(rescue);
+        self.note_fault(number, harm);
+    }
+
+    /// Continues the run with a new cluster, which is restored from a backup of this one.
+    fn restore(&mut self, number: u32, rng: &mut StdRng) -> Result<(), Violation> {
+        let count = self.options.nodes.unwrap_or(rng.random_range(3..=6));
+        let mut new = Nodes::draw(count, self.nodes.groups.len(), &self.plan, rng);
+        if !new.restore(&self.nodes)? {
+            return Ok(());
+        }
+        self.count();
+        (self.table, self.nodes) = (new.first_table.clone(), new);
+        (self.controllers, self.frozen, self.routine, self.rescue) = Default::default();
+        self.note_fault(number, ("backup-and-restore", NodeId(1)));
+        self.nodes.first().ids().into_iter().try_for_each(|node| self.nodes.add(node))
+    }
+
+    /// Lets the operator go on with what takes a while.
+    fn operate(&mut self) -> Result<(), Violation> {
+        let (nodes, rng) = (&mut self.nodes, &mut self.rng);
+        self.routine.take_if(|routine| routine.is_over(nodes.now_ms()));
+        let acts = [
+            self.routine.as_mut().map(|routine| routine.step(nodes, rng)).transpose()?,
+            self.rescue.as_mut().map(|rescue| rescue.step(nodes, rng)).transpose()?,
+        ];
+        for (name, node) in acts.into_iter().flatten().flatten() {
+            *self.counts.faults.entry(name).or_default() += 1;
+            self.say(|| format!("operator: {name} {node}"));
         }
         Ok(())
     }
@@ -183,10 +252,11 @@ impl Run<'_> {
                 workload.resume(group)?;
             }
             let mut rest = laws::at_rest(&self.nodes, &self.table);
-            if self.controllers.values().any(|controller| controller.settled.is_none()) {
-                rest = rest.and(Err((GroupId::FIRST, "the controller is busy".into())));
+            if self.routine.is_some() || self.controllers.values().any(|controller| controller.settled.is_none()) {
+                rest = rest.and(Err((GroupId::FIRST, "the controller or the operator is busy".into())));
             }
-            for (group, before) in self.nodes.groups.iter_mut().zip(&jobs).skip(1) {
+            let first = self.with_queues().start;
+            for (group, before) in self.nodes.groups.iter_mut().zip(&jobs).skip(first) {
                 if let Some(leader) = group.leader().filter(|_| group.acknowledged().len() == *before) {
                     Workload::submit(group, leader)?;
                     rest = rest.and(Err((group.group(), "no submit was acknowledged".into())));
@@ -212,6 +282,10 @@ impl Run<'_> {
     fn step(&mut self) -> Result<(), Violation> {
         self.nodes.step()?;
         self.take_events()?;
+        self.operate()?;
+        if self.nodes.groups.len() == 1 {
+            return Ok(());
+        }
         self.watch_table()?;
         let (first, now_ms) = (self.nodes.first(), self.nodes.now_ms());
         let with_term = |node| Some((node, first.replica(node)?.raft().term()));
@@ -248,7 +322,7 @@ impl Run<'_> {
                 self.reach(if new.nodes().len() > old.nodes().len() { "node-added" } else { "node-removed" });
             }
         }
-        laws::voters_are_listed(&self.nodes, &self.table)
+        laws::voters_are_listed(&self.nodes, &self.table, self.rescue.as_ref())
     }
 
     fn is_moving(&self) -> bool {
@@ -256,13 +330,24 @@ impl Run<'_> {
     }
 
     fn take_events(&mut self) -> Result<(), Violation> {
-        for at in 0..self.options.groups {
+        for at in 0..self.nodes.groups.len() {
+            let base = self.nodes.groups[at].base();
+            if std::mem::replace(&mut self.bases[at], base) != base {
+                self.workloads[at].forget(self.seed.wrapping_add(at as u64));
+            }
             for (_, event) in self.nodes.groups[at].take_events() {
                 if self.options.transcript
                     && let Some(line) = words::line(&event)
                 {
                     self.say(|| format!("g{} {line}", at + 1));
                 }
+                let event = match event {
+                    // Replicas that were taken for lost may still answer.
+                    ClusterEvent::Answered(ticket, Some(Ok(applied))) if applied.index < base => {
+                        ClusterEvent::Answered(ticket, None)
+                    }
+                    event => event,
+                };
                 self.workloads[at].happened(&event)?.into_iter().for_each(|name| self.reach(name));
                 match event {
                     ClusterEvent::Answered(ticket, Some(Ok(applied))) => {
@@ -299,7 +384,7 @@ impl Run<'_> {
         };
         counts.reached.insert("busiest-node-entries", busiest(|work| work.entries));
         counts.reached.insert("busiest-node-messages", busiest(|work| work.messages));
-        counts.reached.insert("replica-deleted", *deleted);
+        *counts.reached.entry("replica-deleted").or_default() += *deleted;
     }
 
     fn note_fault(&mut self, number: u32, (name, node): (&'static str, NodeId)) {

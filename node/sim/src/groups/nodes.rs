@@ -3,11 +3,12 @@
 //! A node is up while its replica of group 1 is. If any of its replicas ends, all end within a step. An empty replica starts
 //! when it is first sent a message, because it does nothing before.
 
+use raftdeck_node::group::founding::founders;
 use raftdeck_placement::{Table, Zone};
-use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_raft::{GroupId, Membership, NodeId};
 use rand::{RngExt as _, rngs::StdRng};
 
-use crate::{cluster::Cluster, plan::Plan, violation::Violation};
+use crate::{cluster::Cluster, plan::Plan, vfs::Drive, violation::Violation};
 
 /// The length of a step and of a tick. Most events are ticks, so they are longer than by default.
 pub(super) const STEP_MS: u64 = 25;
@@ -30,8 +31,42 @@ impl Nodes {
         let replicas = [1, 2, 3, 3, 3, 3, 3, 3, 3, 5][rng.random_range(0..10)].min(count as usize);
         let founders = (1..=count).map(|id| (NodeId(id), Zone(id % zones))).collect();
         let first_table = Table::new(&founders, groups, replicas).expect("there are at most 64 groups");
-        let place = |group| Cluster::placed(plan.options(count, rng.random()), STEP_MS * 1000, group, &first_table);
+        let place = |group| {
+            let table = Some(&first_table).filter(|_| groups > 1);
+            Cluster::placed(plan.options(count, rng.random()), STEP_MS * 1000, group, table)
+        };
         Nodes { groups: GroupId::all(groups).map(place).collect(), first_table, zones, deleted: 0 }
+    }
+
+    /// Makes a backup, and restores it on these new nodes. Returns whether all groups could be copied.
+    pub(super) fn restore(&mut self, old: &Nodes) -> Result<bool, Violation> {
+        let Some(copies) = old.groups.iter().map(Cluster::back_up).collect::<Option<Vec<_>>>() else {
+            return Ok(false);
+        };
+        let (indexes, table) = (Vec::from_iter(copies.iter().map(|copy| copy.index)), &self.first_table);
+        for (group, copy) in self.groups.iter_mut().zip(old.groups.iter().zip(&copies)) {
+            let id = group.group();
+            group.restore(copy, &indexes, |node| match indexes.len() {
+                1 => Membership::of(table.nodes().keys().copied()),
+                _ => founders(table, id, node),
+            })?;
+        }
+        Ok(true)
+    }
+
+    pub(super) fn new_disk(&mut self, node: NodeId) {
+        self.groups.iter_mut().filter_map(|group| group.damage(node, false)).for_each(Drive::lose);
+    }
+
+    /// Whether a first member of the cluster has the log of group 1 without these nodes. Otherwise nothing but the answer of a
+    /// later node, in time, prevents a second cluster.
+    pub(super) fn keeps_a_founder(&self, without: &[NodeId]) -> bool {
+        let first = self.first();
+        let has_log = |id: NodeId| first.replica(id).is_some_and(|replica| replica.raft().commit() > first.base());
+        first
+            .members()
+            .into_iter()
+            .any(|id| self.first_table.nodes().contains_key(&id) && !without.contains(&id) && has_log(id))
     }
 
     pub(super) fn first(&self) -> &Cluster {

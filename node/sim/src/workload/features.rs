@@ -48,6 +48,10 @@ pub(super) struct Features {
 }
 
 impl Features {
+    pub(super) fn successor(&self) -> Features {
+        Features { worker: self.worker + 2, schedule: self.schedule + 1, ..Features::default() }
+    }
+
     /// Checks a node, and sends it a request.
     pub(super) fn ask(
         &mut self,

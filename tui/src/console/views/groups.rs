@@ -20,12 +20,12 @@ pub(super) fn tone(state: State) -> Tone {
         State::Ok => Tone::Good,
         State::Moving => Tone::Focus,
         State::Degraded | State::Electing => Tone::Warn,
-        State::NoQuorum => Tone::Bad,
+        State::NoQuorum | State::Lost => Tone::Bad,
     }
 }
 
 fn word(state: State) -> String {
-    if state == State::NoQuorum { "NO QUORUM".into() } else { state.to_string() }
+    if state >= State::NoQuorum { state.to_string().to_uppercase() } else { state.to_string() }
 }
 
 /// Counts the groups in each state, for the header. The brief form has only the two worst states.

@@ -1,7 +1,11 @@
 //! `recover`: the way back when most nodes of a cluster are lost for good. A node that is left becomes a new cluster of one.
+//! `group` continues single groups instead, and `set_aside` reads what a node has given up.
 //!
 //! What only the lost nodes had is lost. So the command first says what the node has, and changes something only if that is
 //! accepted. The new cluster has another id: lost nodes that return can neither join nor disturb it.
+
+mod group;
+mod set_aside;
 
 use std::path::PathBuf;
 
@@ -22,7 +26,7 @@ use super::{
     restore::{blocking, check_id, node_of_file},
 };
 use crate::{
-    cluster::ClusterArgs,
+    cluster::{ClusterArgs, Target},
     failure::Failure,
     launch::{
         Folder, new_cluster_id,
@@ -32,32 +36,53 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Recover {
-    /// Name of a node that is left. If there are several, choose the one with the highest term and then the highest index
-    node: String,
-    /// Its data directory, if it is not in a folder of `up`; --cluster then names a new cluster file with this node alone
+    /// Name of a node that is left. With --group, the default is the one with the newest log
+    #[arg(required_unless_present = "group")]
+    node: Option<String>,
+    /// Continue these groups of a running cluster, instead of making NODE a new cluster
+    #[arg(long, value_name = "N,..", value_delimiter = ',', conflicts_with_all = ["data", "to"])]
+    group: Vec<u64>,
+    /// Continue the groups without any of their data
+    #[arg(long, requires = "group", conflicts_with = "set_aside")]
+    empty: bool,
+    /// List the files that NODE has set aside; with --group, continue from them
+    #[arg(long, requires = "node")]
+    set_aside: bool,
+    /// Write the files that were set aside to a backup
+    #[arg(long, value_name = "FILE", requires = "set_aside")]
+    to: Option<PathBuf>,
+    /// The data directory of NODE, if it is not in a folder of `up`; for a new cluster, --cluster names a new cluster file with
+    /// this node alone
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Begin the new cluster; without this, only print what would be lost
+    /// Do it; without this, only print what would be lost
     #[arg(long)]
     accept_data_loss: bool,
 }
 
 pub async fn run(cluster_args: &ClusterArgs, args: &Recover, out: Out) -> Result<(), Failure> {
+    let Some(name) = args.node.as_ref().filter(|_| args.group.is_empty()) else {
+        return group::run(&Target::find(cluster_args)?, args, out).await;
+    };
     let folder = match &args.data {
         Some(_) => None,
         None => Some(Folder::open(&cluster_args.local_dir("recover")?)?),
     };
     let (file, node) = match &folder {
-        Some(folder) => (folder.file.clone(), folder.node(&args.node)?.clone()),
-        None => node_of_file(cluster_args, &args.node)?,
+        Some(folder) => (folder.file.clone(), folder.node(name)?.clone()),
+        None => node_of_file(cluster_args, name)?,
     };
     let data = args.data.clone().or(folder.as_ref().map(|folder| folder.home(&node))).unwrap_or_default();
-    if !FileMark::exists(&data.join(MARK)) {
+    if !FileMark::exists(&data.join(MARK)) && !(args.set_aside && data.is_dir()) {
         return Err(format!("{}: expected the data directory of a node", data.display()).into());
     }
     let directory = Directory::open(&data)?;
+    if args.set_aside {
+        return set_aside::run((&file, &node.name), &directory, args.to.as_deref(), out);
+    }
     if (GroupFiles { files: &directory, group: GroupId(2) }).size(STATE)?.is_some() {
-        return Err("`recover` needs a cluster with one group, and this one has several: restore a backup".into());
+        let how = "start the nodes that are left, and name the groups without a quorum with --group";
+        return Err(format!("this cluster has several groups: {how}").into());
     }
     if let Some(folder) = &folder {
         check_silent(folder, &node).await?;

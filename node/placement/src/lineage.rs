@@ -1,0 +1,144 @@
+//! What group 1 records so that each group is founded once, and only an operator can begin it again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_raft::{GroupId, NodeId, StorageId};
+use serde::{Deserialize, Serialize};
+
+use crate::{Refusal, State, Table};
+
+/// Log indexes and job ids of one generation. Those of the next begin after them.
+pub const PER_GENERATION: u64 = 1_000_000_000_000;
+
+/// The job ids of a group have room for no more.
+pub const GENERATIONS_MAX: u32 = 99;
+
+/// Epochs that a recovered table leaves out, because the groups may follow rows that it has lost.
+const SKIPPED_EPOCHS: u64 = 1_000_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage {
+    /// The data directories that the cluster began with. Only they found groups: any other may replace one that had a log.
+    pub(crate) charter: BTreeMap<NodeId, StorageId>,
+    /// The groups that were recovered, and how often.
+    pub(crate) generations: BTreeMap<GroupId, u32>,
+}
+
+impl Lineage {
+    pub fn may_found(&self, node: NodeId, storage: StorageId) -> bool {
+        self.charter.get(&node) == Some(&storage)
+    }
+
+    /// Whether a directory is known to be newer than the cluster.
+    pub fn is_newer(&self, node: NodeId, storage: StorageId) -> bool {
+        !self.charter.is_empty() && !self.may_found(node, storage)
+    }
+
+    pub fn generation(&self, group: GroupId) -> u32 {
+        self.generations.get(&group).copied().unwrap_or(0)
+    }
+}
+
+/// The decision to continue a group from one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    pub group: GroupId,
+    pub node: NodeId,
+    pub generation: u32,
+    /// The nodes that do not answer. Their replicas go to others, as far as there are any.
+    pub silent: BTreeSet<NodeId>,
+}
+
+impl Recovery {
+    /// Checks that the generation can follow this one.
+    pub fn check_after(&self, before: u32) -> Result<(), Refusal> {
+        match self.generation {
+            generation if generation <= before => Err(Refusal::Recovered { group: self.group, generation: before }),
+            generation if generation > GENERATIONS_MAX => Err(Refusal::OutOfRange {
+                what: "recoveries of a group",
+                value: generation as usize,
+                limit: GENERATIONS_MAX as usize,
+            }),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Table {
+    /// Lets the node of a recovery lead the group, and replaces the silent replicas. The steward then adds the others.
+    pub(crate) fn recover(&mut self, recovery: &Recovery) -> Result<(), Refusal> {
+        let Recovery { group, node, silent, .. } = recovery;
+        let row = self.groups.get(group).ok_or(Refusal::NoGroup(*group))?;
+        let state = self.nodes.get(node).ok_or(Refusal::NoNode(*node))?.state;
+        if state == State::Leaving {
+            return Err(Refusal::Leaving(*node));
+        }
+        let mut replicas = BTreeSet::from([*node]);
+        while replicas.len() < row.replicas.len() {
+            let rank = |id: &NodeId| {
+                let in_zone = replicas.iter().filter(|other| self.nodes[other].zone == self.nodes[id].zone).count();
+                let load = self.groups.values().filter(|other| other.uses(*id)).count();
+                (silent.contains(id), !row.replicas.contains(id), in_zone, load)
+            };
+            let may_hold = |id: &NodeId| row.replicas.contains(id) || self.nodes[id].state == State::Active;
+            let free = self.nodes.keys().copied().filter(|id| !replicas.contains(id) && may_hold(id));
+            let next = free.min_by_key(rank).expect("the old replicas are enough");
+            replicas.insert(next);
+        }
+        self.epoch.0 += if *group == GroupId::FIRST { SKIPPED_EPOCHS } else { 1 };
+        for (id, row) in &mut self.groups {
+            if id == group {
+                (row.replicas, row.leader, row.moving) = (replicas.clone(), *node, None);
+            }
+            if id == group || *group == GroupId::FIRST {
+                row.epoch = self.epoch;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Op, Placement, Zone};
+
+    const GROUP: GroupId = GroupId(2);
+
+    fn placed(nodes: u64) -> Placement {
+        let table = Table::new(&(1..=nodes).map(|id| (NodeId(id), Zone(0))).collect(), 2, 3).unwrap();
+        let mut placement = Placement::default();
+        placement.apply(&Op::CreateFor(table, [(NodeId(1), StorageId(1))].into())).unwrap();
+        placement
+    }
+
+    fn replicas(placement: &Placement) -> Vec<NodeId> {
+        placement.table().unwrap().groups()[&GROUP].replicas.iter().copied().collect()
+    }
+
+    #[test]
+    fn only_the_first_charter_counts_and_a_restored_cluster_has_none() {
+        let mut placement = placed(3);
+        let again = Op::CreateFor(placement.table().unwrap().clone(), [(NodeId(1), StorageId(2))].into());
+        placement.apply(&again).unwrap();
+        assert_eq!([1, 2].map(|disk| placement.lineage().may_found(NodeId(1), StorageId(disk))), [true, false]);
+        placement.apply(&Op::Clear).unwrap();
+        placement.apply(&again).unwrap();
+        assert!(placement.table().is_some() && placement.lineage().charter.is_empty());
+    }
+
+    #[test]
+    fn a_recovery_replaces_silent_replicas_as_far_as_there_are_nodes() {
+        for (nodes, still_silent) in [(3, 2), (4, 1), (5, 0)] {
+            let mut placement = placed(nodes);
+            let old = replicas(&placement);
+            let recovery = Recovery { group: GROUP, node: old[2], generation: 1, silent: [old[0], old[1]].into() };
+            placement.apply(&Op::Recover(recovery.clone())).unwrap();
+            let new = replicas(&placement);
+            assert!(new.len() == 3 && new.contains(&old[2]), "{new:?}");
+            assert_eq!(new.iter().filter(|node| recovery.silent.contains(node)).count(), still_silent);
+            let again = placement.apply(&Op::Recover(recovery));
+            assert_eq!(again, Err(Refusal::Recovered { group: GROUP, generation: 1 }));
+        }
+    }
+}

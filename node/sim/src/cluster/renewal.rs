@@ -1,0 +1,133 @@
+//! An operator recovers the group from one replica, or restores it from a backup in another cluster.
+//!
+//! Law: the new state has every acknowledged job that its source had, and gives out no id again.
+
+use raftdeck_node::{
+    group::{
+        Machine,
+        recovery::{Order, Source},
+    },
+    storage::{recovery::Before, restore::SKIPPED, set_aside::Tail},
+};
+use raftdeck_placement::{Lineage, PER_GENERATION};
+use raftdeck_raft::{Index, Membership, NodeId};
+use raftdeck_shared::groups::job_id_offset;
+use rand::RngExt as _;
+
+use super::Cluster;
+use crate::{disk::Started, violation::Violation};
+
+/// What a backup has of one group.
+pub(crate) struct Copy {
+    database: Vec<u8>,
+    pub(crate) index: u64,
+}
+
+impl Cluster {
+    pub(crate) fn generation(&self) -> u32 {
+        self.generation
+    }
+
+    /// Entries up to here belong to an earlier generation or cluster.
+    pub(crate) fn base(&self) -> Index {
+        self.checks.base().index
+    }
+
+    /// Job ids count up from here.
+    pub(super) fn id_offset(&self) -> u64 {
+        job_id_offset(self.group) + u64::from(self.generation) * PER_GENERATION + self.restored_ids
+    }
+
+    /// A replica starts. If it is the first of a generation or of a restored cluster, the laws begin with it.
+    pub(super) fn note_generation(&mut self, started: &Started) {
+        let generation = started.machine.service().placement.origin().generation;
+        let is_restored = self.restored_ids > 0 && self.base() == Index(0);
+        if generation > self.generation || is_restored {
+            self.generation = generation;
+            self.checks.begin_at(started.restart.start.clone());
+            self.damaged_at = Index(0);
+            if started.restart.start.index.0 % PER_GENERATION < SKIPPED {
+                self.restored_ids = 0; // It began empty.
+            }
+        }
+    }
+
+    /// Keeps a copy of a replica that is about to be replaced. Returns whether its process goes on.
+    pub(super) fn set_aside(&mut self, id: NodeId) -> bool {
+        let (node, group) = (&self.nodes[&id], self.group);
+        let up = node.up.as_ref().expect("the node is up");
+        let kept = node.disk.set_aside(group, Tail::of(up.replica.raft(), up.persisted));
+        kept.inspect_err(|error| self.disk_failed(id, error)).is_ok()
+    }
+
+    /// Asks a node to continue the group. Returns whether it does.
+    pub(crate) fn recover(&mut self, order: &Order, lineage: &Lineage) -> Result<bool, Violation> {
+        let id = order.recovery.node;
+        let (covered, offset) = (self.committed_on(id), self.id_offset());
+        let node = self.nodes.get_mut(&id).expect("the node exists");
+        let Some(up) = node.up.as_ref().filter(|up| up.paused.is_none()) else { return Ok(false) };
+        let is_idle = up.under_way.is_empty() && up.asked.is_empty() && node.tasks.is_empty() && !node.disk_held;
+        if !is_idle || order.check(&up.replica, lineage).is_err() {
+            return Ok(false);
+        }
+        let storage = up.replica.raft().storage();
+        let recovered = match node.disk.recover(order, Before::of(up.replica.raft(), up.persisted)) {
+            Ok(Some(recovered)) => recovered,
+            Ok(None) if !node.disk.drive().is_dead() => return Ok(false),
+            Ok(None) | Err(_) => {
+                self.crash(id);
+                return Ok(false);
+            }
+        };
+        if order.source == Source::Replica {
+            self.has_jobs(id, &recovered.machine, offset, covered)?;
+        }
+        let (started, seed) =
+            (Started { storage, restart: recovered.found, machine: recovered.machine, joins: true }, self.rng.random());
+        self.start_replica(id, started, Membership::default(), seed).map(|()| true)
+    }
+
+    /// The last committed entry that a replica has.
+    fn committed_on(&self, id: NodeId) -> Index {
+        let Some(log) = self.replica(id).map(|replica| replica.raft().log()) else { return Index(0) };
+        let shared = self.committed_entries().iter().rev().find(|entry| log.term_at(entry.index) == Some(entry.term));
+        shared.map_or(Index(0), |entry| entry.index)
+    }
+
+    /// Checks that a state has the jobs that were acknowledged up to an entry.
+    fn has_jobs(&self, node: NodeId, machine: &Machine, offset: u64, up_to: Index) -> Result<(), Violation> {
+        let last = offset + machine.service().jobs.total_counts().total();
+        let lost = self.submitted_at.iter().find(|(job, index)| **index <= up_to && job.0 > last);
+        lost.map_or(Ok(()), |(job, _)| Err(Violation::Lost { job: *job, node }))
+    }
+
+    /// Copies the group from a replica that has all committed entries, if there is one whose disk works.
+    pub(crate) fn back_up(&self) -> Option<Copy> {
+        let is_complete = |id: &NodeId| self.is_running(*id) && self.committed_on(*id) == self.committed();
+        let id = self.ids().into_iter().filter(|id| self.corrupt != Some(*id)).find(is_complete)?;
+        let (node, up) = (&self.nodes[&id], self.nodes[&id].up.as_ref()?);
+        let (database, index) = node.disk.back_up(self.group, Tail::of(up.replica.raft(), up.persisted)).ok()?;
+        (index > self.base().0).then_some(Copy { database, index })
+    }
+
+    /// Begins a new cluster, whose nodes are off, with a copy of `old`. `indexes` are those of the copies of all groups.
+    pub(crate) fn restore(
+        &mut self,
+        (old, copy): (&Cluster, &Copy),
+        indexes: &[u64],
+        members: impl Fn(NodeId) -> Membership,
+    ) -> Result<(), Violation> {
+        (self.now_us, self.restored_ids) = (old.now_us, old.restored_ids + SKIPPED);
+        self.queue.clear();
+        self.submitted_at.clone_from(&old.submitted_at);
+        for id in self.ids().into_iter().filter(|id| !members(*id).voters.is_empty()) {
+            let failed = |error: String| Violation::Storage { node: id, error };
+            let disk = &mut self.nodes.get_mut(&id).expect("the node exists").disk;
+            disk.restore(&copy.database, (self.group, indexes), members(id)).map_err(|e| failed(e.to_string()))?;
+            let started = disk.start().map_err(|error| failed(error.to_string()))?;
+            old.has_jobs(id, &started.machine, old.id_offset(), old.committed())?;
+            self.note_generation(&started);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,128 @@
+//! A group loses its majority for good. From then on, an operator recovers each group that stays without a leader, also one
+//! whose replicas are only cut off.
+
+use std::collections::BTreeSet;
+
+use raftdeck_node::{
+    group::recovery::{Order, Source},
+    storage::{Files as _, MARK},
+};
+use raftdeck_placement::{Op, Recovery, State};
+use raftdeck_raft::{GroupId, Index, NodeId};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use super::{nodes::Nodes, routines::Act};
+use crate::{cluster::Cluster, violation::Violation};
+
+/// The operator acts when a group has had no leader for so long, and begins again if that has not helped.
+const PATIENCE_MS: u64 = 3_000;
+
+pub(super) struct Rescue {
+    groups: Vec<Case>,
+}
+
+#[derive(Default)]
+struct Case {
+    led_ms: u64,
+    /// The last generation that the operator has ordered.
+    generation: u32,
+    order: Option<Order>,
+}
+
+/// Harms most or all replicas of a group, if the cluster is whole.
+pub(super) fn strike(nodes: &mut Nodes, rng: &mut StdRng) -> Option<(Rescue, (&'static str, NodeId))> {
+    let voters = nodes.groups.iter().choose(rng)?.committed_membership().map(|members| members.voters.clone());
+    let voters = voters.unwrap_or_else(|| nodes.first().members());
+    let count = rng.random_range(voters.len() / 2 + 1..=voters.len().max(1));
+    let victims: Vec<NodeId> = voters.into_iter().sample(rng, count);
+    let is_led = |group: &Cluster| group.leader().is_some() && group.committed() > Index(1);
+    let is_whole = nodes.groups.iter().all(is_led) && victims.iter().all(|node| nodes.may_lose(*node));
+    if victims.is_empty() || !is_whole || !nodes.keeps_a_founder(&victims) {
+        return None;
+    }
+    let harm = ["lose-machines", "lose-disks", "lose-marks", "lose-power"][rng.random_range(0..4)];
+    for &node in &victims {
+        match harm {
+            "lose-machines" => nodes.kill_for_good(node),
+            "lose-disks" => nodes.new_disk(node),
+            "lose-marks" => {
+                for drive in nodes.groups.iter_mut().filter_map(|group| group.damage(node, false)) {
+                    drive.reopen();
+                    let _ = drive.remove(MARK); // A planned fault may prevent it.
+                }
+            }
+            _ => nodes.groups[0].crash(node),
+        }
+    }
+    let case = |group: &Cluster| Case { led_ms: nodes.now_ms(), generation: group.generation(), order: None };
+    Some((Rescue { groups: nodes.groups.iter().map(case).collect() }, (harm, victims[0])))
+}
+
+impl Rescue {
+    /// Whether the table may list other nodes than the group has.
+    pub(super) fn is_misplaced(&self, nodes: &Nodes, group: &Cluster) -> bool {
+        self.groups[group.group().position()].generation > group.generation() || nodes.first().generation() > 0
+    }
+
+    pub(super) fn step(&mut self, nodes: &mut Nodes, rng: &mut StdRng) -> Result<Act, Violation> {
+        let now_ms = nodes.now_ms();
+        for (at, case) in self.groups.iter_mut().enumerate() {
+            if working_leader(&nodes.groups[at]).is_some() && case.order.is_none() {
+                case.led_ms = now_ms;
+            } else if now_ms - case.led_ms >= PATIENCE_MS {
+                case.order = order(nodes, at, case.generation + 1, rng)?;
+                if case.order.is_some() {
+                    (case.led_ms, case.generation) = (now_ms, case.generation + 1);
+                }
+            }
+            let Some(order) = &case.order else { continue };
+            let node = order.recovery.node;
+            let lineage =
+                nodes.first().replica(node).map(|first| first.machine().service().placement.lineage().clone());
+            if nodes.groups[at].recover(order, &lineage.unwrap_or_default())? {
+                let name = match order.source {
+                    Source::Replica => "recover",
+                    Source::SetAside => "recover-set-aside",
+                    Source::Empty => "recover-empty",
+                };
+                (case.order, case.led_ms) = (None, now_ms);
+                return Ok(Some((name, node)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn working_leader(group: &Cluster) -> Option<NodeId> {
+    let raft = group.replica(group.leader()?)?.raft();
+    let can_commit = raft
+        .membership()
+        .majority_of(|id| group.replica(id).is_some_and(|its| raft.membership().counts(id, its.raft().storage())));
+    (raft.in_touch() && can_commit).then_some(raft.id())
+}
+
+/// Chooses the replica with the newest log, and announces the recovery.
+fn order(nodes: &mut Nodes, at: usize, generation: u32, rng: &mut StdRng) -> Result<Option<Order>, Violation> {
+    let (first, group) = (nodes.first(), &nodes.groups[at]);
+    let controller = working_leader(first).filter(|_| at > 0);
+    let (running, silent): (BTreeSet<NodeId>, _) = first.ids().into_iter().partition(|id| first.is_running(*id));
+    let may_hold = |id: &NodeId| match first.stored_table(controller.unwrap_or(*id)) {
+        Some(table) => table.nodes().get(id).is_some_and(|node| node.state != State::Leaving),
+        None => at == 0,
+    };
+    let replicas = running.iter().copied().filter(may_hold).filter_map(|id| Some(group.replica(id)?.raft()));
+    let best = replicas.max_by_key(|raft| (raft.origin().generation, raft.log().last().1, raft.log().last().0));
+    let Some(best) = best.filter(|_| at == 0 || controller.is_some()) else { return Ok(None) };
+    let has_set_aside = group.drive(best.id()).is_some_and(|drive| drive.file_bytes("log.db.damaged").is_some());
+    let source = match best.log().last().0 {
+        Index(0) if group.group() == GroupId::FIRST => return Ok(None),
+        Index(0) if has_set_aside && rng.random_bool(0.8) => Source::SetAside,
+        Index(0) => Source::Empty,
+        _ => Source::Replica,
+    };
+    let recovery = Recovery { group: group.group(), node: best.id(), generation, silent };
+    if let Some(controller) = controller {
+        nodes.groups[0].place(controller, Op::Recover(recovery.clone()))?;
+    }
+    Ok(Some(Order { recovery, source, unix_ms: nodes.now_ms() }))
+}

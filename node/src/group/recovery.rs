@@ -1,0 +1,119 @@
+//! Continues a group that has lost its quorum from one node, as a new generation (`raftdeck_raft`, `origin`).
+//!
+//! 1. Group 1 records the generation, and places the group on nodes that answer. Every replica that learns of it stops.
+//! 2. The chosen node applies all of its log, leaves out the indexes and ids of the old generation, and leads alone.
+//! 3. The steward adds the other replicas. Each sets aside what it had, and gets a snapshot.
+//!
+//! Group 1 itself cannot take the first step, so its table changes in the second.
+
+use raftdeck_machine::Call;
+use raftdeck_placement::{Lineage, Op, PER_GENERATION, Recovery};
+use raftdeck_raft::{GroupId, Index, Learner, LogStart, Membership, Origin, StorageId, Term};
+
+use super::{Command, Machine, Refused, Replica, founding::ORIGIN_FORMAT};
+
+/// Terms that are left out, because the lost replicas may have had elections without this one.
+const SKIPPED_TERMS: u64 = 1_000;
+
+/// What the new generation begins with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// The state of the node's replica, and all entries of its log.
+    Replica,
+    /// The files that the node has set aside.
+    SetAside,
+    Empty,
+}
+
+/// The request of an operator to the node that is to continue a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Order {
+    pub recovery: Recovery,
+    pub source: Source,
+    pub unix_ms: u64,
+}
+
+impl Order {
+    /// Checks that a replica may carry this out. `lineage` is that of the node's group 1.
+    ///
+    /// # Errors
+    /// It may not.
+    pub fn check(&self, replica: &Replica, lineage: &Lineage) -> Result<(), Refused> {
+        let (raft, &Recovery { group, generation, .. }) = (replica.raft(), &self.recovery);
+        let refuse = |why: &str| Err(Refused::NotNow(format!("group {} {why}", group.0)));
+        self.recovery.check_after(raft.origin().generation).map_err(|why| Refused::NotNow(why.to_string()))?;
+        if let Some(node) = replica.older_member(ORIGIN_FORMAT) {
+            return Err(Refused::OlderRelease(node));
+        }
+        match self.source {
+            _ if raft.is_second_copy() => refuse("is a second copy on this node"),
+            _ if group == GroupId::FIRST && raft.in_touch() => refuse("has a leader, and needs no recovery"),
+            _ if group != GroupId::FIRST && lineage.generation(group) != generation => {
+                refuse(&format!("is to have generation {}, not {generation}", lineage.generation(group)))
+            }
+            Source::Empty if group == GroupId::FIRST => refuse("cannot begin empty: restore a backup"),
+            Source::Replica if raft.log().last().0 == Index(0) => refuse("has no entries on this node"),
+            Source::Replica | Source::SetAside | Source::Empty => Ok(()),
+        }
+    }
+
+    /// Makes a state the first of the new generation, and returns where its log begins. `end` is where the old one ends, and
+    /// `term` is the highest that this node has seen.
+    ///
+    /// # Errors
+    /// The state is of this generation already, or the placement table refuses the node.
+    pub fn begin(
+        &self,
+        machine: &mut Machine,
+        end: &LogStart,
+        (term, storage): (Term, StorageId),
+    ) -> Result<LogStart, Refused> {
+        let Recovery { group, node, generation, .. } = self.recovery;
+        let placement = &machine.service().placement;
+        let (before, has_table) = (placement.origin().generation, placement.table().is_some());
+        let mut ops = vec![Op::Found(Origin::new(generation, self.unix_ms, node))];
+        let mut checked = self.recovery.check_after(before);
+        if has_table {
+            ops.push(Op::Recover(self.recovery.clone()));
+            checked = checked.and(placement.clone().apply(&ops[1]));
+        }
+        checked.map_err(|why| Refused::NotNow(why.to_string()))?;
+        apply(machine, ops);
+        let steps = u64::from(generation - before);
+        machine.skip(steps * PER_GENERATION);
+
+        let mut membership = Membership { storages: [(node, storage)].into(), ..Membership::of([node]) };
+        if group == GroupId::FIRST {
+            // All nodes stay in the cluster. With a table, the steward gives them their votes.
+            let old = &end.membership;
+            let learner = |other| (other, Learner { promote: !has_table && old.is_voter(other), storage: None });
+            membership.learners = old.members().into_iter().filter(|other| *other != node).map(learner).collect();
+            membership.addresses.clone_from(&old.addresses);
+        }
+        Ok(LogStart {
+            index: Index(machine.applied()),
+            term: Term(term.max(end.term).0 + steps * SKIPPED_TERMS),
+            membership,
+        })
+    }
+}
+
+/// Prepares the state of one of several groups for a cluster that is restored from a backup. `indexes` are the last entries
+/// of all groups there: the copies were made one after the other, so only they tell the generation of each.
+pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
+    let generation = |index: u64| u32::try_from(index / PER_GENERATION).unwrap_or(u32::MAX);
+    let mut ops = vec![Op::Clear];
+    if let own @ 1.. = generation(machine.applied()) {
+        ops.push(Op::Found(Origin { generation: own, id: 1 })); // The same on all nodes.
+    }
+    if group == GroupId::FIRST {
+        ops.push(Op::Resume(GroupId::all(indexes.len()).zip(indexes.iter().copied().map(generation)).collect()));
+    }
+    apply(machine, ops);
+}
+
+/// Applies operations that cannot fail, as one entry.
+fn apply(machine: &mut Machine, ops: Vec<Op>) {
+    let calls = ops.into_iter().map(|op| Call { op: op.into(), session: None }).collect();
+    let _ = machine.apply(machine.applied() + 1, &Command { stamp_ms: 0, elapsed_ms: None, calls });
+}

@@ -1,0 +1,112 @@
+//! Makes the state database with which a group continues as a new generation. [`crate::group::recovery`] decides.
+//!
+//! The new database is installed like a snapshot. So a crash leaves the old replica or the new one.
+
+use raftdeck_raft::{HardState, Index, Raft, Restart, StorageId, Term, Write, WriteSeq};
+use tokio_rusqlite::rusqlite::Connection;
+
+use super::{
+    GroupFiles, INSTALLING,
+    directory::Files,
+    error::StorageError,
+    set_aside::{self, Merged, Tail},
+    snapshot,
+    state_store::StateStore,
+};
+use crate::group::{
+    Machine, Refused,
+    recovery::{Order, Source},
+};
+
+/// What the storage must know of the replica that is replaced.
+#[derive(Clone, Debug)]
+pub struct Before {
+    tail: Tail,
+    has_entries: bool,
+    term: Term,
+    storage: StorageId,
+}
+
+impl Before {
+    #[must_use]
+    pub fn of(raft: &Raft, persisted: Index) -> Before {
+        let has_entries = raft.log().last().0 > Index(0);
+        Before { tail: Tail::of(raft, persisted), has_entries, term: raft.term(), storage: raft.storage() }
+    }
+}
+
+/// The replica of the new generation.
+#[derive(Debug)]
+pub struct Recovered {
+    pub found: Restart,
+    pub machine: Machine,
+    /// The last entry of its source.
+    pub last: Index,
+}
+
+impl Recovered {
+    /// The write that must be durable before the replica starts.
+    #[must_use]
+    pub fn write(&self) -> Write {
+        let Restart { hard, start, .. } = &self.found;
+        Write {
+            seq: WriteSeq(0),
+            hard: *hard,
+            start: Some(start.clone()),
+            from: start.index.next(),
+            entries: Vec::new(),
+        }
+    }
+}
+
+/// Replaces the state database of a group. Runs on its thread. After a refusal, the replica is as it was.
+///
+/// # Errors
+/// The new database could not be put in place: the process must end.
+pub fn install(
+    conn: &mut Connection,
+    files: &GroupFiles<&dyn Files>,
+    store: &StateStore,
+    order: &Order,
+    before: Before,
+) -> Result<Result<Recovered, Refused>, StorageError> {
+    let prepared = prepare(conn, files, store, order, before);
+    match prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.to_string()))) {
+        Ok(recovered) => snapshot::put_in_place(conn, files).map(|()| Ok(recovered)),
+        Err(refused) => set_aside::remove(files, INSTALLING).map(|()| Err(refused)),
+    }
+}
+
+fn prepare(
+    conn: &Connection,
+    files: &GroupFiles<&dyn Files>,
+    store: &StateStore,
+    order: &Order,
+    Before { tail, has_entries, term, storage }: Before,
+) -> Result<Result<Recovered, Refused>, StorageError> {
+    let group = order.recovery.group;
+    set_aside::remove(files, INSTALLING)?;
+    let mut merged = match order.source {
+        Source::Replica => {
+            snapshot::copy_to(conn, files, INSTALLING)?;
+            Merged::open(files, (group, INSTALLING), |_, _| tail.clone())?
+        }
+        Source::SetAside => set_aside::unpack(files, group, (files, INSTALLING))?,
+        Source::Empty => Merged::open(files, (group, INSTALLING), |_, _| Tail::default())?,
+    };
+    let last = merged.end.index;
+    if order.source == Source::SetAside && last == Index(0) {
+        return Ok(Err(Refused::NotNow(format!("this node has set aside nothing of group {}", group.0))));
+    }
+    let start = match order.begin(&mut merged.machine, &merged.end, (term, storage)) {
+        Ok(start) => start,
+        Err(refused) => return Ok(Err(refused)),
+    };
+    merged.end = start.clone();
+    let machine = merged.close(store.storage_id())?;
+    if order.source != Source::Replica && has_entries {
+        set_aside::keep(conn, files, store, group, tail)?;
+    }
+    let hard = HardState { term: start.term, voted_for: None, damage: None };
+    Ok(Ok(Recovered { found: Restart { hard, applied: start.index, start, entries: Vec::new() }, machine, last }))
+}

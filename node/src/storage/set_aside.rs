@@ -1,0 +1,183 @@
+//! The data that a node has given up: it keeps the files as `NAME.damaged`, the newest of each name.
+//!
+//! A node that starts as a new member sets aside its log and all state databases as they are. A single replica that is replaced
+//! leaves one state database, with its log applied. Both are only read through copies, because SQLite writes to what it opens.
+
+use raftdeck_raft::{Entry, GroupId, Index, LogStart, Membership, Raft, Term};
+use tokio_rusqlite::rusqlite::Connection;
+
+use super::{
+    BACKUP, GroupFiles, LOG, STATE,
+    directory::Files,
+    error::StorageError,
+    log_read::{LogRead, read_any_log},
+    opening::new_machine,
+    restore::{KEEP_ALL, apply},
+    snapshot::{self, CHUNK_BYTES},
+    sqlite::{checkpoint, close},
+    state_store::{self, StateStore},
+};
+use crate::group::Machine;
+
+/// A copy that is about to be set aside, or one of the log that was.
+pub(super) const ASIDE: &str = "aside.db";
+
+/// What a log has beyond a state database.
+#[derive(Clone, Debug, Default)]
+pub struct Tail {
+    pub entries: Vec<Entry>,
+    /// As of the last entry.
+    pub members: Membership,
+}
+
+impl Tail {
+    /// The entries of a replica after the last one that its state database has.
+    #[must_use]
+    pub fn of(raft: &Raft, persisted: Index) -> Tail {
+        let entries = raft.log().range(persisted.next(), raft.log().last().0).to_vec();
+        Tail { entries, members: raft.membership().clone() }
+    }
+}
+
+/// An open copy of a state database, and its state after the entries of a log.
+pub(super) struct Merged {
+    conn: Connection,
+    pub(super) machine: Machine,
+    pub(super) end: LogStart,
+}
+
+impl Merged {
+    /// Opens a copy, or makes an empty one. `tail` gets the storage id and the position of the copy.
+    pub(super) fn open(
+        files: &dyn Files,
+        (group, name): (GroupId, &str),
+        tail: impl FnOnce(Option<&str>, &LogStart) -> Tail,
+    ) -> Result<Merged, StorageError> {
+        let mut conn = files.connect(name)?;
+        let read = state_store::read(&mut conn)?;
+        let index = Index(read.machine.applied());
+        let mut end = read.position.map_or(LogStart { index, ..LogStart::default() }, |position| position.start);
+        let mut machine = if index == Index(0) { new_machine(group) } else { read.machine };
+        let Tail { entries, members } = tail(read.owner.as_deref(), &end);
+        let is_other = |entry: &Entry| entry.index == index && end.term > Term(0) && entry.term != end.term;
+        if entries.first().is_some_and(|first| first.index > index.next()) || entries.iter().any(is_other) {
+            return Err(StorageError::Damaged(format!("the log does not continue the state as of entry {index}")));
+        }
+        for entry in entries.iter().filter(|entry| entry.index > index) {
+            apply(&mut machine, entry)?;
+            (end.index, end.term) = (entry.index, entry.term);
+        }
+        if !members.voters.is_empty() {
+            end.membership = members;
+        }
+        Ok(Merged { conn, machine, end })
+    }
+
+    /// Writes the state to the copy, as the snapshot of a directory. Durable when it returns.
+    pub(super) fn close(mut self, storage_id: &str) -> Result<Machine, StorageError> {
+        let (mut store, changes) = (StateStore::new(storage_id), self.machine.take_changes());
+        store.retention = KEEP_ALL.into();
+        store.write(&mut self.conn, &changes, &self.end)?;
+        self.machine.persisted(&changes);
+        state_store::adopt(&self.conn, storage_id, &self.end)?;
+        checkpoint(&self.conn)?;
+        close(self.conn).map(|()| self.machine)
+    }
+}
+
+/// Keeps a copy of a replica that is about to be replaced. Runs on the thread of its state database; `files` are its group's.
+///
+/// # Errors
+/// A file operation failed. The replica has not changed.
+pub fn keep(
+    conn: &Connection,
+    files: &dyn Files,
+    store: &StateStore,
+    group: GroupId,
+    tail: Tail,
+) -> Result<(), StorageError> {
+    remove(files, ASIDE)?;
+    let merged = snapshot::copy_to(conn, files, ASIDE).and_then(|()| Merged::open(files, (group, ASIDE), |_, _| tail));
+    let (kept, io) = (damaged(STATE), StorageError::io(STATE));
+    match merged.and_then(|merged| merged.close(store.storage_id())) {
+        Ok(_) => files.remove(&format!("{kept}-wal")).and_then(|()| files.rename(ASIDE, &kept)).map_err(io),
+        // Other tools may still read a part of it.
+        Err(error) if error.is_damage() => copy(files, STATE, (files, &kept)),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether a data directory has files that may hold data of a group.
+///
+/// # Errors
+/// The directory cannot be read.
+pub fn has(directory: &dyn Files, group: GroupId) -> Result<bool, StorageError> {
+    let exists = |group, name| GroupFiles { files: directory, group }.size(&damaged(name));
+    let io = StorageError::io("data directory");
+    Ok(exists(group, STATE).map_err(&io)?.is_some() || exists(GroupId::FIRST, LOG).map_err(&io)?.is_some())
+}
+
+/// Copies what a data directory has set aside of a group to `to`, as the database of a backup ([`super::backup::seal`]).
+/// Returns the state and its last entry, or `None` if there are no entries.
+///
+/// # Errors
+/// The state database is damaged and the log does not replace it, or a file operation failed.
+pub fn export(
+    directory: &dyn Files,
+    group: GroupId,
+    to: &dyn Files,
+) -> Result<Option<(Machine, LogStart)>, StorageError> {
+    let merged = unpack(&GroupFiles { files: directory, group }, group, (to, BACKUP))?;
+    let end = merged.end.clone();
+    if end.index == Index(0) { Ok(None) } else { Ok(Some((merged.close("")?, end))) }
+}
+
+pub(super) fn unpack(
+    from: &GroupFiles<&dyn Files>,
+    group: GroupId,
+    (to, name): (&dyn Files, &str),
+) -> Result<Merged, StorageError> {
+    copy(from.files, &damaged(LOG), (to, ASIDE))?;
+    let log = to.connect(ASIDE).and_then(|mut conn| read_any_log(&mut conn, from.group));
+    remove(to, ASIDE)?;
+    let log = log?;
+    copy(from, &damaged(STATE), (to, name))?;
+    match Merged::open(to, (group, name), |owner, end| tail_after(&log, owner, end)) {
+        Err(error) if error.is_damage() && log.beginning.start.index == Index(0) && !log.entries.is_empty() => {
+            remove(to, name)?;
+            Merged::open(to, (group, name), |owner, end| tail_after(&log, owner, end))
+        }
+        merged => merged,
+    }
+}
+
+/// The entries of a log, if it continues a state: the two files may have been set aside at different times.
+fn tail_after(log: &LogRead, owner: Option<&str>, end: &LogStart) -> Tail {
+    let is_ours = owner.is_none_or(|owner| log.owner.as_ref().is_some_and(|its| its.storage_id == owner));
+    if !is_ours || log.term_at(end.index) != Some(end.term) {
+        return Tail::default();
+    }
+    Tail { entries: log.entries.clone(), members: log.membership().clone() }
+}
+
+fn damaged(name: &str) -> String {
+    format!("{name}.damaged")
+}
+
+/// Copies a database, if it exists, with its write-ahead log.
+fn copy(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str)) -> Result<(), StorageError> {
+    remove(to, copy)?;
+    let io = StorageError::io("a file that was set aside");
+    for suffix in ["", "-wal"] {
+        let (name, copy) = (format!("{name}{suffix}"), format!("{copy}{suffix}"));
+        for at in (0..from.size(&name).map_err(&io)?.unwrap_or(0)).step_by(CHUNK_BYTES) {
+            from.read_at(&name, at, CHUNK_BYTES).and_then(|bytes| to.write_at(&copy, at, &bytes)).map_err(&io)?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn remove(files: &dyn Files, name: &str) -> Result<(), StorageError> {
+    let mut names = ["", "-wal", "-journal"].into_iter().map(|suffix| format!("{name}{suffix}"));
+    names.try_for_each(|name| files.remove(&name)).map_err(StorageError::io("data directory"))
+}

@@ -1,0 +1,173 @@
+//! `recover --group`: continues groups that have lost their quorum, while the nodes that are left run.
+
+use std::time::Duration;
+
+use raftdeck_shared::{
+    ids::GroupId,
+    wire::{GroupStatus, NodeStatus, RecoverRequest, RecoverySource, groups_client::GroupsClient},
+};
+use serde_json::json;
+
+use super::Recover;
+use crate::{
+    cli::{Out, backup::patiently},
+    cluster::{
+        CALL_WITHIN, Target, View, ask,
+        groups::{Group, State},
+        wait::{self, Seen},
+    },
+    failure::Failure,
+    text::count,
+};
+
+/// A busy node may have the newest log, so it gets more time than for `status`.
+const STATUS_WITHIN: Duration = Duration::from_secs(3);
+
+/// Time for a node to learn of the new generation, and for the group to elect it.
+const STEP_WITHIN: Duration = Duration::from_secs(30);
+
+/// How one group is to continue.
+struct Plan {
+    request: RecoverRequest,
+    name: String,
+    api: String,
+    /// The replica that the node has now.
+    own: GroupStatus,
+    /// The replicas that may have more.
+    lost: Vec<String>,
+}
+
+pub(super) async fn run(target: &Target, args: &Recover, out: Out) -> Result<(), Failure> {
+    let mut ids: Vec<GroupId> = args.group.iter().copied().map(GroupId).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    let view = gather(target).await?;
+    let plans = ids.iter().map(|id| plan(&view, *id, args)).collect::<Result<Vec<_>, _>>()?;
+    if ids[0] != GroupId::FIRST && !view.groups()[0].state.can_commit() {
+        return Err("group 1 cannot commit, and must record the recovery: add it, as in --group 1,N".into());
+    }
+    for plan in &plans {
+        let last = if args.accept_data_loss { Some(carry_out(target, plan).await?) } else { None };
+        report(plan, last, out)?;
+    }
+    if args.accept_data_loss { Ok(()) } else { Err("nothing was changed; to continue, add --accept-data-loss".into()) }
+}
+
+async fn gather(target: &Target) -> Result<View, Failure> {
+    let view = View::gather_within(target, STATUS_WITHIN).await.reached();
+    Ok(view.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?.listing_groups())
+}
+
+fn plan(view: &View, id: GroupId, args: &Recover) -> Result<Plan, Failure> {
+    let (groups, number) = (view.groups(), id.0);
+    let group = groups.get(id.position()).ok_or_else(|| format!("--group {number}: expected 1 to {}", groups.len()))?;
+    if group.state < State::NoQuorum {
+        return Err(format!("group {number} has a quorum, and needs no recovery").into());
+    }
+    let replicas = || view.statuses().filter_map(|status| Some((status, status.groups.get(id.position())?)));
+    let (status, own) = match &args.node {
+        Some(name) => {
+            let node = view.row(name)?.id();
+            replicas().find(|(status, _)| Some(status.node) == node).ok_or_else(|| format!("{name} does not answer"))?
+        }
+        None => replicas().max_by_key(|(status, own)| rank(group, status, own)).ok_or("no node answers")?,
+    };
+    let name = view.name_of(status.node);
+    let source = match () {
+        () if args.set_aside => RecoverySource::SetAside,
+        () if args.empty || group.state == State::Lost => RecoverySource::Empty,
+        () if own.last > 0 => RecoverySource::Replica,
+        () if args.node.is_some() => return Err(format!("{name} has no entries of group {number}").into()),
+        () => {
+            let how = "start one that has, or begin the group again with --empty";
+            return Err(format!("no node that answers has entries of group {number}: {how}").into());
+        }
+    };
+    let generation = replicas().map(|(_, own)| own.generation.max(own.wanted_generation)).max().unwrap_or(0) + 1;
+    let answering = view.statuses().map(|status| status.node).collect();
+    let request = RecoverRequest { group: number, node: status.node, generation, source: source.into(), answering };
+    // A replica that answers, is whole, and has no more than this one hides nothing.
+    let is_covered = |node: u64| {
+        let has_no_more = |its: &GroupStatus| its.last > 0 && !its.damaged && end(its) <= end(own);
+        source == RecoverySource::Replica && replicas().any(|(status, its)| status.node == node && has_no_more(its))
+    };
+    let lost = group.replicas.iter().filter(|node| !is_covered(node.0)).map(|node| view.name_of(node.0)).collect();
+    let api = view.row(&name)?.member.api.clone();
+    Ok(Plan { request, name, api, own: own.clone(), lost })
+}
+
+/// As in an election, the newest log has most of what was committed.
+fn rank(group: &Group, status: &NodeStatus, own: &GroupStatus) -> impl Ord + use<> {
+    let is_placed = group.replicas.iter().any(|node| node.0 == status.node);
+    (!own.second_copy, end(own), is_placed, !status.draining.contains(&status.node))
+}
+
+fn end(own: &GroupStatus) -> (u32, u64, u64) {
+    (own.generation, own.last_term, own.last)
+}
+
+/// Returns the last entry of the source, when the group can commit again.
+async fn carry_out(target: &Target, plan: &Plan) -> Result<u64, Failure> {
+    let (Plan { request, name, api, .. }, id) = (plan, GroupId(plan.request.group));
+    let own = async || {
+        let status = ask::group_status(&target.credentials, api, None, STATUS_WITHIN).await.ok()?;
+        Some(status.groups.get(id.position()).cloned().unwrap_or_else(|| crate::cluster::groups::only(&status)))
+    };
+    let until = async |what: &str, holds: fn(&GroupStatus, &RecoverRequest) -> bool| {
+        wait::until(STEP_WITHIN, async || match own().await {
+            Some(own) if holds(&own, request) => Ok::<_, Failure>(Seen::Done(())),
+            _ => Ok(Seen::NotYet(format!("group {}: {name} {what}", id.0))),
+        })
+        .await
+    };
+    if id != GroupId::FIRST {
+        target.client_of_caller()?.announce_recovery(request.clone(), CALL_WITHIN).await?;
+        until("has not learned of the recovery; try again", |own, request| own.wanted_generation >= request.generation)
+            .await?;
+    }
+    let mut groups = GroupsClient::new(target.credentials.channel(api)?);
+    let reply = patiently(&format!("{name} copies its state"), groups.recover(request.clone())).await;
+    let last = reply.map_err(|status| format!("{name}: {}", ask::why(&status)))?.into_inner().last;
+    until("has the new generation, but does not lead it yet", |own, _| own.in_touch && own.commit == own.last).await?;
+    Ok(last)
+}
+
+/// Prints what the group continues with, and what may be missing. `done` is the last entry of the source, if it does continue.
+fn report(plan: &Plan, done: Option<u64>, out: Out) -> Result<(), Failure> {
+    let Plan { request, name, own, lost, .. } = plan;
+    let (group, source) = (request.group, request.source());
+    let last = done.or((source == RecoverySource::Replica).then_some(own.last));
+    let json = json!({
+        "group": group, "node": name, "generation": request.generation, "last": last, "lost_members": lost,
+        "recovered": done.is_some(),
+        "source": match source {
+            RecoverySource::Replica => "replica",
+            RecoverySource::SetAside => "set aside",
+            RecoverySource::Empty => "empty",
+        },
+    });
+    out.print(&json, || {
+        let continues = if done.is_some() { "continues" } else { "would continue" };
+        let up_to = last.map(|last| format!(" up to index {last}")).unwrap_or_default();
+        let (with, missing) = match source {
+            RecoverySource::Replica => {
+                let jobs = count(own.live_jobs as usize, "unfinished job");
+                (format!("with its log{up_to} (about {jobs})"), format!("what only {} had", lost.join(", ")))
+            }
+            RecoverySource::SetAside => {
+                (format!("with the files that it set aside{up_to}"), "all that came later".into())
+            }
+            RecoverySource::Empty => ("empty".to_owned(), "everything that the group had".into()),
+        };
+        let what = if group == 1 && own.epoch > 0 { "keys, locks and users" } else { "jobs, results and schedules" };
+        let mut lines = vec![
+            format!("group {group} {continues} on {name}, {with}"),
+            format!("  may be missing: {missing} ({what}); a job whose end is missing runs again"),
+            "  no job id or token is used again; a lost replica that returns sets its data aside".to_owned(),
+        ];
+        if own.damaged && source == RecoverySource::Replica {
+            lines.push(format!("  the disk of {name} has lost entries, too"));
+        }
+        lines.join("\n")
+    })
+}

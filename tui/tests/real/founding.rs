@@ -1,0 +1,235 @@
+//! A group is founded once, and continues after any loss only by the decision of an operator.
+
+use std::fs;
+
+use raftdeck::cluster::groups::{self, State};
+use raftdeck_node::{
+    group::Command,
+    storage::{self, Directory, Identity},
+};
+use raftdeck_raft::{Index, LogStart};
+use raftdeck_shared::{
+    groups::group_of_queue,
+    ids::{GroupId, NodeId},
+};
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{wait_for, wanted},
+};
+use serde_json::Value;
+
+use super::{WITHIN, groups::settled};
+
+fn json(cluster: &Cluster, line: &str) -> Value {
+    cluster.call(&Vec::from_iter(line.split(' ').chain(["--json"]))).json()
+}
+
+fn submit(cluster: &Cluster, group: u64, payload: &str) -> u64 {
+    let mut queues = (0..).map(|number| format!("q{number}"));
+    let queue = queues.find(|queue| group_of_queue(queue, cluster.file.groups.count) == GroupId(group)).unwrap();
+    cluster.run(&format!("submit echo {payload} --queue {queue} --delay 1h")).trim().parse().unwrap()
+}
+
+#[track_caller]
+fn has(cluster: &Cluster, job: u64, payload: &str) {
+    assert_eq!(json(cluster, &format!("job {job}"))["payload"], payload);
+}
+
+async fn holders(cluster: &Cluster, group: usize) -> Vec<String> {
+    settled(cluster, |_| true).await[group - 1].replicas.iter().map(NodeId::to_string).collect()
+}
+
+/// Kills a node, and removes everything that it had on its disk.
+fn lose_disk(cluster: &Cluster, node: &str) {
+    cluster.run(&format!("kill {node} --hard"));
+    fs::remove_dir_all(cluster.path(node)).unwrap();
+    for beside in ["id", "generation"] {
+        fs::remove_file(cluster.path(&format!("{node}.{beside}"))).unwrap();
+    }
+}
+
+async fn states(cluster: &Cluster, is_done: impl Fn(&[State]) -> bool) -> Vec<State> {
+    wait_for("the states of the groups", WITHIN, async || {
+        let states = Vec::from_iter(groups::of(&cluster.statuses().await).iter().map(|group| group.state));
+        wanted(states, |states| !states.is_empty() && is_done(states))
+    })
+    .await
+}
+
+#[tokio::test]
+async fn new_disks_of_drained_founders_begin_no_second_copy() {
+    let cluster = Cluster::with_options("--nodes 4 --groups 2 --replicas 2");
+    let founders = holders(&cluster, 2).await;
+    let job = submit(&cluster, 2, "old");
+    founders.iter().for_each(|node| drop(cluster.run(&format!("drain {node}"))));
+    founders.iter().for_each(|node| lose_disk(&cluster, node));
+    cluster.up();
+    let statuses = cluster.statuses_until("several election timeouts", |all| all.iter().all(|s| s.uptime_ms > 2_500));
+    for status in statuses.await.iter().filter(|status| founders.contains(&status.name)) {
+        assert_eq!((status.groups[1].term, status.groups[1].last), (0, 0), "{status:?}");
+    }
+    has(&cluster, job, "old");
+}
+
+#[tokio::test]
+async fn the_only_founder_with_a_new_disk_waits_for_later_nodes() {
+    let mut cluster = Cluster::start(1, "");
+    cluster.run("add n2");
+    cluster.run("add n3");
+    cluster.reload();
+    let job = submit(&cluster, 1, "old");
+    cluster.run("kill n2 --hard");
+    cluster.run("kill n3 --hard");
+    lose_disk(&cluster, "n1");
+    cluster.run("restart n1");
+    assert_eq!(cluster.node_until(1, "several election timeouts", |status| status.uptime_ms > 1_500).await.last, 0);
+    cluster.up();
+    cluster.wait_until_equal().await;
+    has(&cluster, job, "old");
+}
+
+#[tokio::test]
+async fn a_lost_group_waits_for_the_operator_and_gives_no_id_again() {
+    let cluster = Cluster::with_options("--nodes 2 --groups 2 --replicas 1");
+    let holder = holders(&cluster, 2).await.remove(0);
+    let old = submit(&cluster, 2, "old");
+    lose_disk(&cluster, &holder);
+    cluster.run(&format!("restart {holder}"));
+    states(&cluster, |states| states == [State::Ok, State::Lost]).await;
+    let output = cluster.call(&["status"]);
+    assert!(output.code == 1 && output.err.contains("all replicas of 1 group are lost"), "{output:?}");
+    let output = cluster.call(&["recover", "--group", "1", "--accept-data-loss"]);
+    assert!(output.code == 1 && output.err.contains("needs no recovery"), "{output:?}");
+    let output = cluster.call(&["recover", "--group", "2"]);
+    assert!(output.code == 1 && output.out.contains("everything that the group had"), "{output:?}");
+    assert_eq!(json(&cluster, "recover --group 2 --accept-data-loss")["source"], "empty");
+    let new = submit(&cluster, 2, "new");
+    assert!(new > old + 1_000_000_000, "{new}");
+
+    // Without its mark, the node sets everything aside. The group continues from that.
+    cluster.run(&format!("kill {holder} --hard"));
+    fs::remove_file(cluster.path(&holder).join(storage::MARK)).unwrap();
+    cluster.run(&format!("restart {holder}"));
+    states(&cluster, |states| states == [State::Ok, State::Lost]).await;
+    assert_eq!(json(&cluster, &format!("recover {holder} --set-aside"))["set_aside"][1]["live_jobs"], 1);
+    assert_eq!(json(&cluster, &format!("recover {holder} --set-aside --group 2 --accept-data-loss"))["generation"], 2);
+    has(&cluster, new, "new");
+    assert!(submit(&cluster, 2, "newer") > new + 1_000_000_000);
+}
+
+#[tokio::test]
+async fn all_groups_continue_from_one_survivor_and_grow_again() {
+    let mut cluster = Cluster::with_options("--nodes 3 --groups 3 --tls");
+    let jobs = [2, 3].map(|group| submit(&cluster, group, "old"));
+    cluster.run("keys put k kept");
+    settled(&cluster, |groups| groups.iter().all(|group| group.behind == Some(0))).await;
+    cluster.run("kill n1 --hard");
+    cluster.run("kill n2 --hard");
+    states(&cluster, |states| states == [State::NoQuorum; 3]).await;
+    let output = cluster.call(&["recover", "--group", "2", "--accept-data-loss"]);
+    assert!(output.code == 1 && output.err.contains("group 1 cannot commit"), "{output:?}");
+    let output = cluster.run("recover --group 1,2,3 --accept-data-loss");
+    assert!(output.contains("group 3 continues on n3") && output.contains("what only n1, n2 had"), "{output}");
+    jobs.iter().for_each(|job| has(&cluster, *job, "old"));
+    assert!(cluster.run("keys get k").contains("kept"));
+    let new = submit(&cluster, 2, "new");
+
+    cluster.run("add n4");
+    cluster.run("remove n1 --force");
+    cluster.reload();
+    cluster.run("restart n2");
+    settled(&cluster, |groups| groups.iter().all(|group| !group.uses(NodeId(1)))).await;
+    cluster.run("kill n3 --hard");
+    has(&cluster, new, "new");
+
+    let file = cluster.path("aside.backup").display().to_string();
+    assert_eq!(json(&cluster, &format!("recover n2 --set-aside --to {file}"))["set_aside"][2]["jobs"], 1);
+    let mut restored = Cluster::empty();
+    restored.run(&format!("restore {file}"));
+    restored.reload();
+    restored.up();
+    has(&restored, jobs[1], "old");
+}
+
+#[tokio::test]
+async fn the_only_group_continues_and_takes_its_old_voters_back() {
+    let cluster = Cluster::start(3, "");
+    let old = submit(&cluster, 1, "old");
+    cluster.wait_until_equal().await;
+    cluster.run("kill n1 --hard");
+    cluster.run("kill n2 --hard");
+    cluster.until("recover --group 1 --accept-data-loss", "continues on n3").await;
+    let new = submit(&cluster, 1, "new");
+    cluster.up();
+    cluster.statuses_until("three voters", |all| all.iter().all(|s| s.generation == 1 && s.voters.len() == 3)).await;
+    has(&cluster, old, "old");
+    has(&cluster, new, "new");
+}
+
+#[tokio::test]
+async fn a_replica_with_another_origin_keeps_its_data_and_halts() {
+    let cluster = Cluster::start(3, "");
+    let job = submit(&cluster, 1, "first");
+    cluster.run("down");
+    // The same cluster file is used for a second cluster, whose n3 then meets the first.
+    let swap = |node: &str, from: &str, to: &str| {
+        for file in ["", ".id", ".generation"] {
+            let path = |prefix| cluster.path(&format!("{prefix}{node}{file}"));
+            fs::rename(path(from), path(to)).unwrap();
+        }
+    };
+    ["n1", "n2", "n3"].iter().for_each(|node| swap(node, "", "first-"));
+    cluster.up();
+    submit(&cluster, 1, "second");
+    let last = cluster.wait_until_equal().await[2].last;
+    cluster.node_until(3, "a state database", |status| status.remembered >= last).await;
+    cluster.run("down");
+    for node in ["n1", "n2"] {
+        swap(node, "", "second-");
+        swap(node, "first-", "");
+    }
+    cluster.up();
+    assert_eq!(cluster.node_until(3, "a halt", |status| status.second_copy).await.last, last);
+    let output = cluster.call(&["status"]);
+    assert!(output.code == 1 && output.err.contains("n3 has a second copy"), "{output:?}");
+    has(&cluster, job, "first");
+}
+
+#[tokio::test]
+async fn a_wrong_state_of_one_group_costs_no_other() {
+    let cluster = Cluster::with_options("--nodes 3 --groups 3");
+    let jobs = [2, 3].map(|group| submit(&cluster, group, "old"));
+    let groups = settled(&cluster, |groups| groups.iter().all(|group| group.behind == Some(0))).await;
+    let node = (1..=3).map(NodeId).find(|node| Some(*node) != groups[1].leader).unwrap();
+    let storage_id = cluster.node_until(node.0, "its status", |_| true).await.storage_id;
+    cluster.run(&format!("kill {node}"));
+    submit(&cluster, 2, "missed");
+    {
+        // Its state database gets another entry in the place of the one that it has missed.
+        let directory = Directory::open(&cluster.path(&node.to_string())).unwrap();
+        let identity = Identity { cluster_id: cluster.file.cluster_id.clone(), node };
+        let own = &mut storage::open_groups(&directory, 3, &identity).unwrap().groups[1];
+        let last = own.found.entries.last().unwrap().clone();
+        let membership = own.found.entries.iter().rev().find_map(|entry| match &entry.kind {
+            raftdeck_raft::EntryKind::Membership(membership) => Some(*membership.clone()),
+            _ => None,
+        });
+        for entry in &own.found.entries[own.machine.applied() as usize..] {
+            match &entry.kind {
+                raftdeck_raft::EntryKind::Command(bytes) => {
+                    _ = own.machine.apply(entry.index.0, &Command::decode(bytes).unwrap())
+                }
+                _ => own.machine.apply_nothing(entry.index.0),
+            }
+        }
+        own.machine.apply_nothing(last.index.0 + 1);
+        let start = LogStart { index: Index(last.index.0 + 1), term: last.term, membership: membership.unwrap() };
+        own.state_store.write(&mut own.state, &own.machine.take_changes(), &start).unwrap();
+    }
+    cluster.run(&format!("restart {node}"));
+    let refilled = cluster.node_until(node.0, "a refill", |status| status.groups[1].live_jobs == 2).await;
+    assert_eq!(refilled.storage_id, storage_id);
+    let aside = json(&cluster, &format!("recover {node} --set-aside"));
+    assert_eq!(Vec::from_iter(aside["set_aside"].as_array().unwrap().iter().map(|row| &row["group"])), [2]);
+    jobs.iter().for_each(|job| has(&cluster, *job, "old"));
+}
