@@ -207,6 +207,18 @@ impl Rights<'_> {
         require(span.is_covered_by(granted.map(|(span, _)| *span)), Refusal::Denied)
     }
 
+    /// Requires read or write access to each of these keys. The work depends on the permissions, not on the number of keys.
+    pub(crate) fn check_keys(&self, keys: &BTreeSet<bytes::Bytes>, wanted: Access) -> Result<(), Refusal> {
+        let Self::Ranges(ranges) = self else { return Ok(()) };
+        let mut uncovered = keys.first();
+        for (span, _) in ranges.iter().filter(|(_, access)| [wanted, Access::ReadWrite].contains(access)) {
+            if uncovered.is_some_and(|key| span.contains(key)) {
+                uncovered = span.first_after(keys);
+            }
+        }
+        require(uncovered.is_none(), Refusal::Denied)
+    }
+
     /// Requires access to all keys that an action names, in both branches of a transaction.
     pub fn check_action(&self, action: &Action) -> Result<(), Refusal> {
         let write = |also_reads| if also_reads { Access::ReadWrite } else { Access::Write };

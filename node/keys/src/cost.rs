@@ -1,93 +1,139 @@
 //! Limits the work of an action before it runs. A small transaction can read the same large range many times, and every replica
 //! would do that work and keep its reply.
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
-    Action, Put, Refusal, SortBy, Span, Target,
+    Action, Delete, Put, Range, Refusal, SortBy, Span, Target, Txn,
     history::History,
-    limits::{TXN_REPLY_BYTES_MAX, VISITED_KEYS_MAX},
+    limits::{CHANGE_WORK, TXN_REPLY_BYTES_MAX, VISITED_KEYS_MAX},
 };
 
-struct Budget<'a> {
-    history: &'a History,
-    now: i64,
-    keys_left: usize,
-    bytes_left: usize,
-    /// The puts so far, which later reads return too.
-    puts: Vec<&'a Put>,
+/// The work of a change with so many bytes.
+pub(crate) fn of_change(bytes: usize) -> usize {
+    CHANGE_WORK + bytes / 1024
 }
 
-/// Checks an action against the limits. `now` is the revision before it.
+/// What an action may still visit, and return or compare.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Allowance {
+    keys: usize,
+    bytes: usize,
+}
+
+/// A range that an action looks at.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Visit {
+    /// What is left of the range.
+    span: Span,
+    revision: i64,
+    /// Most keys that are returned.
+    returned: usize,
+    keys_only: bool,
+    /// Most bytes of each value that are compared.
+    compared: usize,
+    /// The bytes of all keys so far, and of the largest.
+    sum: usize,
+    largest: usize,
+}
+
+/// Returns `None` for an action that needs no allowance: a put returns at most one key, a delete none, and a single read has the
+/// limits of a reply.
+pub(crate) fn allowance(action: &Action) -> Option<Allowance> {
+    let is_free = matches!(action, Action::Put(_) | Action::Delete(Delete { returns_previous: false, .. }));
+    (!is_free && action.sole_range().is_none())
+        .then_some(Allowance { keys: VISITED_KEYS_MAX, bytes: TXN_REPLY_BYTES_MAX })
+}
+
+/// Checks an action against the limits, all at once. `now` is the revision before it.
 pub(crate) fn check(action: &Action, history: &History, now: i64) -> Result<(), Refusal> {
-    match action {
-        // These actions need no budget. A put returns at most one key. `Keys::check_delete` limits a delete before it is
-        // proposed, and `Scan` limits a single read.
-        Action::Put(_) => Ok(()),
-        Action::Delete(delete) if !delete.returns_previous => Ok(()),
-        _ if action.sole_range().is_some() => Ok(()),
-        _ => {
-            let mut budget =
-                Budget { history, now, keys_left: VISITED_KEYS_MAX, bytes_left: TXN_REPLY_BYTES_MAX, puts: Vec::new() };
-            budget.spend(action).ok_or(Refusal::TooCostly)
-        }
-    }
+    allowance(action).map_or(Ok(()), |mut allowance| allowance.spend_all(action, history, now, &mut Vec::new()))
 }
 
-impl<'a> Budget<'a> {
-    /// Returns `None` when the budget is used up.
-    fn spend(&mut self, action: &'a Action) -> Option<()> {
-        let all_if = |are_returned| if are_returned { usize::MAX } else { 0 };
+impl Visit {
+    /// The visits of an action, without those of its branches. `now` is the revision before it.
+    pub(crate) fn all_of(action: &Action, now: i64) -> Vec<Visit> {
+        let all_if = |is_wanted| if is_wanted { usize::MAX } else { 0 };
+        let of = |span: &Span, returned| Visit { span: span.clone(), revision: now, returned, ..Visit::default() };
         match action {
-            Action::Range(range) => {
-                let revision = if range.revision == 0 { self.now } else { range.revision };
-                self.visit(&range.span, revision, range.keys_max().min(all_if(!range.count_only)), range.keys_only)?;
-                if range.sort_by == SortBy::Value {
-                    self.compare_values(&range.span, revision, usize::MAX)?;
-                }
-                Some(())
-            }
-            Action::Put(put) => {
-                self.visit(&Span::one(put.key.clone()), self.now, all_if(put.returns_previous), false)?;
-                self.puts.push(put);
-                Some(())
-            }
-            Action::Delete(delete) => self.visit(&delete.span, self.now, all_if(delete.returns_previous), false),
-            Action::Txn(txn) => {
-                for compare in &txn.compares {
-                    self.visit(&compare.span, self.now, 0, true)?;
-                    if let Target::Value(value) = &compare.target {
-                        self.compare_values(&compare.span, self.now, value.len())?;
-                    }
-                }
-                txn.branch(txn.succeeds(self.history, self.now)).iter().try_for_each(|action| self.spend(action))
+            Action::Range(range @ Range { keys_only, .. }) => vec![Visit {
+                revision: range.revision_or(now),
+                keys_only: *keys_only,
+                compared: all_if(range.sort_by == SortBy::Value),
+                ..of(&range.span, range.keys_max().min(all_if(!range.count_only)))
+            }],
+            Action::Put(put) => vec![of(&Span::one(put.key.clone()), all_if(put.returns_previous))],
+            Action::Delete(delete) => vec![of(&delete.span, all_if(delete.returns_previous))],
+            Action::Txn(Txn { compares, .. }) => {
+                let compared = |target: &Target| if let Target::Value(value) = target { value.len() } else { 0 };
+                compares.iter().map(|one| Visit { compared: compared(&one.target), ..of(&one.span, 0) }).collect()
             }
         }
     }
 
-    /// Charges for comparing at most `length` bytes of each value in a range.
-    fn compare_values(&mut self, span: &Span, revision: i64, length: usize) -> Option<()> {
-        let bytes = self.history.read(span, revision).map(|kv| kv.value.len().min(length)).sum();
-        self.bytes_left = self.bytes_left.checked_sub(bytes)?;
-        Some(())
-    }
-
-    /// Charges for each key of a range, and for an upper bound on the bytes of `returned` of them.
-    fn visit(&mut self, span: &Span, revision: i64, returned: usize, keys_only: bool) -> Option<()> {
+    fn add(&mut self, key: &[u8], value: &[u8]) {
         /// The numbers that come with a key.
         const OVERHEAD: usize = 32;
-        let size = |key: &[u8], value: &[u8]| OVERHEAD + key.len() + if keys_only { 0 } else { value.len() };
-        let stored =
-            self.history.scan(span, revision).map(|found| found.map_or(0, |found| size(&found.key, &found.value)));
-        let new = self
-            .puts
-            .iter()
-            .filter(|put| returned > 0 && span.contains(&put.key))
-            .map(|put| size(&put.key, &put.value));
-        let (mut sum, mut largest) = (0, 0);
-        for bytes in stored.chain(new) {
-            self.keys_left = self.keys_left.checked_sub(1)?;
-            (sum, largest) = (sum + bytes, largest.max(bytes));
-        }
-        self.bytes_left = self.bytes_left.checked_sub(sum.min(largest.saturating_mul(returned)))?;
-        Some(())
+        let bytes = OVERHEAD + key.len() + if self.keys_only { 0 } else { value.len() };
+        (self.sum, self.largest) = (self.sum + bytes, self.largest.max(bytes));
     }
+}
+
+impl Allowance {
+    fn spend_all<'a>(
+        &mut self,
+        action: &'a Action,
+        history: &History,
+        now: i64,
+        puts: &mut Vec<&'a Put>,
+    ) -> Result<(), Refusal> {
+        for visit in Visit::all_of(action, now) {
+            let mut rest = Some(visit);
+            while let Some(visit) = rest {
+                rest = self.spend(visit, history, puts.iter().copied(), &mut { VISITED_KEYS_MAX })?;
+            }
+        }
+        match action {
+            Action::Put(put) => puts.push(put),
+            Action::Txn(txn) => {
+                let branch = txn.branch(txn.succeeds(history, now));
+                branch.iter().try_for_each(|action| self.spend_all(action, history, now, puts))?;
+            }
+            Action::Range(_) | Action::Delete(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Charges for each key in the next piece of a visit, and at its end for an upper bound on the bytes that it returns. `puts` are
+    /// those before it, whose keys it returns too. Returns the rest of the visit.
+    pub(crate) fn spend<'a>(
+        &mut self,
+        mut visit: Visit,
+        history: &History,
+        puts: impl Iterator<Item = &'a Put>,
+        left: &mut usize,
+    ) -> Result<Option<Visit>, Refusal> {
+        let (piece, rest) = history.split(&visit.span, visit.revision, left);
+        for found in history.scan(&piece, visit.revision) {
+            take(&mut self.keys, 1)?;
+            if let Some(found) = found {
+                take(&mut self.bytes, found.value.len().min(visit.compared))?;
+                visit.add(&found.key, &found.value);
+            }
+        }
+        let returns = visit.returned > 0;
+        for put in puts.filter(|put| returns && piece.contains(&put.key)) {
+            take(&mut self.keys, 1)?;
+            visit.add(&put.key, &put.value);
+        }
+        match rest {
+            Some(span) => Ok(Some(Visit { span, ..visit })),
+            None => take(&mut self.bytes, visit.sum.min(visit.largest.saturating_mul(visit.returned))).map(|()| None),
+        }
+    }
+}
+
+fn take(from: &mut usize, amount: usize) -> Result<(), Refusal> {
+    *from = from.checked_sub(amount).ok_or(Refusal::TooCostly)?;
+    Ok(())
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raftdeck_machine::{Table, Tracked};
+use raftdeck_machine::{DecodeError, Key, Persisted, Schema, Table, TableChanges, Tracked};
 
 use crate::{Event, KeyValue, Span};
 
@@ -28,12 +28,38 @@ pub(crate) struct History {
     pub(crate) key_count: usize,
     /// The memory that all changes take, roughly.
     pub(crate) bytes: u64,
+    /// Rows that were taken from `changes` and wait for the state database; `None` deletes one.
+    encoded: BTreeMap<Key, Option<Vec<u8>>>,
+}
+
+impl Persisted for History {
+    fn schema(&self) -> Schema {
+        self.changes.schema()
+    }
+
+    fn take_changes(&mut self) -> TableChanges {
+        if !self.encoded.is_empty() {
+            self.encode_changes();
+        }
+        let mut changes = self.changes.take_changes();
+        for (key, record) in std::mem::take(&mut self.encoded) {
+            match record {
+                Some(record) => changes.put.push((key, record)),
+                None => changes.delete.push(key),
+            }
+        }
+        changes
+    }
+
+    fn load(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
+        self.changes.load(key, record)
+    }
 }
 
 impl History {
     /// Completes a history whose table was loaded.
     pub(crate) fn restore(&mut self) {
-        let Self { changes, places, key_count, bytes } = self;
+        let Self { changes, places, key_count, bytes, .. } = self;
         for (place, change) in changes.iter() {
             *bytes += change.bytes();
             places.entry(change.key.clone()).or_default().push_back(*place);
@@ -73,25 +99,60 @@ impl History {
         span: &Span,
         revision: i64,
     ) -> impl Iterator<Item = Option<&'a KeyValue>> + use<'a> {
-        let range = span.bounds().map(|bounds| self.places.range::<[u8], _>(bounds));
-        range.into_iter().flatten().map(move |(_, places)| self.existing(places, revision))
+        self.keys_of(span).map(move |(_, places)| self.existing(places, revision))
     }
 
-    /// The first key of a range after a piece of `count` keys; see [`crate::Keys::split_span`].
-    pub(crate) fn key_after_piece(&self, span: &Span, revision: i64, mut count: usize) -> Option<&Bytes> {
-        for (key, places) in self.places.range::<[u8], _>(span.bounds()?) {
-            if count == 0 {
-                return Some(key);
+    /// Splits a range into a piece and the rest, and takes the size of the piece from `left`, which must not be 0. See
+    /// [`crate::Keys::split_span`].
+    pub(crate) fn split(&self, span: &Span, revision: i64, left: &mut usize) -> (Span, Option<Span>) {
+        for (key, places) in self.keys_of(span) {
+            if *left == 0 {
+                let rest = Span { key: key.clone(), end: span.end.clone() };
+                return (Span { key: span.key.clone(), end: key.clone() }, Some(rest));
             }
             let bytes = key.len() + self.existing(places, revision).map_or(0, |kv| kv.value.len());
-            count = count.saturating_sub(1 + bytes / 1024);
+            *left = left.saturating_sub(1 + bytes / 1024);
         }
-        None
+        (span.clone(), None)
     }
 
-    /// The newest change of each key, in the order of the keys.
-    pub(crate) fn newest_changes(&self) -> impl Iterator<Item = &KeyValue> {
-        self.places.values().filter_map(|places| self.changes.get(places.back()?))
+    /// The keys of a range that have a history, with the places of their changes.
+    fn keys_of<'a>(&'a self, span: &Span) -> impl Iterator<Item = (&'a Bytes, &'a VecDeque<u64>)> + use<'a> {
+        span.bounds().map(|bounds| self.places.range::<[u8], _>(bounds)).into_iter().flatten()
+    }
+
+    /// The events of a range at one revision, from `limit` changes after a place; 0 at first. Also returns the place at which
+    /// to continue. `places` is the last place of all.
+    pub(crate) fn piece_of_revision(
+        &self,
+        span: &Span,
+        (revision, after): (i64, u64),
+        places: u64,
+        limit: usize,
+    ) -> (Vec<Event>, Option<u64>) {
+        let is_of_revision = |(_, change): &(u64, &KeyValue)| change.modified == revision;
+        let (changes, next): (Vec<_>, _) = if after == 0 && self.keys_of(span).nth(limit).is_none() {
+            // Few keys are found faster by their names.
+            let of_keys = self.keys_of(span).flat_map(|(_, places)| {
+                let first = places.partition_point(|place| self.change(*place).modified < revision);
+                places.range(first..).map(|place| (*place, self.change(*place))).take_while(is_of_revision)
+            });
+            (of_keys.collect::<BTreeMap<_, _>>().into_iter().collect(), None)
+        } else {
+            let after = if after == 0 { self.place_before(revision, places) } else { after };
+            let changes: Vec<_> = self.after(after).take(limit).take_while(is_of_revision).collect();
+            let next = changes.last().map(|(place, _)| *place).filter(|_| changes.len() == limit);
+            (changes, next)
+        };
+        let wanted = changes.into_iter().filter(|(_, change)| span.contains(&change.key));
+        (wanted.map(|(place, change)| self.event(place, change)).collect(), next)
+    }
+
+    /// Encodes the new changes for the state database now. Otherwise those of many pieces would be encoded in one step.
+    pub(crate) fn encode_changes(&mut self) {
+        let TableChanges { put, delete, .. } = self.changes.take_changes();
+        self.encoded.extend(put.into_iter().map(|(key, record)| (key, Some(record))));
+        self.encoded.extend(delete.into_iter().map(|key| (key, None)));
     }
 
     /// The key with these changes as of a revision, if it existed.
@@ -106,8 +167,13 @@ impl History {
         (!change.is_deleted()).then_some(change)
     }
 
-    /// The changes from a revision on, with their places.
-    pub(crate) fn since(&self, revision: i64, places: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
+    /// The changes after a place, with their places.
+    pub(crate) fn after(&self, place: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
+        self.changes.after(&place).map(|(place, change)| (*place, change))
+    }
+
+    /// The place after which the changes from a revision on begin. `places` is the last place of all.
+    pub(crate) fn place_before(&self, revision: i64, places: u64) -> u64 {
         // Changes up to `older` are older than the revision, those from `newer` on are not.
         let (mut older, mut newer) = (0, places + 1);
         while older + 1 < newer {
@@ -117,7 +183,7 @@ impl History {
                 _ => newer = middle,
             }
         }
-        self.changes.after(&older).map(|(place, change)| (*place, change))
+        older
     }
 
     /// A change with the one before it.

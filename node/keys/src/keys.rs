@@ -4,19 +4,22 @@ use raftdeck_machine::{Admission, At, Persisted, Skipped, Table, Tracked, digest
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Action, Alarm, Auth, Delete, Done, Events, Found, KeyValue, LeaseId, LeaseView, Op, Outcome, Put, Range, Refusal,
-    Reply, Span, cost,
+    Action, Alarm, Auth, Done, Events, Found, KeyValue, LeaseId, LeaseView, Op, Outcome, Put, Range, Refusal, Reply,
+    Sender, Span, cost,
+    execution::{Execution, length},
     history::History,
     leases::{LeaseRef, Leases},
-    limits::{ALMOST_FULL_BYTES, BYTES_MAX, LEASES_MAX, TICK_CHANGES_MAX, TICK_LEASES_MAX, VISITED_KEYS_MAX},
+    limits::{ALMOST_FULL_BYTES, BYTES_MAX, CHANGE_WORK, LEASES_MAX, TICK_CHANGES_MAX, VISITED_KEYS_MAX},
+    pieces::{Pieces, Task},
     restrictions::Restrictions,
 };
 
 /// The coordination store behind the log.
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
-    history: History,
-    leases: Leases,
+    pub(crate) history: History,
+    pub(crate) leases: Leases,
+    pub(crate) pieces: Pieces,
     numbers: Tracked<NumbersTable>,
     restrictions: Restrictions,
 }
@@ -69,17 +72,26 @@ impl Keys {
     /// Applies an operation.
     pub fn apply(&mut self, op: &Op, at: At) -> Reply {
         self.begin_leases(at);
+        self.pieces.begin_entry(at);
         let (sender, op) = op.split();
-        let outcome = self.restrictions.check(sender, op, &self.leases).and_then(|()| match op {
+        let outcome = self.pieces.admit(op).and_then(|()| self.permits(sender, op)).and_then(|()| match op {
+            Op::Do(action) if self.pieces.are_on() && action.has_range() => {
+                self.begin(Task::Action(Execution::new(action, self.revision())), at)
+            }
             Op::Do(action) => {
-                let before = self.revision();
-                self.check(action, before).map(|()| Outcome::Done(self.run(action, before)))
+                let (before, places) = (self.revision(), self.places());
+                let done = self.check(action, before).map(|()| self.run(action, before))?;
+                let changes = usize::try_from(self.places() - places).unwrap_or(0);
+                self.pieces.spend(changes * CHANGE_WORK + (op.weight_bytes() + done.bytes()) / 1024);
+                Ok(Outcome::Done(done))
             }
             Op::Compact { revision } => self.compact(*revision),
             Op::Grant { lease, ttl_s } => {
                 self.leases.grant(*lease, *ttl_s, at.now_ms).map(|()| Outcome::Granted { ttl_s: *ttl_s })
             }
-            Op::Revoke { lease } => self.revoke(*lease).map(|()| Outcome::Revoked),
+            Op::Revoke { lease } if self.leases.has(*lease) => self.begin(Task::EndLease(*lease), at),
+            Op::Revoke { .. } => Err(Refusal::NoLease),
+            Op::Renew { lease } if self.pieces.is_ending(*lease) => Ok(Outcome::Renewed { ttl_s: 0 }),
             Op::Renew { lease } => Ok(Outcome::Renewed { ttl_s: self.leases.renew(*lease, at.now_ms) }),
             Op::Lease { lease } => Ok(Outcome::Lease(self.lease(*lease))),
             Op::Leases => Ok(self.all_leases()),
@@ -88,28 +100,52 @@ impl Keys {
                 Ok(Outcome::Alarm { is_changed: self.restrictions.set_alarm(*alarm, *is_raised) })
             }
             Op::From { .. } => Err(Refusal::Denied), // An operation has only one sender.
+            Op::Pieces { work } => {
+                self.pieces.turn_on(*work);
+                Ok(Outcome::PiecesSet)
+            }
+            Op::LeaseTime { lease } => Ok(Outcome::Lease(self.lease_time(*lease))),
         });
+        if self.pieces.are_on() {
+            self.history.encode_changes();
+        }
         Reply { revision: self.revision(), outcome }
     }
 
-    /// Lets time take effect: leases end, and the history is cleaned up behind a compaction.
+    /// Checks that the sender may carry out an operation, and that no alarm forbids it.
+    pub(crate) fn permits(&self, sender: &Sender, op: &Op) -> Result<(), Refusal> {
+        self.restrictions.check(sender, op, &self.leases)
+    }
+
+    /// Lets time take effect: the operation under way continues, or else leases end and the history is cleaned up behind a compaction.
     pub fn tick(&mut self, at: At) {
         self.begin_leases(at);
-        for _ in 0..TICK_LEASES_MAX {
-            let Some(lease) = self.leases.next_ended(self.numbers().leases_from_ms, at.now_ms) else { break };
-            let _ = self.revoke(lease); // It exists.
+        self.pieces.begin_entry(at);
+        if self.under_way().is_some() {
+            self.resume(self.pieces.left());
+        } else {
+            self.end_leases(self.numbers().leases_from_ms, at);
+            self.clean();
         }
+        if self.pieces.are_on() {
+            self.history.encode_changes();
+        }
+    }
+
+    fn clean(&mut self) {
         let Numbers { compacted, cleaned, .. } = self.numbers();
         if self.history.has_unclean(cleaned, compacted) {
+            let before = self.change_count();
             let cleaned = self.history.clean(cleaned, compacted, TICK_CHANGES_MAX);
             self.change_numbers(|numbers| numbers.cleaned = cleaned);
+            self.pieces.spend((before - self.change_count()) * CHANGE_WORK);
         }
     }
 
     /// The earliest time at which [`Keys::tick`] would change something.
     pub fn next_due_ms(&self) -> Option<u64> {
         let Numbers { compacted, cleaned, has_new_leader, .. } = self.numbers();
-        let is_due = has_new_leader || self.history.has_unclean(cleaned, compacted);
+        let is_due = has_new_leader || self.under_way().is_some() || self.history.has_unclean(cleaned, compacted);
         if is_due { Some(0) } else { self.leases.due_ms() }
     }
 
@@ -148,13 +184,14 @@ impl Keys {
         }
     }
 
-    /// Checks the size of a delete before it is proposed. Every replica deletes all its keys in one step.
+    /// Checks the size of a delete before it is proposed. Without pieces, every replica deletes all its keys in one step.
     ///
     /// # Errors
     /// The range has too many keys.
     pub fn check_delete(&self, span: &Span) -> Result<(), Refusal> {
-        let is_large =
-            self.len() > VISITED_KEYS_MAX && self.history.read(span, i64::MAX).nth(VISITED_KEYS_MAX).is_some();
+        let is_large = !self.pieces.are_on()
+            && self.len() > VISITED_KEYS_MAX
+            && self.history.read(span, i64::MAX).nth(VISITED_KEYS_MAX).is_some();
         if is_large { Err(Refusal::TooCostly) } else { Ok(()) }
     }
 
@@ -175,13 +212,7 @@ impl Keys {
     fn check_part(&self, action: &Action, now: i64) -> Result<(), Refusal> {
         match action {
             Action::Range(range) => self.is_readable(range.revision),
-            Action::Put(put) => {
-                if put.lease != LeaseId::NONE && !self.leases.has(put.lease) {
-                    return Err(Refusal::NoLease);
-                }
-                let needs_key = put.keeps_value || put.keeps_lease;
-                if needs_key && self.history.newest(&put.key).is_none() { Err(Refusal::NoKey) } else { Ok(()) }
-            }
+            Action::Put(put) => self.check_put(put),
             Action::Delete(_) => Ok(()),
             Action::Txn(txn) => {
                 let succeeds = txn.succeeds(&self.history, now);
@@ -190,7 +221,15 @@ impl Keys {
         }
     }
 
-    fn is_readable(&self, revision: i64) -> Result<(), Refusal> {
+    pub(crate) fn check_put(&self, put: &Put) -> Result<(), Refusal> {
+        if put.lease != LeaseId::NONE && !self.leases.has(put.lease) {
+            return Err(Refusal::NoLease);
+        }
+        let needs_key = put.keeps_value || put.keeps_lease;
+        if needs_key && self.history.newest(&put.key).is_none() { Err(Refusal::NoKey) } else { Ok(()) }
+    }
+
+    pub(crate) fn is_readable(&self, revision: i64) -> Result<(), Refusal> {
         let Numbers { revision: newest, compacted, .. } = self.numbers();
         match revision {
             0 => Ok(()),
@@ -205,7 +244,13 @@ impl Keys {
         match action {
             Action::Range(range) => Done::Range(range.read(&self.history)),
             Action::Put(put) => Done::Put { previous: self.put(put, before + 1) },
-            Action::Delete(delete) => self.delete(delete, before + 1),
+            Action::Delete(delete) => {
+                let keys = self.delete(&delete.span, before + 1);
+                Done::Deleted {
+                    count: length(&keys),
+                    previous: if delete.returns_previous { keys } else { Vec::new() },
+                }
+            }
             Action::Txn(txn) => {
                 let succeeded = txn.succeeds(&self.history, before);
                 let done = txn.branch(succeeded).iter().map(|action| self.run(action, before)).collect();
@@ -214,7 +259,7 @@ impl Keys {
         }
     }
 
-    fn put(&mut self, put: &Put, revision: i64) -> Option<KeyValue> {
+    pub(crate) fn put(&mut self, put: &Put, revision: i64) -> Option<KeyValue> {
         let previous = self.history.newest(&put.key).cloned();
         let old = previous.as_ref();
         let kept = |keeps: bool| old.filter(|_| keeps);
@@ -230,17 +275,17 @@ impl Keys {
         previous.filter(|_| put.returns_previous)
     }
 
-    fn delete(&mut self, delete: &Delete, revision: i64) -> Done {
-        let keys: Vec<KeyValue> = self.history.read(&delete.span, i64::MAX).cloned().collect();
+    /// Deletes the keys of a range, and returns them.
+    pub(crate) fn delete(&mut self, span: &Span, revision: i64) -> Vec<KeyValue> {
+        let keys: Vec<KeyValue> = self.history.read(span, i64::MAX).cloned().collect();
         for key in &keys {
             self.change(KeyValue::deletion(key.key.clone(), revision), Some(key.lease));
         }
-        let count = i64::try_from(keys.len()).unwrap_or(i64::MAX);
-        Done::Deleted { count, previous: if delete.returns_previous { keys } else { Vec::new() } }
+        keys
     }
 
     /// Adds a change of a key that had this lease.
-    fn change(&mut self, change: KeyValue, old_lease: Option<LeaseId>) {
+    pub(crate) fn change(&mut self, change: KeyValue, old_lease: Option<LeaseId>) {
         if old_lease != Some(change.lease) {
             self.leases.detach(old_lease.unwrap_or_default(), &change.key);
             self.leases.attach(change.lease, change.key.clone());
@@ -249,14 +294,14 @@ impl Keys {
         self.history.add(self.numbers().places, change);
     }
 
-    /// Ends a lease. All its keys are deleted at one revision.
-    fn revoke(&mut self, lease: LeaseId) -> Result<(), Refusal> {
-        let keys = self.leases.remove(lease).ok_or(Refusal::NoLease)?;
-        let revision = self.revision() + 1;
-        for key in keys {
-            self.change(KeyValue::deletion(key, revision), None);
-        }
-        Ok(())
+    /// The place of the last change.
+    pub(crate) fn places(&self) -> u64 {
+        self.numbers().places
+    }
+
+    /// Sets the newest revision that readers see.
+    pub(crate) fn show_revision(&mut self, revision: i64) {
+        self.change_numbers(|numbers| numbers.revision = revision);
     }
 
     fn compact(&mut self, revision: i64) -> Result<Outcome, Refusal> {
@@ -277,7 +322,7 @@ impl Keys {
     /// The reply to an operation that only reads. `None` if it would change something.
     pub fn read(&self, op: &Op) -> Option<Reply> {
         let (now, (sender, op)) = (self.revision(), op.split());
-        if let Err(refusal) = self.restrictions.check(sender, op, &self.leases) {
+        if let Err(refusal) = self.permits(sender, op) {
             return Some(Reply { revision: now, outcome: Err(refusal) });
         }
         let outcome = match op {
@@ -285,7 +330,9 @@ impl Keys {
                 Ok(()) => Ok(Outcome::Done(self.look(action, now)?)),
                 Err(refusal) => Err(refusal),
             },
+            Op::Lease { lease } if self.under_way().is_some() && self.leases.has(*lease) => Err(Refusal::Busy),
             Op::Lease { lease } => Ok(Outcome::Lease(self.lease(*lease))),
+            Op::LeaseTime { lease } => Ok(Outcome::Lease(self.lease_time(*lease))),
             Op::Leases => Ok(self.all_leases()),
             _ => return None,
         };
@@ -294,7 +341,9 @@ impl Keys {
 
     fn look(&self, action: &Action, now: i64) -> Option<Done> {
         match action {
-            Action::Range(range) => Some(Done::Range(range.read(&self.history))),
+            Action::Range(range) => {
+                Some(Done::Range(Range { revision: range.revision_or(now), ..range.clone() }.read(&self.history)))
+            }
             Action::Txn(txn) => {
                 let succeeded = txn.succeeds(&self.history, now);
                 let done = txn.branch(succeeded).iter().map(|action| self.look(action, now));
@@ -306,24 +355,22 @@ impl Keys {
 
     /// Splits a range into a piece of `count` keys and the rest, if there is any. Deleted keys count, too. A large key counts
     /// once more for each KiB that it has as of `revision`.
-    pub fn split_span(&self, span: Span, revision: i64, count: usize) -> (Span, Option<Span>) {
-        match self.history.key_after_piece(&span, revision, count) {
-            Some(key) => (Span { key: span.key, end: key.clone() }, Some(Span { key: key.clone(), end: span.end })),
-            None => (span, None),
-        }
+    pub fn split_span(&self, span: &Span, revision: i64, mut count: usize) -> (Span, Option<Span>) {
+        self.history.split(span, revision, &mut count)
     }
 
     /// The keys of a range now.
     pub fn find(&self, span: Span) -> Found {
-        Range::of(span).read(&self.history)
+        Range { revision: self.revision(), ..Range::of(span) }.read(&self.history)
     }
 
-    /// The newest change of each key, in the order of the keys. Deletions are among them, so that a caller can limit its work.
-    pub fn newest_changes(&self) -> impl Iterator<Item = &KeyValue> {
-        self.history.newest_changes()
+    /// All keys now, in their order. Each deleted one with a history is a `None`, so that a caller can limit its work.
+    pub fn all(&self) -> impl Iterator<Item = Option<&KeyValue>> {
+        self.history.scan(&Span::prefix(""), self.revision())
     }
 
-    /// The changes of a range from a revision on, with all those of each revision. Looks at about `limit` changes.
+    /// The changes of a range from a revision on, with all those of each revision. Looks at about `limit` changes, and at most at
+    /// twice as many. So it does not get past a revision with more than that: [`crate::Watches`] reads those in pieces.
     ///
     /// # Errors
     /// The last compaction, if it was later.
@@ -332,9 +379,17 @@ impl Keys {
         if from < compacted {
             return Err(compacted);
         }
-        let changes = self.history.since(from, places);
+        let first = self.history.place_before(from, places);
+        let last = self
+            .history
+            .after(first)
+            .next()
+            .map(|(place, _)| (place - 1).saturating_add((limit as u64).saturating_mul(2)));
+        let beyond = last.and_then(|last| self.history.after(last).next());
+        let end = beyond.map_or(i64::MAX, |(_, change)| change.modified).min(revision + 1);
+        let changes = self.history.after(first).take_while(|(_, change)| change.modified < end);
         let changes = changes.map(|(place, change)| (change, move || self.history.event(place, change)));
-        Ok(Events::collect(changes, span, limit, from.max(revision + 1)))
+        Ok(Events::collect(changes, span, limit, from.max(end)))
     }
 
     /// The first `limit` keys of a range as of a revision. Unlike a range read, this does not count the others.
@@ -372,7 +427,7 @@ impl Keys {
 
     /// How many keys there are.
     pub fn len(&self) -> usize {
-        self.history.key_count
+        self.pieces.key_count().unwrap_or(self.history.key_count)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -405,7 +460,13 @@ impl Keys {
         Ok(self.history.read(span, revision).map(digest).fold(0, u64::wrapping_add))
     }
 
-    pub fn lease(&self, lease: LeaseId) -> Option<LeaseView> {
+    /// A lease with its keys. An operation under way may have changed some of them.
+    pub(crate) fn lease(&self, lease: LeaseId) -> Option<LeaseView> {
+        Some(LeaseView { keys: self.leases.keys(lease).iter().cloned().collect(), ..self.lease_time(lease)? })
+    }
+
+    /// A lease without its keys.
+    pub fn lease_time(&self, lease: LeaseId) -> Option<LeaseView> {
         self.leases.view(lease, self.numbers().leases_from_ms)
     }
 
@@ -426,8 +487,9 @@ impl Keys {
     }
 
     /// Every table: schema, writing, snapshots and restoring follow from this list.
-    pub fn tables(&mut self) -> [&mut dyn Persisted; 4] {
-        [&mut self.history.changes, &mut self.leases.table, &mut self.numbers, &mut self.restrictions.table]
+    pub fn tables(&mut self) -> [&mut dyn Persisted; 6] {
+        let Self { history, leases, pieces, numbers, restrictions } = self;
+        [history, &mut leases.table, numbers, &mut restrictions.table, &mut pieces.table, &mut pieces.replies]
     }
 
     /// Completes a store whose tables have been loaded.
@@ -444,6 +506,8 @@ impl Keys {
             self.leases.table.digest(),
             self.numbers.digest(),
             self.restrictions.table.digest(),
+            self.pieces.table.digest(),
+            self.pieces.replies.digest(),
         ];
         tables.into_iter().fold(0, u64::wrapping_add)
     }
@@ -451,6 +515,7 @@ impl Keys {
     /// Leaves out revisions, for a new cluster that continues from an old state: the old cluster may have used them. Clients that
     /// watch learn that their revision is gone, and read the keys again.
     pub fn skip_revisions(&mut self, count: u64) {
+        self.resume(usize::MAX); // Its changes have a revision of the old cluster.
         if self.numbers.get(&ROW).is_some() {
             self.change_numbers(|numbers| {
                 numbers.revision = numbers.revision.saturating_add_unsigned(count);

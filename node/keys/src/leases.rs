@@ -117,8 +117,9 @@ impl Leases {
         }
     }
 
-    pub(crate) fn keys(&self, id: LeaseId) -> impl Iterator<Item = &Bytes> {
-        self.keys.get(&id).into_iter().flatten()
+    pub(crate) fn keys(&self, id: LeaseId) -> &BTreeSet<Bytes> {
+        static NO_KEYS: BTreeSet<Bytes> = BTreeSet::new();
+        self.keys.get(&id).unwrap_or(&NO_KEYS)
     }
 
     /// When the first lease may end.
@@ -126,14 +127,18 @@ impl Leases {
         self.due.first().map(|(due_ms, _)| self.skipped.to_log(*due_ms))
     }
 
-    /// The next lease that has ended, if all count from `from_ms` at least.
-    pub(crate) fn next_ended(&mut self, from_ms: u64, now_ms: u64) -> Option<LeaseId> {
+    /// The next lease that has ended, if all count from `from_ms` at least. Each one that turns out to last longer takes one
+    /// from `left`, and at 0 the search ends.
+    pub(crate) fn next_ended(&mut self, from_ms: u64, now_ms: u64, left: &mut usize) -> Option<LeaseId> {
         let now_ms = self.skipped.to_steady(now_ms);
-        while let Some((due_ms, id)) = self.due.first().copied().filter(|(due_ms, _)| *due_ms <= now_ms) {
+        while *left > 0
+            && let Some((due_ms, id)) = self.due.first().copied().filter(|(due_ms, _)| *due_ms <= now_ms)
+        {
             let lease = self.table.get(&id).copied()?;
             if lease.ends_ms(from_ms) <= now_ms {
                 return Some(id);
             }
+            *left -= 1;
             self.due.remove(&(due_ms, id));
             self.set(id, Lease { renewed_ms: from_ms, ..lease });
         }
@@ -141,16 +146,20 @@ impl Leases {
     }
 
     pub(crate) fn all(&self, from_ms: u64) -> impl Iterator<Item = LeaseRef<'_>> {
-        static NO_KEYS: BTreeSet<Bytes> = BTreeSet::new();
         self.table.iter().map(move |(id, lease)| {
-            let keys = self.keys.get(id).unwrap_or(&NO_KEYS);
+            let keys = self.keys(*id);
             LeaseRef { id: *id, ttl_s: lease.ttl_s, ends_ms: self.skipped.to_log(lease.ends_ms(from_ms)), keys }
         })
     }
 
+    /// A lease without its keys.
     pub(crate) fn view(&self, id: LeaseId, from_ms: u64) -> Option<LeaseView> {
         let lease = self.table.get(&id)?;
-        let keys = self.keys(id).cloned().collect();
-        Some(LeaseView { lease: id, ttl_s: lease.ttl_s, ends_ms: self.skipped.to_log(lease.ends_ms(from_ms)), keys })
+        Some(LeaseView {
+            lease: id,
+            ttl_s: lease.ttl_s,
+            ends_ms: self.skipped.to_log(lease.ends_ms(from_ms)),
+            keys: Vec::new(),
+        })
     }
 }

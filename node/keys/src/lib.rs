@@ -6,6 +6,7 @@
 //! # Laws
 //!
 //! - Everything that an operation changes has one revision, the next one. An operation that changes nothing has none.
+//! - A large operation takes several entries, and its revision appears with the last of them (`pieces`).
 //! - A change stays readable until a compaction. So a watch can begin at any revision since, and loses nothing.
 //! - A lease ends by log time, in an entry of the log. All its keys are deleted at one revision.
 //! - Time without a leader counts for no lease: each lasts its whole time again after a new leader has begun.
@@ -17,7 +18,9 @@
 //! | `keys` | the store: applies an operation |
 //! | `history` | the changes of all keys, by revision |
 //! | `key_value`, `span` | a key with its value; a range of keys |
-//! | `range`, `scan` | reads: which keys, in which order; large reads in pieces |
+//! | `range` | reads: which keys, in which order |
+//! | `pieces`, `scan` | large changes and large reads, in pieces |
+//! | `execution`, `gathered` | an action between its pieces |
 //! | `txn` | transactions |
 //! | `leases` | leases and their keys |
 //! | `watches`, `event` | the watches of a node, and what they receive |
@@ -28,6 +31,8 @@
 mod auth;
 mod cost;
 mod event;
+mod execution;
+mod gathered;
 mod history;
 mod key_value;
 mod keys;
@@ -35,6 +40,7 @@ mod leases;
 pub mod limits;
 mod locks;
 mod ops;
+mod pieces;
 mod range;
 mod refusal;
 mod restrictions;

@@ -23,10 +23,19 @@ pub const BYTES_MAX: u64 = 1 << 30;
 pub(crate) const TICK_CHANGES_MAX: usize = 5_000;
 pub(crate) const TICK_LEASES_MAX: usize = 500;
 
+/// The work of one log entry, a few milliseconds. The unit is a look at a key, and each KiB of a key or value counts once more.
+pub const PIECE_WORK: usize = 10_000;
+
+/// The work of one change of a key or a lease.
+pub(crate) const CHANGE_WORK: usize = 4;
+
+/// How many replies to operations in pieces are kept for their callers.
+pub(crate) const REPLIES_KEPT: usize = 16;
+
 /// Most bytes of all users and roles together.
 pub(crate) const AUTH_BYTES_MAX: usize = 256 << 10;
 
-/// Most keys that a transaction visits, or a delete removes.
+/// Most keys that a transaction visits, or a delete returns. Without pieces, also the most that a delete removes.
 pub(crate) const VISITED_KEYS_MAX: usize = 100_000;
 
 /// Most bytes that a transaction returns and compares, or a delete returns.

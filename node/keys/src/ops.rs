@@ -45,6 +45,14 @@ pub enum Op {
         alarm: Alarm,
         is_raised: bool,
     },
+    /// From now on, an entry does about this much work at most, and larger operations continue with the next ticks.
+    Pieces {
+        work: usize,
+    },
+    /// Reads a lease without its keys.
+    LeaseTime {
+        lease: LeaseId,
+    },
 }
 
 /// An action, alone or in a transaction. New ones are added at the end, as above.
@@ -105,6 +113,11 @@ pub enum Outcome {
     Alarm {
         is_changed: bool,
     },
+    PiecesSet,
+    /// The operation continues in pieces. After the last one, [`crate::Keys::reply_to`] has its reply.
+    Begun {
+        index: u64,
+    },
 }
 
 /// What an action did.
@@ -125,7 +138,30 @@ pub enum Done {
     },
 }
 
+impl Done {
+    /// The bytes of the keys and values in it.
+    pub(crate) fn bytes(&self) -> usize {
+        let keys = match self {
+            Self::Range(Found { keys, .. }) | Self::Deleted { previous: keys, .. } => keys,
+            Self::Put { previous } => previous.as_slice(),
+            Self::Txn { done, .. } => return done.iter().map(Self::bytes).sum(),
+        };
+        keys.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
+    }
+}
+
 impl Action {
+    /// Whether it names more than single keys. Otherwise the limits of a request bound its work.
+    pub(crate) fn has_range(&self) -> bool {
+        match self {
+            Self::Range(Range { span, .. }) | Self::Delete(Delete { span, .. }) => span.single().is_none(),
+            Self::Put(_) => false,
+            Self::Txn(txn) => {
+                txn.compares.iter().any(|compare| compare.span.single().is_none()) || txn.actions().any(Self::has_range)
+            }
+        }
+    }
+
     pub(crate) fn only_reads(&self) -> bool {
         match self {
             Self::Range(_) => true,
@@ -184,7 +220,25 @@ impl Op {
 
     /// The log format that a node must read to apply this operation.
     pub fn format(&self) -> u32 {
-        if matches!(self, Self::From { .. } | Self::Auth(_) | Self::Alarm { .. }) { 3 } else { 1 }
+        match self {
+            Self::Pieces { .. } | Self::LeaseTime { .. } => 4,
+            Self::From { op, .. } => op.format().max(3),
+            Self::Auth(_) | Self::Alarm { .. } => 3,
+            _ => 1,
+        }
+    }
+
+    /// Whether it may need pieces.
+    pub fn may_be_large(&self) -> bool {
+        match self.split().1 {
+            Self::Do(action) => action.has_range(),
+            op => matches!(op, Self::Revoke { .. }),
+        }
+    }
+
+    /// Whether its entry is refused while another operation is under way. Leases must stay alive meanwhile.
+    pub fn waits_for_others(&self) -> bool {
+        !matches!(self.split().1, Self::Grant { .. } | Self::Renew { .. } | Self::LeaseTime { .. } | Self::Leases)
     }
 
     /// The bytes that the client sent, roughly.
@@ -200,7 +254,7 @@ impl Op {
     pub fn only_reads(&self) -> bool {
         match self.split().1 {
             Self::Do(action) => action.only_reads(),
-            Self::Lease { .. } | Self::Leases => true,
+            Self::Lease { .. } | Self::LeaseTime { .. } | Self::Leases => true,
             _ => false,
         }
     }
@@ -231,7 +285,8 @@ impl fmt::Display for Op {
             Self::Grant { lease, ttl_s } => write!(f, "grant lease {lease} for {ttl_s} s"),
             Self::Revoke { lease } => write!(f, "revoke lease {lease}"),
             Self::Renew { lease } => write!(f, "renew lease {lease}"),
-            Self::Lease { lease } => write!(f, "read lease {lease}"),
+            Self::Pieces { .. } => f.write_str("do large operations on keys in pieces"),
+            Self::Lease { lease } | Self::LeaseTime { lease } => write!(f, "read lease {lease}"),
             Self::Leases => f.write_str("read all leases"),
             Self::From { op, .. } => op.fmt(f),
             Self::Auth(_) => f.write_str("change the users or roles of keys"),

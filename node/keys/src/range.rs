@@ -65,14 +65,18 @@ impl Range {
         self.sort_by == SortBy::Key && !self.descending
     }
 
+    /// The revision as of which it reads, if `now` is the current one.
+    pub(crate) fn revision_or(&self, now: i64) -> i64 {
+        if self.revision == 0 { now } else { self.revision }
+    }
+
     /// Most keys in the reply.
     pub(crate) fn keys_max(&self) -> usize {
         usize::try_from(self.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
     }
 
     pub(crate) fn read(&self, history: &History) -> Found {
-        let revision = if self.revision == 0 { i64::MAX } else { self.revision };
-        let all = history.read(&self.span, revision);
+        let all = history.read(&self.span, self.revision_or(i64::MAX));
         if self.count_only {
             return Found { count: length(all.count()), ..Found::default() };
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use raftdeck_machine::{Table, Tracked};
 use serde::{Deserialize, Serialize};
 
-use crate::{Access, Action, Auth, AuthChange, LeaseId, Op, Refusal, Rights, Sender, Span, leases::Leases};
+use crate::{Access, Action, Auth, AuthChange, LeaseId, Op, Refusal, Rights, Sender, leases::Leases};
 
 /// An alarm restricts the whole store until it is cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -87,17 +87,18 @@ impl Restrictions {
 
 /// A lease has no owner: to use it, a user needs access to all its keys.
 fn check_rights(rights: &Rights<'_>, op: &Op, leases: &Leases) -> Result<(), Refusal> {
-    let check_lease =
-        |lease, access| leases.keys(lease).try_for_each(|key| rights.check(&Span::one(key.clone()), access));
+    let check_lease = |lease, access| rights.check_keys(leases.keys(lease), access);
     match op {
         Op::Do(action) => {
             rights.check_action(action)?;
             leases_of(action).into_iter().try_for_each(|lease| check_lease(lease, Access::Write))
         }
         Op::Revoke { lease } | Op::Renew { lease } => check_lease(*lease, Access::Write),
-        Op::Lease { lease } => check_lease(*lease, Access::Read),
+        Op::Lease { lease } | Op::LeaseTime { lease } => check_lease(*lease, Access::Read),
         Op::Grant { .. } => Ok(()),
-        Op::Leases | Op::Compact { .. } | Op::Auth(_) | Op::Alarm { .. } | Op::From { .. } => rights.check_root(),
+        Op::Leases | Op::Compact { .. } | Op::Auth(_) | Op::Alarm { .. } | Op::From { .. } | Op::Pieces { .. } => {
+            rights.check_root()
+        }
     }
 }
 

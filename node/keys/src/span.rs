@@ -1,6 +1,6 @@
 //! Ranges of keys.
 
-use std::ops::Bound;
+use std::{collections::BTreeSet, ops::Bound};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -68,6 +68,16 @@ impl Span {
             }
         }
         false
+    }
+
+    /// The first of these keys that is greater than all keys of this range.
+    pub(crate) fn first_after<'a>(&self, keys: &'a BTreeSet<Bytes>) -> Option<&'a Bytes> {
+        let start = match &self.end[..] {
+            [] => Bound::Excluded(&self.key[..]),
+            NO_END => return None,
+            end => Bound::Included(end),
+        };
+        keys.range::<[u8], _>((start, Bound::Unbounded)).next()
     }
 
     /// All keys that are greater than `key`.

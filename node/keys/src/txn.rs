@@ -62,14 +62,15 @@ impl Txn {
 impl Compare {
     fn holds(&self, history: &History, revision: i64) -> bool {
         let mut keys = history.read(&self.span, revision).peekable();
-        if keys.peek().is_none() {
-            // A missing key has zeros for numbers. It has no value, which is not the same as an empty one.
-            return !matches!(self.target, Target::Value(_)) && self.accepts(&KeyValue::default());
-        }
-        keys.all(|key| self.accepts(key))
+        if keys.peek().is_none() { self.accepts_missing() } else { keys.all(|key| self.accepts(key)) }
     }
 
-    fn accepts(&self, key: &KeyValue) -> bool {
+    /// A missing key has zeros for numbers. It has no value, which is not the same as an empty one.
+    pub(crate) fn accepts_missing(&self) -> bool {
+        !matches!(self.target, Target::Value(_)) && self.accepts(&KeyValue::default())
+    }
+
+    pub(crate) fn accepts(&self, key: &KeyValue) -> bool {
         let found = match &self.target {
             Target::Version(version) => key.version.cmp(version),
             Target::Created(revision) => key.created.cmp(revision),

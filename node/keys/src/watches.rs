@@ -57,6 +57,8 @@ struct Watch<W> {
     next: i64,
     /// There may be events for it.
     is_behind: bool,
+    /// If revision `next` is large: the place up to which it is read, and the events so far.
+    gathered: (u64, Vec<Event>),
     waker: W,
 }
 
@@ -80,7 +82,10 @@ impl<W> Watches<W> {
             Some(key) => self.of_key.entry(key.clone()).or_default().insert(id),
             None => self.of_range.insert(id),
         };
-        self.watches.insert(id, Watch { interest, next: start, is_behind: start < self.next, waker });
+        self.watches.insert(
+            id,
+            Watch { interest, next: start, is_behind: start < self.next, gathered: Default::default(), waker },
+        );
         id
     }
 
@@ -101,22 +106,31 @@ impl<W> Watches<W> {
     pub fn advance(&mut self, keys: &Keys, limit: usize, mut wake: impl FnMut(&W)) -> i64 {
         let is_needed = self.next > 0 && !self.watches.is_empty();
         match is_needed.then(|| keys.events(&Span::prefix(""), self.next, limit)) {
+            // A large revision does not enter the buffer: each watch looks for its own part in the history.
+            Some(Ok(Events { next, .. })) if next == self.next && next <= keys.revision() => {
+                for watch in self.watches.values_mut().filter(|watch| !watch.is_behind) {
+                    watch.next = watch.next.max(next);
+                }
+                self.restart_at(next + 1, wake);
+            }
             Some(Ok(Events { events, next })) => {
                 self.wake_concerned(&events, next, &mut wake);
                 events.into_iter().for_each(|event| self.push(event));
                 self.next = next;
             }
-            // The buffer starts anew. Watches that need the skipped changes go to the history, and learn there of a compaction.
-            None | Some(Err(_)) => {
-                self.buffer.clear();
-                (self.start, self.next, self.bytes) = (keys.revision() + 1, keys.revision() + 1, 0);
-                for watch in self.watches.values_mut().filter(|watch| watch.next < self.next) {
-                    watch.is_behind = true;
-                    wake(&watch.waker);
-                }
-            }
+            None | Some(Err(_)) => self.restart_at(keys.revision() + 1, wake),
         }
         self.next
+    }
+
+    /// Empties the buffer. Watches that need the skipped changes go to the history, and learn there of a compaction.
+    fn restart_at(&mut self, revision: i64, mut wake: impl FnMut(&W)) {
+        self.buffer.clear();
+        (self.start, self.next, self.bytes) = (revision, revision, 0);
+        for watch in self.watches.values_mut().filter(|watch| watch.next < revision) {
+            watch.is_behind = true;
+            wake(&watch.waker);
+        }
     }
 
     /// Wakes the watches that new events concern. Each watch costs one search, however many events there are.
@@ -157,13 +171,16 @@ impl<W> Watches<W> {
         Taken::Some(watch.deliver(events, self.next))
     }
 
-    /// Like [`Watches::take`], from the history.
+    /// Like [`Watches::take`], from the history. A large revision takes several calls, and the last one returns all its events.
     ///
     /// # Errors
     /// The revision of the compaction that has removed the next events.
     pub fn take_from_history(&mut self, id: WatchId, keys: &Keys, limit: usize) -> Result<Events, i64> {
         let Some(watch) = self.watches.get_mut(&id) else { return Ok(Events::default()) };
         let events = keys.events(&watch.interest.span, watch.next, limit)?;
+        if events.next == watch.next && watch.next <= keys.revision() {
+            return Ok(watch.gather(keys, limit, self.next));
+        }
         Ok(watch.deliver(events, self.next))
     }
 
@@ -177,12 +194,35 @@ impl<W> Watches<W> {
 impl<W> Watch<W> {
     /// Moves the watch past these events, and returns what its client wants of them.
     fn deliver(&mut self, mut batch: Events, buffer_end: i64) -> Events {
-        (self.next, self.is_behind) = (batch.next, batch.next < buffer_end);
-        let Interest { skips_puts, skips_deletes, with_previous, .. } = self.interest;
-        batch.events.retain(|event| if event.change.is_deleted() { !skips_deletes } else { !skips_puts });
-        if !with_previous {
-            batch.events.iter_mut().for_each(|event| event.previous = None);
-        }
+        self.move_to(batch.next, buffer_end);
+        self.select(&mut batch.events);
         batch
+    }
+
+    /// Reads the next piece of a large revision.
+    fn gather(&mut self, keys: &Keys, limit: usize, buffer_end: i64) -> Events {
+        let from = (self.next, self.gathered.0);
+        let (mut piece, rest) = keys.history.piece_of_revision(&self.interest.span, from, keys.places(), limit);
+        self.select(&mut piece);
+        self.gathered.1.append(&mut piece);
+        if let Some(place) = rest {
+            self.gathered.0 = place;
+            return Events { events: Vec::new(), next: self.next };
+        }
+        let events = std::mem::take(&mut self.gathered.1);
+        self.move_to(self.next + 1, buffer_end);
+        Events { events, next: self.next }
+    }
+
+    fn move_to(&mut self, next: i64, buffer_end: i64) {
+        (self.next, self.is_behind, self.gathered) = (next, next < buffer_end, Default::default());
+    }
+
+    fn select(&self, events: &mut Vec<Event>) {
+        let Interest { skips_puts, skips_deletes, with_previous, .. } = self.interest;
+        events.retain(|event| if event.change.is_deleted() { !skips_deletes } else { !skips_puts });
+        if !with_previous {
+            events.iter_mut().for_each(|event| event.previous = None);
+        }
     }
 }

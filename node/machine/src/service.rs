@@ -34,6 +34,12 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// The earliest time at which [`Operation::TICK`] would change something. May be in the past.
     fn next_due_ms(&self) -> Option<u64>;
 
+    /// Grows by one for each few milliseconds of work in [`Service::apply`]. The replica then attends to its other inputs before it
+    /// applies the next entry. It is not part of the replicated state.
+    fn pieces_done(&self) -> u64 {
+        0
+    }
+
     /// The part of a reply that a session keeps, in case the call is sent again. `None` if the call changed nothing, so
     /// that it can run again.
     fn keep_reply(reply: &Self::Reply) -> Option<Vec<u8>>;

@@ -106,6 +106,9 @@ pub enum Violation {
     /// One of the nine laws in `watchers/laws.rs`.
     #[error("a watch at revision {revision} broke the law \"{law}\": {evidence}")]
     Watch { law: &'static str, revision: i64, evidence: String },
+    /// A reply or a node shows other keys than the whole operations of the log have left.
+    #[error("the keys at revision {revision} are wrong: {evidence}")]
+    Keys { revision: i64, evidence: String },
     /// A node deleted a replica on whose vote its group relies.
     #[error("{node} deleted its replica, although it is a voter")]
     VoterDeleted { node: NodeId },

@@ -58,7 +58,7 @@ impl Busy {
     /// Whether the lease, the attempt and the lease on keys still last.
     fn lasts(&self) -> [bool; 3] {
         let runs = |job| self.state(job) == JobState::Running;
-        [runs(LEASED), runs(TIMED), self.machine().service().keys.lease(LeaseId(7)).is_some()]
+        [runs(LEASED), runs(TIMED), self.machine().service().keys.lease_time(LeaseId(7)).is_some()]
     }
 
     fn check(mut self) {

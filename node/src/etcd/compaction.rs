@@ -1,14 +1,45 @@
-//! Compacts the history of the keys, and says in the log when the store is full. Only the leader does.
+//! Compacts the history of the keys, says in the log when the store is full, and turns pieces on. Only the leader does.
 
 use std::time::Duration;
 
 use raftdeck_keys::{Keys, Op, Sender, limits::ALMOST_FULL_BYTES};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tracing::{info, warn};
 
-use super::store::Store;
+use super::{leader::carry_out, store::Store};
 
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+
+/// The same, while a store without pieces grows.
+const GROWTH_LOOKED_AT_EVERY: Duration = Duration::from_millis(20);
+
+/// Members of an older release cannot read an operation with a sender.
+fn as_node(store: &Store) -> Store {
+    store.for_sender(if store.handle().key_auth().is_enabled { Sender::Node } else { Sender::Anonymous })
+}
+
+/// Turns pieces on as soon as the store needs them and all members can read that entry. Ends then, or with the node.
+pub(super) async fn turn_pieces_on(store: Store) {
+    let mut revisions = store.handle().revision();
+    loop {
+        let _ = timeout(LOOKED_AT_EVERY, revisions.changed()).await;
+        sleep(GROWTH_LOOKED_AT_EVERY).await;
+        if !store.leads() {
+            continue;
+        }
+        let looked = store.handle().look(|replica, _| {
+            // A member that is down may run an older release. Time is skipped only once it is known that none does.
+            let (keys, all_can_read) = (&replica.machine().service().keys, replica.machine().skipped().is_some());
+            (keys.has_pieces(), keys.wanted_pieces().filter(|_| all_can_read))
+        });
+        let Ok((false, wanted)) = looked.await else { return };
+        if let Some(op) = wanted
+            && carry_out(store.handle(), op.sent_by(&Sender::Node), None).await.is_err()
+        {
+            sleep(LOOKED_AT_EVERY).await;
+        }
+    }
+}
 
 /// Ends with the node.
 pub(super) async fn run(store: Store) {
@@ -22,11 +53,8 @@ pub(super) async fn run(store: Store) {
             continue;
         }
         let Ok((revision, full)) = store.look(move |keys| (due(keys, keep), keys.full())).await else { return };
-        // Members of an older release cannot read an operation with a sender.
-        let store =
-            store.for_sender(if store.handle().key_auth().is_enabled { Sender::Node } else { Sender::Anonymous });
         if let Some(revision) = revision
-            && store.run(Op::Compact { revision }).await.is_ok()
+            && as_node(&store).run(Op::Compact { revision }).await.is_ok()
         {
             info!("the history of the keys begins at revision {revision} now");
         }

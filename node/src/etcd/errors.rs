@@ -24,7 +24,7 @@ pub(super) fn refused(refusal: Refusal) -> Status {
     let code = match refusal {
         Compacted | FutureRevision | LeaseTooLong => Code::OutOfRange,
         NoLease => Code::NotFound,
-        NoSpace | AuthTooLarge => Code::ResourceExhausted,
+        NoSpace | AuthTooLarge | Busy => Code::ResourceExhausted,
         Corrupt => Code::DataLoss,
         Denied => Code::PermissionDenied,
         InvalidToken => Code::Unauthenticated,

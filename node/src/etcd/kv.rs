@@ -5,6 +5,7 @@ use raftdeck_shared::etcd::etcdserverpb::{self as pb, kv_server::Kv, response_op
 use tonic::{Request, Response, Status};
 
 use super::{
+    bulky::{respond, weight},
     convert::{delete, done, put, range, response, txn},
     store::Store,
 };
@@ -21,6 +22,16 @@ impl Store {
     }
 }
 
+fn weight_of_txn(txn: &pb::TxnResponse) -> usize {
+    let weigh = |reply: &Reply| match reply {
+        Reply::ResponseRange(range) => weight(&range.kvs),
+        Reply::ResponsePut(put) => weight(&put.prev_kv),
+        Reply::ResponseDeleteRange(delete) => weight(&delete.prev_kvs),
+        Reply::ResponseTxn(txn) => weight_of_txn(txn),
+    };
+    txn.responses.iter().flat_map(|op| &op.response).map(weigh).sum()
+}
+
 fn mismatch() -> Status {
     Status::internal("the store replied to another action")
 }
@@ -33,7 +44,7 @@ impl Kv for Store {
         let is_local = request.serializable;
         let action = Action::Range(range(request)?);
         match if is_local { store.respond(store.read_here(Op::Do(action)).await?)? } else { store.act(action).await? } {
-            Reply::ResponseRange(response) => Ok(Response::new(response)),
+            Reply::ResponseRange(response) => Ok(respond(weight(&response.kvs), response)),
             _ => Err(mismatch()),
         }
     }
@@ -52,7 +63,7 @@ impl Kv for Store {
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         let store = self.enter(&request).await?;
         match store.act(Action::Delete(delete(request.into_inner()))).await? {
-            Reply::ResponseDeleteRange(response) => Ok(Response::new(response)),
+            Reply::ResponseDeleteRange(response) => Ok(respond(weight(&response.prev_kvs), response)),
             _ => Err(mismatch()),
         }
     }
@@ -60,7 +71,7 @@ impl Kv for Store {
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let store = self.enter(&request).await?;
         match store.act(Action::Txn(txn(request.into_inner())?)).await? {
-            Reply::ResponseTxn(response) => Ok(Response::new(response)),
+            Reply::ResponseTxn(response) => Ok(respond(weight_of_txn(&response), response)),
             _ => Err(mismatch()),
         }
     }

@@ -5,7 +5,7 @@ use raftdeck_keys::{LeaseId, Op, Outcome};
 use raftdeck_shared::etcd::etcdserverpb::{self as pb, lease_server::Lease};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{convert::unexpected, store::Store};
+use super::{bulky::respond, convert::unexpected, store::Store};
 use crate::observe::wall_ms;
 
 /// Most renewals of a stream that wait for the leader at the same time.
@@ -75,7 +75,8 @@ impl Lease for Store {
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
         let store = self.enter(&request).await?;
         let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
-        let reply = store.run(Op::Lease { lease: LeaseId(id) }).await?;
+        let lease = LeaseId(id);
+        let reply = store.run(if keys { Op::Lease { lease } } else { Op::LeaseTime { lease } }).await?;
         let header = store.header(reply.revision);
         let Ok(Outcome::Lease(lease)) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
         let response = match lease {
@@ -85,10 +86,10 @@ impl Lease for Store {
                 id,
                 ttl: i64::try_from(lease.ends_ms.saturating_sub(wall_ms()) / 1000).unwrap_or(i64::MAX).min(lease.ttl_s),
                 granted_ttl: lease.ttl_s,
-                keys: if keys { lease.keys } else { Vec::new() },
+                keys: lease.keys,
             },
         };
-        Ok(Response::new(response))
+        Ok(respond(response.keys.len(), response))
     }
 
     async fn lease_leases(
@@ -99,7 +100,7 @@ impl Lease for Store {
         let reply = store.run(Op::Leases).await?;
         let header = store.header(reply.revision);
         let Ok(Outcome::Leases(leases)) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
-        let leases = leases.into_iter().map(|lease| pb::LeaseStatus { id: lease.0 }).collect();
-        Ok(Response::new(pb::LeaseLeasesResponse { header, leases }))
+        let leases: Vec<_> = leases.into_iter().map(|lease| pb::LeaseStatus { id: lease.0 }).collect();
+        Ok(respond(leases.len(), pb::LeaseLeasesResponse { header, leases }))
     }
 }

@@ -8,6 +8,7 @@
 //! | `store` | what the services share: operations on keys, whichever node leads |
 //! | `leader` | carries out an operation on the node that leads |
 //! | `reader` | reads the keys of this node in pieces |
+//! | `bulky` | encodes large responses on another thread |
 //! | `convert`, `errors` | conversions between messages and the values of the store |
 //! | `kv`, `lease`, `cluster` | the services for keys, leases, members and maintenance |
 //! | `watch`, `feed` | watches, and the newest changes for them |
@@ -15,11 +16,12 @@
 //! | `auth`, `login` | the service for users and roles; passwords and tokens |
 //! | `snapshot`, `bolt` | exports the keys in the file format of etcd |
 //! | `gateway` | the same services as JSON over HTTP |
-//! | `compaction` | forgets old versions of keys |
+//! | `compaction` | forgets old versions of keys; turns pieces on |
 //! | `summary` | locks, keys, leases and watches for the console |
 
 mod auth;
 mod bolt;
+mod bulky;
 mod cluster;
 mod compaction;
 mod convert;
@@ -69,12 +71,13 @@ pub(crate) fn start(view: Arc<NodeView>, client: Client) -> Store {
     let store = Store::new(view, client);
     tokio::spawn(feed::run(Arc::clone(&store.feed), store.handle().clone()));
     tokio::spawn(compaction::run(store.clone()));
+    tokio::spawn(compaction::turn_pieces_on(store.clone()));
     store
 }
 
 /// The gRPC services.
 pub(crate) fn services(store: &Store) -> Routes {
-    Routes::default()
+    let routes = Routes::default()
         .add_service(KvServer::new(store.clone()))
         .add_service(WatchServer::new(store.clone()))
         .add_service(LeaseServer::new(store.clone()))
@@ -82,7 +85,8 @@ pub(crate) fn services(store: &Store) -> Routes {
         .add_service(MaintenanceServer::new(store.clone()))
         .add_service(AuthServer::new(store.clone()))
         .add_service(LockServer::new(store.clone()))
-        .add_service(ElectionServer::new(store.clone()))
+        .add_service(ElectionServer::new(store.clone()));
+    bulky::layer(routes)
 }
 
 /// Serves the port for clients of etcd: gRPC, and JSON over HTTP. Ends as the api listener does.

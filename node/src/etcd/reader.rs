@@ -29,13 +29,20 @@ pub(super) async fn read(handle: &Handle, op: Op) -> Result<Reply, RequestError>
 /// Returns a hash of all keys as of a revision.
 pub(super) async fn hash(handle: &Handle, revision: i64) -> Result<Result<u64, Refusal>, RequestError> {
     let add_piece = move |(span, sum), keys: &Keys| {
-        let (piece, rest) = keys.split_span(span, revision, PIECE_KEYS);
+        let (piece, rest) = keys.split_span(&span, revision, PIECE_KEYS);
         match (keys.content_hash(&piece, revision).map(|hash| hash.wrapping_add(sum)), rest) {
             (Ok(sum), Some(rest)) => ControlFlow::Continue((rest, sum)),
             (result, _) => ControlFlow::Break(result),
         }
     };
     in_pieces(handle, (Span::prefix(""), digest(&revision)), add_piece).await
+}
+
+/// Reads a piece when the other large reads have had their turn. The caller must be a task of its own, see [`in_pieces`].
+pub(super) async fn in_turn<T>(read: impl Future<Output = T>) -> T {
+    let _turn = TURN.lock().await;
+    yield_now().await;
+    read.await
 }
 
 /// Calls `step` until it has a result. Yields to other tasks between the calls.
@@ -59,9 +66,7 @@ async fn in_pieces<S: Send + 'static, T: Send + 'static>(
             if pieces == LONG_READ_PIECES {
                 _permit = LONG_READS.acquire().await.ok();
             }
-            let _turn = TURN.lock().await;
-            yield_now().await;
-            match next(&handle, state).await? {
+            match in_turn(next(&handle, state)).await? {
                 ControlFlow::Continue(rest) => (state, pieces) = (rest, pieces + 1),
                 ControlFlow::Break(result) => return Ok(result),
             }

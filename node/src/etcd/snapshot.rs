@@ -43,13 +43,15 @@ pub(super) async fn export(store: &Store) -> Result<Chunks, Status> {
     let permit = permit.map_err(|_| Status::resource_exhausted("another snapshot of this node is under way"))?;
     let (revision, leases) = store.look(|keys| (keys.revision(), keys.lease_ttls())).await?;
     let mut all: Vec<KeyValue> = Vec::new();
-    loop {
-        let rest = Span::after(all.last().map_or(&[], |last| &last.key));
-        let page = store.look(move |keys| keys.page(&rest, revision, PAGE_KEYS)).await?.map_err(refused)?;
-        if page.is_empty() {
-            break;
-        }
+    let mut rest = Some(Span::prefix(""));
+    while let Some(span) = rest {
+        let read = store.look(move |keys| {
+            let (piece, rest) = keys.split_span(&span, revision, PAGE_KEYS);
+            keys.page(&piece, revision, PAGE_KEYS).map(|page| (page, rest))
+        });
+        let (page, after) = read.await?.map_err(refused)?;
         all.extend(page);
+        rest = after;
     }
     let (file, permit) =
         spawn_blocking(move || (encode(revision, all, leases), permit)).await.map_err(|_| stopped())?;

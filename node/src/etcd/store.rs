@@ -9,7 +9,9 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_keys::{Action, Delete, Keys, LeaseId, Op, Refusal, Reply, Rights, Sender, limits::REQUEST_BYTES_MAX};
+use raftdeck_keys::{
+    Action, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Sender, limits::REQUEST_BYTES_MAX,
+};
 use raftdeck_machine::{decode, digest, encode};
 use raftdeck_placement::Table;
 use raftdeck_raft::GroupId;
@@ -20,7 +22,7 @@ use raftdeck_shared::{
 };
 use tokio::{
     sync::{Mutex, Semaphore},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Request, Status};
 
@@ -34,13 +36,16 @@ use super::{
 use crate::{
     access::Caller,
     group::Refused,
-    handle::{Control, Handle, RequestError},
+    handle::{Control, Handle, Pulse, RequestError},
     operator,
     status::NodeView,
 };
 
 /// Time limit of a request, with the elections in between.
 pub(super) const REQUEST_MAX: Duration = Duration::from_secs(5);
+
+/// Time that a write waits for large operations of others.
+const PIECES_MAX: Duration = Duration::from_secs(60);
 
 /// Time that a call waits for a leader before it fails or continues without one.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -212,11 +217,32 @@ impl Store {
             let span = span.clone();
             self.look(move |keys| keys.check_delete(&span)).await?.map_err(refused)?;
         }
-        let here = if self.leads() { self.run_here(op.clone()).await? } else { None };
-        accepted(match here {
-            Some(reply) => reply,
-            None => Box::pin(self.forward(&op)).await?.0,
-        })
+        let until = Instant::now() + PIECES_MAX;
+        loop {
+            let here = if self.leads() { self.run_here(op.clone()).await? } else { None };
+            let reply = match here {
+                Some(reply) => reply,
+                None => Box::pin(self.forward(&op)).await?.0,
+            };
+            match reply.outcome {
+                Err(Refusal::Busy) if Instant::now() < until => {} // The leader lets it wait for its turn.
+                Ok(Outcome::Begun { index }) => return accepted(Box::pin(self.reply_to(index)).await?),
+                _ => return accepted(reply),
+            }
+        }
+    }
+
+    /// Waits for the end of the operation that an entry began, for as long as this node applies entries.
+    async fn reply_to(&self, index: u64) -> Result<Reply, Status> {
+        let mut pulse = self.handle().pulse();
+        loop {
+            let Pulse { applied, keys_under_way, .. } = *pulse.borrow();
+            if applied >= index && keys_under_way != Some(index) {
+                return self.look(move |keys| keys.reply_to(index).cloned()).await?.ok_or_else(timed_out);
+            }
+            let advanced = timeout(REQUEST_MAX, pulse.wait_for(|pulse| pulse.applied > applied));
+            advanced.await.map_err(|_| timed_out())?.map_err(|_| stopped())?;
+        }
     }
 
     /// Answers a read from the state of this node, which may be behind the leader.

@@ -48,8 +48,7 @@ pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u6
     let in_queues = places.chunk_by(|a, b| a.lock == b.lock).flat_map(|queue| queue.iter().enumerate());
     let locks: Vec<_> = in_queues.take(ROWS_MAX).map(|(ahead, place)| lock_row(place, ahead, now_ms)).collect();
     let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
-    let others =
-        keys.newest_changes().take(LOOKED_AT_MAX).filter(|key| !key.is_deleted() && !of_locks.contains(&key.key));
+    let others = keys.all().take(LOOKED_AT_MAX).flatten().filter(|key| !of_locks.contains(&key.key));
     let others: Vec<_> = others.take(ROWS_MAX).map(key_row).collect();
     let leases: Vec<_> = keys.lease_refs().take(ROWS_MAX).map(|lease| lease_row(lease, now_ms)).collect();
     let watches = watch_rows(watched);
@@ -76,8 +75,12 @@ struct Place<'a> {
     lease: LeaseRef<'a>,
 }
 
-/// The places in all queues, in their order. `None` if there are too many keys to search: a part could show the wrong holder.
+/// The places in all queues, in their order. `None` if there are too many keys to search, or an operation has changed only some of
+/// them yet: a part could show the wrong holder.
 fn places(keys: &Keys) -> Option<Vec<Place<'_>>> {
+    if keys.under_way().is_some() {
+        return None;
+    }
     let (mut places, mut left) = (Vec::new(), LOOKED_AT_MAX);
     for lease in keys.lease_refs() {
         left = left.checked_sub(lease.keys.len().max(1))?;

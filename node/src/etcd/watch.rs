@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, stream::BoxStream};
 use prost::Message as _;
 use raftdeck_keys::{Access, Events, Interest, Keys, Refusal, Span, Taken, limits::REQUEST_BYTES_MAX};
 use raftdeck_shared::etcd::etcdserverpb::{
@@ -10,15 +10,18 @@ use raftdeck_shared::etcd::etcdserverpb::{
 };
 use tokio::{
     sync::{Notify, mpsc},
+    task::spawn_blocking,
     time::{Instant, MissedTickBehavior, interval_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
+    bulky::{Bulky, INLINE_KEYS_MAX, Marker, weight},
     convert::event,
     errors::no_leader,
     feed::Watcher,
+    reader::in_turn,
     store::{Store, needs_leader},
 };
 use crate::access::{Caller, Permit, Resource};
@@ -55,14 +58,15 @@ struct Stream {
     watches: BTreeMap<i64, Watch>,
     next_id: i64,
     wake: Arc<Notify>,
-    responses: mpsc::Sender<Result<pb::WatchResponse, Status>>,
+    responses: mpsc::Sender<(Result<pb::WatchResponse, Status>, Option<Bulky>)>,
+    marker: Marker,
     /// The client asks how far all watches are.
     reports_all: bool,
 }
 
 #[tonic::async_trait]
 impl watch_server::Watch for Store {
-    type WatchStream = ReceiverStream<Result<pb::WatchResponse, Status>>;
+    type WatchStream = BoxStream<'static, Result<pb::WatchResponse, Status>>;
 
     async fn watch(
         &self,
@@ -71,7 +75,9 @@ impl watch_server::Watch for Store {
         let store = self.enter(&request).await?;
         let needs_leader = needs_leader(&request);
         let (responses, outgoing) = mpsc::channel(RESPONSES_MAX);
+        let bulky = Bulky::default();
         let stream = Stream {
+            marker: bulky.marker(),
             store,
             caller: Caller::of(&request),
             watches: BTreeMap::new(),
@@ -81,7 +87,9 @@ impl watch_server::Watch for Store {
             reports_all: false,
         };
         tokio::spawn(stream.run(request.into_inner(), needs_leader));
-        Ok(Response::new(ReceiverStream::new(outgoing)))
+        let mut response = Response::new(ReceiverStream::new(outgoing).map(|(response, _)| response).boxed());
+        response.extensions_mut().insert(bulky);
+        Ok(response)
     }
 }
 
@@ -114,7 +122,7 @@ impl Stream {
                 () = wake.notified() => self.send_all().await,
                 _ = reports.tick() => self.report_quiet().await,
                 status = &mut cannot_serve => {
-                    let _ = responses.send(Err(status)).await; // Fails if the client has gone.
+                    let _ = responses.send((Err(status), None)).await; // Fails if the client has gone.
                     return;
                 }
                 () = responses.closed() => return,
@@ -126,7 +134,9 @@ impl Stream {
     }
 
     async fn send(&self, response: pb::WatchResponse) -> Result<(), Gone> {
-        self.responses.send(Ok(response)).await.map_err(|_| Gone)
+        let mark =
+            self.marker.mark(weight(response.events.iter().flat_map(|event| event.kv.iter().chain(&event.prev_kv))));
+        self.responses.send((Ok(response), mark)).await.map_err(|_| Gone)
     }
 
     async fn take(&mut self, request: RequestUnion) -> Result<(), Gone> {
@@ -238,7 +248,7 @@ impl Stream {
         let events = match watch.watcher.take() {
             Taken::Nothing => return Ok(()),
             Taken::Some(events) => events,
-            Taken::TooOld => match self.store.look(watch.watcher.history_reader()).await.map_err(|_| Gone)? {
+            Taken::TooOld => match in_turn(self.store.look(watch.watcher.history_reader())).await.map_err(|_| Gone)? {
                 Ok(events) => events,
                 Err(compacted) => return self.end_compacted(id, compacted).await,
             },
@@ -273,14 +283,19 @@ impl Stream {
 
     async fn send_events(&mut self, id: i64, Events { events, next }: Events) -> Result<(), Gone> {
         let Some(watch) = self.watches.get_mut(&id) else { return Ok(()) };
-        let events: Vec<pb::Event> = events.into_iter().map(event).collect();
         if events.is_empty() {
             return Ok(());
         }
         watch.is_quiet = false;
         let in_fragments = watch.in_fragments;
         let whole = pb::WatchResponse { header: self.store.header(next - 1), watch_id: id, ..Default::default() };
-        let mut parts = if in_fragments { fragments(events) } else { vec![events] }.into_iter().peekable();
+        let is_large = events.len() > INLINE_KEYS_MAX;
+        let convert = move || {
+            let events = events.into_iter().map(event).collect();
+            if in_fragments { fragments(events) } else { vec![events] }
+        };
+        let parts = if is_large { spawn_blocking(convert).await.map_err(|_| Gone)? } else { convert() };
+        let mut parts = parts.into_iter().peekable();
         while let Some(events) = parts.next() {
             self.send(pb::WatchResponse { events, fragment: parts.peek().is_some(), ..whole.clone() }).await?;
         }

@@ -104,6 +104,10 @@ pub struct Replica<S: Service> {
     /// Requests that wait for their entry to be applied. There may be several at one index, from different terms: a
     /// leader may lose leadership and the end of its log, and be elected again.
     waiting: BTreeMap<(Index, Term), Callers>,
+    /// Committed entries that wait for the next call, because this one has done a piece of work.
+    unapplied: VecDeque<Entry>,
+    /// The state that a snapshot or another replica has replaced.
+    replaced: Option<Box<Machine<S>>>,
     held: VecDeque<Held>,
     durable: WriteSeq,
     log_time: LogTime,
@@ -145,6 +149,8 @@ impl<S: Founded> Replica<S> {
             raft,
             machine,
             waiting: BTreeMap::new(),
+            unapplied: VecDeque::new(),
+            replaced: None,
             held: VecDeque::new(),
             durable: WriteSeq(0),
             log_time,
@@ -167,7 +173,9 @@ impl<S: Founded> Replica<S> {
 
     /// Puts another replica of this node in the place of this one. What the peers said when they connected still holds.
     pub fn replace(&mut self, other: Self) {
-        *self = Replica { formats: std::mem::take(&mut self.formats), ..other };
+        let (formats, replaced) =
+            (std::mem::take(&mut self.formats), Some(Box::new(std::mem::take(&mut self.machine))));
+        *self = Replica { formats, replaced, ..other };
     }
 
     /// Records the newest format of log entries that a peer reads.
@@ -491,7 +499,11 @@ impl<S: Founded> Replica<S> {
         while let Some(ready) = self.held.pop_front_if(|held| held.after <= self.durable) {
             effects.send.extend(ready.messages);
         }
-        for entry in output.committed {
+        self.unapplied.extend(output.committed);
+        let pieces = self.machine.service().pieces_done();
+        while self.machine.service().pieces_done() == pieces
+            && let Some(entry) = self.unapplied.pop_front()
+        {
             self.apply(&entry, effects);
         }
         if !self.raft.origin().is_recorded() {
@@ -607,13 +619,25 @@ impl<S: Founded> Replica<S> {
         assert_eq!(Index(machine.applied()), index, "a snapshot that holds another state than it says");
         self.raft.snapshot_installed(meta);
         machine.take_settings(self.machine.service());
-        self.machine = machine;
+        self.replaced = Some(Box::new(std::mem::replace(&mut self.machine, machine)));
+        self.unapplied.clear();
         self.raft.set_origin(self.machine.service().origin());
         let passed = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
         let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets).collect();
         self.refuse(tickets, &Refused::Unknown, effects);
         self.changes.skip(index, &mut effects.answers);
         self.retention.persisted = index;
+    }
+
+    /// Whether committed entries wait for the next call of [`Replica::handle`], which needs no input for that.
+    #[must_use]
+    pub fn has_unapplied(&self) -> bool {
+        !self.unapplied.is_empty()
+    }
+
+    /// Takes the state that was replaced. To free a large one takes longer than a step may.
+    pub fn take_replaced(&mut self) -> Option<Box<Machine<S>>> {
+        self.replaced.take()
     }
 
     /// Whether there may be something for a long poll that waits.

@@ -277,6 +277,10 @@ impl Service for State {
         self.jobs.next_due_ms().into_iter().chain(self.keys.next_due_ms()).min()
     }
 
+    fn pieces_done(&self) -> u64 {
+        self.keys.pieces_done()
+    }
+
     fn keep_reply(reply: &Reply) -> Option<Vec<u8>> {
         match reply {
             Reply::Jobs(reply) => Jobs::keep_reply(reply),

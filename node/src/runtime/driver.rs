@@ -17,6 +17,7 @@ use raftdeck_raft::{GroupId, Index, RoleKind, Term, Write};
 use raftdeck_shared::wire::{ClockCompared, observation::What};
 use tokio::{
     sync::{oneshot, watch},
+    task::{spawn_blocking, yield_now},
     time::{Instant, timeout},
 };
 use tracing::{error, info, warn};
@@ -201,12 +202,13 @@ impl Driver {
                 Some(request) = self.inbox.requests.recv() => self.take(request, &mut inputs),
                 // The requests that waited for a leader can be answered now.
                 () = std::future::ready(()), if !self.deferred.is_empty() && !self.awaits_leader() => {}
+                () = yield_now(), if self.replica.has_unapplied() => {}
             }
             if let count @ 1.. = ticks.take() {
                 self.tick(count, &mut inputs);
             }
             self.drain(&mut inputs);
-            if !inputs.is_empty() {
+            if !inputs.is_empty() || self.replica.has_unapplied() {
                 self.round(inputs.drain(..));
                 if self.replica.can_wake() {
                     self.round([]);
@@ -466,6 +468,9 @@ impl Driver {
         let Effects { write, send, replies, answers, snapshots, events, diverged } = effects;
         self.diverged = self.diverged.or(diverged);
         self.collected.extend(write);
+        if let Some(replaced) = self.replica.take_replaced() {
+            spawn_blocking(|| drop(replaced));
+        }
         if self.disk.group == GroupId::FIRST {
             self.publish_cluster();
         }
@@ -520,6 +525,7 @@ impl Driver {
             term: raft.term().0,
             in_touch: raft.in_touch(),
             is_refilling: crate::health::is_refilling(raft),
+            keys_under_way: self.replica.machine().service().keys.under_way(),
         };
         self.inbox.pulse.send_if_modified(|known| {
             if pulse.leader.is_some() && known.leader != pulse.leader {

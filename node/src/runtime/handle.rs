@@ -125,6 +125,8 @@ pub struct Pulse {
     pub in_touch: bool,
     /// The replica is empty or damaged, or waits for its vote: a majority cannot count on it yet.
     pub is_refilling: bool,
+    /// The entry that began an operation on keys which continues in pieces.
+    pub keys_under_way: Option<u64>,
 }
 
 /// Why a request has no answer.
@@ -149,6 +151,8 @@ pub struct Handle {
     revision: watch::Receiver<i64>,
     users: watch::Receiver<Users>,
     key_auth: watch::Receiver<Auth>,
+    /// The queue of large operations on keys that wait for the one under way.
+    pub(crate) keys_turn: std::sync::Arc<tokio::sync::Mutex<()>>,
 }
 
 impl std::fmt::Debug for Request {
@@ -321,6 +325,7 @@ pub fn channel() -> (Handle, Inbox) {
         revision: revision_outbox,
         users: users_outbox,
         key_auth: key_auth_outbox,
+        keys_turn: Default::default(),
     };
     (handle, Inbox { requests: requests_inbox, peers: peers_inbox, pulse, revision, users, key_auth })
 }

@@ -15,6 +15,7 @@ mod founding;
 mod groups;
 mod handlers;
 pub(crate) mod json;
+mod large_keys;
 mod link;
 mod lock;
 mod members;

@@ -1,6 +1,7 @@
 //! Tests of the store as a whole.
 
 mod model;
+mod pieces;
 mod random;
 mod restrictions;
 mod rules;
@@ -10,7 +11,7 @@ use std::ops::ControlFlow;
 
 use raftdeck_machine::{At, Key, TableChanges};
 
-use crate::{Keys, Op, Reply, Scan};
+use crate::{Action, Keys, Op, Outcome, Range, Reply, Scan, Span};
 
 /// A store, and the rows that storage has of it.
 #[derive(Default)]
@@ -30,6 +31,25 @@ impl Store {
     fn apply(&mut self, op: &Op) -> Reply {
         let at = self.at();
         self.keys.apply(op, at)
+    }
+
+    /// Applies an operation to its end. Between its pieces the store restarts, and readers must see no part of it.
+    fn complete(&mut self, op: &Op) -> Reply {
+        let seen = |store: &Store| {
+            let (keys, all) = (&store.keys, Span::prefix(""));
+            let read = Op::Do(Action::Range(Range::of(all.clone())));
+            let events = keys.events(&all, keys.compacted(), usize::MAX);
+            (keys.read(&read), store.scan(&read, 2), keys.find(all), events, keys.len())
+        };
+        let (before, reply) = (seen(self), self.apply(op));
+        let Ok(Outcome::Begun { index }) = reply.outcome else { return reply };
+        while self.keys.under_way().is_some() {
+            assert_eq!(seen(self), before);
+            self.restart();
+            let at = self.at();
+            self.keys.tick(at);
+        }
+        self.keys.reply_to(index).unwrap().clone()
     }
 
     /// Reads in pieces of this many keys.

@@ -6,7 +6,10 @@ use bytes::Bytes;
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::{Store, model::Model};
-use crate::{Action, Bounds, Compare, Delete, KeyValue, LeaseId, Op, Put, Range, Relation, SortBy, Span, Target, Txn};
+use crate::{
+    Action, Bounds, Compare, Delete, Interest, KeyValue, LeaseId, Op, Put, Range, Relation, SortBy, Span, Target, Txn,
+    Watches,
+};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -14,6 +17,7 @@ enum Step {
     Wait(u64),
     Restart,
     NewLeader,
+    Pieces(usize),
 }
 
 fn key() -> impl Strategy<Value = Bytes> {
@@ -91,7 +95,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => lease().prop_map(|lease| Op::Renew { lease }),
         1 => Just(Op::Leases),
     ];
-    prop_oneof![12 => op.prop_map(Step::Apply), 2 => (0..3_000_u64).prop_map(Step::Wait), 1 => Just(Step::Restart), 1 => Just(Step::NewLeader)]
+    prop_oneof![12 => op.prop_map(Step::Apply), 2 => (0..3_000_u64).prop_map(Step::Wait), 1 => Just(Step::Restart), 1 => Just(Step::NewLeader), 1 => (1..12_usize).prop_map(Step::Pieces)]
 }
 
 /// What the reference says has changed between two revisions: the keys that exist, and those that do not any more.
@@ -115,7 +119,7 @@ proptest! {
                 Step::Apply(op) => {
                     let read = store.keys.read(&op);
                     let scanned = op.only_reads().then(|| store.scan(&op, limit));
-                    let reply = store.apply(&op);
+                    let reply = store.complete(&op);
                     prop_assert!(scanned.is_none_or(|scanned| scanned == reply), "read in pieces: {op:?}");
                     prop_assert_eq!(&reply, &model.apply(&op, store.now_ms), "{:?}", op);
                     prop_assert!(read.is_none_or(|read| read == reply), "read without the log: {op:?}");
@@ -125,6 +129,7 @@ proptest! {
                     model.pass(store.now_ms);
                 }
                 Step::Restart => store.restart(),
+                Step::Pieces(work) => drop(store.apply(&Op::Pieces { work })),
                 // Without a pause before it, a new leader changes no lease: the clock shows the time of the last renewal at most.
                 Step::NewLeader if store.keys.leases().next().is_none() => store.keys.leader_changed(),
                 Step::NewLeader => {}
@@ -136,9 +141,11 @@ proptest! {
         let compacted = store.keys.compacted();
         prop_assert_eq!(store.keys.events(&watched, compacted - 1, 1), Err(compacted));
         let mut next = compacted.max(2);
+        let mut watches = Watches::new(0);
+        let id = watches.add(Interest { span: watched.clone(), with_previous: true, ..Interest::default() }, next, ());
         while next <= model.revision() {
-            let part = store.keys.events(&watched, next, limit).unwrap();
-            prop_assert!(part.next > next);
+            let mut parts = (0..100).map(|_| watches.take_from_history(id, &store.keys, limit).unwrap());
+            let part = parts.find(|part| part.next > next || !part.events.is_empty()).unwrap();
             let mut events = part.events.into_iter().peekable();
             for revision in next..part.next {
                 let mut wanted = changes(&model, revision);

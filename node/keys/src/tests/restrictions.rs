@@ -176,6 +176,17 @@ fn span() -> impl Strategy<Value = Span> {
 
 proptest! {
     #[test]
+    fn a_user_needs_access_to_each_key_of_a_lease(
+        keys in prop::collection::btree_set(prop::sample::select(&BOUNDS[..]).prop_map(bytes::Bytes::from), 0..5),
+        granted in prop::collection::btree_set(span(), 0..4),
+    ) {
+        let rights = Rights::Ranges(granted.iter().map(|span| (span, &Access::Write)).collect());
+        let has_each = keys.iter().all(|key| granted.iter().any(|span| span.contains(key)));
+        prop_assert_eq!(rights.check_keys(&keys, Access::Write).is_ok(), has_each);
+        prop_assert_eq!(rights.check_keys(&keys, Access::Read).is_ok(), keys.is_empty());
+    }
+
+    #[test]
     fn ranges_cover_another_if_they_have_each_of_its_keys(wanted in span(), granted in prop::collection::btree_set(span(), 0..4)) {
         let keys = BOUNDS.into_iter().flat_map(|key| [key.to_owned(), format!("{key}\0")]).map(String::into_bytes);
         let has_each = keys.filter(|key| wanted.contains(key)).all(|key| granted.iter().any(|span| span.contains(&key)));

@@ -59,7 +59,7 @@ fn a_compaction_restarts_a_read_of_the_current_keys_and_refuses_one_of_an_old_re
 #[test]
 fn a_piece_has_fewer_keys_if_they_are_large() {
     let store = store_with(10, &vec![0; 400 << 10].into());
-    let (piece, _) = store.keys.split_span(all().span, store.keys.revision(), 1_000);
+    let (piece, _) = store.keys.split_span(&all().span, store.keys.revision(), 1_000);
     assert_eq!(piece.end, "k000003");
 }
 

@@ -2,27 +2,25 @@
 //!
 //! The watchers use the [`Watches`] of the real node, with a small buffer and small batches. They read at their own pace, and
 //! resume on another node when theirs crashes. `laws` judges each response by `truth`, a model that reads the committed log.
+//! That also judges every reply, and what each node shows of the keys. `writes` draws the operations.
 
 mod laws;
 mod truth;
+mod writes;
 
 use std::collections::BTreeMap;
 
-use raftdeck_keys::{Action, Delete, Interest, Keys, LeaseId, Op, Put, Span, Taken, Txn, WatchId, Watches};
+use raftdeck_keys::{Interest, Keys, Taken, WatchId, Watches};
 use raftdeck_raft::NodeId;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
-use self::{laws::Received, truth::Truth};
+use self::{laws::Received, truth::Truth, writes::draw_span};
 use crate::{cluster::Cluster, violation::Violation};
 
-const KEYS: [&str; 5] = ["a/1", "a/2", "a/3", "b/1", "b/2"];
 const WATCHERS: usize = 8;
 
 /// The buffer of a node holds about ten events, so that slow watchers need the history.
 const BUFFER_BYTES: u64 = 5_000;
-
-/// Leases end only when they are revoked, so the model needs no clock.
-const TTL_S: i64 = raftdeck_keys::limits::TTL_MAX_S;
 
 pub(crate) struct Watchers {
     rng: StdRng,
@@ -58,7 +56,7 @@ impl Watchers {
     /// Sends one write, and lets some nodes and watchers make a step.
     pub(crate) fn step(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
         if let Some(&leader) = cluster.leaders().choose(&mut self.rng) {
-            cluster.request_keys(leader, self.draw_write())?;
+            cluster.request_keys(leader, writes::draw(&mut self.rng, self.truth.revision))?;
         }
         self.watch(cluster, &cluster.ids())
     }
@@ -77,33 +75,20 @@ impl Watchers {
         complete
     }
 
-    fn draw_write(&mut self) -> Op {
-        let rng = &mut self.rng;
-        let lease = LeaseId(rng.random_range(0..3));
-        let value = rng.random::<u32>().to_string();
-        let put = |key: &&'static str| {
-            Action::Put(Put { key: (*key).into(), value: value.clone().into(), lease, ..Put::default() })
-        };
-        match rng.random_range(0..100) {
-            0..2 => Op::Compact { revision: self.truth.revision - rng.random_range(0..20) },
-            2..12 => Op::Grant { lease: LeaseId(rng.random_range(1..3)), ttl_s: TTL_S },
-            12..16 => Op::Revoke { lease },
-            16..30 => Op::Do(Action::Delete(Delete { span: draw_span(rng), ..Delete::default() })),
-            30..55 => {
-                let success = KEYS.iter().filter(|_| rng.random()).map(put).collect();
-                Op::Do(Action::Txn(Txn { success, ..Txn::default() }))
-            }
-            _ => Op::Do(put(&KEYS[rng.random_range(0..KEYS.len())])),
-        }
-    }
-
     fn watch(&mut self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Violation> {
-        self.truth.follow(cluster.committed_entries());
+        self.truth.follow(cluster.committed_entries())?;
+        for (what, times) in std::mem::take(&mut self.truth.reached) {
+            *self.reached.entry(what).or_default() += times;
+        }
         let keys_of =
             |node: &NodeId| Some(((*node, cluster.starts(*node)), &cluster.replica(*node)?.machine().service().keys));
         let up: BTreeMap<Process, &Keys> = nodes.iter().filter_map(keys_of).collect();
         self.processes.retain(|process, _| up.contains_key(process));
         for (process, keys) in &up {
+            self.truth.check_atomic(keys)?;
+            if keys.under_way().is_some() {
+                *self.reached.entry("keys-read-in-pieces").or_default() += 1;
+            }
             let watches = self.processes.entry(*process).or_insert_with(|| Watches::new(BUFFER_BYTES));
             if self.rng.random_bool(0.7) {
                 watches.advance(keys, self.rng.random_range(1..12), |at| self.watchers[*at].is_awake = true);
@@ -176,9 +161,4 @@ impl Watcher {
             },
         }
     }
-}
-
-fn draw_span(rng: &mut StdRng) -> Span {
-    let key = KEYS[rng.random_range(0..KEYS.len())];
-    if rng.random() { Span::one(key) } else { Span::prefix(&key[..rng.random_range(0..2)]) }
 }

@@ -5,7 +5,7 @@ use raftdeck_jobs::{
     MessageKind, NewJob, Op as JobOp, Overlap, PauseQueue, Purge, QueueLimits, Rate, Register, Schedule, SetLimits,
     SetSchedule, Submit, SubmitWith, Unique, Until, limits::TICK_MOVES_MAX,
 };
-use raftdeck_keys::{Action, Alarm, AlarmKind, LeaseId, Op as KeyOp, Put};
+use raftdeck_keys::{Action, Alarm, AlarmKind, Delete, LeaseId, Op as KeyOp, Put, Span};
 use raftdeck_machine::digest;
 use raftdeck_placement::{Op as PlacementOp, Table, Zone};
 
@@ -89,7 +89,11 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
             unused.remove(changes.schema.table);
         }
     }
-    // Only entries of format 4 skip time.
+    // Only entries of format 4 work in pieces, or skip time.
+    let delete = Action::Delete(Delete { span: Span::prefix(""), returns_previous: true });
+    for op in [KeyOp::Pieces { work: 1 }.into(), KeyOp::Do(delete).into(), Op::from(JobOp::Tick)] {
+        machine.apply(machine.applied() + 1, &Command::of(0, op, None));
+    }
     machine.apply(machine.applied() + 1, &Command { elapsed_ms: Some(7), ..Command::of(99_000, JobOp::Tick, None) });
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);

@@ -1,0 +1,204 @@
+//! Carries out an action in pieces. It is a value between them, which can be stored.
+//!
+//! There are two passes. The first only reads: it evaluates the comparisons, finds every reason to refuse the action, and lists
+//! the steps. The second runs the steps, so nothing fails after the first change.
+
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Action, Delete, Done, KeyValue, Keys, Put, Range, Refusal, Txn,
+    cost::{self, Allowance, Visit},
+    gathered::Gathered,
+    limits::CHANGE_WORK,
+};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Execution {
+    /// The revision before the action.
+    pub(crate) before: i64,
+    writes: bool,
+    /// `None` for an action without limits of this kind.
+    allowance: Option<Allowance>,
+    /// The rest of the first pass, the next check last.
+    checks: Vec<Check>,
+    steps: VecDeque<Step>,
+    /// What the steps have done, except for transactions that are not closed.
+    done: Vec<Done>,
+}
+
+/// A span in a check or a step is what is left of its range.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Check {
+    Action(Action),
+    Visit(Visit),
+    /// Evaluates the comparisons, the last one first. `has_key`: the range of that one had a key so far.
+    Decide {
+        txn: Txn,
+        has_key: bool,
+    },
+    Passed(Step),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Step {
+    Read(Range, Gathered),
+    Put(Put),
+    Delete {
+        delete: Delete,
+        count: i64,
+        previous: Vec<KeyValue>,
+    },
+    /// Ends a transaction whose branch had so many actions.
+    Close {
+        succeeded: bool,
+        actions: usize,
+    },
+}
+
+impl Execution {
+    pub(crate) fn new(action: &Action, before: i64) -> Execution {
+        let (allowance, checks) = (cost::allowance(action), vec![Check::Action(action.clone())]);
+        Execution { before, writes: !action.only_reads(), allowance, checks, steps: VecDeque::new(), done: Vec::new() }
+    }
+
+    /// Continues until the work that is `left` is used up, or the next step changes keys. Returns the result at the end.
+    pub(crate) fn read(&mut self, keys: &Keys, left: &mut usize) -> Result<Option<Done>, Refusal> {
+        while *left > 0
+            && let Some(check) = self.checks.pop()
+        {
+            self.check(check, keys, left)?;
+        }
+        while self.checks.is_empty() {
+            let done = match self.steps.front_mut() {
+                None => return Ok(self.done.pop()),
+                Some(Step::Close { succeeded, actions }) => {
+                    Done::Txn { succeeded: *succeeded, done: self.done.split_off(self.done.len() - *actions) }
+                }
+                Some(Step::Read(range, gathered)) if *left > 0 => {
+                    keys.is_readable(range.revision)?;
+                    // A transaction sees its own changes, and a read none of those that others make meanwhile.
+                    let revision = range.revision_or(self.before + i64::from(self.writes));
+                    let (piece, rest) = keys.history.split(&range.span, revision, left);
+                    gathered.add(range, piece, revision, &keys.history);
+                    if !self.writes {
+                        gathered.check_size(rest.is_none())?;
+                    }
+                    if let Some(rest) = rest {
+                        range.span = rest;
+                        continue;
+                    }
+                    Done::Range(std::mem::take(gathered).finish(range))
+                }
+                Some(Step::Read(..) | Step::Put(_) | Step::Delete { .. }) => break,
+            };
+            self.finish_step(done);
+        }
+        Ok(None)
+    }
+
+    /// Like [`Execution::read`], with the steps that change keys.
+    pub(crate) fn run(&mut self, keys: &mut Keys, left: &mut usize) -> Result<Option<Done>, Refusal> {
+        loop {
+            let ended = self.read(keys, left)?;
+            if ended.is_some() || *left == 0 {
+                return Ok(ended);
+            }
+            let revision = self.before + 1;
+            let done = match self.steps.front_mut() {
+                Some(Step::Put(put)) => {
+                    let done = Done::Put { previous: keys.put(put, revision) };
+                    *left = left.saturating_sub(cost::of_change(put.key.len() + put.value.len() + done.bytes()));
+                    done
+                }
+                Some(Step::Delete { delete, count, previous }) => {
+                    let most = left.div_ceil(CHANGE_WORK);
+                    let mut unused = most;
+                    let (span, rest) = keys.history.split(&delete.span, revision, &mut unused);
+                    *left = left.saturating_sub((most - unused) * CHANGE_WORK);
+                    let deleted = keys.delete(&span, revision);
+                    *count += length(&deleted);
+                    if delete.returns_previous {
+                        previous.extend(deleted);
+                    }
+                    if let Some(rest) = rest {
+                        delete.span = rest;
+                        continue;
+                    }
+                    Done::Deleted { count: *count, previous: std::mem::take(previous) }
+                }
+                _ => unreachable!("a read with work left stops only at a change"),
+            };
+            self.finish_step(done);
+        }
+    }
+
+    fn finish_step(&mut self, done: Done) {
+        self.steps.pop_front();
+        self.done.push(done);
+    }
+
+    fn check(&mut self, check: Check, keys: &Keys, left: &mut usize) -> Result<(), Refusal> {
+        match check {
+            Check::Action(action) => self.plan(action, keys)?,
+            Check::Visit(visit) => {
+                let Some(allowance) = &mut self.allowance else { return Ok(()) };
+                let puts =
+                    self.steps.iter().filter_map(|step| if let Step::Put(put) = step { Some(put) } else { None });
+                self.checks.extend(allowance.spend(visit, &keys.history, puts, left)?.map(Check::Visit));
+            }
+            Check::Decide { mut txn, has_key } => {
+                let Some(mut compare) = txn.compares.pop() else {
+                    self.branch(txn.success, true);
+                    return Ok(());
+                };
+                let (piece, rest) = keys.history.split(&compare.span, self.before, left);
+                let mut found = keys.history.read(&piece, self.before).peekable();
+                let has_key = has_key || found.peek().is_some();
+                if !found.all(|key| compare.accepts(key)) || (rest.is_none() && !has_key && !compare.accepts_missing())
+                {
+                    self.branch(txn.failure, false);
+                } else if let Some(rest) = rest {
+                    compare.span = rest;
+                    txn.compares.push(compare);
+                    self.checks.push(Check::Decide { txn, has_key });
+                } else {
+                    self.checks.push(Check::Decide { txn, has_key: false });
+                }
+            }
+            Check::Passed(step) => self.steps.push_back(step),
+        }
+        Ok(())
+    }
+
+    fn branch(&mut self, actions: Vec<Action>, succeeded: bool) {
+        self.checks.push(Check::Passed(Step::Close { succeeded, actions: actions.len() }));
+        self.checks.extend(actions.into_iter().rev().map(Check::Action));
+    }
+
+    /// Replaces an action by its checks.
+    fn plan(&mut self, action: Action, keys: &Keys) -> Result<(), Refusal> {
+        let visits = Visit::all_of(&action, self.before);
+        let then = match action {
+            Action::Range(range) if range.revision > self.before => return Err(Refusal::FutureRevision),
+            Action::Range(range) => {
+                keys.is_readable(range.revision)?;
+                Check::Passed(Step::Read(range, Gathered::default()))
+            }
+            Action::Put(put) => {
+                keys.check_put(&put)?;
+                Check::Passed(Step::Put(put))
+            }
+            Action::Delete(delete) => Check::Passed(Step::Delete { delete, count: 0, previous: Vec::new() }),
+            Action::Txn(txn) => Check::Decide { txn, has_key: false },
+        };
+        self.checks.push(then);
+        self.checks.extend(visits.into_iter().map(Check::Visit));
+        Ok(())
+    }
+}
+
+pub(crate) fn length(keys: &[KeyValue]) -> i64 {
+    i64::try_from(keys.len()).unwrap_or(i64::MAX)
+}

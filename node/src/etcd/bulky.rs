@@ -1,0 +1,106 @@
+//! Encodes large responses on another thread, because the replicas share theirs with the services.
+//!
+//! A response is encoded when its body is polled. So a handler marks what is large, and [`layer`] polls the body elsewhere.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, Waker, ready},
+};
+
+use axum::{body::Body, middleware::map_response, response::Response};
+use bytes::Bytes;
+use http_body::{Body as HttpBody, Frame};
+use raftdeck_shared::etcd::etcdserverpb::KeyValue;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tonic::service::Routes;
+
+/// A response with more keys than this is large. Each KiB counts as one more key.
+pub(super) const INLINE_KEYS_MAX: usize = 5_000;
+
+/// An extension of a response. A large message waits in its body for as long as there is a clone.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Bulky(Arc<()>);
+
+/// Marks the messages of a stream.
+pub(super) struct Marker(std::sync::Weak<()>);
+
+impl Marker {
+    /// Returns what must travel with a message of this weight, until the body takes it.
+    pub(super) fn mark(&self, weight: usize) -> Option<Bulky> {
+        self.0.upgrade().filter(|_| weight > INLINE_KEYS_MAX).map(Bulky)
+    }
+}
+
+/// The extension of a response whose only message is large.
+#[derive(Clone)]
+struct AllBulky;
+
+type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
+
+struct Elsewhere {
+    /// `None` if the whole body is large.
+    bulky: Option<Bulky>,
+    body: Body,
+    polling: Option<JoinHandle<(Body, Polled)>>,
+}
+
+/// The size of keys with their values, in the unit of [`INLINE_KEYS_MAX`]. It stops counting at about that limit.
+pub(super) fn weight<'a>(keys: impl IntoIterator<Item = &'a KeyValue>) -> usize {
+    keys.into_iter().take(INLINE_KEYS_MAX + 1).map(|kv| 1 + (kv.key.len() + kv.value.len()) / 1024).sum()
+}
+
+/// A response with one message of this weight.
+pub(super) fn respond<T>(weight: usize, message: T) -> tonic::Response<T> {
+    let mut response = tonic::Response::new(message);
+    if weight > INLINE_KEYS_MAX {
+        response.extensions_mut().insert(AllBulky);
+    }
+    response
+}
+
+pub(super) fn layer(routes: Routes) -> Routes {
+    let wrap = async |mut response: Response| {
+        let bulky = response.extensions_mut().remove::<Bulky>();
+        if bulky.is_none() && response.extensions().get::<AllBulky>().is_none() {
+            return response;
+        }
+        response.map(|body| Body::new(Elsewhere { bulky, body, polling: None }))
+    };
+    routes.into_axum_router().route_layer(map_response(wrap)).into()
+}
+
+impl HttpBody for Elsewhere {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled {
+        if self.polling.is_none() && self.bulky.as_ref().is_none_or(Bulky::is_waiting) {
+            let mut body = std::mem::take(&mut self.body);
+            self.polling = Some(spawn_blocking(move || {
+                let polled = Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop()));
+                (body, polled)
+            }));
+        }
+        if let Some(polling) = &mut self.polling {
+            let joined = ready!(Pin::new(polling).poll(context));
+            self.polling = None;
+            let (body, polled) = joined.map_err(axum::Error::new)?;
+            self.body = body;
+            if polled.is_ready() {
+                return polled;
+            }
+        }
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+}
+
+impl Bulky {
+    pub(super) fn marker(&self) -> Marker {
+        Marker(Arc::downgrade(&self.0))
+    }
+
+    fn is_waiting(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+}
