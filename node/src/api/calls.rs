@@ -46,6 +46,9 @@ const DEADLINES_EVERY: Duration = Duration::from_millis(500);
 /// Most outcomes that wait to be put into frames: those of all pending calls, and of some that are past their deadline.
 const OUTCOMES_MAX: usize = 2 * CALLS_MAX;
 
+/// A frame with more calls takes milliseconds.
+const LARGE_FRAME_CALLS: usize = 256;
+
 /// The answers of a stream.
 pub(super) type Answers = ReceiverStream<Result<wire::AnswerFrame, Status>>;
 
@@ -83,6 +86,15 @@ pub(super) fn serve(
         }
     });
     ReceiverStream::new(answers)
+}
+
+/// Lets the streams of a node take one large frame between two turns of all other tasks, however many arrive at once.
+async fn wait_for_turn(calls: usize) {
+    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    if calls > LARGE_FRAME_CALLS {
+        let _turn = TURN.lock().await;
+        tokio::task::yield_now().await;
+    }
 }
 
 /// The server's end of one stream.
@@ -125,7 +137,10 @@ impl CallStream {
                 Some((number, outcome)) = self.outcomes.recv() => self.decided(number, outcome),
                 Some((number, outcome)) = self.lookups.next() => self.answer(number, outcome),
                 frame = calls.message(), if is_open && self.pending_count() < CALLS_MAX => match frame? {
-                    Some(frame) => self.take(frame.calls)?,
+                    Some(frame) => {
+                        wait_for_turn(frame.calls.len()).await;
+                        self.take(frame.calls)?;
+                    }
                     None => is_open = false,
                 },
                 _ = deadlines.tick(), if !self.pending.is_empty() => self.answer_late(),
