@@ -16,7 +16,7 @@ use std::{fs, path::PathBuf, time::Duration};
 use anyhow::Context as _;
 use clap::Args;
 use raftdeck_shared::{
-    cluster::{GroupSettings, NODES_MAX},
+    cluster::{GroupSettings, NODES_MAX, Timing},
     groups::GROUPS_MAX,
 };
 use serde_json::json;
@@ -51,6 +51,9 @@ pub struct Chaos {
     /// Number of nodes that hold each group [default: 3]
     #[arg(long, value_name = "R", requires = "groups", value_parser = clap::value_parser!(u8).range(1..=9))]
     replicas: Option<u8>,
+    /// Multiply the timeouts of that cluster, for a busy machine [default: 1]
+    #[arg(long, value_name = "FACTOR", requires = "nodes", value_parser = clap::value_parser!(u8).range(1..=20))]
+    slower: Option<u8>,
     /// Jobs per second, as far as the cluster keeps up
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rate: u32,
@@ -74,7 +77,10 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: Out) -> Result<(
         Some(nodes) => {
             let mut file = new_file(ports::free(usize::from(nodes))?);
             file.enable_faults = true;
-            file.executor.lease_ms = LEASE_MS;
+            let (factor, timing) = (u64::from(args.slower.unwrap_or(1)), &mut file.timing);
+            let Timing { tick_ms, heartbeat_ms, election_min_ms, election_max_ms, .. } = timing;
+            [tick_ms, heartbeat_ms, election_min_ms, election_max_ms].into_iter().for_each(|ms| *ms *= factor);
+            file.executor.lease_ms = factor * LEASE_MS;
             file.groups = args.group_settings(nodes)?;
             file.jobs.keep_finished = audit::KEPT_PER_GROUP * file.groups.count as u64;
             let own = Temporary::create("chaos", cluster_args.dir.as_deref(), &file)?;
@@ -129,7 +135,8 @@ impl Chaos {
 
     /// The command line that injects the same faults again.
     fn again(&self, seed: u64) -> String {
-        let options = [("nodes", self.nodes), ("groups", self.groups), ("replicas", self.replicas)];
+        let options =
+            [("nodes", self.nodes), ("groups", self.groups), ("replicas", self.replicas), ("slower", self.slower)];
         let nodes: String =
             options.iter().filter_map(|(name, value)| Some(format!(" --{name} {}", (*value)?))).collect();
         format!("raftdeck chaos --seed {seed} --for {} --rate {}{nodes}", format_duration(self.length), self.rate)
