@@ -194,9 +194,6 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let mut driver = tokio::spawn(run_drivers(drivers, log, driver_stops));
     drop(outbox); // The streams to the peers end with the drivers.
     if groups.len() > 1 {
-        for Served { view, .. } in &groups[1..] {
-            tokio::spawn(api::outbox::send_forever(view.handle.clone(), client.in_group(view.group), groups.len()));
-        }
         tokio::spawn(controller::run(Arc::clone(&view), credentials.clone()));
     }
     let boot_id = observer.boot_id().to_owned();
@@ -216,7 +213,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     if let Some(listener) = etcd_listener {
         tokio::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate.clone(), api_stops.clone()));
     }
-    let mut api_service = tokio::spawn(api::serve(api_listener, groups.into(), gate, api_stops));
+    let mut api_service = tokio::spawn(api::serve(api_listener, groups.into(), client, gate, api_stops));
     let mut executor = tokio::spawn(executor::run(
         node.clone(),
         Arc::new(own_client(&cluster, node.id, own_api, credentials)?),

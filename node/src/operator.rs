@@ -81,6 +81,10 @@ pub(crate) fn request_of(op: &Op) -> Option<Request> {
         | Op::OpenSession
         | Op::Deliver(_)
         | Op::Delivered(_)
+        | Op::SubmitChecked(_)
+        | Op::JoinSession(_)
+        | Op::Relay(_)
+        | Op::Trim(_)
         | Op::OpenSessionFor(_) => None,
     }
 }

@@ -312,8 +312,10 @@ class GroupsTest(unittest.TestCase):
         places = [(queue, key) for queue in ("", "a", "{b}.c", "hot@2", "hot@9") for key in ("", "x", "y", "z{1}")]
         ids = [client.submit("own", "done", queue=queue, key=key, needs=["gpu"]).id for queue, key in places]
         self.assertEqual({client.wait(job_id, WITHIN).result for job_id in ids}, {b"done"})
-        with self.assertRaisesRegex(Refused, "concerns groups"):
-            client.call(wire.EventRequest(name="go"))
+        waiting = [client.submit("own", queue=queue, events=["go"]).id for queue in ("", "a", "{b}.c")]
+        self.assertEqual(client.call(wire.EventRequest(name="go")).waiting, 3)
+        with Client(nodes.addresses()) as new:
+            self.assertEqual({job.id for job in new.call(wire.ListRequest()).jobs}, {*ids, *waiting})
 
 
 if __name__ == "__main__":

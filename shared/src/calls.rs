@@ -41,7 +41,8 @@ pub fn failure(status: &Status) -> wire::CallFailure {
 }
 
 /// Reads the status that a request of its own would have got.
-pub(crate) fn status(failure: wire::CallFailure) -> Status {
+#[must_use]
+pub fn status(failure: wire::CallFailure) -> Status {
     let wire::CallFailure { code, message, leader, members, session, group, groups, epoch } = failure;
     let mut headers = MetadataMap::new();
     for (name, value) in [

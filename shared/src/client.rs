@@ -18,6 +18,7 @@
 //! | `claims` | claims, also over several groups |
 //! | `reads` | reads, merged over groups |
 //! | `pages` | lists of jobs over several groups |
+//! | `forward` | requests that a node passes on for its callers |
 //! | `operator` | members and leadership |
 //!
 //! Laws:
@@ -27,7 +28,7 @@
 //!   reported as one of the others;
 //! - a request is never done twice.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
@@ -38,10 +39,11 @@ mod claims;
 mod connection;
 mod credentials;
 pub(crate) mod error;
+mod forward;
 mod groups;
 mod operator;
 mod pages;
-mod parts;
+pub mod parts;
 mod reads;
 mod routes;
 mod sessions;
@@ -49,7 +51,7 @@ mod token;
 
 use self::{
     attempts::{ATTEMPT_MAX, Deadline, Failed, PAUSE, Repeat, Requester},
-    groups::Router,
+    groups::{NO_GROUP, Router},
     routes::{Route, Routes},
     sessions::Sessions,
 };
@@ -59,10 +61,11 @@ pub use self::{
     error::{
         ClientError, LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent, refusal,
     },
+    forward::FORWARD_BYTES_MAX,
     token::Channel,
 };
 use crate::{
-    groups::GROUP_HEADER,
+    groups::{GROUP_HEADER, ROUTES_HEADER},
     ids::{GroupId, JobId, LeaseToken},
     operations::OperationRequest,
     wire::{self, jobs_client::JobsClient},
@@ -78,6 +81,8 @@ pub struct Client {
     sessions: Sessions,
     /// `None` if the client sends all its calls to one group.
     router: Option<Router>,
+    /// The caller for which a node uses this client.
+    origin: Option<Arc<wire::Origin>>,
 }
 
 impl Client {
@@ -103,6 +108,7 @@ impl Client {
             requester: Requester { routes, on_wait: None },
             sessions: Sessions::default(),
             router: Some(Router::default()),
+            origin: None,
         })
     }
 
@@ -117,7 +123,7 @@ impl Client {
     #[must_use]
     pub fn in_group(&self, group: GroupId) -> Client {
         let requester = Requester { routes: self.requester.routes.in_group(group), on_wait: self.requester.on_wait };
-        Client { requester, sessions: Sessions::default(), router: None }
+        Client { requester, sessions: Sessions::default(), router: None, origin: self.origin.clone() }
     }
 
     /// Carries out an operation once. The client fills in the session of the request.
@@ -301,8 +307,10 @@ impl Client {
     fn request<T>(&self, message: T, limit: Duration) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(limit);
-        if self.router.is_none() {
-            request.metadata_mut().insert(GROUP_HEADER, self.requester.routes.group.0.into());
+        match (&self.router, self.requester.routes.group) {
+            (Some(_), _) => drop(request.metadata_mut().insert(ROUTES_HEADER, 1.into())),
+            (None, NO_GROUP) => {}
+            (None, group) => drop(request.metadata_mut().insert(GROUP_HEADER, group.0.into())),
         }
         request
     }

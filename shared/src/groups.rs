@@ -8,8 +8,11 @@ mod scope;
 pub use self::scope::{GroupSet, Scope};
 use crate::ids::{GroupId, JobId};
 
-/// The header that selects the group of a call. Without it, a call goes to the group of its queue or job, or else to group 1.
+/// The header that selects the group of a call. Without it, the node passes a call about jobs to the groups that it concerns.
 pub const GROUP_HEADER: &str = "raftdeck-group";
+
+/// The header by which a client says that it finds the groups itself. A node then redirects or refuses instead of passing a call on.
+pub const ROUTES_HEADER: &str = "raftdeck-routes";
 
 /// The header in which a node that refuses or redirects a call names the number of groups, if there are several.
 pub const GROUPS_HEADER: &str = "raftdeck-groups";

@@ -35,6 +35,12 @@ fn hostile(c: char) -> bool {
     turns_text || c.is_control()
 }
 
+/// Returns a name that was not checked, for an error message: its beginning, with control characters escaped.
+#[must_use]
+pub fn shown(name: &str) -> String {
+    escaped(name[..name.floor_char_boundary(raftdeck_jobs::limits::NAME_BYTES_MAX)].as_bytes())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -80,7 +80,11 @@ impl Blocked {
         self.signals.iter().next().map(|(key, signal)| (key.clone(), *signal))
     }
 
-    fn waiting_for<'a>(&'a self, condition: &Condition, before: JobId) -> impl Iterator<Item = JobId> + use<'a> {
+    pub(crate) fn waiting_for<'a>(
+        &'a self,
+        condition: &Condition,
+        before: JobId,
+    ) -> impl DoubleEndedIterator<Item = JobId> + use<'a> {
         let jobs = self.waiting.range((condition.clone(), JobId(0))..(condition.clone(), before));
         jobs.map(|(_, job)| *job)
     }
@@ -93,6 +97,11 @@ impl Jobs {
         let waiting =
             conditions.into_iter().flatten().flat_map(|condition| self.blocked.waiting_for(&condition, self.next_id));
         waiting.filter_map(|id| self.job(id))
+    }
+
+    /// The blocked jobs that wait for a job of another group.
+    pub fn children(&self, parent: JobId) -> impl Iterator<Item = &Job> {
+        self.blocked.waiting_for(&Condition::Finished(parent), self.next_id).filter_map(|id| self.job(id))
     }
 
     /// An event happens. Returns how many jobs waited for it.

@@ -29,6 +29,7 @@ use crate::{
     keys::Keys,
     limits::{Bounds, JOB_BYTES, KEY_BYTES, LIVE_BYTES_MAX},
     lines::{Line, Lines},
+    ops::LockTable,
     outbox::Outbox,
     paused::Paused,
     queue_limits::Limited,
@@ -81,6 +82,7 @@ pub struct Jobs {
     pub(crate) turns: Tracked<TurnTable>,
     pub(crate) workers: Workers,
     pub(crate) outbox: Outbox,
+    pub(crate) locks: Tracked<LockTable>,
     /// Jobs that changed since the last [`Jobs::take_changed`].
     pub(crate) changed: BTreeSet<JobId>,
     /// See [`Jobs::deleted`].
@@ -133,6 +135,7 @@ impl Jobs {
             turns: Tracked::default(),
             workers: Workers::default(),
             outbox: Outbox::default(),
+            locks: Tracked::default(),
             changed: BTreeSet::new(),
             deleted: Vec::new(),
         }

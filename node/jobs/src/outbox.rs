@@ -2,12 +2,13 @@
 //!
 //! The log entry that causes a command also puts it into the outbox. Each leader sends what it finds there, until the receiver
 //! has committed it and the sender has recorded that (`ops/deliver.rs`). So a command may arrive twice, or late. It takes effect
-//! once, because it names the last job that it is for, and a job stops waiting for a parent only once.
+//! once, because it names the last job that it is for, and a job stops waiting for a parent only once. `courier.rs` decides
+//! what is sent when.
 
 use raftdeck_machine::{Table, Tracked};
 use serde::{Deserialize, Serialize};
 
-use crate::{Condition, JobId, JobState, Jobs, Name};
+use crate::{Condition, JobId, JobState, Jobs, Name, ops::LateEventTable};
 
 /// A command for another group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +67,7 @@ impl Table for WatchedTable {
 pub(crate) struct Outbox {
     pub(crate) messages: Tracked<OutboxTable>,
     pub(crate) watched: Tracked<WatchedTable>,
+    pub(crate) events: Tracked<LateEventTable>,
 }
 
 impl Outbox {
@@ -88,6 +90,18 @@ impl Outbox {
         }
     }
 
+    /// Whether a command is a watch that this group has recorded already.
+    pub(crate) fn has_watch(&self, watch: &Message) -> bool {
+        let covers = |known: &JobId| known.group() == watch.child.group() && *known >= watch.child;
+        watch.kind == MessageKind::Watch
+            && self.watched.get(&watch.parent.0).is_some_and(|known| known.iter().any(covers))
+    }
+
+    /// How the parent of a watch has ended, if an answer to the same group is still in the outbox.
+    pub(crate) fn unsent_answer(&self, watch: &Message) -> Option<JobState> {
+        self.messages.get(&Message { kind: MessageKind::Finished, ..*watch }.key())?.state
+    }
+
     /// Removes a command, unless one for more jobs has replaced it.
     pub(crate) fn delivered(&mut self, message: &Message) {
         if self.messages.get(&message.key()) == Some(message) {
@@ -98,7 +112,7 @@ impl Outbox {
 
 impl Jobs {
     pub fn is_outbox_empty(&self) -> bool {
-        self.outbox.messages.is_empty()
+        self.outbox.messages.is_empty() && self.outbox.events.is_empty()
     }
 
     /// The commands that wait to be sent to a group.
@@ -107,8 +121,33 @@ impl Jobs {
         from.map(|(_, message)| *message).take_while(move |message| message.to() == group)
     }
 
+    /// The other groups in which jobs wait for a live job.
+    pub fn watchers(&self, parent: JobId) -> impl Iterator<Item = u64> {
+        self.outbox.watched.get(&parent.0).into_iter().flatten().map(|child| child.group())
+    }
+
+    /// The watch for a parent in another group, if jobs wait for it.
+    pub fn watch(&self, parent: JobId) -> Option<Message> {
+        let child = self.blocked.waiting_for(&Condition::Finished(parent), self.next_id).next_back()?;
+        Some(Message { kind: MessageKind::Watch, parent, child, state: None })
+    }
+
+    /// The watches for the parents in a group that come after a job.
+    pub(crate) fn watches(&self, group: u64, after: JobId) -> impl Iterator<Item = Message> {
+        let next = move |after: JobId| match self
+            .blocked
+            .waiting
+            .range((Condition::Finished(after), JobId(u64::MAX))..)
+            .next()
+        {
+            Some((Condition::Finished(parent), _)) if parent.group() == group => self.watch(*parent),
+            _ => None,
+        };
+        std::iter::successors(next(after.max(JobId(group * JobId::PER_GROUP - 1))), move |watch| next(watch.parent))
+    }
+
     /// Whether a job belongs to another group. Group 1 has jobs only if it is the only group.
-    pub(crate) fn is_remote(&self, job: JobId) -> bool {
+    pub fn is_remote(&self, job: JobId) -> bool {
         self.next_id.group() != 1 && job.group() != self.next_id.group()
     }
 

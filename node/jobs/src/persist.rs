@@ -81,6 +81,7 @@ impl Jobs {
             turns,
             workers,
             outbox,
+            locks,
             ..
         } = self;
         vec![
@@ -103,6 +104,8 @@ impl Jobs {
             &mut workers.handlers,
             &mut outbox.messages,
             &mut outbox.watched,
+            &mut outbox.events,
+            locks,
         ]
     }
 
@@ -181,6 +184,8 @@ impl Jobs {
             self.workers.handlers.digest(),
             self.outbox.messages.digest(),
             self.outbox.watched.digest(),
+            self.outbox.events.digest(),
+            self.locks.digest(),
         ];
         let tables_digest = tables.into_iter().fold(sessions_digest, u64::wrapping_add);
         digest(&(jobs_digest, tables_digest, self.next_id, now_ms, self.finish_seq))

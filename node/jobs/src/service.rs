@@ -6,8 +6,8 @@ use raftdeck_machine::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    JobEvent, JobId, JobOption, JobRecords, Jobs, LeaseToken, Meta, Op, Reply, RestoreError, RetryRefusal,
-    SubmitRefusal, WaitingClaims, waiting,
+    JobEvent, JobId, JobOption, JobRecords, Jobs, LeaseToken, Meta, Op, Reply, RestoreError, SubmitRefusal,
+    WaitingClaims, waiting,
 };
 
 /// What a session keeps of a reply.
@@ -53,7 +53,7 @@ impl Service for Jobs {
         let kept = match reply {
             Reply::Claimed(jobs) if jobs.is_empty() => return None,
             // The leader proposes the call again, with a newer record.
-            Reply::Retried(Err(RetryRefusal::Outdated { .. })) => return None,
+            reply if reply.is_outdated() => return None,
             // The client tries again when there may be room.
             Reply::Submitted(Err(SubmitRefusal::QueueFull { .. })) => return None,
             Reply::Claimed(jobs) => Kept::Claim(jobs.iter().map(|job| job.id).collect()),

@@ -24,9 +24,15 @@ pub fn lock_limit(value: &[u8]) -> usize {
 impl Keys {
     /// Whether the client with a fencing token holds a lock. A client that only waits for it does not.
     pub fn holds_lock(&self, lock: &str, token: i64) -> bool {
+        self.oldest_holder(lock, token).is_some()
+    }
+
+    /// The token of the oldest holder of a lock, if the client with `token` holds it.
+    pub fn oldest_holder(&self, lock: &str, token: i64) -> Option<i64> {
         let queue = self.page(&Span::prefix(format!("{lock}/")), self.revision(), QUEUE_MAX + 1).unwrap_or_default();
         let ahead = queue.iter().filter(|key| key.created < token).count();
         let own = queue.iter().find(|key| key.created == token && key.lease != LeaseId::NONE);
-        queue.len() <= QUEUE_MAX && own.is_some_and(|own| ahead < lock_limit(&own.value))
+        let holds = queue.len() <= QUEUE_MAX && own.is_some_and(|own| ahead < lock_limit(&own.value));
+        queue.iter().map(|key| key.created).min().filter(|_| holds)
     }
 }

@@ -16,7 +16,7 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{DecodeError, SessionCall, SessionOwner, codec};
+use crate::{DecodeError, SessionCall, SessionId, SessionOwner, codec};
 
 const ALONE: u8 = 1;
 const IN_SESSION: u8 = 2;
@@ -35,6 +35,11 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwn
     /// The owner of the client session that this opens, if it opens one. The machine carries that out, and the service never
     /// sees it.
     fn opens_session(&self) -> Option<SessionOwner>;
+
+    /// The session that this opens under an id that is given. The machine carries that out, too.
+    fn joins_session(&self) -> Option<SessionId> {
+        None
+    }
 
     /// The digest of what the client asked for. A call that is sent again must have the same.
     fn request_digest(&self) -> u64 {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::{
     At, Call, Command, DecodeError, LastCall, Meta as _, Operation as _, Persisted, Service, SessionCall, SessionId,
-    SessionLimits, SessionReply, Skipped, TableChanges, Tracked,
+    SessionLimits, SessionRefusal, SessionReply, Skipped, TableChanges, Tracked,
     sessions::{CallState, Sessions},
     skipped::{ROW, SkippedTable},
 };
@@ -129,6 +129,14 @@ impl<S: Service> Machine<S> {
             self.sessions.open(session, self.steady_ms());
             return SessionReply::Opened(session).into();
         }
+        if let Some(session) = op.joins_session() {
+            // To open it again would forget its last call.
+            if self.sessions.table.get(&session).is_some() {
+                return SessionReply::Refused(SessionRefusal::Reused { session, seq: 0 }).into();
+            }
+            self.sessions.open(session, self.steady_ms());
+            return SessionReply::Opened(session).into();
+        }
         self.service.apply(op, at, events)
     }
 
@@ -187,6 +195,20 @@ impl<S: Service> Machine<S> {
     /// Whether this call would run if it were applied now, because neither it nor a later call of its session has run.
     pub fn is_new_call(&self, call: SessionCall) -> bool {
         self.sessions.is_new(call)
+    }
+
+    /// Whether this is the last call of its session that has run.
+    pub fn has_run(&self, call: SessionCall) -> bool {
+        self.sessions
+            .table
+            .get(&call.session)
+            .and_then(|entry| entry.last.as_ref())
+            .is_some_and(|last| last.seq == call.seq)
+    }
+
+    /// For how long a session had not been used at the last entry.
+    pub fn idle_ms(&self, session: SessionId) -> Option<u64> {
+        Some(self.steady_ms().saturating_sub(self.sessions.table.get(&session)?.active_ms))
     }
 
     /// A hash of everything that replicas must agree on.

@@ -41,6 +41,9 @@ const OWNER_SHARE: usize = 10;
 /// The bits of a session id that hold the log index.
 const INDEX_BITS: u32 = 40;
 
+/// The bit above the owner marks a session of all groups.
+const SHARED: u64 = 1 << 63;
+
 /// The user that a session belongs to, as a short hash of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SessionOwner(u64);
@@ -64,8 +67,17 @@ impl SessionId {
         Self((owner.0 << INDEX_BITS) | (index % (1 << INDEX_BITS)))
     }
 
+    /// The id of a session that all groups of a cluster open. It has a random number instead of an index.
+    pub fn shared(owner: SessionOwner, random: u64) -> Self {
+        Self(Self::new(owner, random).0 | SHARED)
+    }
+
+    pub fn is_shared(self) -> bool {
+        self.0 & SHARED != 0
+    }
+
     pub fn owner(self) -> SessionOwner {
-        SessionOwner(self.0 >> INDEX_BITS)
+        SessionOwner((self.0 & !SHARED) >> INDEX_BITS)
     }
 }
 
@@ -229,7 +241,11 @@ impl Sessions {
 
     /// Expires the longest idle session of an owner that has its full share, so that it cannot push out those of others.
     fn make_room_for(&mut self, owner: SessionOwner) {
-        let own = || self.table.after(&SessionId::new(owner, 0)).take_while(|(id, _)| id.owner() == owner);
+        let from = |first: SessionId| {
+            let is_own = move |id: &SessionId| id.0 >> INDEX_BITS == first.0 >> INDEX_BITS;
+            self.table.after(&first).take_while(move |(id, _)| is_own(id))
+        };
+        let own = || from(SessionId::new(owner, 0)).chain(from(SessionId::shared(owner, 0)));
         if own().count() >= self.limits.sessions_max.div_ceil(OWNER_SHARE)
             && let Some((active_ms, session)) = own().map(|(id, entry)| (entry.active_ms, *id)).min()
         {
@@ -293,6 +309,13 @@ impl std::fmt::Display for SessionId {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_index_looks_like_a_session_of_all_groups() {
+        let owner = SessionOwner::named("alice");
+        let (own, shared) = (SessionId::new(owner, u64::MAX), SessionId::shared(owner, u64::MAX));
+        assert_eq!([own, shared].map(|id| (id.owner(), id.is_shared())), [(owner, false), (owner, true)]);
+    }
 
     #[test]
     fn an_owner_pushes_out_only_its_own_sessions() {

@@ -188,6 +188,11 @@ impl Disk {
         open.state.list_finished(&open.state_conn, &filter, JobId(0), 20).map(|part| part.jobs)
     }
 
+    pub(crate) fn job(&self, id: JobId) -> Result<Option<Job>, StorageError> {
+        let open = self.open.as_ref().expect("the node is up");
+        open.state.job(&open.state_conn, id)
+    }
+
     /// Syncs the mark, if the node is up.
     pub(crate) fn sync_mark(&mut self) -> Result<(), StorageError> {
         self.open.as_ref().map_or(Ok(()), |open| open.log.mark().sync())

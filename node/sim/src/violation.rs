@@ -88,6 +88,9 @@ pub enum Violation {
     /// A job ran again after it was completed.
     #[error("job {job} was completed at {first} and again at {second}")]
     CompletedTwice { job: JobId, first: Index, second: Index },
+    /// A job was released although its parent had not ended in a way that lets it run.
+    #[error("job {child} was released at {index}, although job {parent} had not ended as it must")]
+    RanEarly { child: JobId, parent: JobId, index: Index },
     /// A worker got a job of a paused queue.
     #[error("job {job} was claimed at {index}, although its queue was paused at {pause} and not resumed")]
     ClaimedPaused { job: JobId, index: Index, pause: Index },

@@ -9,6 +9,7 @@ use std::{
 };
 
 use raftdeck_access::User;
+use raftdeck_shared::wire::Origin;
 use tonic::{Request, Status, codegen::http};
 
 use super::{
@@ -86,7 +87,42 @@ impl Caller {
 
     /// The caller of a request that has passed [`Caller::enter`]. Any other request may do nothing.
     pub(crate) fn of<T>(request: &Request<T>) -> Caller {
-        request.extensions().get::<Caller>().cloned().unwrap_or_else(|| Caller::new(Principal::Unknown, None, None))
+        request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::nobody)
+    }
+
+    /// A caller that may do nothing.
+    pub(crate) fn nobody() -> Caller {
+        Caller::new(Principal::Unknown, None, None)
+    }
+
+    /// Describes this caller to the node that gets its request from this one.
+    pub(crate) fn origin(&self) -> Origin {
+        let address = self.address.map(|address| address.to_string()).unwrap_or_default();
+        let Principal::Client { name, role, queues } = &self.principal else {
+            return Origin { address, ..Origin::default() };
+        };
+        Origin {
+            address,
+            user: name.to_string(),
+            role: role.to_string(),
+            queues: queues.iter().map(ToString::to_string).collect(),
+        }
+    }
+
+    /// Returns the caller whose request this node has passed on. That node checks its credentials and its quota.
+    pub(crate) fn on_behalf_of(self, origin: Option<Origin>) -> Result<Caller, Status> {
+        let Some(Origin { address, user, role, queues }) = origin else { return Ok(self) };
+        let principal = if user.is_empty() {
+            self.principal
+        } else {
+            let role = role.parse().map_err(Status::invalid_argument)?;
+            Principal::Client {
+                name: user.into(),
+                role,
+                queues: Arc::new(queues.into_iter().map(Into::into).collect()),
+            }
+        };
+        Ok(Caller::new(principal, address.parse().ok(), None))
     }
 
     /// Checks a request on this connection, and adds its caller to it.

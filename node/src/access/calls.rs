@@ -68,7 +68,10 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/raftdeck.v1.Groups/AnnounceRecovery" | "/raftdeck.v1.Groups/Recover" => ADMINS,
         "/raftdeck.v1.Access/Users" | "/raftdeck.v1.Access/ChangeUser" => ADMINS,
 
-        "/raftdeck.v1.Peer/Exchange" | "/raftdeck.v1.Jobs/Keys" | "/raftdeck.v1.Groups/Deliver" => Callers::Nodes,
+        "/raftdeck.v1.Peer/Exchange"
+        | "/raftdeck.v1.Jobs/Keys"
+        | "/raftdeck.v1.Groups/Deliver"
+        | "/raftdeck.v1.Groups/Forward" => Callers::Nodes,
 
         "/etcdserverpb.KV/Range"
         | "/etcdserverpb.Watch/Watch"

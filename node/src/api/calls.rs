@@ -14,11 +14,12 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use raftdeck_jobs::Op;
+use raftdeck_jobs::SessionId;
 use raftdeck_machine::Operation as _;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
+    operations::OperationRequest as _,
     wire::{self, answer::Outcome, call, operator_request::Request},
 };
 use tokio::{
@@ -53,7 +54,7 @@ const LARGE_FRAME_CALLS: usize = 256;
 pub(super) type Answers = ReceiverStream<Result<wire::AnswerFrame, Status>>;
 
 /// Converts the outcome of a call. There is one function for each operation.
-type Convert = fn(Terms, Applied) -> Result<Outcome, Status>;
+pub(super) type Convert = fn(Terms, Applied) -> Result<Outcome, Status>;
 
 /// A call without an answer.
 struct Pending {
@@ -106,7 +107,7 @@ struct CallStream {
     /// Both ends of the queue over which the replica answers.
     replies: mpsc::Sender<(u64, handle::Outcome)>,
     outcomes: mpsc::Receiver<(u64, handle::Outcome)>,
-    /// Calls and answers that need a look into the state database.
+    /// Calls and answers that need a look into the state database, or other groups.
     lookups: FuturesUnordered<BoxFuture<'static, (u64, Result<Outcome, Status>)>>,
     /// Answers to send.
     ready: Vec<wire::Answer>,
@@ -171,6 +172,11 @@ impl CallStream {
             return Err(Status::invalid_argument(message));
         }
         calls.retain_mut(|call| {
+            if let Some(request) = self.for_all_groups(call) {
+                let (service, caller, number) = (self.service.clone(), self.caller.clone(), call.number);
+                self.lookups.push(Box::pin(async move { (number, service.fan_out(request, &caller).await) }));
+                return false;
+            }
             let named = if call.group == 0 { self.named } else { Some(GroupId(call.group)) };
             let group =
                 call.request.as_mut().map_or(Ok(GroupId::FIRST), |request| self.service.group_for(named, request));
@@ -179,12 +185,22 @@ impl CallStream {
         while let Some(&wire::Call { group, .. }) = calls.first() {
             let others = calls.extract_if(.., |call| call.group != group).collect();
             let own = std::mem::replace(&mut calls, others);
-            match JobsService::of(&self.service.groups, GroupId(group)) {
+            match self.service.in_group(GroupId(group)) {
                 Ok(service) => self.take_for(&Arc::new(service), own),
                 Err(status) => own.into_iter().for_each(|call| self.answer(call.number, Err(status.clone()))),
             }
         }
         Ok(())
+    }
+
+    /// Takes the request out of a call that names no group. A client of release 0.2.0 names group 1 in such a call.
+    fn for_all_groups(&self, call: &mut wire::Call) -> Option<call::Request> {
+        let names_none = |request: &mut call::Request| match call.group {
+            _ if matches!(request, call::Request::Keys(_)) => false,
+            0 => true,
+            group => group == GroupId::FIRST.0 && request.session().is_some_and(|call| SessionId(call.id).is_shared()),
+        };
+        if self.named.is_some() { None } else { call.request.take_if(names_none) }
     }
 
     fn take_for(&mut self, service: &Arc<JobsService>, calls: Vec<wire::Call>) {
@@ -201,8 +217,8 @@ impl CallStream {
             };
             match self.prepare(service, number, request) {
                 Err(status) => self.answer(number, Err(status)),
-                // It may have to read the job first.
-                Ok((terms, ask, convert)) if matches!(ask.op, Op::Retry(_)) || (is_limited && terms.job.is_some()) => {
+                // The leader reads something first.
+                Ok((terms, ask, convert)) if service.reads_first(&ask.op) || (is_limited && terms.job.is_some()) => {
                     let (service, caller) = (Arc::clone(service), self.caller.clone());
                     self.lookups.push(Box::pin(async move {
                         let applied = service.carry_out(terms, ask, &caller).await;
@@ -303,7 +319,7 @@ impl CallStream {
 macro_rules! prepare {
     ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
         /// Checks and converts a call of any operation.
-        fn prepare(
+        pub(super) fn prepare(
             service: &JobsService,
             request: call::Request,
             caller: &Caller,
@@ -313,7 +329,7 @@ macro_rules! prepare {
                     caller.check(concat!("/raftdeck.v1.Jobs/", stringify!($variant)))?;
                     prepare_as(service, request, caller)
                 })*
-                call::Request::Keys(_) => Err(Status::internal("expected an operation on jobs, got one on keys")),
+                call::Request::Keys(_) => Err(Status::invalid_argument("expected an operation on jobs, got one on keys")),
             }
         }
     };

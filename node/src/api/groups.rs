@@ -1,5 +1,7 @@
-//! Changes of the placement table by an operator, and deliveries between groups.
+//! Changes of the placement table by an operator, and requests between nodes.
 
+use raftdeck_jobs::Parcel;
+use raftdeck_machine::decode;
 use raftdeck_placement::Op;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_shared::wire::{self, groups_server::Groups, operator_request::Request as Asked, place_request::Change};
@@ -14,7 +16,16 @@ use crate::{access::Caller, group::Reply, operator};
 #[tonic::async_trait]
 impl Groups for JobsService {
     async fn deliver(&self, request: Request<wire::DeliverRequest>) -> Result<Response<wire::DeliverReply>, Status> {
-        self.receive(&request.get_ref().messages).await.map(|()| Response::new(wire::DeliverReply {}))
+        let messages =
+            decode(&request.get_ref().messages).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        self.receive(Parcel::Commands(messages)).await.map(|()| Response::new(wire::DeliverReply {}))
+    }
+
+    async fn forward(&self, request: Request<wire::ForwardRequest>) -> Result<Response<wire::ForwardReply>, Status> {
+        let node = Caller::of(&request);
+        Ok(Response::new(wire::ForwardReply {
+            message: self.serve_forwarded(request.into_inner(), node).await?.into(),
+        }))
     }
 
     async fn place(&self, request: Request<wire::PlaceRequest>) -> Result<Response<wire::PlaceReply>, Status> {

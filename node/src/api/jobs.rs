@@ -1,17 +1,19 @@
 //! The job service: one method for each request. Conversions of operations are in `operations`, calls on a stream in
 //! `calls`, reads in `reads`.
 
-use raftdeck_jobs::{Op, Reply, limits::SESSION_TTL_MS};
+use raftdeck_jobs::{JobId, Op, Reply, limits::SESSION_TTL_MS};
 use raftdeck_machine::Operation as _;
 use raftdeck_shared::{
     groups::GroupSet,
-    wire::{self, jobs_server::Jobs},
+    wire::{self, answer::Outcome, call, jobs_server::Jobs},
 };
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     calls::{self, Answers},
+    fan_out_reads::merged,
+    forward::LEADER_MAX,
     operations::{self, Serve, Terms},
     refusal::unconfirmed,
     scope,
@@ -28,14 +30,27 @@ impl JobsService {
     /// Carries out an operation that came as a request of its own.
     async fn perform<O: Serve>(&self, request: Request<O>) -> Result<Response<O::Reply>, Status> {
         let caller = Caller::of(&request);
+        if self.passes_on(&request) {
+            let outcome = Box::pin(self.fan_out(request.into_inner().into_call(), &caller)).await?;
+            return O::reply(outcome)
+                .map(Response::new)
+                .ok_or_else(|| Status::unknown("a node replied to another operation"));
+        }
         let group = match self.groups.len() {
             1 => self.view.group,
             _ => self.group_for(self.named(&request), &mut request.get_ref().clone().into_call())?,
         };
-        let service = JobsService::of(&self.groups, group)?;
+        let service = self.in_group(group)?;
         let (terms, ask) = operations::prepare(&service, request.into_inner(), &caller)?;
         let applied = service.carry_out(terms, ask, &caller).await?;
         operations::answer::<O>(terms, applied).map(Response::new)
+    }
+
+    /// Carries out any operation in this group.
+    pub(super) async fn call(&self, mut request: call::Request, caller: &Caller) -> Result<Outcome, Status> {
+        self.group_for(Some(self.view.group), &mut request)?;
+        let (terms, ask, convert) = calls::prepare(self, request, caller)?;
+        convert(terms, self.carry_out(terms, ask, caller).await?)
     }
 
     /// Carries out an operation, and records it if an operator asked for it.
@@ -54,12 +69,16 @@ impl JobsService {
     pub(super) async fn decide(&self, ask: Ask) -> Result<Applied, Status> {
         let within = OPERATION_MAX + ask.wait.unwrap_or_default();
         let decided = async {
-            match ask.op {
-                Op::Retry(retry) => self.retry(retry, ask.session).await,
-                _ => self.handle().request(ask).await.map_err(|error| self.status(&error)),
-            }
+            if self.reads_first(&ask.op) { Box::pin(self.read_and_propose(ask)).await } else { self.propose(ask).await }
         };
         timeout(within, decided).await.map_err(|_| unconfirmed(within))?
+    }
+
+    /// Carries out an operation that no client has asked for.
+    pub(super) async fn decide_own(&self, op: Op) -> Result<Applied, Status> {
+        op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+        let proposal = self.propose(Ask { op, session: None, wait: None, user: None });
+        timeout(OPERATION_MAX, proposal).await.map_err(|_| unconfirmed(OPERATION_MAX))?
     }
 }
 
@@ -82,6 +101,10 @@ macro_rules! serve {
                 &self,
                 request: Request<wire::OpenSessionRequest>,
             ) -> Result<Response<wire::OpenSessionReply>, Status> {
+                if self.passes_on(&request) {
+                    let session = self.open_shared_session(&Caller::of(&request)).await?;
+                    return Ok(Response::new(wire::OpenSessionReply { session, idle_ms_max: SESSION_TTL_MS }));
+                }
                 self.named(&request).ok_or_else(|| self.session_without_group())?;
                 let mut ask = Ask { op: Op::OpenSession, session: None, wait: None, user: None };
                 scope::confine(&mut ask, &Caller::of(&request).principal)?;
@@ -98,25 +121,54 @@ macro_rules! serve {
                 &self,
                 request: Request<wire::AwaitJobsRequest>,
             ) -> Result<Response<wire::AwaitJobsReply>, Status> {
-                Ok(Response::new(wire::AwaitJobsReply { available: self.until_claimable(request).await? }))
+                let (caller, claim) = (Caller::of(&request), request.get_ref().claim.clone().unwrap_or_default());
+                let available = if self.passes_on(&request) {
+                    self.await_in_any(claim, &caller).await?
+                } else {
+                    let service = self.for_groups(&request, GroupSet::of_queues(&claim.queues, self.groups.len()))?;
+                    service.until_claimable(request.into_inner(), &caller).await?
+                };
+                Ok(Response::new(wire::AwaitJobsReply { available }))
             }
 
             async fn get(&self, request: Request<wire::GetRequest>) -> Result<Response<wire::GetReply>, Status> {
-                let service = self.for_groups(&request, GroupSet::of_job(request.get_ref().id, self.groups.len()))?;
-                service.read_job(*request.get_ref(), &Caller::of(&request)).await.map(Response::new)
+                let (caller, id) = (Caller::of(&request), request.get_ref().id);
+                if self.passes_on(&request)
+                    && let Some(reply) = merged(self.client_for(&caller).get(JobId(id), 0, 2 * LEADER_MAX).await)
+                {
+                    return reply;
+                }
+                let service = self.for_groups(&request, GroupSet::of_job(id, self.groups.len()))?;
+                service.read_job(request.into_inner(), &caller).await.map(Response::new)
             }
 
             async fn list(&self, request: Request<wire::ListRequest>) -> Result<Response<wire::ListReply>, Status> {
-                scope::check_queue(&request.get_ref().queue, &Caller::of(&request).principal)?;
+                let caller = Caller::of(&request);
+                scope::check_queue(&request.get_ref().queue, &caller.principal)?;
+                if self.passes_on(&request)
+                    && let Some(reply) = merged(self.list_all(request.get_ref().clone(), &caller).await)
+                {
+                    return reply;
+                }
                 let service = self.for_read(&request, &request.get_ref().queue)?;
-                service.list_jobs(request.into_inner()).await.map(Response::new)
+                service.list_jobs(request.into_inner(), &caller).await.map(Response::new)
             }
 
             async fn limits(&self, request: Request<wire::LimitsRequest>) -> Result<Response<wire::LimitsReply>, Status> {
+                if self.passes_on(&request)
+                    && let Some(reply) = merged(self.client_for(&Caller::of(&request)).limits(LEADER_MAX).await)
+                {
+                    return reply;
+                }
                 self.for_read(&request, "")?.read_limits(request.into_inner()).await.map(Response::new)
             }
 
             async fn workers(&self, request: Request<wire::WorkersRequest>) -> Result<Response<wire::WorkersReply>, Status> {
+                if self.passes_on(&request)
+                    && let Some(reply) = merged(self.client_for(&Caller::of(&request)).workers(LEADER_MAX).await)
+                {
+                    return reply;
+                }
                 self.for_read(&request, "")?.read_workers(request.into_inner()).await.map(Response::new)
             }
 
@@ -124,6 +176,12 @@ macro_rules! serve {
                 &self,
                 request: Request<wire::SchedulesRequest>,
             ) -> Result<Response<wire::SchedulesReply>, Status> {
+                let (caller, name) = (Caller::of(&request), &request.get_ref().name);
+                if self.passes_on(&request)
+                    && let Some(reply) = merged(self.client_for(&caller).schedules(name, LEADER_MAX).await)
+                {
+                    return reply;
+                }
                 self.for_read(&request, "")?.read_schedules(request.into_inner()).await.map(Response::new)
             }
         }

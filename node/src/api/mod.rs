@@ -7,12 +7,17 @@
 //! | `jobs` | the job service: operations that come as requests of their own |
 //! | `calls` | operations that come as calls on a stream |
 //! | `routing` | the group of a call |
+//! | `fan_out`, `fan_out_claims`, `fan_out_reads` | serve a caller that names no group |
+//! | `forward` | passes a request to the leader of a group, in the name of its caller |
+//! | `inquiry` | what a node asks the leader of another group |
+//! | `schedule_names` | keeps the names of schedules unique over all groups |
+//! | `trim` | holds all groups together to `keep_finished` |
 //! | `awaiting` | waits until a claim would get a job |
 //! | `outbox` | sends and receives commands between groups |
 //! | `reads` | one job, lists of jobs |
 //! | `schedules` | operations on schedules, and their list |
 //! | `keys` | operations on keys, from any node |
-//! | `retry` | retries, which may need the record of a finished job |
+//! | `lookups` | operations for which the leader reads first: retries, submits with parents or a fence |
 //! | `options` | submits with options: unique jobs, jobs that wait |
 //! | `limits` | limits of queues, and events |
 //! | `workers` | registrations and reports of workers, and their list |
@@ -37,24 +42,31 @@ mod backup;
 mod calls;
 mod convert;
 mod dependencies;
+mod fan_out;
+mod fan_out_claims;
+mod fan_out_reads;
+mod forward;
 mod groups;
+mod inquiry;
 mod jobs;
 mod keys;
 mod limits;
+mod lookups;
 mod membership;
 mod observe;
 mod observer_places;
 mod operations;
 mod options;
-pub(crate) mod outbox;
+mod outbox;
 mod reads;
 mod recovery;
 mod refusal;
-mod retry;
 mod routing;
+mod schedule_names;
 mod schedules;
 mod scope;
 mod service;
+mod trim;
 mod users;
 mod workers;
 
@@ -62,7 +74,7 @@ use std::sync::Arc;
 
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
-    client::API_MESSAGE_BYTES_MAX,
+    client::{API_MESSAGE_BYTES_MAX, Client, FORWARD_BYTES_MAX},
     wire::{
         DESCRIPTORS, access_server::AccessServer, admin_server::AdminServer, groups_server::GroupsServer,
         jobs_server::JobsServer,
@@ -81,12 +93,25 @@ use crate::{
 };
 
 /// Serves the api listener. When `stop` is true, it accepts no more calls, and ends with the last one.
-pub(crate) async fn serve(listener: TcpListener, groups: Arc<[Served]>, gate: Gate, stop: watch::Receiver<bool>) {
+pub(crate) async fn serve(
+    listener: TcpListener,
+    groups: Arc<[Served]>,
+    client: Client,
+    gate: Gate,
+    stop: watch::Receiver<bool>,
+) {
     let reflection = tonic_reflection::server::Builder::configure().register_encoded_file_descriptor_set(&DESCRIPTORS);
     let reflection = reflection.build_v1().expect("the descriptors of proto/ are valid");
     let (health_reporter, health) = tonic_health::server::health_reporter();
     tokio::spawn(report_health(health_reporter, Arc::clone(&groups[0].view)));
-    let service = |group| JobsService::of(&groups, group).expect("the group exists");
+    let first = JobsService::new(Arc::clone(&groups), &client);
+    let service = |group| first.in_group(group).expect("the group exists");
+    for group in GroupId::all(groups.len()).skip(1) {
+        tokio::spawn(service(group).send_forever());
+    }
+    if groups.len() > 2 {
+        tokio::spawn(first.clone().trim_forever());
+    }
     let routes = groups.iter().map(|Served { view, state_db, keys }| {
         let jobs = JobsServer::new(service(view.group))
             .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
@@ -100,7 +125,7 @@ pub(crate) async fn serve(listener: TcpListener, groups: Arc<[Served]>, gate: Ga
             .add_service(jobs)
             .add_service(admin)
             .add_service(AccessServer::new(service(GroupId::FIRST)))
-            .add_service(GroupsServer::new(service(GroupId::FIRST)))
+            .add_service(GroupsServer::new(service(GroupId::FIRST)).max_decoding_message_size(FORWARD_BYTES_MAX))
             .prepare()
     });
     let services = Services {

@@ -11,7 +11,7 @@ use raftdeck_jobs::{
     LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
     Settled, Snooze,
 };
-use raftdeck_raft::{GroupId, Index};
+use raftdeck_raft::Index;
 use raftdeck_shared::{client::CLAIM_WAIT_MAX, operations::OperationRequest, wire};
 use tonic::Status;
 
@@ -49,8 +49,6 @@ pub(super) struct Terms {
     pub(super) lease_ms: u64,
     /// The job that the operation is about, if the reply states how that job ended.
     pub(super) job: Option<JobId>,
-    /// The group, if the cluster has several.
-    pub(super) group: Option<GroupId>,
 }
 
 /// Checks a request and converts it.
@@ -62,7 +60,7 @@ pub(super) fn prepare<O: Serve>(
     mut request: O,
     caller: &Caller,
 ) -> Result<(Terms, Ask), Status> {
-    let terms = Terms { group: (service.groups.len() > 1).then_some(service.view.group), ..request.terms() };
+    let terms = request.terms();
     let session =
         caller.logged(service.session(request.session().take(), caller.principal.user().map(|user| &**user)))?;
     let op = request.into_op()?;
@@ -104,9 +102,9 @@ impl Serve for wire::SubmitRequest {
         options::submit(vec![job])
     }
 
-    fn to_reply(terms: Terms, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
+    fn to_reply(_: Terms, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
         let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
-        let jobs = outcome.map_err(|refusal| options::refused(&refusal, terms.group))?;
+        let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
         Ok(wire::SubmitReply { job: jobs.first().map(submitted_to_wire) })
     }
 }
@@ -116,9 +114,9 @@ impl Serve for wire::SubmitBulkRequest {
         options::submit(self.jobs)
     }
 
-    fn to_reply(terms: Terms, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
+    fn to_reply(_: Terms, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
         let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
-        let jobs = outcome.map_err(|refusal| options::refused(&refusal, terms.group))?;
+        let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
         Ok(wire::SubmitBulkReply { jobs: jobs.iter().map(submitted_to_wire).collect() })
     }
 }

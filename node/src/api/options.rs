@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_jobs::{IfExists, IfFailed, JobId, JobOption, Op, Submit, SubmitRefusal, SubmitWith, Unique, Until};
-use raftdeck_shared::{ids::GroupId, wire};
+use raftdeck_shared::wire;
 use tonic::Status;
 
 use super::convert::{choice, new_job};
@@ -76,21 +76,15 @@ pub(super) fn check_parents(op: &Op, groups: usize) -> Result<(), Status> {
     let Op::SubmitWith(submit) = op else { return Ok(()) };
     submit.jobs.iter().flat_map(|(_, options)| options).try_for_each(|option| match option {
         JobOption::After { job, .. } if groups > 1 && !(2..=groups as u64).contains(&job.group()) => {
-            Err(refused(&SubmitRefusal::UnknownParent { job: *job }, None))
+            Err(refused(&SubmitRefusal::UnknownParent { job: *job }))
         }
         _ => Ok(()),
     })
 }
 
-/// The status of a refused submit. `group` is that of the queue, if the cluster has several.
-pub(super) fn refused(refusal: &SubmitRefusal, group: Option<GroupId>) -> Status {
-    let text = match (refusal, group) {
-        (SubmitRefusal::Fenced { .. }, Some(GroupId(group))) => format!(
-            "{refusal} in group {group}, which has the queue and sees no locks of group 1; take the lock on the api port \
-             with the header `raftdeck-group: {group}`, or submit with an idempotency key instead"
-        ),
-        _ => refusal.to_string(),
-    };
+/// The status of a refused submit.
+pub(super) fn refused(refusal: &SubmitRefusal) -> Status {
+    let text = refusal.to_string();
     match refusal {
         SubmitRefusal::KeyConflict { .. } | SubmitRefusal::NotUnique { .. } | SubmitRefusal::NotReplaceable { .. } => {
             Status::already_exists(text)
@@ -99,6 +93,7 @@ pub(super) fn refused(refusal: &SubmitRefusal, group: Option<GroupId>) -> Status
         SubmitRefusal::ParentFailed { .. } | SubmitRefusal::ParentForgotten { .. } | SubmitRefusal::Fenced { .. } => {
             Status::out_of_range(text)
         }
+        SubmitRefusal::Outdated { .. } => Status::aborted(text),
         SubmitRefusal::QueueFull { .. } => Status::resource_exhausted(text),
     }
 }

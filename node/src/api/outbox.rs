@@ -1,18 +1,21 @@
-//! Carries commands from the outbox of one group to the log of another. `node/jobs/src/outbox.rs` has the rules.
+//! Carries parcels from the outbox of one group to the log of another. `node/jobs/src/courier.rs` decides what is sent.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use raftdeck_jobs::{Deliver, Delivered, MESSAGES_MAX, Message, MessageKind, Op};
-use raftdeck_machine::{decode, encode};
+use raftdeck_jobs::{Courier, MESSAGES_MAX, Parcel, REMIND_EVERY_MS};
+use raftdeck_machine::encode;
 use raftdeck_raft::GroupId;
-use raftdeck_shared::{client::Client, wire};
-use tokio::time::{sleep, timeout};
-use tonic::{Code, Status};
+use raftdeck_shared::wire;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
 use tracing::debug;
 
-use super::service::{JobsService, OPERATION_MAX};
-use crate::handle::{Ask, Handle};
+use super::{
+    forward::not_done,
+    inquiry::Inquiry,
+    service::{JobsService, OPERATION_MAX},
+};
 
 /// Pause between a change of the group and the next look into its outbox.
 const LOOK_AFTER: Duration = Duration::from_millis(20);
@@ -20,74 +23,73 @@ const LOOK_AFTER: Duration = Duration::from_millis(20);
 /// Pause after a delivery has failed.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Sends the commands of a group whenever this node leads it. No receiver delays another. Ends with the node.
-pub(crate) async fn send_forever(handle: Handle, client: Client, groups: usize) {
-    let mut pulse = handle.pulse();
-    let (mut deliveries, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
-    loop {
-        let skipped = busy.clone();
-        let look = handle.look(move |replica, _| {
-            let jobs = &replica.machine().service().jobs;
-            let receivers = GroupId::all(groups).filter(|to| !jobs.is_outbox_empty() && !skipped.contains(to));
-            let batches = receivers.map(|to| (to, Vec::from_iter(jobs.outbox(to.0).take(MESSAGES_MAX))));
-            Vec::from_iter(batches.filter(|(_, messages)| !messages.is_empty()))
-        });
-        if pulse.borrow_and_update().leads {
-            for (to, messages) in look.await.unwrap_or_default() {
-                busy.insert(to);
-                deliveries.push(deliver(&handle, &client, to, messages));
+impl JobsService {
+    /// Sends the parcels of this group whenever this node leads it. Ends with the node.
+    pub(super) async fn send_forever(self) {
+        let (mut pulse, started, groups) = (self.handle().pulse(), Instant::now(), self.groups.len() as u64);
+        let (mut deliveries, mut courier) = (FuturesUnordered::new(), Courier::default());
+        loop {
+            if pulse.borrow_and_update().leads {
+                let now_ms = started.elapsed().as_millis() as u64;
+                let look = self.read_jobs(move |jobs, _| (courier.take(jobs, groups, now_ms), courier));
+                let Ok((parcels, changed)) = look.await else { return };
+                courier = changed;
+                deliveries.extend(parcels.into_iter().map(|(to, parcel)| self.deliver(GroupId(to), parcel)));
+            }
+            let changed = async {
+                let _ = timeout(Duration::from_millis(REMIND_EVERY_MS), pulse.changed()).await;
+                let leads = pulse.has_changed().and(pulse.wait_for(|pulse| pulse.leads).await.map(drop));
+                sleep(LOOK_AFTER).await;
+                leads
+            };
+            tokio::select! {
+                Some(to) = deliveries.next() => courier.ended(to),
+                changed = changed => if changed.is_err() {
+                    return;
+                },
             }
         }
-        let changed = async {
-            let changed = pulse.changed().await.and(pulse.wait_for(|pulse| pulse.leads).await.map(drop));
-            sleep(LOOK_AFTER).await;
-            changed
+    }
+
+    async fn deliver(&self, to: GroupId, parcel: Parcel) -> u64 {
+        let delivery = async {
+            self.send_parcel(to, &parcel, OPERATION_MAX).await?;
+            match parcel.receipt() {
+                Some(receipt) => self.decide_own(receipt).await.map(drop),
+                None => Ok(()),
+            }
         };
-        tokio::select! {
-            Some(to) = deliveries.next() => drop(busy.remove(&to)),
-            changed = changed => if changed.is_err() {
-                return;
-            },
+        if let Err(status) = delivery.await {
+            debug!("commands for group {} stay in the outbox: {}", to.0, status.message());
+            sleep(PAUSE).await;
+        }
+        to.0
+    }
+
+    /// Returns when the receiver has committed the parcel.
+    pub(super) async fn send_parcel(&self, to: GroupId, parcel: &Parcel, within: Duration) -> Result<(), Status> {
+        match parcel {
+            // In the form that release 0.2.0 knows.
+            Parcel::Commands(messages) | Parcel::Reminders(messages) => {
+                let request = wire::DeliverRequest { messages: encode(messages, 256).into() };
+                self.client_of(to, None, false).deliver(request, within).await.map_err(not_done)
+            }
+            Parcel::Events(_) => self.inquire(to, None, &Inquiry::Receive(parcel.clone()), within).await,
         }
     }
-}
 
-async fn deliver(handle: &Handle, client: &Client, to: GroupId, messages: Vec<Message>) -> GroupId {
-    let request = wire::DeliverRequest { messages: encode(&messages, 256).into() };
-    let sent = client.in_group(to).deliver(request, OPERATION_MAX).await;
-    let confirm = handle.request(ask(Op::Delivered(Delivered(messages))));
-    if sent.is_err() || !matches!(timeout(OPERATION_MAX, confirm).await, Ok(Ok(_))) {
-        debug!(?sent, "commands for group {} stay in the outbox", to.0);
-        sleep(PAUSE).await;
-    }
-    to
-}
-
-impl JobsService {
-    /// Carries out commands in the group that they are for.
-    pub(super) async fn receive(&self, bytes: &[u8]) -> Result<(), Status> {
-        let mut messages: Vec<Message> = decode(bytes).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let to = messages.first().map_or(0, Message::to);
-        let is_valid = |message: &Message| {
-            let groups = [message.parent.group(), message.child.group()];
-            message.to() == to && groups.iter().all(|group| (2..=self.groups.len() as u64).contains(group))
-        };
-        if messages.len() > MESSAGES_MAX || !messages.iter().all(is_valid) {
+    /// Carries out a parcel in the group that it is for.
+    pub(super) async fn receive(&self, parcel: Parcel) -> Result<(), Status> {
+        let Some(to) = parcel.to(self.groups.len() as u64) else {
             return Err(Status::invalid_argument(format!("expected at most {MESSAGES_MAX} commands for one group")));
-        }
-        let service = JobsService::of(&self.groups, GroupId(to))?;
+        };
+        let service = self.in_group(GroupId(to))?;
         service.until_readable(0).await?;
-        for watch in messages.iter_mut().filter(|message| message.kind == MessageKind::Watch) {
-            watch.state = match service.find_existing(watch.parent).await {
-                Ok((job, _)) => Some(job.state).filter(|state| state.is_final()),
-                Err(status) if status.code() == Code::NotFound => None,
-                Err(status) => return Err(status),
-            };
+        let mut arrival = service.read_jobs(move |jobs, applied| jobs.arrival(parcel, applied)).await?;
+        arrival.lookups = service.completed(std::mem::take(&mut arrival.lookups)).await?;
+        match arrival.op() {
+            Some(op) => service.decide_own(op).await.map(drop),
+            None => Ok(()),
         }
-        service.decide(ask(Op::Deliver(Deliver(messages)))).await.map(drop)
     }
-}
-
-fn ask(op: Op) -> Ask {
-    Ask { op, session: None, wait: None, user: None }
 }

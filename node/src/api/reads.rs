@@ -12,9 +12,9 @@ use tonic::Status;
 
 use super::{
     convert::{job_to_wire, known_state},
-    dependencies,
     operations::{self, Terms},
     refusal::stopping,
+    scope,
     service::JobsService,
 };
 use crate::{
@@ -51,16 +51,20 @@ impl JobsService {
         if !caller.principal.may_use(&job.queue) {
             return Err(no_job(job.id));
         }
-        let (mut job, caller) = (job_to_wire(&job, true), caller.clone());
-        let look = self.handle().look(move |replica, _| {
-            dependencies::add(&replica.machine().service().jobs, &caller.principal, &mut job);
-            wire::GetReply { job: Some(job), applied }
-        });
-        look.await.map_err(|_| stopping())
+        let (is_live, mut job) = (!job.state.is_final(), job_to_wire(&job, true));
+        if is_live {
+            self.add_relatives(&mut job, caller).await?;
+        }
+        Ok(wire::GetReply { job: Some(job), applied })
     }
 
     /// Lists jobs, or counts them, until the page is full or the time is up.
-    pub(super) async fn list_jobs(&self, request: wire::ListRequest) -> Result<wire::ListReply, Status> {
+    pub(super) async fn list_jobs(
+        &self,
+        request: wire::ListRequest,
+        caller: &Caller,
+    ) -> Result<wire::ListReply, Status> {
+        scope::check_queue(&request.queue, &caller.principal)?;
         self.until_readable(request.min_index).await?;
         let limit = match request.limit {
             0 => LIST_DEFAULT,
@@ -113,20 +117,8 @@ impl JobsService {
 
     /// Finds a job and the index up to which it was read.
     pub(super) async fn find_existing(&self, id: JobId) -> Result<(Job, u64), Status> {
-        let look = self.handle().look(move |replica, _| {
-            let machine = replica.machine();
-            let jobs = &machine.service().jobs;
-            let is_withdrawn = jobs.withdrawn().contains(&id);
-            (jobs.job(id).map(|job| jobs.shown(job)), is_withdrawn, jobs.deleted().to_vec(), machine.applied())
-        });
-        let (held, is_withdrawn, deleted, applied) = look.await.map_err(|_| stopping())?;
-        let job = match held {
-            Some(job) => Some(job),
-            None if is_withdrawn => None,
-            None => self.read_state_db(move |conn, store| store.job(conn, id)).await?,
-        };
-        let job = job.filter(|job| !deleted.iter().any(|deleted| deleted.contains(job)));
-        Ok((job.ok_or_else(|| no_job(id))?, applied))
+        let lookup = self.look_up(id).await?;
+        Ok((lookup.job().cloned().ok_or_else(|| no_job(id))?, lookup.index()))
     }
 
     /// Looks up how a job ended if the machine no longer knows it.
@@ -159,10 +151,13 @@ async fn page<Part: Future<Output = Result<(JobPart, u64), Status>>>(
     let may_be_empty = legacy::takes_empty_page(&request);
     let mut summary = request.summary.then(wire::JobSummary::default);
     let (mut filter, mut jobs) = (filter(request)?, Vec::new());
+    // No job is older than the first part.
+    let mut first = None;
     let applied = loop {
         // One more than the page has, to know whether there are others.
         let wanted = if summary.is_some() { LIST_MAX as usize } else { limit + 1 - jobs.len() };
         let (part, applied) = next(filter.clone(), wanted).await?;
+        let applied = *first.get_or_insert(applied);
         filter.before = part.next;
         match &mut summary {
             Some(summary) => part.jobs.iter().for_each(|job| summary.add(group_of(job))),
@@ -256,6 +251,16 @@ mod tests {
         assert_eq!(late_page(after(0)).await, (vec![40], true));
         assert_eq!(late_page(after(40)).await, (vec![7], true));
         assert_eq!(late_page(after(7)).await, (vec![], false));
+    }
+
+    #[tokio::test]
+    async fn a_list_names_the_index_of_its_first_part() {
+        let next = |filter: JobFilter, _| {
+            let (next, applied) = if filter.before.is_none() { (Some(JobId(5)), 7) } else { (None, 8) };
+            std::future::ready(Ok((JobPart { jobs: Vec::new(), next }, applied)))
+        };
+        let page = page(wire::ListRequest::default(), 50, Instant::now(), next).await.unwrap();
+        assert_eq!((page.applied, page.more), (7, false));
     }
 
     #[tokio::test]

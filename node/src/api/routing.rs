@@ -4,10 +4,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use raftdeck_machine::{SessionCall, SessionId, SessionOwner};
+use raftdeck_machine::{SessionCall, SessionId, SessionOwner, digest};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
-    groups::{GROUP_HEADER, GROUPS_HEADER, GroupSet, Scope},
+    groups::{GROUP_HEADER, GROUPS_HEADER, GroupSet, ROUTES_HEADER, Scope},
     operations::OperationRequest as _,
     wire::{self, call},
 };
@@ -22,6 +22,16 @@ impl JobsService {
     /// Returns the group that the header of a request names. The listener has chosen this service by it.
     pub(super) fn named<T>(&self, request: &Request<T>) -> Option<GroupId> {
         (self.groups.len() == 1 || request.metadata().contains_key(GROUP_HEADER)).then_some(self.view.group)
+    }
+
+    /// Whether this node passes a request to its groups, because the caller does not find them itself.
+    pub(super) fn passes_on<T>(&self, request: &Request<T>) -> bool {
+        self.named(request).is_none() && !request.metadata().contains_key(ROUTES_HEADER)
+    }
+
+    /// Chooses among partitions. All attempts at a call of a session get the same.
+    pub(super) fn turn(&self, call: Option<wire::SessionCall>) -> usize {
+        call.map_or_else(|| TURN.fetch_add(1, Ordering::Relaxed), |call| digest(&(call.id, call.seq)) as usize)
     }
 
     /// Returns the group that carries out an operation.
@@ -45,7 +55,7 @@ impl JobsService {
 
     /// Returns the service for a request that concerns these groups.
     pub(super) fn for_groups<T>(&self, request: &Request<T>, groups: GroupSet) -> Result<JobsService, Status> {
-        JobsService::of(&self.groups, self.choose(self.named(request), Scope::Each(groups))?)
+        self.in_group(self.choose(self.named(request), Scope::Each(groups))?)
     }
 
     fn choose(&self, named: Option<GroupId>, scope: Scope) -> Result<GroupId, Status> {
@@ -85,7 +95,7 @@ impl JobsService {
         user: Option<&str>,
     ) -> Result<Option<SessionCall>, Status> {
         let Some(wire::SessionCall { id, seq }) = call else { return Ok(None) };
-        let session = SessionId(id ^ self.session_mask());
+        let session = Some(SessionId(id)).filter(|id| id.is_shared()).unwrap_or(SessionId(id ^ self.session_mask()));
         if self.groups.len() > 1 && session.owner() != user.map_or(SessionOwner::NONE, SessionOwner::named) {
             let group = self.view.group.0;
             return Err(Status::permission_denied(format!(

@@ -8,14 +8,16 @@ use raftdeck_jobs::{
     ScheduleRefusal, ScheduleState, SetSchedule, Zone,
 };
 use raftdeck_raft::Index;
-use raftdeck_shared::wire::{self, change_schedule_request::Change};
+use raftdeck_shared::{
+    plain::shown,
+    wire::{self, change_schedule_request::Change},
+};
 use tonic::Status;
 
 use super::{
     convert::{choice, new_job},
     operations::{Serve, Terms, unexpected},
     options::has_options,
-    refusal::stopping,
     service::JobsService,
 };
 
@@ -103,14 +105,17 @@ impl JobsService {
         let name = Name::from(request.name);
         if !name.is_empty() {
             let (schedules, applied) = self.schedules(move |jobs| one(jobs, &name).ok_or(name)).await?;
-            let found = schedules.map_err(|name| Status::not_found(format!("there is no schedule {name}")))?;
+            let found =
+                schedules.map_err(|name| Status::not_found(format!("there is no schedule {}", shown(&name))))?;
             return Ok(wire::SchedulesReply { schedules: vec![found], applied });
         }
         let mut schedules: Vec<wire::ScheduleStatus> = Vec::new();
+        let mut first = None;
         loop {
             let last = schedules.last().and_then(|last| last.schedule.as_ref());
             let after = last.map(|last| last.name.clone()).unwrap_or_default();
             let (part, applied) = self.schedules(move |jobs| page(jobs, &after)).await?;
+            let applied = *first.get_or_insert(applied);
             let is_last = part.len() < READ_AT_ONCE;
             schedules.extend(part);
             if is_last {
@@ -123,11 +128,7 @@ impl JobsService {
         &self,
         read: impl FnOnce(&Jobs) -> T + Send + 'static,
     ) -> Result<(T, u64), Status> {
-        let look = self.handle().look(move |replica, _| {
-            let machine = replica.machine();
-            (read(&machine.service().jobs), machine.applied())
-        });
-        look.await.map_err(|_| stopping())
+        self.read_jobs(move |jobs, applied| (read(jobs), applied)).await
     }
 }
 

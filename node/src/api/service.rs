@@ -2,14 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
+use raftdeck_jobs::Jobs;
 use raftdeck_raft::GroupId;
+use raftdeck_shared::client::Client;
 use tokio_rusqlite::Connection;
 use tonic::Status;
 
-use super::refusal::refused;
+use super::{
+    forward::Peers,
+    refusal::{refused, stopping},
+};
 use crate::{
     etcd,
-    handle::{Handle, RequestError},
+    group::{Applied, Machine, Refused},
+    handle::{Ask, Handle, Pulse, RequestError},
     listener::no_group,
     status::NodeView,
     storage::{Files, StateStore},
@@ -43,17 +49,47 @@ pub(super) struct JobsService {
     pub(super) view: Arc<NodeView>,
     pub(super) state_db: StateDb,
     pub(super) groups: Arc<[Served]>,
+    pub(super) peers: Arc<Peers>,
 }
 
 impl JobsService {
+    /// Returns the job service of group 1. `client` reaches the other nodes.
+    pub(super) fn new(groups: Arc<[Served]>, client: &Client) -> JobsService {
+        let (view, state_db) = (Arc::clone(&groups[0].view), groups[0].state_db.clone());
+        JobsService { view, state_db, peers: Arc::new(Peers::new(client, groups.len())), groups }
+    }
+
     /// Returns the job service of a group.
-    pub(super) fn of(groups: &Arc<[Served]>, group: GroupId) -> Result<JobsService, Status> {
-        let served = groups.get(group.position()).ok_or_else(|| no_group(group.0, groups.len()))?;
-        Ok(JobsService {
-            view: Arc::clone(&served.view),
-            state_db: served.state_db.clone(),
-            groups: Arc::clone(groups),
-        })
+    pub(super) fn in_group(&self, group: GroupId) -> Result<JobsService, Status> {
+        let served = self.groups.get(group.position()).ok_or_else(|| no_group(group.0, self.groups.len()))?;
+        let (groups, peers) = (Arc::clone(&self.groups), Arc::clone(&self.peers));
+        Ok(JobsService { view: Arc::clone(&served.view), state_db: served.state_db.clone(), groups, peers })
+    }
+
+    /// Redirects unless this node leads the group.
+    pub(super) fn must_lead(&self) -> Result<(), Status> {
+        let Pulse { leads, leader, .. } = *self.handle().pulse().borrow();
+        if leads { Ok(()) } else { Err(self.status(&Refused::NotLeader { leader }.into())) }
+    }
+
+    /// Hands an operation to the replica as it is. The caller sets the time limit.
+    pub(super) async fn propose(&self, ask: Ask) -> Result<Applied, Status> {
+        self.handle().request(ask).await.map_err(|error| self.status(&error))
+    }
+
+    pub(super) async fn read_machine<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Machine) -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        self.handle().look(move |replica, _| read(replica.machine())).await.map_err(|_| stopping())
+    }
+
+    /// Reads the jobs. `read` also gets the last index that was applied.
+    pub(super) async fn read_jobs<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Jobs, u64) -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        self.read_machine(move |machine| read(&machine.service().jobs, machine.applied())).await
     }
 
     pub(super) fn handle(&self) -> &Handle {

@@ -6,11 +6,11 @@
 use std::fmt;
 
 use raftdeck_access::Users;
-use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, SubmitRefusal, WaitingClaims};
+use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, SubmitChecked, SubmitRefusal, WaitingClaims};
 use raftdeck_keys::Keys;
 use raftdeck_machine::{
-    Admission, At, DecodeError, Operation, Persisted, Service, SessionOwner, SessionReply, Skipped, Waitlist, decode,
-    encode,
+    Admission, At, DecodeError, Operation, Persisted, Service, SessionId, SessionOwner, SessionReply, Skipped,
+    Waitlist, decode, encode,
 };
 use raftdeck_placement::Placement;
 use serde::{
@@ -113,6 +113,10 @@ impl Operation for Op {
 
     fn opens_session(&self) -> Option<SessionOwner> {
         self.as_jobs().and_then(Operation::opens_session)
+    }
+
+    fn joins_session(&self) -> Option<SessionId> {
+        self.as_jobs().and_then(Operation::joins_session)
     }
 
     fn request_digest(&self) -> u64 {
@@ -227,8 +231,12 @@ impl Applied<Reply> {
 
 impl State {
     /// Refuses a submit whose sender has lost its lock.
-    fn fenced(&self, op: &raftdeck_jobs::Op, at: At) -> Option<SubmitRefusal> {
-        let raftdeck_jobs::Op::SubmitWith(submit) = op else { return None };
+    pub(crate) fn fenced(&self, op: &raftdeck_jobs::Op, at: At) -> Option<SubmitRefusal> {
+        let (raftdeck_jobs::Op::SubmitWith(submit)
+        | raftdeck_jobs::Op::SubmitChecked(SubmitChecked { submit, lock: None, .. })) = op
+        else {
+            return None;
+        };
         let (lock, token) = submit.fences().pop_first().filter(|_| !submit.is_repeat(&self.jobs, at.now_ms))?;
         let is_held = self.keys.holds_lock(lock, token);
         (!is_held).then(|| SubmitRefusal::Fenced { lock: lock.clone(), token })
@@ -376,7 +384,7 @@ impl Service for State {
 mod tests {
     use raftdeck_jobs::{NewJob, Submit};
     use raftdeck_keys::{Action, Done, Outcome, Put};
-    use raftdeck_machine::{Call, SessionCall, SessionId, TableChanges};
+    use raftdeck_machine::{Call, SessionCall, TableChanges};
 
     use super::*;
     use crate::group::{Command, Machine};

@@ -4,12 +4,14 @@
 //! what the sums of deleted jobs need, so a step finds the next jobs without a search and without their records. A purge
 //! stays in the table `purges` until it has seen all jobs that finished before it; reads leave out its jobs until then.
 //!
+//! A purge with an empty name of a queue is a [`Trim`]. The general rule carries it out.
+//!
 //! Each node deletes by itself, by the rules of `retention`. Nodes need not agree on when a job is deleted: no
 //! reply of the state machine depends on the records of finished jobs.
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{FinishedJobs, Job, JobState, Meta, Withdrawn};
+use raftdeck_jobs::{FinishedJobs, Job, JobState, Kept, Meta, TRIM_MAX, Trim, Withdrawn};
 use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::{
     params,
@@ -130,24 +132,46 @@ pub(super) fn step(
     }
     continue_purges(tx, budget)?;
     let stored = meta.finish_seq.saturating_sub(deleted(tx)?.0);
+    let trim_ms: Option<i64> =
+        tx.prepare_cached("select max(before_ms) from purges where queue = ''")?.query_row([], |row| row.get(0))?;
     for rule in retention::rules(tx, keep, stored)? {
+        let trim_ms = trim_ms.filter(|_| rule.is_general());
         let mut sweep = Sweep {
             after_seq: rule.after_seq,
             matches: &|queue, _| rule.covers(queue),
-            before_ms: meta.now_ms.saturating_sub(rule.age_ms).cast_signed(),
+            before_ms: meta.now_ms.saturating_sub(rule.age_ms).cast_signed().max(trim_ms.unwrap_or(0)),
             surplus: rule.surplus,
         };
         let mut budget = budget;
-        sweep.run(tx, &mut budget)?;
+        if sweep.run(tx, &mut budget)? && trim_ms.is_some() {
+            tx.prepare_cached("delete from purges where queue = ''")?.execute([])?;
+        }
         rule.continue_after(tx, sweep.after_seq)?;
     }
     shrink(tx, returns_all)
 }
 
+/// See [`StateStore::kept`](super::StateStore::kept). `finished` jobs have ever finished.
+pub(super) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus: u64) -> rusqlite::Result<Kept> {
+    let Some((jobs, after_seq)) = retention::general(conn, keep, finished.saturating_sub(deleted(conn)?.0))? else {
+        return Ok(Kept::default());
+    };
+    let mut select = conn.prepare_cached(if keep.queues.is_empty() {
+        "select at_ms from finish_order where seq > ? order by seq limit ?"
+    } else {
+        "select at_ms from finish_order cross join finished on finished.id = finish_order.job
+         where seq > ? and queue not in (select queue from retention) order by seq limit ?"
+    })?;
+    let wanted = if surplus == 0 { 0 } else { surplus.min(TRIM_MAX) + 1 };
+    let times = select.query_map([after_seq, wanted.cast_signed()], |row| row.get(0).map(i64::cast_unsigned))?;
+    Ok(Kept { jobs, oldest_ms: times.step_by(Trim::stride(surplus) as usize).collect::<Result<_, _>>()? })
+}
+
 fn continue_purges(tx: &Connection, mut budget: Budget) -> rusqlite::Result<()> {
     type Row = (i64, Option<String>, Option<u8>, i64, i64);
-    let mut first =
-        tx.prepare_cached("select id, queue, state, before_ms, after_seq from purges order by id limit 1")?;
+    let mut first = tx.prepare_cached(
+        "select id, queue, state, before_ms, after_seq from purges where queue is not '' order by id limit 1",
+    )?;
     while let Some((id, queue, state, before_ms, after_seq)) =
         first.query_row([], |row| Row::try_from(row)).optional()?
     {

@@ -37,6 +37,10 @@ struct Progress {
 }
 
 impl Rule<'_> {
+    pub(super) fn is_general(&self) -> bool {
+        self.name == GENERAL
+    }
+
     pub(super) fn covers(&self, queue: &str) -> bool {
         if self.name == GENERAL { !self.settings.queues.contains_key(queue) } else { self.name == queue }
     }
@@ -69,6 +73,14 @@ pub(super) fn rules<'a>(tx: &Connection, settings: &'a JobSettings, stored: u64)
         after_seq: rows[name].after_seq,
     };
     Ok(queues.chain([(GENERAL, QueueSettings::default())]).map(rule).collect())
+}
+
+/// The number of jobs under the general rule, and how far its deletion has come. `None` until the table has the present rules.
+pub(super) fn general(conn: &Connection, settings: &JobSettings, stored: u64) -> rusqlite::Result<Option<(u64, i64)>> {
+    let mut rows = read_table(conn)?;
+    let after_seq = rows.remove(GENERAL).unwrap_or_default().after_seq;
+    let jobs = stored.saturating_sub(rows.values().map(|row| row.jobs).sum());
+    Ok(rows.keys().eq(settings.queues.keys()).then_some((jobs, after_seq)))
 }
 
 fn read_table(tx: &Connection) -> rusqlite::Result<BTreeMap<String, Progress>> {

@@ -306,6 +306,15 @@ impl StateStore {
         job_store::find(conn, id)
     }
 
+    /// The finished jobs under the general rule of retention, with the times of the oldest ones.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn kept(&self, conn: &Connection, surplus: u64) -> Result<raftdeck_jobs::Kept, StorageError> {
+        let finished = read_meta(conn)?.map_or(0, |meta| meta.finish_seq);
+        deletion::kept(conn, &self.retention, finished, surplus).map_err(StorageError::sqlite(STATE))
+    }
+
     /// The next finished jobs that match, the newest first, at most `limit`, and none with a smaller id than `down_to`. Live ones
     /// are better read from the machine.
     ///

@@ -91,6 +91,7 @@ class Client:
         pems = [Path(file).read_bytes() if file else None for file in (ca, key, cert)]
         self._tls = grpc.ssl_channel_credentials(*pems) if ca else None
         self._headers = [("authorization", f"Bearer {token.strip()}")] if token else []
+        self._headers.append(("raftdeck-routes", "1"))
         self._lock = threading.Lock()
         self._members: list[str] = []
         self._leader = self._seeds[0]
@@ -148,11 +149,15 @@ class Client:
         return self._count
 
     def in_group(self, group: int) -> "Client":
-        """Returns a client that sends all its calls to one Raft group, over the connections of this one."""
+        """Returns a client that sends all its calls to one Raft group, over the connections of this one.
+
+        With group 0 it names none, and a node passes each call to the groups that it concerns.
+        """
         with self._lock:
             if group not in self._in_group:
                 client = self._in_group[group] = copy.copy(self)
-                client._headers = list({**dict(self._headers), "raftdeck-group": str(group)}.items())
+                client._headers = [header for header in self._headers if not header[0].startswith("raftdeck-")]
+                client._headers += [("raftdeck-group", str(group))] if group else []
                 client._idle_sessions, client._count = [], 1
             return self._in_group[group]
 
@@ -160,12 +165,16 @@ class Client:
         """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
         deadline = time.monotonic() + timeout
         if (self.group_count(timeout) if hasattr(request, "session") else self._count) > 1:
-            if len(own := groups.of_request(request, self._count)) > 1:
-                hint = "send it to each with client.in_group(N).call"
-                raise Refused(Code.INVALID_ARGUMENT, f"the request concerns groups {sorted(own)}; {hint}")
-            return self.in_group(own.pop()).call(request, _left(deadline))
+            own = groups.of_request(request, self._count)
+            return self.in_group(own.pop() if len(own) == 1 else 0).call(request, _left(deadline))
         if not hasattr(request, "session"):
-            return self._attempts(request, None, deadline)
+            routes = self._count
+            try:
+                return self._attempts(request, None, deadline)
+            except Refused as refusal:
+                if refusal.code != Code.INVALID_ARGUMENT or routes or self._count <= 1:
+                    raise
+            return self.call(request, _left(deadline))  # The refusal has named the number of groups.
         with self._lock:
             session = self._idle_sessions.pop() if self._idle_sessions else wire.SessionCall()
         session.seq += 1

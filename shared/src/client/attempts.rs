@@ -30,11 +30,17 @@ const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Deadline {
     start: Instant,
     pub(super) within: Duration,
+    /// How much longer an attempt that has begun may take.
+    grace: Duration,
 }
 
 impl Deadline {
     pub(super) fn after(within: Duration) -> Deadline {
-        Deadline { start: Instant::now(), within }
+        Deadline { start: Instant::now(), within, grace: Duration::ZERO }
+    }
+
+    pub(super) fn with_grace(self, grace: Duration) -> Deadline {
+        Deadline { grace, ..self }
     }
 
     pub(super) fn left(self) -> Duration {
@@ -128,8 +134,9 @@ impl Requester {
     {
         let mut attempts = Attempts::new(self, deadline, repeat);
         loop {
-            let limit = deadline.left().min(attempt_max);
-            if limit.is_zero() {
+            let left = deadline.left();
+            let limit = left.saturating_add(deadline.grace).min(attempt_max);
+            if left.is_zero() {
                 return Err(Failed::Final(attempts.out_of_time()));
             }
             let route = self.routes.next().map_err(Failed::Final)?;
@@ -244,7 +251,7 @@ impl Attempts<'_> {
     }
 
     fn report_wait(&mut self) {
-        let Deadline { start, within } = self.deadline;
+        let Deadline { start, within, .. } = self.deadline;
         if let Some(on_wait) = self.requester.on_wait
             && !self.is_reported
             && start.elapsed() >= SILENT_WAIT_MAX

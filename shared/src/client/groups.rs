@@ -1,11 +1,11 @@
 //! Sends a request to the Raft groups that it concerns, through a client for each group.
 //!
-//! A new client names no group. A cluster with one group serves it. A node of a cluster with several refuses what it cannot
-//! dispatch, such as a new session, and names the number of groups: that is all a client needs to route by itself.
+//! A new client names no group, and says that it can route. A cluster with one group serves it. A node of a cluster with several refuses
+//! what it cannot dispatch, such as a new session, and names the number of groups: that is all a client needs to route by itself.
 
 use std::{
     sync::{
-        Mutex, OnceLock,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, UNIX_EPOCH},
@@ -27,19 +27,30 @@ use crate::{
     wire::{DeliverRequest, answer::Outcome, call::Request, groups_client::GroupsClient},
 };
 
+/// The group of a call that names none.
+pub(super) const NO_GROUP: GroupId = GroupId(0);
+
 #[derive(Debug)]
 pub(super) struct Router {
     clients: OnceLock<Vec<Client>>,
+    /// Names no group, so that a node sends its calls to the groups.
+    unrouted: OnceLock<Box<Client>>,
     turn: AtomicUsize,
     /// Where the last page of jobs ended.
-    pub(super) cursor: Mutex<Option<Cursor>>,
+    pub(super) cursor: Arc<Mutex<Option<Cursor>>>,
 }
 
 impl Default for Router {
     fn default() -> Router {
         // Clients that submit one job each must not all choose the same partition.
         let turn = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros() as usize;
-        Router { clients: OnceLock::new(), turn: turn.into(), cursor: Mutex::default() }
+        Router { clients: OnceLock::new(), turn: turn.into(), cursor: Arc::default(), unrouted: OnceLock::new() }
+    }
+}
+
+impl Router {
+    pub(super) fn with_same_cursor(&self) -> Router {
+        Router { cursor: Arc::clone(&self.cursor), ..Router::default() }
     }
 }
 
@@ -83,6 +94,11 @@ impl Client {
         &router.clients.get_or_init(all)[group.position()]
     }
 
+    fn unrouted(&self) -> &Client {
+        let router = self.router.as_ref().expect("this client routes");
+        router.unrouted.get_or_init(|| Box::new(self.in_group(NO_GROUP)))
+    }
+
     /// Returns the groups, and begins with another one each time.
     pub(super) fn in_turn(&self, groups: GroupSet) -> impl Iterator<Item = GroupId> + use<> {
         let router = self.router.as_ref().filter(|_| groups.only().is_none());
@@ -119,6 +135,14 @@ impl Client {
         let scope = scope.map_err(|message| ClientError::Refused { code: Code::InvalidArgument, message })?;
         let groups = match (request, scope) {
             (Request::Claim(claim), _) => return self.claim_by(claim, deadline).await.map(Outcome::Claim),
+            // A node sees to it that a group that is down gets the event later.
+            (Request::Event(_), Scope::Each(all)) if all.only().is_none() => {
+                match self.unrouted().call_with(request.clone(), deadline.left(), 2 * ATTEMPT_MAX).await {
+                    // A node of release 0.2.0 opens no session without a group.
+                    Err(ClientError::Refused { code: Code::InvalidArgument, .. }) => all,
+                    outcome => return outcome,
+                }
+            }
             (Request::ChangeSchedule(change), Scope::Each(all)) => {
                 self.find_schedule(&change.name, all, deadline).await?.0.into()
             }

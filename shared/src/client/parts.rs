@@ -8,7 +8,8 @@ use crate::{
 };
 
 /// Returns the request without the jobs of other groups.
-pub(super) fn part(request: &Request, group: GroupId, count: usize) -> Request {
+#[must_use]
+pub fn part(request: &Request, group: GroupId, count: usize) -> Request {
     let mut part = request.clone();
     retain_jobs(&mut part, |job| GroupSet::of_job(job, count).contains(group));
     part
@@ -39,7 +40,16 @@ pub(super) fn merge(
             None => error.clone(),
         });
     }
-    let mut sum = outcomes.into_iter().flat_map(|(_, outcome)| outcome).reduce(add).expect("no scope is empty");
+    Ok(sum(request, count, outcomes.into_iter().flat_map(|(_, outcome)| outcome).collect()))
+}
+
+/// Adds up the replies to the parts of a request, which are in the order of their groups.
+///
+/// # Panics
+/// There is no reply.
+#[must_use]
+pub fn sum(request: &Request, count: usize, replies: Vec<Outcome>) -> Outcome {
+    let mut sum = replies.into_iter().reduce(add).expect("no scope is empty");
     // The replies list the jobs by group. These are their places in the request.
     let mut places = Vec::new();
     retain_jobs(&mut request.clone(), |job| {
@@ -53,7 +63,7 @@ pub(super) fn merge(
         Outcome::Ack(reply) | Outcome::Fail(reply) | Outcome::Release(reply) => arrange(&mut reply.settled, places),
         _ => {}
     }
-    Ok(sum)
+    sum
 }
 
 fn arrange<T>(items: &mut Vec<T>, places: impl Iterator<Item = usize>) {

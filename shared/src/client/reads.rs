@@ -10,7 +10,8 @@ use super::{Client, ClientError, attempts::Deadline};
 use crate::{
     groups::GroupSet,
     ids::{GroupId, JobId},
-    wire,
+    plain::shown,
+    wire::{self, forward_request::Method},
 };
 
 impl Client {
@@ -21,7 +22,7 @@ impl Client {
     pub async fn get(&self, id: JobId, min_index: u64, within: Duration) -> Result<wire::GetReply, ClientError> {
         let group = self.requester.routes.group_count().and_then(|count| GroupSet::of_job(id.0, count).only());
         let (client, request) = (group.map_or(self, |group| self.of(group)), wire::GetRequest { id: id.0, min_index });
-        Ok(client.read(request, Deadline::after(within), |mut c, r| async move { c.get(r).await }).await?)
+        client.read_as(Method::Get, request, Deadline::after(within), |mut c, r| async move { c.get(r).await }).await
     }
 
     /// Lists jobs, newest first. A page may have fewer jobs than the limit: see `next_before` of the reply.
@@ -49,7 +50,7 @@ impl Client {
         request: wire::ListRequest,
         deadline: Deadline,
     ) -> Result<wire::ListReply, ClientError> {
-        Ok(self.read(request, deadline, |mut c, r| async move { c.list(r).await }).await?)
+        self.read_as(Method::List, request, deadline, |mut c, r| async move { c.list(r).await }).await
     }
 
     /// Counts the matching jobs. After `within`, it finishes the current page and sets `incomplete`.
@@ -110,7 +111,7 @@ impl Client {
 
     async fn schedules_of_group(&self, name: &str, deadline: Deadline) -> Result<wire::SchedulesReply, ClientError> {
         let request = wire::SchedulesRequest { name: name.to_owned(), min_index: 0 };
-        Ok(self.read(request, deadline, |mut c, r| async move { c.schedules(r).await }).await?)
+        self.read_as(Method::Schedules, request, deadline, |mut c, r| async move { c.schedules(r).await }).await
     }
 
     /// Finds the group that has a schedule, and does not wait for the others.
@@ -123,7 +124,7 @@ impl Client {
         let ask = |group| async move { Ok((group, self.of(group).schedules_of_group(name, deadline).await?)) };
         let mut replies: FuturesUnordered<_> = groups.iter().filter(|_| !name.is_empty()).map(ask).collect();
         let mut failure =
-            ClientError::Refused { code: Code::NotFound, message: format!("there is no schedule {name}") };
+            ClientError::Refused { code: Code::NotFound, message: format!("there is no schedule {}", shown(name)) };
         while let Some(reply) = replies.next().await {
             match reply {
                 Ok(found) => return Ok(found),
@@ -147,8 +148,12 @@ impl Client {
             sum.waits.extend(next.waits);
             sum.applied = 0;
         };
-        self.read_groups("", |client| client.read(request, deadline, |mut c, r| async move { c.limits(r).await }), add)
-            .await
+        self.read_groups(
+            "",
+            |client| client.read_as(Method::Limits, request, deadline, |mut c, r| async move { c.limits(r).await }),
+            add,
+        )
+        .await
     }
 
     /// Lists the registered workers.
@@ -166,12 +171,16 @@ impl Client {
             }
             sum.applied = 0;
         };
-        self.read_groups("", |client| client.read(request, deadline, |mut c, r| async move { c.workers(r).await }), add)
-            .await
+        self.read_groups(
+            "",
+            |client| client.read_as(Method::Workers, request, deadline, |mut c, r| async move { c.workers(r).await }),
+            add,
+        )
+        .await
     }
 
     /// Reads from each group of a queue, or of all queues, and adds the replies up.
-    async fn read_groups<'a, T, E: Into<ClientError>, F: Future<Output = Result<T, E>>>(
+    async fn read_groups<'a, T, F: Future<Output = Result<T, ClientError>>>(
         &'a self,
         queue: &str,
         read: impl Fn(&'a Client) -> F,
@@ -180,11 +189,11 @@ impl Client {
         let read = &read;
         let several = |count| async move {
             let reads = Vec::from_iter(GroupSet::of_queue(queue, count).iter().map(|group| read(self.of(group))));
-            let mut replies = try_join_all(reads).await.map_err(E::into)?.into_iter();
+            let mut replies = try_join_all(reads).await?.into_iter();
             let mut sum = replies.next().expect("a queue has a group");
             replies.for_each(|next| add(&mut sum, next));
             Ok(sum)
         };
-        self.one_or_several(async { read(self).await.map_err(E::into) }, several).await
+        self.one_or_several(async { read(self).await }, several).await
     }
 }

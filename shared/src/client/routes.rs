@@ -71,6 +71,12 @@ impl Routes {
         Routes { group, known: Arc::clone(&self.known), count: Arc::clone(&self.count) }
     }
 
+    /// Routes to the same nodes, over new connections.
+    pub(super) fn unconnected(&self) -> Routes {
+        let known = self.lock();
+        Routes::new(known.addresses.clone(), known.credentials.clone()).expect("addresses are never removed")
+    }
+
     pub(super) fn group_count(&self) -> Option<usize> {
         Some(self.count.load(Ordering::Relaxed)).filter(|count| *count > 0)
     }

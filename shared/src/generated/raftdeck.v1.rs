@@ -662,6 +662,108 @@ impl FaultEnd {
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForwardRequest {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// absent if the node itself asks
+    #[prost(message, optional, tag = "2")]
+    pub origin: ::core::option::Option<Origin>,
+    #[prost(enumeration = "forward_request::Method", tag = "3")]
+    pub method: i32,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub message: ::prost::bytes::Bytes,
+}
+/// Nested message and enum types in `ForwardRequest`.
+pub mod forward_request {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Method {
+        Unspecified = 0,
+        /// a `Call` and its `Answer`
+        Call = 1,
+        /// these six have the messages of their RPCs in `Jobs`
+        AwaitJobs = 2,
+        Get = 3,
+        List = 4,
+        Limits = 5,
+        Workers = 6,
+        Schedules = 7,
+        /// see node/src/api/inquiry.rs
+        Inquiry = 8,
+    }
+    impl Method {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "METHOD_UNSPECIFIED",
+                Self::Call => "METHOD_CALL",
+                Self::AwaitJobs => "METHOD_AWAIT_JOBS",
+                Self::Get => "METHOD_GET",
+                Self::List => "METHOD_LIST",
+                Self::Limits => "METHOD_LIMITS",
+                Self::Workers => "METHOD_WORKERS",
+                Self::Schedules => "METHOD_SCHEDULES",
+                Self::Inquiry => "METHOD_INQUIRY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "METHOD_UNSPECIFIED" => Some(Self::Unspecified),
+                "METHOD_CALL" => Some(Self::Call),
+                "METHOD_AWAIT_JOBS" => Some(Self::AwaitJobs),
+                "METHOD_GET" => Some(Self::Get),
+                "METHOD_LIST" => Some(Self::List),
+                "METHOD_LIMITS" => Some(Self::Limits),
+                "METHOD_WORKERS" => Some(Self::Workers),
+                "METHOD_SCHEDULES" => Some(Self::Schedules),
+                "METHOD_INQUIRY" => Some(Self::Inquiry),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForwardReply {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub message: ::prost::bytes::Bytes,
+}
+/// The caller of a forwarded request, as the first node has authenticated it.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Origin {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// empty without TLS, and for a node
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub role: ::prost::alloc::string::String,
+    /// empty: all
+    #[prost(string, repeated, tag = "4")]
+    pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeliverRequest {
     /// as in the log
     #[prost(bytes = "bytes", tag = "1")]
@@ -1023,6 +1125,28 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("raftdeck.v1.Groups", "Deliver"));
             self.inner.unary(req, path, codec).await
         }
+        /// Only between nodes: a request to the leader of a group, for a caller that has named no group or for another group.
+        pub async fn forward(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForwardRequest>,
+        ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Groups/Forward",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Forward"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1060,6 +1184,11 @@ pub mod groups_server {
             &self,
             request: tonic::Request<super::DeliverRequest>,
         ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status>;
+        /// Only between nodes: a request to the leader of a group, for a caller that has named no group or for another group.
+        async fn forward(
+            &self,
+            request: tonic::Request<super::ForwardRequest>,
+        ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct GroupsServer<T> {
@@ -1309,6 +1438,49 @@ pub mod groups_server {
                     };
                     Box::pin(fut)
                 }
+                "/raftdeck.v1.Groups/Forward" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForwardSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::ForwardRequest>
+                    for ForwardSvc<T> {
+                        type Response = super::ForwardReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForwardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::forward(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForwardSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -1363,7 +1535,7 @@ pub struct AnswerFrame {
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// its Raft group; 0 for that of the stream or, if the stream names none, that of its queue or job
+    /// its Raft group; 0 for that of the stream or, if the stream names none, those that it concerns
     #[prost(uint64, tag = "14")]
     pub group: u64,
     #[prost(
@@ -1626,7 +1798,7 @@ pub struct Unique {
     #[prost(string, tag = "4")]
     pub if_exists: ::prost::alloc::string::String,
 }
-/// The submit gets OUT_OF_RANGE if the job has finished in a way that would cancel the new one, or too long ago to know.
+/// The submit gets OUT_OF_RANGE if the job has finished in a way that would cancel the new one, or was deleted.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct After {
     #[prost(uint64, tag = "1")]
@@ -2372,6 +2544,7 @@ pub struct ListReply {
     /// newest first; without payload, result and history
     #[prost(message, repeated, tag = "1")]
     pub jobs: ::prost::alloc::vec::Vec<Job>,
+    /// each job is as of this entry or a later one
     #[prost(uint64, tag = "2")]
     pub applied: u64,
     #[prost(bool, tag = "3")]

@@ -7,6 +7,7 @@ use raftdeck_jobs::{partitions, tag};
 use super::{GROUPS_MAX, group_of_job, group_of_partition, group_of_queue, slot};
 use crate::{
     ids::GroupId,
+    plain::shown,
     wire::{self, call::Request},
 };
 
@@ -141,7 +142,7 @@ impl Scope {
 /// The groups that can take all these jobs.
 fn of_bulk(jobs: &[wire::NewJob], count: usize) -> Result<GroupSet, String> {
     jobs.iter().try_fold(GroupSet::all(count), |before, job| {
-        let own = of_new_job(job, count)?;
+        let own = GroupSet::of_new_job(job, count)?;
         Some(GroupSet(before.0 & own.0)).filter(|common| common.0 != 0).ok_or_else(|| {
             format!(
                 "a bulk is atomic and must stay in one group, but it has jobs for {before} and for {own}; \
@@ -151,24 +152,32 @@ fn of_bulk(jobs: &[wire::NewJob], count: usize) -> Result<GroupSet, String> {
     })
 }
 
-fn of_new_job(job: &wire::NewJob, count: usize) -> Result<GroupSet, String> {
-    let partitions = partitions(&job.queue).1;
-    if partitions == 1 {
-        return Ok(group_of_queue(&job.queue, count).into());
+impl GroupSet {
+    /// The groups that can take a job.
+    ///
+    /// # Errors
+    /// Its names belong to different partitions.
+    pub fn of_new_job(job: &wire::NewJob, count: usize) -> Result<GroupSet, String> {
+        let partitions = partitions(&job.queue).1;
+        if partitions == 1 {
+            return Ok(group_of_queue(&job.queue, count).into());
+        }
+        // The job must meet all other jobs that have one of these names.
+        let names = [&job.key, &job.batch].into_iter().chain(job.unique.iter().map(|unique| &unique.key));
+        let mut names = names.chain(job.after.iter().map(|after| &after.batch)).filter(|name| !name.is_empty());
+        // A repeated request has the same names, so it also meets its idempotency key.
+        let first = names.next().unwrap_or(&job.idempotency_key);
+        if let Some(other) = names.find(|other| tag(other) != tag(first)) {
+            return Err(format!(
+                "in a queue with partitions, the key, unique key and batches of a job must be equal or have the same \
+             tag in braces; got \"{}\" and \"{}\"",
+                shown(first),
+                shown(other)
+            ));
+        }
+        Ok(match first.as_str() {
+            "" => GroupSet::of_queue(&job.queue, count),
+            name => group_of_partition(&job.queue, slot(name) % partitions.min(count - 1).max(1), count).into(),
+        })
     }
-    // The job must meet all other jobs that have one of these names.
-    let names = [&job.key, &job.batch].into_iter().chain(job.unique.iter().map(|unique| &unique.key));
-    let mut names = names.chain(job.after.iter().map(|after| &after.batch)).filter(|name| !name.is_empty());
-    // A repeated request has the same names, so it also meets its idempotency key.
-    let first = names.next().unwrap_or(&job.idempotency_key);
-    if let Some(other) = names.find(|other| tag(other) != tag(first)) {
-        return Err(format!(
-            "in a queue with partitions, the key, unique key and batches of a job must be equal or have the same \
-             tag in braces; got \"{first:.128}\" and \"{other:.128}\""
-        ));
-    }
-    Ok(match first.as_str() {
-        "" => GroupSet::of_queue(&job.queue, count),
-        name => group_of_partition(&job.queue, slot(name) % partitions.min(count - 1).max(1), count).into(),
-    })
 }

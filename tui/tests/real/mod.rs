@@ -1,5 +1,6 @@
 //! Tests that need real processes: SIGKILL, sockets, files, and the programs that jobs run.
 
+mod as_one;
 mod backup;
 mod bad_input;
 mod bad_requests;

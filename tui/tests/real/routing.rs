@@ -18,19 +18,19 @@ use tonic::{Code, Request};
 
 use super::WITHIN;
 
-fn start(nodes: u16, replicas: usize) -> Cluster {
+pub(super) fn start(nodes: u16, replicas: usize) -> Cluster {
     Cluster::start(nodes, &format!("[groups]\ncount = 4\nreplicas = {replicas}\n[handlers.own]\nexternal = true\n"))
 }
 
-fn queue(group: u64) -> String {
+pub(super) fn queue(group: u64) -> String {
     (0..100).map(|number| format!("q{number}")).find(|queue| group_of_queue(queue, 4).0 == group).unwrap()
 }
 
-fn job(handler: &str, group: u64) -> NewJob {
+pub(super) fn job(handler: &str, group: u64) -> NewJob {
     NewJob { handler: handler.into(), queue: queue(group), ..NewJob::default() }
 }
 
-fn in_group<T>(group: Option<u64>, message: T) -> Request<T> {
+pub(super) fn in_group<T>(group: Option<u64>, message: T) -> Request<T> {
     let mut request = Request::new(message);
     if let Some(group) = group {
         request.metadata_mut().insert(GROUP_HEADER, group.into());
@@ -38,7 +38,7 @@ fn in_group<T>(group: Option<u64>, message: T) -> Request<T> {
     request
 }
 
-async fn until(client: &Client, id: u64, state: JobState) {
+pub(super) async fn until(client: &Client, id: u64, state: JobState) {
     let has_state = async || {
         wanted(client.get(JobId(id), 0, WITHIN).await.unwrap().job.ok_or("no job")?, |job| job.state() == state)
     };

@@ -244,6 +244,7 @@ async fn forged_messages_in_the_name_of_a_node_change_nothing() {
             term,
             message_id: 1,
             body: Some(body),
+            ..Default::default()
         };
         let vote = wire::VoteRequest { last_index: u64::MAX, last_term: to.term, ..Default::default() };
         let kind = wire::EntryKind::Noop.into();

@@ -17,6 +17,7 @@ mod pause;
 mod purge;
 mod quiet;
 mod register;
+mod relay;
 mod release;
 mod report;
 mod requeue;
@@ -24,13 +25,15 @@ mod retry;
 mod set_limits;
 mod set_schedule;
 mod submit;
+mod submit_checked;
 mod submit_with;
 mod tick;
+mod trim;
 
 pub use self::{
     ack::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, fail::*, happen::*,
-    heartbeat::*, pause::*, purge::*, quiet::*, register::*, release::*, report::*, requeue::*, retry::*,
-    set_limits::*, set_schedule::*, submit::*, submit_with::*,
+    heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*, requeue::*, retry::*,
+    set_limits::*, set_schedule::*, submit::*, submit_checked::*, submit_with::*, trim::*,
 };
 
 use std::fmt;
@@ -75,6 +78,12 @@ pub enum Op {
     Quiet(Quiet),
     Deliver(Deliver),
     Delivered(Delivered),
+    /// The leader makes it out of a [`SubmitWith`] that names other jobs or a lock.
+    SubmitChecked(SubmitChecked),
+    /// Opens a session that has the same id in all groups. The machine does that.
+    JoinSession(SessionId),
+    Relay(Relay),
+    Trim(Trim),
 }
 
 /// The reply to an operation. New replies are added at the end: the place of a reply is its number in the sessions.
@@ -132,6 +141,14 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// Whether the leader must read again what it has proposed with the request, see [`Lookup`](crate::Lookup).
+    pub fn is_outdated(&self) -> bool {
+        matches!(
+            self,
+            Self::Retried(Err(RetryRefusal::Outdated { .. })) | Self::Submitted(Err(SubmitRefusal::Outdated { .. }))
+        )
+    }
+
     /// Why the operation was refused, or a part of it.
     pub fn refusal(&self) -> Option<String> {
         fn refusal<T, E: fmt::Display>(outcome: &Result<T, E>) -> Option<String> {
@@ -172,7 +189,7 @@ macro_rules! for_request {
             Op::Ack($request) => $do,
             Op::Fail($request) => $do,
             Op::Cancel($request) => $do,
-            Op::Tick | Op::OpenSession | Op::OpenSessionFor(_) => {
+            Op::Tick | Op::OpenSession | Op::OpenSessionFor(_) | Op::JoinSession(_) => {
                 let $request = &Tick;
                 $do
             }
@@ -194,6 +211,9 @@ macro_rules! for_request {
             Op::Quiet($request) => $do,
             Op::Deliver($request) => $do,
             Op::Delivered($request) => $do,
+            Op::SubmitChecked($request) => $do,
+            Op::Relay($request) => $do,
+            Op::Trim($request) => $do,
         }
     };
 }
@@ -208,7 +228,8 @@ impl Op {
     pub(crate) fn admit<'a>(&self, jobs: &Jobs, under_way: impl Iterator<Item = &'a Op>) -> Admission {
         match self {
             Op::Submit(submit) => submit.admit(jobs),
-            Op::SubmitWith(submit) => submit.admit(jobs),
+            Op::SubmitWith(submit) | Op::SubmitChecked(SubmitChecked { submit, .. }) => submit.admit(jobs),
+            Op::Relay(relay) => relay.admit(jobs),
             Op::Claim(claim) => claim.admit(jobs, under_way.filter_map(Op::as_claim)),
             Op::Requeue(_) => Requeue::admit(jobs),
             Op::Report(report) if !report.progress.steps.is_empty() => Report::admit_steps(jobs),
@@ -227,6 +248,7 @@ impl Op {
             SubmitWith(submit) => submit.options().map(crate::JobOption::format).max().unwrap_or(1),
             ChangeJob(_) | Snooze(_) | Report(_) | Register(_) | Quiet(_) => 2,
             Deliver(_) | Delivered(_) => 3,
+            SubmitChecked(_) | JoinSession(_) | Relay(_) | Trim(_) => 4,
         }
     }
 
@@ -234,7 +256,7 @@ impl Op {
     pub fn new_jobs(&self) -> impl Iterator<Item = &NewJob> {
         let (plain, with_options) = match self {
             Op::Submit(submit) => (&submit.jobs[..], &[][..]),
-            Op::SubmitWith(submit) => (&[][..], &submit.jobs[..]),
+            Op::SubmitWith(submit) | Op::SubmitChecked(SubmitChecked { submit, .. }) => (&[][..], &submit.jobs[..]),
             Op::SetSchedule(set) => (std::slice::from_ref(&set.schedule.job), &[][..]),
             _ => Default::default(),
         };
@@ -254,7 +276,9 @@ impl Op {
             Op::Ack(request) => Reply::Acked(request.apply(jobs, at, events)),
             Op::Fail(request) => Reply::Failed(request.apply(jobs, at, events)),
             Op::Cancel(request) => Reply::Cancelled(request.apply(jobs, at, events)),
-            Op::Tick | Op::OpenSession | Op::OpenSessionFor(_) => Reply::Ticked { moved: Tick.apply(jobs, at, events) },
+            Op::Tick | Op::OpenSession | Op::OpenSessionFor(_) | Op::JoinSession(_) => {
+                Reply::Ticked { moved: Tick.apply(jobs, at, events) }
+            }
             Op::Retry(request) => Reply::Retried(request.apply(jobs, at, events)),
             Op::PauseQueue(request) => Reply::QueuePaused(request.apply(jobs, at, events)),
             Op::Purge(request) => Reply::Purged { before_ms: request.apply(jobs, at, events) },
@@ -279,6 +303,15 @@ impl Op {
                 Reply::Delivered
             }
             Op::Quiet(request) => Reply::Worker(request.apply(jobs, at, events)),
+            Op::SubmitChecked(request) => Reply::Submitted(request.apply(jobs, at, events)),
+            Op::Relay(request) => {
+                request.apply(jobs, at, events);
+                Reply::Delivered
+            }
+            Op::Trim(request) => {
+                request.apply(jobs, at, events);
+                Reply::Purged { before_ms: request.before_ms }
+            }
         }
     }
 }
@@ -286,7 +319,7 @@ impl Op {
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OpenSession | Self::OpenSessionFor(_) => f.write_str("open a session"),
+            Self::OpenSession | Self::OpenSessionFor(_) | Self::JoinSession(_) => f.write_str("open a session"),
             op => f.write_str(&for_request!(op, request => request.describe())),
         }
     }
@@ -303,9 +336,17 @@ impl Operation for Op {
         }
     }
 
-    /// A retry is the same request whether the leader found the job live or finished.
+    fn joins_session(&self) -> Option<SessionId> {
+        if let Self::JoinSession(session) = self { Some(*session) } else { None }
+    }
+
+    /// A request is the same whatever the leader has read for it.
     fn request_digest(&self) -> u64 {
-        if let Self::Requeue(requeue) = self { digest(&Self::Retry(requeue.request())) } else { digest(self) }
+        match self {
+            Self::Requeue(requeue) => digest(&Self::Retry(requeue.request())),
+            Self::SubmitChecked(checked) => digest(&Self::SubmitWith(checked.submit.clone())),
+            op => digest(op),
+        }
     }
 
     fn weight_bytes(&self) -> usize {
@@ -314,7 +355,11 @@ impl Operation for Op {
 
     fn free_space_percent(&self) -> u64 {
         match self {
-            Self::Submit(_) | Self::SubmitWith(_) | Self::SetSchedule(_) | Self::Requeue(_) => 100,
+            Self::Submit(_)
+            | Self::SubmitWith(_)
+            | Self::SubmitChecked(_)
+            | Self::SetSchedule(_)
+            | Self::Requeue(_) => 100,
             // The rest is for the results of the jobs that run already.
             Self::Claim(_) => 50,
             _ => 0,

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use raftdeck_machine::{Admission, At, digest};
 use serde::{Deserialize, Serialize};
 
-use super::job_op::JobOp;
+use super::{job_op::JobOp, submit_with::Read};
 use crate::{
-    Backoff, Invalid, Job, JobEvent, JobId, JobOption, JobOptions, JobSpan, JobState, Jobs, KeyEntry, Name,
+    Backoff, Invalid, Job, JobEvent, JobId, JobOption, JobOptions, JobSpan, JobState, Jobs, KeyEntry, Name, Op, Parent,
     limits::{
         ATTEMPTS_MAX, BULK_BYTES_MAX, BULK_JOBS_MAX, DELAY_MS_MAX, KEY_BYTES_MAX, LIVE_JOBS_MAX, PAYLOAD_BYTES_MAX,
         PRIORITY_MAX, RETRY_MS_MAX, RUN_AT_MS_MAX, TIMEOUT_MS_MAX,
@@ -80,6 +80,9 @@ pub enum SubmitRefusal {
     UnknownBatch { queue: Name, batch: Name },
     #[error("token {token} does not hold the lock {lock:?}")]
     Fenced { lock: Name, token: i64 },
+    /// The leader reads again: no client gets this.
+    #[error("job {job} has finished since it was read")]
+    Outdated { job: JobId },
 }
 
 impl JobOp for Submit {
@@ -98,7 +101,7 @@ impl JobOp for Submit {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        jobs.submit(self.jobs.iter().map(|job| (job, &[][..])), at, events)
+        jobs.submit(self.jobs.iter().map(|job| (job, &[][..])), None, at, events)
     }
 }
 
@@ -129,18 +132,29 @@ impl Jobs {
     pub(super) fn submit<'a>(
         &mut self,
         jobs: impl Iterator<Item = (&'a NewJob, &'a [JobOption])> + Clone,
+        read: Read<'_>,
         at: At,
         events: &mut Vec<JobEvent>,
     ) -> Result<Vec<Submitted>, SubmitRefusal> {
         self.keys.drop_expired(self.skipped.to_steady(at.now_ms), &self.bounds);
-        if let Err(refusal) = self.refuse_conflicts(jobs.clone(), at) {
+        if let Err(refusal) = self.refuse_conflicts(jobs.clone(), read, at) {
             events.push(JobEvent::Refused { reason: refusal.to_string() });
             return Err(refusal);
         }
-        let submitted: Vec<_> = jobs.map(|(new, options)| self.submit_one(new, options, at)).collect();
+        let submitted: Vec<_> = jobs.map(|(new, options)| self.submit_one(new, options, read, at)).collect();
         let made = submitted.iter().filter(|job| !job.duplicate).map(|job| job.id);
         events.extend(JobSpan::of(made).map(|jobs| JobEvent::Submitted { jobs }));
         Ok(submitted)
+    }
+
+    /// Whether a submit would be refused now, as far as this group knows.
+    pub fn would_refuse(&self, op: &Op, read: &BTreeMap<JobId, Parent>, at: At) -> bool {
+        let conflict = match op {
+            Op::Submit(submit) => self.refuse_conflicts(submit.jobs.iter().map(|job| (job, &[][..])), None, at),
+            Op::SubmitWith(submit) => self.refuse_conflicts(submit.each(), Some(read), at),
+            _ => Ok(()),
+        };
+        conflict.is_err() || matches!(op.admit(self, std::iter::empty()), Admission::Full(_))
     }
 
     /// Refuses a bulk in which a key was used for another request, either before or in the same bulk, or in which the options
@@ -148,6 +162,7 @@ impl Jobs {
     fn refuse_conflicts<'a>(
         &self,
         jobs: impl Iterator<Item = (&'a NewJob, &'a [JobOption])>,
+        read: Read<'_>,
         at: At,
     ) -> Result<(), SubmitRefusal> {
         let mut in_bulk: BTreeMap<&str, (u64, JobId)> = BTreeMap::new();
@@ -168,7 +183,7 @@ impl Jobs {
                 }
             }
             let mut checked =
-                options.iter().map(|option| self.refuse_option(new, option, &mut unique_in_bulk, next_id, at));
+                options.iter().map(|option| self.refuse_option(new, option, &mut unique_in_bulk, next_id, read, at));
             if let Some(holder) = checked.find_map(Result::transpose).transpose()? {
                 if let Some((_, job)) = new.idempotency_key.as_deref().and_then(|key| in_bulk.get_mut(key)) {
                     *job = holder;
@@ -197,7 +212,7 @@ impl Jobs {
         }
     }
 
-    fn submit_one(&mut self, new: &NewJob, options: &[JobOption], at: At) -> Submitted {
+    fn submit_one(&mut self, new: &NewJob, options: &[JobOption], read: Read<'_>, at: At) -> Submitted {
         let key = new.idempotency_key.as_deref();
         if let Some(first) = key.and_then(|key| self.known_key(key, at.now_ms)) {
             return Submitted { id: first.job, state: first.state, index: first.index, duplicate: true };
@@ -205,7 +220,7 @@ impl Jobs {
         let submitted = if options.is_empty() {
             self.add(new, JobOptions::default(), at)
         } else {
-            self.add_or_join(new, options, at)
+            self.add_or_join(new, options, read, at)
         };
         if let Some(key) = &new.idempotency_key {
             let (request_digest, Submitted { id, state, index, .. }) = (new.digest(options), submitted);

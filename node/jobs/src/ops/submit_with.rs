@@ -7,9 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{NewJob, SubmitRefusal, Submitted, job_op::JobOp, validate_bulk};
 use crate::{
-    IfExists, IfFailed, Invalid, JobEvent, JobId, JobOption, JobOptions, Jobs, Name, ids::scoped, options,
+    IfExists, IfFailed, Invalid, JobEvent, JobId, JobOption, JobOptions, Jobs, Name, Parent, ids::scoped, options,
     validation::at_most,
 };
+
+/// The parents as the leader has read them, if it has.
+pub(super) type Read<'a> = Option<&'a BTreeMap<JobId, Parent>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitWith {
@@ -36,7 +39,7 @@ impl JobOp for SubmitWith {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        jobs.submit(self.jobs.iter().map(|(job, options)| (job, &options[..])), at, events)
+        jobs.submit(self.each(), None, at, events)
     }
 }
 
@@ -48,6 +51,22 @@ impl SubmitWith {
             _ => None,
         });
         fences.collect()
+    }
+
+    /// The jobs for which its jobs are to wait.
+    pub fn parents(&self) -> BTreeSet<JobId> {
+        self.options()
+            .filter_map(|option| if let JobOption::After { job, .. } = option { Some(*job) } else { None })
+            .collect()
+    }
+
+    /// Whether the leader has to read something for it, see [`SubmitChecked`](super::SubmitChecked).
+    pub fn needs_check(&self) -> bool {
+        self.options().any(|option| matches!(option, JobOption::After { .. } | JobOption::Fence { .. }))
+    }
+
+    pub(super) fn each(&self) -> impl Iterator<Item = (&NewJob, &[JobOption])> + Clone {
+        self.jobs.iter().map(|(job, options)| (job, &options[..]))
     }
 
     /// Whether it creates no job, because all its idempotency keys are known.
@@ -75,6 +94,7 @@ impl Jobs {
         option: &'a JobOption,
         in_bulk: &mut BTreeMap<(&'a str, &'a str), JobId>,
         next_id: JobId,
+        read: Read<'_>,
         at: At,
     ) -> Result<Option<JobId>, SubmitRefusal> {
         match option {
@@ -94,16 +114,31 @@ impl Jobs {
                     }
                 }
             }
-            JobOption::After { job, .. } if self.is_remote(*job) => Ok(None),
-            JobOption::After { job, .. } if !self.was_made(*job) => Err(SubmitRefusal::UnknownParent { job: *job }),
-            JobOption::After { job, if_failed } if *if_failed != IfFailed::Run && !self.live.contains_key(job) => {
-                match self.recents.get(*job).map(|recent| recent.state) {
-                    Some(state) if if_failed.allows(state) => Ok(None),
-                    Some(state) => Err(SubmitRefusal::ParentFailed { job: *job, state }),
-                    None => Err(SubmitRefusal::ParentForgotten { job: *job }),
+            &JobOption::After { job, if_failed } => match self.parent(job, read) {
+                Some(Parent::Unknown) => Err(SubmitRefusal::UnknownParent { job }),
+                Some(Parent::Finished(state)) if !if_failed.allows(state) => {
+                    Err(SubmitRefusal::ParentFailed { job, state })
                 }
-            }
+                Some(Parent::Deleted) if if_failed != IfFailed::Run => Err(SubmitRefusal::ParentForgotten { job }),
+                None if if_failed != IfFailed::Run => Err(SubmitRefusal::Outdated { job }),
+                _ => Ok(None),
+            },
             _ => Ok(None),
+        }
+    }
+
+    /// What is known of a parent. `None` if it has finished since it was read, and is forgotten already.
+    fn parent(&self, job: JobId, read: Read<'_>) -> Option<Parent> {
+        let as_read = read.and_then(|read| read.get(&job)).copied();
+        if self.is_remote(job) {
+            return as_read.or(Some(Parent::Live));
+        }
+        match self.recents.get(job) {
+            _ if !self.was_made(job) => Some(Parent::Unknown),
+            _ if self.live.contains_key(&job) => Some(Parent::Live),
+            Some(recent) => Some(Parent::Finished(recent.state)),
+            None if read.is_none() => Some(Parent::Deleted),
+            None => as_read.filter(|parent| matches!(parent, Parent::Finished(_) | Parent::Deleted)),
         }
     }
 
@@ -129,7 +164,7 @@ impl Jobs {
     }
 
     /// Submits a job, unless another one has its unique key. Jobs that have finished are not waited for.
-    pub(super) fn add_or_join(&mut self, new: &NewJob, options: &[JobOption], at: At) -> Submitted {
+    pub(super) fn add_or_join(&mut self, new: &NewJob, options: &[JobOption], read: Read<'_>, at: At) -> Submitted {
         let unique =
             options.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None });
         self.uniques.drop_ended(at.now_ms, self.bounds.tick_moves_max);
@@ -139,13 +174,17 @@ impl Jobs {
             return self.join(holder, new, options, unique.if_exists, at);
         }
         let mut open = JobOptions::new(options.to_vec());
-        let has_finished = |job: &JobId| !self.live.contains_key(job) && !self.is_remote(*job);
+        let has_finished = |job: &JobId| self.parent(*job, read) != Some(Parent::Live);
         open.remove(|option| matches!(option, JobOption::After { job, .. } if has_finished(job)));
         let submitted = self.add(new, open, at);
         for option in options {
             match option {
                 JobOption::AfterBatch { batch, .. } => self.signal_batch(scoped(&new.queue, batch)),
-                JobOption::After { job, .. } if self.is_remote(*job) => self.outbox.watch(*job, submitted.id),
+                JobOption::After { job, .. }
+                    if self.is_remote(*job) && self.parent(*job, read) == Some(Parent::Live) =>
+                {
+                    self.outbox.watch(*job, submitted.id)
+                }
                 _ => {}
             }
         }

@@ -234,7 +234,9 @@ impl Model {
             Op::ChangeJob(ChangeJob { job, change }) => Reply::JobChanged(self.change_job(*job, *change)),
             Op::Report(report) => Reply::Reported(self.report(report)),
             Op::Register(register) => Reply::Worker(Ok(self.register(register))),
-            Op::Deliver(_) | Op::Delivered(_) => unreachable!("the model has one group"),
+            Op::Deliver(_) | Op::Delivered(_) | Op::JoinSession(_) | Op::Relay(_) | Op::Trim(_) => {
+                unreachable!("the model has one group")
+            }
             Op::Quiet(quiet) => Reply::Worker(self.quiet(quiet)),
             Op::Ack(AckBatch { acks }) => Reply::Acked(
                 acks.iter().map(|ack| self.settle(ack.job, ack.token, Ending::Ack(ack.result.clone()))).collect(),
@@ -266,7 +268,7 @@ impl Model {
             Op::SetSchedule(request) => Reply::Scheduled(self.set_schedule(request)),
             Op::ChangeSchedule(request) => Reply::Scheduled(self.change_schedule(request)),
             Op::Requeue(requeue) => Reply::Retried(self.requeue(requeue)),
-            Op::Delete(_) => unreachable!("not among the random operations"),
+            Op::Delete(_) | Op::SubmitChecked(_) => unreachable!("not among the random operations"),
             // A purge deletes records in storage, and outdates what was read before.
             Op::Purge(Purge { older_than_ms, .. }) => {
                 self.deleted_at = index;

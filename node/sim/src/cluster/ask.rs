@@ -118,12 +118,22 @@ impl Cluster {
             return Ok(Vec::new());
         };
         let (machine, jobs) = (up.replica.machine(), &up.replica.machine().service().jobs);
-        let has_failed = |job: &Job| matches!(job.state, JobState::Cancelled | JobState::Discarded);
-        let held: Vec<Job> =
-            jobs.held_before(JobId(u64::MAX), &[JobState::Discarded]).filter(|job| has_failed(job)).cloned().collect();
-        let stored = node.disk.failed_jobs(jobs.withdrawn())?.into_iter().filter(|job| jobs.job(job.id).is_none());
-        let read = jobs.read_at(machine.applied());
-        Ok(held.into_iter().chain(stored).map(|job| Requeue { job: Box::new(job), read }).collect())
+        let held = jobs.held_before(JobId(u64::MAX), &[JobState::Discarded]).map(|job| job.id);
+        let stored = node.disk.failed_jobs(jobs.withdrawn())?.into_iter().map(|job| job.id);
+        let mut failed = Vec::new();
+        for id in held.chain(stored.filter(|id| jobs.job(*id).is_none())) {
+            let mut lookup = jobs.look_up(id, machine.applied());
+            lookup.complete(|id| node.disk.job(id))?;
+            if let Op::Requeue(requeue) = lookup.retry() {
+                failed.push(requeue);
+            }
+        }
+        Ok(failed)
+    }
+
+    /// Reads a job from the state database of a node that is up.
+    pub(crate) fn stored_job(&self, node: NodeId, id: JobId) -> Result<Option<Job>, StorageError> {
+        self.nodes[&node].disk.job(id)
     }
 
     /// Sends any other request to a node.

@@ -3,6 +3,7 @@
 //!
 //! With one group there is no table and no controller, and the faults change the members.
 
+mod across;
 mod controller;
 mod disaster;
 mod laws;
@@ -23,6 +24,7 @@ use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use self::{
+    across::Across,
     controller::Controller,
     disaster::Rescue,
     nodes::{Nodes, STEP_MS},
@@ -78,6 +80,7 @@ struct Run<'a> {
     workloads: Vec<Workload>,
     /// Where the log of each group began when its clients did.
     bases: Vec<Index>,
+    across: Across,
     counts: Counts,
     transcript: Vec<String>,
 }
@@ -109,6 +112,7 @@ impl Run<'_> {
             table: nodes.first_table.clone(),
             workloads: (0..groups as u64).map(|at| Workload::new(seed.wrapping_add(at), true)).collect(),
             bases: vec![Index(0); groups],
+            across: Across::new(seed),
             counts: Counts::default(),
             transcript: Vec::new(),
             seed,
@@ -132,6 +136,7 @@ impl Run<'_> {
                 let at = self.rng.random_range(self.with_queues());
                 self.workloads[at].ask(&mut self.nodes.groups[at], &mut self.rng)?;
             }
+            self.across.ask(&self.nodes.groups);
             if self.nodes.now_ms() >= next_ms {
                 next_ms += schedule.random_range(1..=self.plan.every_us / 2000 + 200);
                 number += 1;
@@ -251,7 +256,7 @@ impl Run<'_> {
             for (workload, group) in self.workloads.iter_mut().zip(&mut self.nodes.groups) {
                 workload.resume(group)?;
             }
-            let mut rest = laws::at_rest(&self.nodes, &self.table);
+            let mut rest = laws::at_rest(&self.nodes, &self.table).and(self.across.at_rest(&self.nodes.groups));
             if self.routine.is_some() || self.controllers.values().any(|controller| controller.settled.is_none()) {
                 rest = rest.and(Err((GroupId::FIRST, "the controller or the operator is busy".into())));
             }
@@ -282,6 +287,7 @@ impl Run<'_> {
     fn step(&mut self) -> Result<(), Violation> {
         self.nodes.step()?;
         self.take_events()?;
+        self.across.step(&mut self.nodes.groups)?.into_iter().for_each(|name| self.reach(name));
         self.operate()?;
         if self.nodes.groups.len() == 1 {
             return Ok(());
@@ -349,6 +355,7 @@ impl Run<'_> {
                     event => event,
                 };
                 self.workloads[at].happened(&event)?.into_iter().for_each(|name| self.reach(name));
+                self.across.happened(&self.nodes.groups, at, &event)?;
                 match event {
                     ClusterEvent::Answered(ticket, Some(Ok(applied))) => {
                         self.counts.acknowledged += 1;

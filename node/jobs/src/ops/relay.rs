@@ -1,0 +1,156 @@
+//! Relay: an event reaches a group that was down when it happened.
+//!
+//! Another group keeps the event in its outbox, with its log time. It reaches only the jobs that were submitted until then, so it
+//! may arrive late or twice.
+
+use raftdeck_machine::{Admission, At, Table};
+use serde::{Deserialize, Serialize};
+
+use super::job_op::JobOp;
+use crate::{
+    Condition, Invalid, JobEvent, JobId, Jobs, MESSAGES_MAX, Name,
+    validation::{at_most, name},
+};
+
+/// Most events in an outbox.
+const LATE_EVENTS_MAX: usize = 100_000;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Relay {
+    /// Puts an event for these groups into the outbox.
+    Keep { event: Name, groups: Vec<u64> },
+    /// Carries out events from the outbox of another group.
+    Receive(Vec<LateEvent>),
+    /// Removes events that were received from the outbox.
+    Confirm(Vec<LateEvent>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LateEvent {
+    pub to: u64,
+    pub event: Name,
+    /// When it happened last.
+    pub at_ms: u64,
+}
+
+impl LateEvent {
+    fn key(&self) -> Name {
+        format!("{} {}", self.to, self.event).into()
+    }
+}
+
+/// The events to send, by receiver and name.
+#[derive(Clone, Debug)]
+pub(crate) struct LateEventTable;
+
+impl Table for LateEventTable {
+    const NAME: &'static str = "late_events";
+    type Key = Name;
+    type Value = LateEvent;
+}
+
+impl JobOp for Relay {
+    type Reply = ();
+
+    fn describe(&self) -> String {
+        match self {
+            Relay::Keep { event, groups } => format!("keep event {event} for {} groups", groups.len()),
+            Relay::Receive(events) => format!("receive {} events of another group", events.len()),
+            Relay::Confirm(events) => format!("confirm {} events to another group", events.len()),
+        }
+    }
+
+    fn validate(&self) -> Result<(), Invalid> {
+        match self {
+            Relay::Keep { event, groups } => {
+                name("event name", event).and_then(|()| at_most("number of groups", groups.len(), MESSAGES_MAX, ""))
+            }
+            Relay::Receive(events) | Relay::Confirm(events) => {
+                at_most("number of events", events.len(), MESSAGES_MAX, "")?;
+                events.iter().try_for_each(|late| name("event name", &late.event))
+            }
+        }
+    }
+
+    fn weight_bytes(&self) -> usize {
+        match self {
+            Relay::Keep { event, groups } => event.len() + groups.len(),
+            Relay::Receive(events) | Relay::Confirm(events) => events.iter().map(|late| 16 + late.event.len()).sum(),
+        }
+    }
+
+    fn apply(&self, jobs: &mut Jobs, at: At, _: &mut Vec<JobEvent>) {
+        match self {
+            Relay::Keep { event, groups } => {
+                for late in groups.iter().map(|&to| LateEvent { to, event: event.clone(), at_ms: at.now_ms }) {
+                    jobs.outbox.events.insert(late.key(), late);
+                }
+            }
+            Relay::Receive(events) => events.iter().for_each(|late| jobs.happen_late(late)),
+            Relay::Confirm(events) => {
+                for late in events {
+                    if jobs.outbox.events.get(&late.key()) == Some(late) {
+                        jobs.outbox.events.remove(&late.key());
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Relay {
+    pub(super) fn admit(&self, jobs: &Jobs) -> Admission {
+        match jobs.outbox.events.len() {
+            kept if kept >= LATE_EVENTS_MAX && matches!(self, Relay::Keep { .. }) => {
+                Admission::Full(format!("{kept} events wait for groups that are down, the limit is {LATE_EVENTS_MAX}"))
+            }
+            _ => Admission::Propose,
+        }
+    }
+}
+
+impl Jobs {
+    /// The events that wait to be sent to a group.
+    pub fn late_events(&self, group: u64) -> impl Iterator<Item = LateEvent> {
+        let from = self.outbox.events.after(format!("{group} ").as_str());
+        from.map(|(_, late)| late.clone()).take_while(move |late| late.to == group)
+    }
+
+    fn happen_late(&mut self, late: &LateEvent) {
+        let event = Condition::Event(late.event.clone());
+        // Ids and times of submits have the same order.
+        let was_there = |id: &JobId| self.job(*id).is_some_and(|job| job.submitted_at_ms <= late.at_ms);
+        let last = self.blocked.waiting_for(&event, self.next_id).rfind(was_there);
+        if let Some(last) = last {
+            self.blocked.signal(&event, None, JobId(last.0 + 1));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::*;
+
+    #[test]
+    fn a_late_event_reaches_only_the_jobs_that_waited_when_it_happened() {
+        let mut log = TestLog::new();
+        let submit = |log: &mut TestLog| log.submit_with(job(), vec![JobOption::Event("e".into())]).unwrap().id;
+        let keep = |log: &mut TestLog| {
+            log.apply(Op::Relay(Relay::Keep { event: "e".into(), groups: vec![3] }));
+            Vec::from_iter(log.jobs().late_events(3))
+        };
+        let before = submit(&mut log);
+        let first = keep(log.wait(10));
+        let after = submit(log.wait(10));
+        for _ in 0..2 {
+            log.apply(Op::Relay(Relay::Receive(first.clone())));
+            assert_eq!((log.state(before), log.state(after)), (JobState::Available, JobState::Blocked));
+        }
+        let second = keep(log.wait(10));
+        log.apply(Op::Relay(Relay::Confirm(first)));
+        assert!(!log.jobs().is_outbox_empty(), "the second event was not sent");
+        log.apply(Op::Relay(Relay::Confirm(second)));
+        assert!(log.jobs().is_outbox_empty());
+    }
+}

@@ -1,0 +1,441 @@
+//! What crosses groups: jobs that wait for jobs of other groups, events for groups that were down, and sessions of all groups.
+//! Parents are completed, cancelled, retried and deleted. The leaders decide with the code of the server: `Courier`, `Arrival`
+//! and `Lookup`. Parcels and their answers are lost, late and repeated.
+//!
+//! # The laws
+//!
+//! - A child is released only after its parent has ended, and in a way that lets the child run.
+//! - At rest, no child waits for a parent that has ended, every event has reached the job that waited for it, and all outboxes
+//!   are empty.
+//! - A call of a session of all groups gets one answer, whatever the leader has read for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_jobs::{
+    Ack, AckBatch, Cancel, Claim, Condition, Courier, HistoryKind, IfFailed, JobId, JobOption, JobState, Jobs,
+    LockReading, Lookup, NewJob, Op, Parcel, Parent, Relay, Reply, SessionCall, SessionId, Submit, SubmitChecked,
+    SubmitWith, Trim,
+};
+use raftdeck_node::group::{Applied, Machine, Ticket};
+use raftdeck_raft::{GroupId, Index, NodeId, Term};
+use raftdeck_shared::groups::job_id_offset;
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use crate::{
+    cluster::{Cluster, Steer},
+    event::ClusterEvent,
+    violation::Violation,
+};
+
+/// Separates its random numbers from those of the seed.
+const SALT: u64 = 0x6163_726f_7373;
+
+/// The queue of all its jobs, and the handler of parents. No other client works on them.
+const PARENT: &str = "parent";
+
+/// The handler of the jobs that wait. Nobody claims them, so their history stays in memory.
+const CHILD: &str = "child";
+
+/// Time after which a sender gives a delivery up.
+const DELIVERY_MS: u64 = 1_500;
+
+/// A restored or recovered group skips at least so many ids.
+const SKIPPED: u64 = 1_000_000_000;
+
+/// A leader: the place of its group, its node and its term.
+type Leader = (usize, NodeId, Term);
+
+#[derive(Clone, Debug)]
+struct Delivery {
+    from: Leader,
+    to: u64,
+    parcel: Parcel,
+}
+
+/// Why a request was sent.
+#[derive(Clone, Debug)]
+enum Purpose {
+    Parent,
+    Child {
+        parent: JobId,
+        if_failed: IfFailed,
+        call: Option<SessionCall>,
+    },
+    Waiter,
+    Event(JobId),
+    Retry(JobId),
+    /// A claim of parents, or a new session.
+    Other,
+    /// The receiver of a parcel confirms that it leads.
+    Read(NodeId, Delivery),
+    Arrival(Delivery),
+}
+
+/// What happens after a delay.
+#[derive(Clone, Debug)]
+enum Later {
+    Request(usize, Op, Option<SessionCall>, Purpose),
+    Parcel(Delivery),
+    GiveUp(Leader, u64),
+}
+
+pub(super) struct Across {
+    rng: StdRng,
+    couriers: BTreeMap<Leader, Courier>,
+    later: Vec<(u64, Later)>,
+    asked: BTreeMap<(usize, Ticket), Purpose>,
+    /// Each parent with the ways in which a replica has seen it end. `None`: it was lost or deleted.
+    parents: BTreeMap<JobId, Vec<Option<JobState>>>,
+    /// The children that were last seen blocked.
+    children: BTreeMap<JobId, (JobId, IfFailed)>,
+    /// The jobs whose event was acknowledged.
+    waiters: BTreeSet<JobId>,
+    /// The time that each event has in its outbox.
+    happened_ms: BTreeMap<String, u64>,
+    sessions: BTreeMap<usize, SessionCall>,
+    answers: BTreeMap<(SessionId, u64), Applied>,
+    /// Situations that were reached since the last call of [`Across::step`].
+    reached: Vec<&'static str>,
+}
+
+impl Across {
+    pub(super) fn new(seed: u64) -> Across {
+        let (couriers, later, asked, parents, children, waiters, happened_ms, sessions, answers, reached) =
+            Default::default();
+        let rng = StdRng::seed_from_u64(seed ^ SALT);
+        Across { rng, couriers, later, asked, parents, children, waiters, happened_ms, sessions, answers, reached }
+    }
+
+    /// Perhaps lets a client begin something.
+    pub(super) fn ask(&mut self, groups: &[Cluster]) {
+        if groups.len() < 2 || !self.rng.random_bool(0.2) {
+            return;
+        }
+        let (at, parent) =
+            (self.rng.random_range(1..groups.len()), self.parents.keys().rev().take(4).choose(&mut self.rng).copied());
+        let home = parent.map_or(at, place);
+        let (at, op, purpose) = match (self.rng.random_range(0..20), parent) {
+            (0..3, _) | (_, None) => (at, Op::Submit(Submit { jobs: vec![job(PARENT)] }), Purpose::Parent),
+            (3..10, Some(parent)) => return self.submit_child(groups, at, parent),
+            (10..12, Some(job)) => (home, Op::Cancel(Cancel { job }), Purpose::Other),
+            (12..14, _) => {
+                let (worker, own) = (PARENT.into(), vec![PARENT.into()]);
+                (
+                    home,
+                    Op::Claim(Claim { worker, queues: own.clone(), handlers: own, max_jobs: 1, lease_ms: 1_000 }),
+                    Purpose::Other,
+                )
+            }
+            (14..16, Some(job)) => return self.retry(groups, job),
+            (16..18, _) => {
+                let event = JobOption::Event(format!("late-{}", self.rng.random::<u32>()).into());
+                (at, Op::SubmitWith(SubmitWith { jobs: vec![(job(CHILD), vec![event])] }), Purpose::Waiter)
+            }
+            (18, _) => {
+                (at, Op::JoinSession(SessionId::shared(SessionId(0).owner(), self.rng.random())), Purpose::Other)
+            }
+            (_, _) => {
+                let now_ms = leader(&groups[at]).map_or(0, |(_, machine)| machine.now_ms());
+                (
+                    at,
+                    Op::Trim(Trim { before_ms: now_ms.saturating_sub(self.rng.random_range(0..3_000)) }),
+                    Purpose::Other,
+                )
+            }
+        };
+        self.delay(groups, Later::Request(at, op, None, purpose));
+    }
+
+    fn submit_child(&mut self, groups: &[Cluster], at: usize, parent: JobId) {
+        let if_failed = [IfFailed::Cancel, IfFailed::Run, IfFailed::Only][self.rng.random_range(0..3)];
+        let mut options = vec![JobOption::After { job: parent, if_failed }];
+        let index = leader(&groups[at]).map_or(0, |(_, machine)| machine.applied());
+        let lock = self.rng.random_bool(0.2).then(|| LockReading { oldest: self.rng.random_range(1..4), index });
+        options.extend(lock.map(|lock| JobOption::Fence { lock: PARENT.into(), token: lock.oldest }));
+        let submit = SubmitWith { jobs: vec![(job(CHILD), options)] };
+        let call = self.sessions.get_mut(&at).map(|call| {
+            call.seq += 1;
+            *call
+        });
+        // One attempt has read the parent. For the other, the parent's group did not answer.
+        let from = &groups[place(parent)];
+        let read = leader(from).and_then(|(node, machine)| {
+            completed(from, node, machine.service().jobs.look_up_parent(parent, machine.applied()))
+        });
+        // A leader that is behind would not have passed its read.
+        let read = read.map(|lookup| (parent, lookup.parent())).filter(|(_, read)| *read != Parent::Unknown);
+        let mut attempts = vec![BTreeMap::from_iter(read), BTreeMap::new()];
+        if call.is_none() {
+            attempts.remove(self.rng.random_range(0..2));
+        }
+        for parents in attempts {
+            let op = Op::SubmitChecked(SubmitChecked { submit: submit.clone(), parents, lock });
+            self.delay(groups, Later::Request(at, op, call, Purpose::Child { parent, if_failed, call }));
+        }
+    }
+
+    fn retry(&mut self, groups: &[Cluster], job: JobId) {
+        let group = &groups[place(job)];
+        let lookup = leader(group)
+            .and_then(|(node, machine)| completed(group, node, machine.service().jobs.look_up(job, machine.applied())));
+        if let Some(lookup) = lookup {
+            self.delay(groups, Later::Request(place(job), lookup.retry(), None, Purpose::Retry(job)));
+        }
+    }
+
+    fn delay(&mut self, groups: &[Cluster], later: Later) {
+        let most_ms = if self.rng.random_bool(0.1) { 2_000 } else { 60 };
+        self.later.push((now_ms(groups) + self.rng.random_range(0..most_ms), later));
+    }
+
+    /// Checks the laws, and lets the leaders send. Returns the situations that were reached.
+    pub(super) fn step(&mut self, groups: &mut [Cluster]) -> Result<Vec<&'static str>, Violation> {
+        self.watch_parents(groups);
+        self.check_children(groups)?;
+        self.send_parcels(groups);
+        let now_ms = now_ms(groups);
+        for (_, later) in Vec::from_iter(self.later.extract_if(.., |(due_ms, _)| *due_ms <= now_ms)) {
+            match later {
+                Later::Request(at, op, call, purpose) => {
+                    let Some(node) = groups[at].leaders().into_iter().choose(&mut self.rng) else { continue };
+                    self.asked.insert((at, groups[at].call(node, op, call)?), purpose);
+                }
+                Later::Parcel(delivery) => {
+                    let at = GroupId(delivery.to).position();
+                    let Some(node) = groups[at].leaders().into_iter().choose(&mut self.rng) else { continue };
+                    self.asked.insert((at, groups[at].steer(node, Steer::Read)?), Purpose::Read(node, delivery));
+                }
+                Later::GiveUp(from, to) => {
+                    self.couriers.get_mut(&from).into_iter().for_each(|courier| courier.ended(to))
+                }
+            }
+        }
+        Ok(std::mem::take(&mut self.reached))
+    }
+
+    fn send_parcels(&mut self, groups: &[Cluster]) {
+        let (mut couriers, count) = (BTreeMap::new(), groups.len() as u64);
+        for (at, group) in groups.iter().enumerate().skip(1) {
+            for (node, replica) in group.leaders().into_iter().filter_map(|node| Some((node, group.replica(node)?))) {
+                let from = (at, node, replica.raft().term());
+                let mut courier = self.couriers.remove(&from).unwrap_or_default();
+                for (to, parcel) in courier.take(&replica.machine().service().jobs, count, now_ms(groups)) {
+                    assert_eq!(parcel.to(count), Some(to), "a receiver would refuse {parcel:?}");
+                    if let Parcel::Events(events) = &parcel {
+                        self.happened_ms.extend(events.iter().map(|late| (late.event.to_string(), late.at_ms)));
+                    }
+                    self.later.push((now_ms(groups) + DELIVERY_MS, Later::GiveUp(from, to)));
+                    for _ in 0..[0, 1, 1, 1, 1, 1, 1, 2][self.rng.random_range(0..8)] {
+                        self.delay(groups, Later::Parcel(Delivery { from, to, parcel: parcel.clone() }));
+                    }
+                }
+                couriers.insert(from, courier);
+            }
+        }
+        self.couriers = couriers;
+    }
+
+    /// Takes an event of the group at a place.
+    pub(super) fn happened(&mut self, groups: &[Cluster], at: usize, event: &ClusterEvent) -> Result<(), Violation> {
+        let (ClusterEvent::Answered(ticket, _) | ClusterEvent::Steered(ticket, _)) = event else { return Ok(()) };
+        match (self.asked.remove(&(at, *ticket)), event) {
+            (Some(Purpose::Read(node, delivery)), ClusterEvent::Steered(_, Some(Ok(_)))) => {
+                self.receive(groups, node, delivery)
+            }
+            (Some(purpose), ClusterEvent::Answered(_, Some(Ok(applied)))) => {
+                return self.answered(groups, at, purpose, applied);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, groups: &[Cluster], node: NodeId, delivery: Delivery) {
+        let at = GroupId(delivery.to).position();
+        let Some(machine) = groups[at].replica(node).map(|replica| replica.machine()) else { return };
+        let mut arrival = machine.service().jobs.arrival(delivery.parcel.clone(), machine.applied());
+        let lookups = arrival.lookups.drain(..).map(|lookup| completed(&groups[at], node, lookup)).collect();
+        let Some(lookups) = lookups else { return };
+        arrival.lookups = lookups;
+        match arrival.op() {
+            Some(op) => self.delay(groups, Later::Request(at, op, None, Purpose::Arrival(delivery))),
+            None => self.confirm(groups, delivery),
+        }
+    }
+
+    fn confirm(&mut self, groups: &[Cluster], Delivery { from, to, parcel }: Delivery) {
+        self.reached.push(if matches!(parcel, Parcel::Reminders(_)) {
+            "reminder-delivered"
+        } else {
+            "parcel-delivered"
+        });
+        if let Some(receipt) = parcel.receipt().filter(|_| self.rng.random_bool(0.9)) {
+            self.delay(groups, Later::Request(from.0, receipt, None, Purpose::Other));
+        }
+        self.later
+            .retain(|(_, later)| !matches!(later, Later::GiveUp(own, receiver) if (*own, *receiver) == (from, to)));
+        self.later.push((now_ms(groups) + 150, Later::GiveUp(from, to)));
+    }
+
+    fn answered(
+        &mut self,
+        groups: &[Cluster],
+        at: usize,
+        purpose: Purpose,
+        applied: &Applied,
+    ) -> Result<(), Violation> {
+        if let Purpose::Child { call: Some(call), .. } = purpose
+            && matches!(&applied.reply, Reply::Submitted(_) if !applied.reply.is_outdated())
+            && let Some(first) = self.answers.insert((call.session, call.seq), applied.clone())
+            && first != *applied
+            && !has_skipped(groups)
+        {
+            let what = format!("call {} of session {}", call.seq, call.session);
+            return Err(Violation::TwoAnswers { what, one: first.index, other: applied.index });
+        }
+        match (purpose, &applied.reply) {
+            (Purpose::Parent, Reply::Submitted(Ok(made))) => _ = self.parents.entry(made[0].id).or_default(),
+            (Purpose::Child { parent, if_failed, .. }, Reply::Submitted(Ok(made))) => {
+                self.children.insert(made[0].id, (parent, if_failed));
+            }
+            (Purpose::Waiter, Reply::Submitted(Ok(made))) => {
+                let keeper = (1..groups.len()).filter(|other| *other != at).choose(&mut self.rng);
+                let waiter = leader(&groups[at]).and_then(|(_, machine)| machine.service().jobs.job(made[0].id));
+                if let (Some(keeper), Some(Condition::Event(event))) =
+                    (keeper, waiter.and_then(|job| job.conditions().next()))
+                {
+                    let keep = Op::Relay(Relay::Keep { event, groups: vec![at as u64 + 1] });
+                    self.delay(groups, Later::Request(keeper, keep, None, Purpose::Event(made[0].id)));
+                }
+            }
+            (Purpose::Event(waiter), _) => _ = self.waiters.insert(waiter),
+            (Purpose::Retry(job), reply) if reply.is_outdated() => {
+                self.reached.push("retry-read-again");
+                self.retry(groups, job);
+            }
+            (Purpose::Arrival(delivery), _) => self.confirm(groups, delivery),
+            (_, Reply::SessionOpened { session }) => {
+                self.sessions.insert(at, SessionCall { session: *session, seq: 0 });
+            }
+            (_, Reply::Claimed(jobs)) if !jobs.is_empty() => {
+                let acks =
+                    jobs.iter().map(|job| Ack { job: job.id, token: job.token, result: Default::default() }).collect();
+                self.delay(groups, Later::Request(at, Op::Ack(AckBatch { acks }), None, Purpose::Other));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Records how parents have ended: by their history, or by what a machine remembers of one that has left memory.
+    fn watch_parents(&mut self, groups: &[Cluster]) {
+        for (id, ends) in self.parents.iter_mut().filter(|(_, ends)| !ends.contains(&Some(JobState::Completed))) {
+            for jobs in machines(&groups[place(*id)]) {
+                let history =
+                    jobs.job(*id).into_iter().flat_map(|job| &job.history).filter_map(|event| match event.what {
+                        HistoryKind::Completed => Some(Some(JobState::Completed)),
+                        HistoryKind::Cancelled => Some(Some(JobState::Cancelled)),
+                        HistoryKind::Discarded => Some(Some(JobState::Discarded)),
+                        _ => None,
+                    });
+                let remembered = jobs.job(*id).is_none().then(|| match jobs.look_up(*id, 0).parent() {
+                    Parent::Finished(state) => Some(Some(state)),
+                    Parent::Deleted => Some(None),
+                    Parent::Live | Parent::Unknown => None,
+                });
+                for end in history.chain(remembered.flatten()) {
+                    ends.extend((!ends.contains(&end)).then_some(end));
+                }
+            }
+        }
+    }
+
+    fn check_children(&mut self, groups: &[Cluster]) -> Result<(), Violation> {
+        for (id, (parent, if_failed)) in self.children.clone() {
+            let mut replicas = machines(&groups[place(id)]).filter_map(|jobs| jobs.job(id));
+            let Some(child) = replicas.find(|job| job.handler == CHILD && job.state != JobState::Blocked) else {
+                continue;
+            };
+            self.children.remove(&id);
+            // An operator may have retried or cancelled it.
+            let is_released = child.history.len() == 1 || child.history[1].what == HistoryKind::Unblocked;
+            let allows = |end: &Option<JobState>| {
+                if_failed == IfFailed::Run
+                    || end.is_some_and(|end| (end == JobState::Completed) == (if_failed == IfFailed::Cancel))
+            };
+            if is_released && !self.parents[&parent].iter().any(allows) {
+                return Err(Violation::RanEarly {
+                    child: id,
+                    parent,
+                    index: Index(child.history.last().map_or(0, |event| event.index)),
+                });
+            }
+            self.reached.extend((is_released && place(id) != place(parent)).then_some("child-released-across-groups"));
+        }
+        Ok(())
+    }
+
+    /// Returns what is left to do after all faults have ended.
+    pub(super) fn at_rest(&self, groups: &[Cluster]) -> Result<(), (GroupId, String)> {
+        let jobs_of = |group: usize| leader(&groups[group]).map(|(_, machine)| &machine.service().jobs);
+        let may_be_lost = has_skipped(groups);
+        for (id, jobs) in (1..groups.len()).filter_map(|at| Some((groups[at].group(), jobs_of(at)?))) {
+            if !jobs.is_outbox_empty() {
+                return Err((id, "the outbox is not empty".into()));
+            }
+            for child in jobs.live().filter(|job| job.handler == CHILD && job.state == JobState::Blocked) {
+                let is_overdue = |condition: &Condition| match condition {
+                    Condition::Finished(parent) => jobs_of(place(*parent))
+                        .and_then(|jobs| jobs.job(*parent))
+                        .is_none_or(|job| job.state.is_final()),
+                    // With a wrong log time, the event may count as the earlier one.
+                    Condition::Event(event) => {
+                        let is_later =
+                            self.happened_ms.get(event.as_str()).is_none_or(|at_ms| *at_ms >= child.submitted_at_ms);
+                        self.waiters.contains(&child.id) && is_later && !may_be_lost
+                    }
+                    Condition::Batch(_) => false,
+                };
+                if let Some(condition) = child.conditions().find(is_overdue) {
+                    return Err((id, format!("job {} still waits for {condition}", child.id)));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn job(handler: &str) -> NewJob {
+    NewJob { queue: PARENT.into(), handler: handler.into(), ..NewJob::default() }
+}
+
+/// The place of a job's group.
+fn place(job: JobId) -> usize {
+    GroupId(job.group()).position()
+}
+
+fn now_ms(groups: &[Cluster]) -> u64 {
+    groups[0].now_us() / 1000
+}
+
+fn leader(group: &Cluster) -> Option<(NodeId, &Machine)> {
+    group.leader().and_then(|node| Some((node, group.replica(node)?.machine())))
+}
+
+fn machines(group: &Cluster) -> impl Iterator<Item = &Jobs> {
+    group.ids().into_iter().filter_map(|node| Some(&group.replica(node)?.machine().service().jobs))
+}
+
+/// `None` if the node cannot read its disk.
+fn completed(group: &Cluster, node: NodeId, mut lookup: Lookup) -> Option<Lookup> {
+    lookup.complete(|id| group.stored_job(node, id)).ok().map(|()| lookup)
+}
+
+/// Whether a group was restored or recovered, and so may have lost what it had acknowledged.
+fn has_skipped(groups: &[Cluster]) -> bool {
+    groups.iter().any(|group| machines(group).any(|jobs| has_skipped_ids(jobs, group.group().0)))
+}
+
+fn has_skipped_ids(jobs: &Jobs, group: u64) -> bool {
+    jobs.look_up(JobId(job_id_offset(GroupId(group)) + SKIPPED), 0).parent() != Parent::Unknown
+}

@@ -1,0 +1,87 @@
+//! The client of a node that passes requests on for its own callers (`Groups.Forward`). Only nodes may do that.
+
+use std::{sync::Arc, time::Duration};
+
+use prost::Message;
+use tonic::{Request, Response, Status};
+
+use super::{
+    API_MESSAGE_BYTES_MAX, Channel, Client, ClientError,
+    attempts::{Deadline, Repeat, Requester},
+    groups::Router,
+    routes::Route,
+    sessions::Sessions,
+};
+use crate::wire::{
+    ForwardRequest, Origin, forward_request::Method, groups_client::GroupsClient, jobs_client::JobsClient,
+};
+
+/// Largest message between nodes: that of a client, and the names of its caller.
+pub const FORWARD_BYTES_MAX: usize = API_MESSAGE_BYTES_MAX + (1 << 20);
+
+impl Client {
+    /// Returns a client with connections of its own, for a node of a cluster with so many groups.
+    #[must_use]
+    pub fn for_node(&self, groups: usize) -> Client {
+        let requester = Requester { routes: self.requester.routes.unconnected(), on_wait: None };
+        requester.routes.set_group_count(groups);
+        Client { requester, sessions: Sessions::default(), router: Some(Router::default()), origin: None }
+    }
+
+    /// Returns a client whose reads, and requests to [`Client::forward`], are those of another caller.
+    #[must_use]
+    pub fn on_behalf_of(&self, origin: Origin) -> Client {
+        let router = self.router.as_ref().map(Router::with_same_cursor);
+        Client { router, origin: Some(Arc::new(origin)), ..self.in_group(self.requester.routes.group) }
+    }
+
+    /// Lets the next request to the group of this client begin at this address.
+    pub fn expect_leader(&self, address: &str) {
+        self.requester.routes.leads(address);
+    }
+
+    /// Passes a request to the leader of the group of this client. It looks for the leader for `within`; an attempt that has begun
+    /// may take `grace` longer. An operation is not sent again if its outcome is unknown.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn forward<Rep: Message + Default>(
+        &self,
+        method: Method,
+        message: &impl Message,
+        within: Duration,
+        grace: Duration,
+    ) -> Result<Rep, ClientError> {
+        let (group, origin) = (self.requester.routes.group.0, self.origin.as_deref().cloned());
+        let request = ForwardRequest { group, origin, method: method.into(), message: message.encode_to_vec().into() };
+        let attempt = |route: Route, limit| {
+            let request = self.request(request.clone(), limit);
+            let mut client = GroupsClient::new(route.channel).max_decoding_message_size(FORWARD_BYTES_MAX);
+            async move { client.forward(request).await.map(Response::into_inner) }
+        };
+        let repeat = if method == Method::Call { Repeat::Forbidden } else { Repeat::Allowed };
+        let reply =
+            self.requester.attempt(Deadline::after(within).with_grace(grace), within + grace, repeat, attempt).await?;
+        Rep::decode(reply.message).map_err(|error| ClientError::Unknown(format!("the reply cannot be read: {error}")))
+    }
+
+    /// Reads for the caller of this client.
+    pub(super) async fn read_as<Req, Rep, Rpc, Fut>(
+        &self,
+        method: Method,
+        request: Req,
+        deadline: Deadline,
+        rpc: Rpc,
+    ) -> Result<Rep, ClientError>
+    where
+        Req: Message + Clone,
+        Rep: Message + Default,
+        Rpc: Fn(JobsClient<Channel>, Request<Req>) -> Fut,
+        Fut: Future<Output = Result<Response<Rep>, Status>>,
+    {
+        match self.origin {
+            Some(_) => Box::pin(self.forward(method, &request, deadline.left(), Duration::ZERO)).await,
+            None => Ok(self.read(request, deadline, rpc).await?),
+        }
+    }
+}
