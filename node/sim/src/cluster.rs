@@ -129,6 +129,7 @@ enum Scheduled {
     Arrive(Box<Envelope>),
     LinkLost { at: NodeId, peer: NodeId },
     Reset { at: NodeId, peer: NodeId },
+    FlashEnds { node: NodeId, by_ms: i64, crashes: bool },
     DiskDone(NodeId),
     Snapshot(NodeId, Box<SnapshotTask>),
 }
@@ -345,6 +346,16 @@ impl Cluster {
                     |message: Envelope| self.said_by(message.from).into_iter().chain([Input::Message(message)]);
                 let round = arrived.flat_map(inputs).collect();
                 return self.handle(to, round);
+            }
+            Scheduled::FlashEnds { node, by_ms, crashes } => {
+                if crashes {
+                    // Messages carry the clock as of their arrival, so it stays wrong while some are on their way.
+                    self.crash(node);
+                    self.schedule(clocks::FLASH_US, node, Scheduled::FlashEnds { node, by_ms, crashes: false });
+                } else {
+                    self.step_clock(node, -by_ms);
+                }
+                return Ok(());
             }
             Scheduled::DiskDone(node) => return self.disk_done(node, run),
             Scheduled::Snapshot(node, task) => return self.snapshot_done(node, run, *task),

@@ -1,6 +1,8 @@
 //! Carries out one fault. Its target is drawn from the seed and the number of the fault alone, so that leaving out one
 //! fault does not change the others.
 
+use std::ops::Range;
+
 use raftdeck_node::group::Change;
 use raftdeck_raft::NodeId;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
@@ -16,6 +18,9 @@ use crate::{
 
 /// The largest number of nodes.
 const NODES_MAX: u64 = 9;
+
+/// How far a clock is ahead that is plainly wrong.
+const AHEAD_MS: Range<i64> = 60_000..172_800_000;
 
 /// The result of [`inject`].
 pub(crate) enum Injected {
@@ -103,18 +108,18 @@ pub(crate) fn inject_at(
             }
         }
         Kind::ClockJump => {
-            let ahead_ms =
-                [-3_600_000, -5_000, 5_000, rng.random_range(60_000..172_800_000)][rng.random_range(0..6).min(3)];
+            let ahead_ms = [-3_600_000, -5_000, 5_000, rng.random_range(AHEAD_MS)][rng.random_range(0..4)];
             cluster.set_clock(any, 100, ahead_ms);
         }
         Kind::StepAllClocks => {
             cluster.step_clocks([-3_600_000, -3_000, 700, 3_000, 60_000, 7_200_000][rng.random_range(0..6)])
         }
+        Kind::ClockFlash => cluster.flash_clock(any, rng.random_range(AHEAD_MS), false),
         Kind::CrashWrongClock => {
-            // The same node in all groups, whether or not it has a replica of each.
-            let Some(node) = cluster.clocks_ahead().into_iter().choose(rng) else { return Ok(Injected::Nothing) };
-            cluster.crash(node);
-            return Ok(Injected::Fault(kind, node));
+            // With one more clock, they would be a majority.
+            let minority = others().sample(rng, ids.len() / 2);
+            minority.iter().for_each(|node| cluster.flash_clock(*node, rng.random_range(AHEAD_MS), true));
+            return Ok(minority.first().map_or(Injected::Nothing, |node| Injected::Fault(kind, *node)));
         }
         Kind::ClockRate => cluster.set_clock(any, rng.random_range(80..125), 0),
         Kind::Transfer => {

@@ -37,6 +37,7 @@ pub(crate) enum Kind {
     RestoreCopy,
     ClockJump,
     ClockRate,
+    ClockFlash,
     StepAllClocks,
     CrashWrongClock,
     Transfer,
@@ -47,7 +48,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 30] = [
+    pub(crate) const ALL: [Kind; 31] = [
         Kind::Crash,
         Kind::CrashAll,
         Kind::CrashLeader,
@@ -70,6 +71,7 @@ impl Kind {
         Kind::LoseDisk,
         Kind::ClockJump,
         Kind::ClockRate,
+        Kind::ClockFlash,
         Kind::StepAllClocks,
         Kind::CrashWrongClock,
         Kind::Transfer,
@@ -105,6 +107,7 @@ impl Kind {
             | Kind::FailWrite
             | Kind::FullDisk
             | Kind::ClockJump
+            | Kind::ClockFlash
             | Kind::StepAllClocks
             | Kind::ClockRate => ActionKind::Fault,
             Kind::Transfer | Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters | Kind::Compact => {
@@ -151,6 +154,7 @@ impl Kind {
             Kind::RestoreCopy => "restore-copy",
             Kind::ClockJump => "clock-jump",
             Kind::ClockRate => "clock-rate",
+            Kind::ClockFlash => "clock-flash",
             Kind::StepAllClocks => "step-all-clocks",
             Kind::CrashWrongClock => "crash-wrong-clock",
             Kind::Transfer => "transfer",
@@ -177,8 +181,7 @@ const RESTORE_COPY_EVERY: u64 = 11;
 
 /// In this fraction of the seeds, every other fault is one of [`OF_CLOCKS`]: it takes several of them to mislead a group.
 const ABOUT_CLOCKS: f64 = 0.2;
-const OF_CLOCKS: [Kind; 5] =
-    [Kind::ClockJump, Kind::CrashWrongClock, Kind::ClockJump, Kind::StepAllClocks, Kind::ClockJump];
+const OF_CLOCKS: [Kind; 4] = [Kind::CrashWrongClock, Kind::ClockFlash, Kind::StepAllClocks, Kind::ClockFlash];
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]
@@ -244,6 +247,10 @@ impl Plan {
             resets: if StdRng::seed_from_u64(seed ^ RESET_STREAM).random_bool(0.5) { 0.5 } else { 0.0 },
             forgeries: if StdRng::seed_from_u64(seed ^ FORGERY_STREAM).random_bool(0.5) { 0.5 } else { 0.0 },
         }
+    }
+
+    pub(crate) fn moves_clocks(&self) -> bool {
+        self.kinds.iter().any(|kind| *kind == Kind::ClockJump || OF_CLOCKS.contains(kind))
     }
 
     pub(crate) fn options(&self, nodes: u64, seed: u64) -> Options {

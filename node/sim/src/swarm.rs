@@ -29,7 +29,7 @@ use crate::{
     inject::{Injected, inject, repair_node},
     network::Traffic,
     outcome::{Counts, Outcome, SwarmOptions, reached},
-    plan::{Kind, Plan},
+    plan::Plan,
     violation::Violation,
     watchers::Watchers,
     words,
@@ -353,8 +353,7 @@ impl Run<'_> {
             repair_node(&mut self.cluster, id)?;
         }
         let healed_at = self.cluster.now_us();
-        if content.is_none() && [Kind::ClockJump, Kind::StepAllClocks].iter().any(|kind| self.plan.kinds.contains(kind))
-        {
+        if content.is_none() && self.plan.moves_clocks() {
             // The clocks may have been set right just now. Nodes go by the old readings for two more seconds, so a leader may
             // still hand over because of its clock.
             self.run_calmly()?;

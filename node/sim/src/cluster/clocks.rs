@@ -6,11 +6,14 @@ use std::collections::BTreeMap;
 use raftdeck_node::group::Input;
 use raftdeck_raft::NodeId;
 
-use super::{Cluster, EPOCH_MS};
+use super::{Cluster, EPOCH_MS, Scheduled};
 use crate::violation::Violation;
 
 /// A node takes readings of a clock that differ by less for the same.
 const SLACK_MS: i64 = 2_000;
+
+/// How long [`Cluster::flash_clock`] lasts: several heartbeats.
+pub(super) const FLASH_US: u64 = 300_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Readings {
@@ -30,11 +33,16 @@ impl Cluster {
         self.nodes.values_mut().for_each(|node| node.clock.ahead_ms += by_ms);
     }
 
-    /// The nodes whose wall clock is ahead of another.
-    pub(crate) fn clocks_ahead(&self) -> Vec<NodeId> {
-        let least_ms = self.nodes.values().map(|node| node.clock.ahead_ms).min().unwrap_or(0);
-        let ahead = self.nodes.iter().filter(|(_, node)| node.clock.ahead_ms > least_ms);
-        ahead.map(|(id, _)| *id).collect()
+    /// Sets a wall clock ahead for a moment. The node may crash at its end, so that nobody hears that the clock is right again.
+    pub(crate) fn flash_clock(&mut self, node: NodeId, by_ms: i64, crashes: bool) {
+        self.step_clock(node, by_ms);
+        self.schedule(FLASH_US, node, Scheduled::FlashEnds { node, by_ms, crashes });
+    }
+
+    pub(super) fn step_clock(&mut self, id: NodeId, by_ms: i64) {
+        if let Some(node) = self.nodes.get_mut(&id) {
+            node.clock.ahead_ms += by_ms;
+        }
     }
 
     /// A node starts with this log time, which may be that of another cluster.

@@ -103,6 +103,7 @@ impl Cluster {
     /// Sets all wall clocks to virtual time. Their speed stays as it is.
     pub fn set_clocks_right(&mut self) {
         self.nodes.values_mut().for_each(|node| node.clock.ahead_ms = 0);
+        self.queue.retain(|_, (_, event)| !matches!(event, Scheduled::FlashEnds { .. }));
     }
 
     /// Pauses a node's process. Its inputs wait.
