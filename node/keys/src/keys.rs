@@ -9,7 +9,8 @@ use crate::{
     execution::{Execution, length},
     history::History,
     leases::{LeaseRef, Leases},
-    limits::{ALMOST_FULL_BYTES, BYTES_MAX, CHANGE_WORK, LEASES_MAX, TICK_CHANGES_MAX, VISITED_KEYS_MAX},
+    limits::{ALMOST_FULL_BYTES, AUTH_WORK, BYTES_MAX, CHANGE_WORK, LEASES_MAX, TICK_CHANGES_MAX, VISITED_KEYS_MAX},
+    locks::Fences,
     pieces::{Pieces, Task},
     restrictions::Restrictions,
 };
@@ -20,6 +21,7 @@ pub struct Keys {
     pub(crate) history: History,
     pub(crate) leases: Leases,
     pub(crate) pieces: Pieces,
+    pub(crate) fences: Fences,
     numbers: Tracked<NumbersTable>,
     restrictions: Restrictions,
 }
@@ -95,8 +97,12 @@ impl Keys {
             Op::Renew { lease } => Ok(Outcome::Renewed { ttl_s: self.leases.renew(*lease, at.now_ms) }),
             Op::Lease { lease } => Ok(Outcome::Lease(self.lease(*lease))),
             Op::Leases => Ok(self.all_leases()),
-            Op::Auth(change) => self.restrictions.change_auth(change).map(|()| Outcome::AuthChanged),
+            Op::Auth(change) => {
+                self.pieces.spend(AUTH_WORK);
+                self.restrictions.change_auth(change).map(|()| Outcome::AuthChanged)
+            }
             Op::Alarm { alarm, is_raised } => {
+                self.pieces.spend(AUTH_WORK);
                 Ok(Outcome::Alarm { is_changed: self.restrictions.set_alarm(*alarm, *is_raised) })
             }
             Op::From { .. } => Err(Refusal::Denied), // An operation has only one sender.
@@ -488,7 +494,7 @@ impl Keys {
 
     /// Every table: schema, writing, snapshots and restoring follow from this list.
     pub fn tables(&mut self) -> [&mut dyn Persisted; 6] {
-        let Self { history, leases, pieces, numbers, restrictions } = self;
+        let Self { history, leases, pieces, numbers, restrictions, .. } = self;
         [history, &mut leases.table, numbers, &mut restrictions.table, &mut pieces.table, &mut pieces.replies]
     }
 

@@ -29,6 +29,9 @@ pub const PIECE_WORK: usize = 10_000;
 /// The work of one change of a key or a lease.
 pub(crate) const CHANGE_WORK: usize = 4;
 
+/// The work of a change of users, roles or alarms, which copies all of them.
+pub(crate) const AUTH_WORK: usize = 1_000;
+
 /// How many replies to operations in pieces are kept for their callers.
 pub(crate) const REPLIES_KEPT: usize = 16;
 

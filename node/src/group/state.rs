@@ -232,14 +232,19 @@ impl Applied<Reply> {
 impl State {
     /// Refuses a submit whose sender has lost its lock.
     pub(crate) fn fenced(&self, op: &raftdeck_jobs::Op, at: At) -> Option<SubmitRefusal> {
+        let (lock, token) = self.fence(op, at)?;
+        (!self.keys.holds_lock(&lock, token)).then(|| SubmitRefusal::Fenced { lock: lock.as_str().into(), token })
+    }
+
+    /// The lock that the sender of a submit must hold, and its token.
+    fn fence(&self, op: &raftdeck_jobs::Op, at: At) -> Option<(String, i64)> {
         let (raftdeck_jobs::Op::SubmitWith(submit)
         | raftdeck_jobs::Op::SubmitChecked(SubmitChecked { submit, lock: None, .. })) = op
         else {
             return None;
         };
         let (lock, token) = submit.fences().pop_first().filter(|_| !submit.is_repeat(&self.jobs, at.now_ms))?;
-        let is_held = self.keys.holds_lock(lock, token);
-        (!is_held).then(|| SubmitRefusal::Fenced { lock: lock.clone(), token })
+        Some((lock.as_str().to_owned(), token))
     }
 }
 
@@ -270,8 +275,12 @@ impl Service for State {
                 if matches!(op, raftdeck_jobs::Op::Tick) {
                     self.keys.tick(at);
                 }
-                Reply::Jobs(match self.fenced(op, at) {
-                    Some(refusal) => raftdeck_jobs::Reply::Submitted(Err(refusal)),
+                let lost = self.fence(op, at).filter(|(lock, token)| !self.keys.passes_fence(lock, *token));
+                Reply::Jobs(match lost {
+                    Some((lock, token)) => raftdeck_jobs::Reply::Submitted(Err(SubmitRefusal::Fenced {
+                        lock: lock.as_str().into(),
+                        token,
+                    })),
                     None => self.jobs.apply(op, at, events),
                 })
             }

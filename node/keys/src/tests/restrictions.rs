@@ -163,6 +163,9 @@ fn a_waiter_does_not_hold_a_lock() {
         |key| store.apply(&Op::Do(Action::Put(Put { lease, value: lock_value("x", 2).into(), ..put(key) }))).revision;
     let tokens = ["l/c", "l/b", "l/a"].map(enter);
     assert_eq!(tokens.map(|token| store.keys.holds_lock("l", token)), [true, true, false]);
+    assert_eq!(tokens.map(|token| store.keys.passes_fence("l", token)), [true, true, false]);
+    store.apply(&Op::Do(Action::Delete(Delete { span: Span::one("l/c"), ..Delete::default() })));
+    assert_eq!(tokens.map(|token| store.keys.passes_fence("l", token)), [false, true, true]);
 }
 
 const BOUNDS: [&str; 5] = ["a", "a\0", "b", "c", "d"];

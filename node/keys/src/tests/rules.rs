@@ -108,3 +108,28 @@ fn wrong_requests_are_refused() {
         assert_eq!(op.validate().err(), refusal, "{op:?}");
     }
 }
+
+#[test]
+fn entries_without_pieces_do_what_they_did_in_release_0_2() {
+    let (mut store, mut seen) = (Store::default(), Vec::new());
+    (1..=700).for_each(|lease| grant(&mut store, lease, if lease < 3 { 20 } else { 10 }));
+    for number in 0..20_000 {
+        let lease = if number < 1_000 { number % 700 + 1 } else { number % 3 };
+        store.apply(&Op::Do(put(&format!("{}/{number}", number % 7), lease)));
+    }
+    let range = |prefix, returns_previous| Action::Delete(Delete { span: Span::prefix(prefix), returns_previous });
+    let txn = Action::Txn(Txn { success: vec![range("1", true), put("a", 2)], ..Txn::default() });
+    for op in
+        [Op::Do(range("0", false)), Op::Do(txn), Op::Revoke { lease: LeaseId(1) }, Op::Compact { revision: 20_004 }]
+    {
+        seen.push(raftdeck_machine::digest(&store.apply(&op)));
+    }
+    store.keys.leader_changed();
+    for now_ms in [5_000, 12_000, 15_000, 15_001, 25_000, 25_001] {
+        store.now_ms = now_ms;
+        let at = store.at();
+        store.keys.tick(at);
+        seen.push(store.keys.digest());
+    }
+    assert_eq!((store.keys.lease_count(), raftdeck_machine::digest(&seen)), (0, 4_177_929_160_182_702_411));
+}
