@@ -165,6 +165,8 @@ pub(super) async fn run(
         finished: Finished::new(),
         audits: FuturesUnordered::new(),
         audited: 0,
+        out,
+        told: 0,
         violations: Vec::new(),
     };
     let watching = watch_leader(&targets, start, &mut record.leaders);
@@ -238,6 +240,9 @@ struct Jobs<'a> {
     finished: Finished,
     audits: FuturesUnordered<LocalBoxFuture<'a, Vec<String>>>,
     audited: u64,
+    out: Out,
+    /// The violations of the load that were printed.
+    told: usize,
     violations: Vec<String>,
 }
 
@@ -266,6 +271,9 @@ impl Jobs<'_> {
                 self.finished.extend(self.settings.is_throwaway.then_some((id, finished_at_ms)));
             }
             News::Gone { .. } | News::Waited | News::Violation(_) => {}
+        }
+        for what in &self.load.violations[std::mem::replace(&mut self.told, self.load.violations.len())..] {
+            let _ = self.out.note(&format!("{:>6}  {what}", since(self.start.elapsed()))); // The verdict has it, too.
         }
         if self.finished.len() >= audit::JOBS_MAX {
             self.audit();
