@@ -32,6 +32,8 @@ async fn status_fails_without_a_quorum_and_new_disks_are_no_voters() {
         assert!(output.out.contains(r#""up":1,"ok":false},"can_commit":false"#), "{output:?}");
     };
     fails();
+    // A leader that has not stepped down yet would begin to change the voters for a new disk.
+    cluster.node_until(1, "no leader", |status| status.leader == 0).await;
     for node in ["n2", "n3"] {
         fs::remove_dir_all(cluster.path(node)).unwrap();
         cluster.run(&format!("restart {node}"));
