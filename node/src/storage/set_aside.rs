@@ -14,7 +14,7 @@ use super::{
     opening::new_machine,
     restore::{KEEP_ALL, apply},
     snapshot::{self, CHUNK_BYTES},
-    sqlite::{checkpoint, close},
+    sqlite::close,
     state_store::{self, StateStore},
 };
 use crate::group::Machine;
@@ -80,7 +80,8 @@ impl Merged {
         store.write(&mut self.conn, &changes, &self.end)?;
         self.machine.persisted(&changes);
         state_store::adopt(&self.conn, storage_id, &self.end)?;
-        checkpoint(&self.conn)?;
+        // One file, as every other copy.
+        self.conn.execute_batch("pragma journal_mode = delete").map_err(StorageError::sqlite(STATE))?;
         close(self.conn).map(|()| self.machine)
     }
 }

@@ -63,6 +63,11 @@ impl Cluster {
         self.nodes[&id].is_needed
     }
 
+    /// Lets the empty replicas start, too.
+    pub(crate) fn need_all(&mut self) {
+        self.nodes.values_mut().for_each(|node| node.is_needed = true);
+    }
+
     pub(crate) fn is_running(&self, id: NodeId) -> bool {
         self.is_up(id) && !self.is_paused(id)
     }

@@ -70,6 +70,7 @@ impl Rescue {
             if working_leader(&nodes.groups[at]).is_some() && case.order.is_none() {
                 case.led_ms = now_ms;
             } else if now_ms - case.led_ms >= PATIENCE_MS {
+                nodes.groups[at].need_all();
                 case.order = order(nodes, at, case.generation + 1, rng)?;
                 if case.order.is_some() {
                     (case.led_ms, case.generation) = (now_ms, case.generation + 1);
