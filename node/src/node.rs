@@ -282,6 +282,7 @@ fn assemble_groups(
     let first_table = match stored.table() {
         _ if joins || count == 1 => None,
         Some(table) => Some(table.clone()), // The nodes of the cluster file may no longer suffice for one.
+        None if groups[0].found.hard.term.0 > 0 => setup::first_table(cluster).ok(),
         None => Some(setup::first_table(cluster)?),
     };
     let beginning = Start { node, storage, first_table: first_table.as_ref(), stored: &stored };

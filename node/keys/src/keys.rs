@@ -519,10 +519,10 @@ impl Keys {
     }
 
     /// Leaves out revisions, for a new cluster that continues from an old state: the old cluster may have used them. Clients that
-    /// watch learn that their revision is gone, and read the keys again.
-    pub fn skip_revisions(&mut self, count: u64) {
+    /// watch learn that their revision is gone, and read the keys again. `may_have_lost`: also if this state has never had a key.
+    pub fn skip_revisions(&mut self, count: u64, may_have_lost: bool) {
         self.resume(usize::MAX); // Its changes have a revision of the old cluster.
-        if self.numbers.get(&ROW).is_some() {
+        if may_have_lost || self.numbers.get(&ROW).is_some() {
             self.change_numbers(|numbers| {
                 numbers.revision = numbers.revision.saturating_add_unsigned(count);
                 numbers.compacted = numbers.revision;

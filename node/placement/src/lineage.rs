@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_raft::{GroupId, NodeId, StorageId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Refusal, State, Table};
+use crate::{Epoch, Refusal, State, Table};
 
 /// Log indexes and job ids of one generation. Those of the next begin after them.
 pub const PER_GENERATION: u64 = 1_000_000_000_000;
@@ -13,8 +13,15 @@ pub const PER_GENERATION: u64 = 1_000_000_000_000;
 /// The job ids of a group have room for no more.
 pub const GENERATIONS_MAX: u32 = 99;
 
-/// Epochs that a recovered table leaves out, because the groups may follow rows that it has lost.
-const SKIPPED_EPOCHS: u64 = 1_000_000;
+/// The epochs of one generation of group 1. The groups may follow rows that a recovered table has lost.
+const EPOCHS_PER_GENERATION: u64 = 1_000_000_000;
+
+impl Epoch {
+    /// Whether a table with this epoch knows all that happened up to an earlier one.
+    pub fn continues(self, earlier: Epoch) -> bool {
+        self.0 / EPOCHS_PER_GENERATION == earlier.0 / EPOCHS_PER_GENERATION
+    }
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
@@ -85,7 +92,8 @@ impl Table {
             let next = free.min_by_key(rank).expect("the old replicas are enough");
             replicas.insert(next);
         }
-        self.epoch.0 += if *group == GroupId::FIRST { SKIPPED_EPOCHS } else { 1 };
+        let first = if *group == GroupId::FIRST { u64::from(recovery.generation) * EPOCHS_PER_GENERATION } else { 0 };
+        self.epoch.0 = self.epoch.0.max(first) + 1;
         for (id, row) in &mut self.groups {
             if id == group {
                 (row.replicas, row.leader, row.moving) = (replicas.clone(), *node, None);

@@ -78,6 +78,7 @@ impl JobsService {
             (Ok(Scope::Each(groups) | Scope::Split(groups)), request) => match (groups.only(), request) {
                 (Some(group), request) => self.send(group, request, caller).await,
                 (None, Request::Claim(claim)) => self.claim_in(groups, claim, turn, caller).await.map(Outcome::Claim),
+                (None, request @ Request::Heartbeat(_)) => self.renew_in(groups, &request, caller).await,
                 (None, Request::Event(event)) => self.happen_in(groups, event, caller).await,
                 (None, request @ Request::ChangeSchedule(_)) => self.change_schedule_in(groups, request, caller).await,
                 (None, request) => self.send_to_each(groups, &request, caller).await,
@@ -100,6 +101,26 @@ impl JobsService {
         let may_miss = matches!(request, Request::Register(_)) && outcomes.iter().any(|(_, outcome)| outcome.is_ok());
         let outcomes = outcomes.into_iter().filter(|(_, outcome)| !(may_miss && outcome.as_ref().is_err_and(is_down)));
         Ok(parts::sum(request, count, all_done(outcomes.collect(), false)?))
+    }
+
+    /// A worker must not give up the jobs of all groups because one is down. The leases of that one get no outcome.
+    async fn renew_in(&self, groups: GroupSet, request: &Request, caller: &Caller) -> Result<Outcome, Status> {
+        let count = self.groups.len();
+        let parts = Vec::from_iter(groups.iter().map(|group| (group, parts::part(request, group, count))));
+        let sends = parts.iter().map(|(group, part)| async {
+            let sent = timeout(OTHER_GROUP_MAX, self.send(*group, part.clone(), caller)).await;
+            sent.unwrap_or_else(|_| Err(Status::unknown(format!("group {} does not answer", group.0))))
+        });
+        let outcomes = join_all(Vec::from_iter(sends)).await;
+        let may_miss = outcomes.iter().any(Result::is_ok);
+        let filled = parts.iter().zip(outcomes).map(|((_, part), outcome)| match (part, outcome) {
+            (Request::Heartbeat(part), Err(status)) if may_miss && (is_not_done(&status) || is_unknown(&status)) => {
+                let renewals = vec![wire::LeaseRenewal::default(); part.leases.len()];
+                Ok(Outcome::Heartbeat(wire::HeartbeatLeasesReply { renewals, ..Default::default() }))
+            }
+            (_, outcome) => outcome,
+        });
+        Ok(parts::sum(request, count, filled.collect::<Result<_, _>>()?))
     }
 
     /// Only the group that has the schedule finds it. No other is waited for.

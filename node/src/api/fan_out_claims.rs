@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
-    client::CLAIM_WAIT_MAX,
+    client::{CLAIM_WAIT_MAX, ClientError},
     groups::GroupSet,
     operations::OperationRequest as _,
     wire::{self, ClaimReply, ClaimRequest, call::Request, forward_request::Method},
@@ -13,11 +13,19 @@ use raftdeck_shared::{
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
 
-use super::{forward::is_not_done, inquiry::Prospect, lookups::OTHER_GROUP_MAX, service::JobsService};
+use super::{
+    forward::is_not_done,
+    inquiry::{Inquiry, Prospect},
+    lookups::OTHER_GROUP_MAX,
+    service::JobsService,
+};
 use crate::access::Caller;
 
 /// Time for a group that did not answer the last time. A group that is down must not slow the workers of the others.
 const SILENT_MAX: Duration = Duration::from_millis(50);
+
+/// A claim of a session waits so long for a group that has become silent. It may be a repeat, whose jobs that group has leased.
+const ELECTION_MAX: Duration = Duration::from_secs(2);
 
 /// Pause after a group has refused to wait.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -34,13 +42,22 @@ impl JobsService {
         let claim = &ClaimRequest { wait_ms: 0, ..claim };
         // All groups are asked first: a claim that is sent again must go where it has leased jobs.
         let asks = groups.in_turn(turn).map(|group| {
-            let within = if self.peers.is_silent(group) { SILENT_MAX } else { OTHER_GROUP_MAX };
+            self.probe(group);
+            let within = if self.peers.silent_for(group).is_some() { SILENT_MAX } else { OTHER_GROUP_MAX };
             self.prospect(group, Request::Claim(claim.clone()), caller, within)
         });
         let asked = Vec::from_iter(groups.in_turn(turn).zip(join_all(Vec::from_iter(asks)).await));
         let mut prospects =
             Vec::from_iter(asked.iter().filter_map(|(group, prospect)| Some((*group, *prospect.as_ref().ok()?))));
         prospects.sort_by_key(|(_, prospect)| *prospect);
+        let may_be_lost =
+            claim.session.is_some() && prospects.first().is_none_or(|(_, first)| *first != Prospect::Done);
+        let is_electing = |group: GroupId| self.peers.silent_for(group).is_some_and(|time| time < ELECTION_MAX);
+        if let Some((_, Err(status))) =
+            asked.iter().find(|(group, own)| may_be_lost && own.is_err() && is_electing(*group))
+        {
+            return Err(status.clone());
+        }
         let mut nothing = match asked.into_iter().find_map(|(_, prospect)| prospect.err()) {
             Some(status) if prospects.is_empty() => Err(status),
             _ => Ok(ClaimReply::default()),
@@ -64,6 +81,14 @@ impl JobsService {
             nothing = Ok(ClaimReply::default());
         }
         nothing
+    }
+
+    /// Gives a silent group the usual time now and then, beside the claims: it may only be slow.
+    fn probe(&self, group: GroupId) {
+        if self.peers.takes_probe(group, OTHER_GROUP_MAX) {
+            let (service, inquiry) = (self.clone(), Inquiry::Parents(Vec::new()));
+            tokio::spawn(async move { service.inquire::<Vec<()>>(group, None, &inquiry, OTHER_GROUP_MAX).await });
+        }
     }
 
     /// A group that has lost its leader, or has no room on its disks, has no jobs for now.
@@ -96,7 +121,12 @@ impl JobsService {
                 None => {
                     let client = self.client_of(group, Some(caller), true);
                     let reply = client.forward(Method::AwaitJobs, &request, PAUSE, left).await;
-                    reply.is_ok_and(|reply: wire::AwaitJobsReply| reply.available)
+                    // A leader of an older release cannot be asked, so the caller must try.
+                    let is_older = matches!(reply, Err(ClientError::Refused { code: tonic::Code::Unimplemented, .. }));
+                    if is_older {
+                        sleep(SILENT_MAX).await;
+                    }
+                    is_older || reply.is_ok_and(|reply: wire::AwaitJobsReply| reply.available)
                 }
             };
             if available {

@@ -4,11 +4,9 @@
 //! request as if the caller had sent it: with its role, its queues, its leases and its address in the audit log.
 
 use std::{
-    sync::{
-        Mutex,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard},
+    time::{Duration, Instant},
 };
 
 use prost::Message;
@@ -33,8 +31,8 @@ pub(super) struct Peers {
     client: Client,
     /// For requests that wait for jobs. They have connections of their own, so that they cannot take all streams.
     waiting: Client,
-    /// A bit for each group that did not answer its last request.
-    silent: AtomicU64,
+    /// The groups that did not answer their last request: since when, and when they were last probed.
+    silent: Mutex<BTreeMap<GroupId, (Instant, Instant)>>,
     /// The schedules that this node is adding, see `schedule_names`.
     pub(super) naming: Mutex<Vec<(GroupId, Name)>>,
 }
@@ -42,18 +40,30 @@ pub(super) struct Peers {
 impl Peers {
     pub(super) fn new(client: &Client, groups: usize) -> Peers {
         let (client, waiting) = (client.for_node(groups), client.for_node(groups));
-        Peers { client, waiting, silent: AtomicU64::new(0), naming: Mutex::default() }
+        Peers { client, waiting, silent: Mutex::default(), naming: Mutex::default() }
     }
 
-    pub(super) fn is_silent(&self, group: GroupId) -> bool {
-        self.silent.load(Ordering::Relaxed) >> group.position() & 1 == 1
+    fn silent(&self) -> MutexGuard<'_, BTreeMap<GroupId, (Instant, Instant)>> {
+        self.silent.lock().expect("no holder panics")
+    }
+
+    pub(super) fn silent_for(&self, group: GroupId) -> Option<Duration> {
+        self.silent().get(&group).map(|(since, _)| since.elapsed())
+    }
+
+    /// Whether a silent group is to be probed now.
+    pub(super) fn takes_probe(&self, group: GroupId, every: Duration) -> bool {
+        let mut silent = self.silent();
+        let due = silent.get_mut(&group).filter(|(_, probed)| probed.elapsed() >= every);
+        due.map(|(_, probed)| *probed = Instant::now()).is_some()
     }
 
     pub(super) fn set_silent(&self, group: GroupId, is_silent: bool) {
-        match 1 << group.position() {
-            bit if is_silent => self.silent.fetch_or(bit, Ordering::Relaxed),
-            bit => self.silent.fetch_and(!bit, Ordering::Relaxed),
-        };
+        if is_silent {
+            self.silent().entry(group).or_insert((Instant::now(), Instant::now()));
+        } else {
+            self.silent().remove(&group);
+        }
     }
 }
 

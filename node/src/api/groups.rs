@@ -60,7 +60,8 @@ impl Groups for JobsService {
 
     async fn recover(&self, request: Request<wire::RecoverRequest>) -> Result<Response<wire::RecoverReply>, Status> {
         let reply = self.continue_group(request.get_ref()).await;
-        operator::record(&self.view, &Caller::of(&request), Asked::Recover(request.get_ref().clone()), &reply);
+        let asked = Some(request.get_ref().clone()).filter(|asked| !asked.trial).map(Asked::Recover);
+        operator::record(&self.view, &Caller::of(&request), asked, &reply);
         reply.map(Response::new)
     }
 }

@@ -116,7 +116,10 @@ impl JobsService {
             self.read_machine(move |machine| (machine.service().keys.holds_lock(&own, token), machine.applied()));
         let (false, index) = look.await? else { return Ok(None) };
         let inquiry = Inquiry::Lock { lock: lock.clone(), token };
-        let oldest: Option<i64> = self.inquire(GroupId::FIRST, None, &inquiry, OTHER_GROUP_MAX).await?;
+        let oldest: Option<i64> = match self.inquire(GroupId::FIRST, None, &inquiry, OTHER_GROUP_MAX).await {
+            Err(status) if status.code() == Code::Unimplemented => None, // Its leader is older.
+            oldest => oldest?,
+        };
         Ok(oldest.map(|oldest| LockReading { oldest, index }))
     }
 

@@ -37,7 +37,14 @@ impl JobsService {
             Err(_) => return Err(Status::invalid_argument(format!("source {}: expected 0 to 2", request.source))),
         };
         let handle = &self.view.handles[recovery.group.position()];
-        let last = handle.control(Control::Recover(Box::new(Order { recovery, source, unix_ms: wall_ms() }))).await;
+        let last = handle
+            .control(Control::Recover(Box::new(Order {
+                recovery,
+                source,
+                unix_ms: wall_ms(),
+                is_trial: request.trial,
+            })))
+            .await;
         Ok(RecoverReply { last: last.map_err(|error| refused(&self.view, &error))?.0 })
     }
 }

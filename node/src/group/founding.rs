@@ -91,6 +91,7 @@ impl Standing {
     }
 
     pub fn tell(&self, replica: &mut Replica, table: &Table) {
+        replica.set_cluster(table.nodes().keys().copied());
         let (group, raft) = (replica.group(), replica.raft_mut());
         if self.may_found && raft.membership().voters.is_empty() {
             raft.found(founders(table, group, raft.id()));

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use raftdeck_machine::ELAPSED_FORMAT;
 use raftdeck_raft::{Index, RoleKind};
 use raftdeck_shared::cluster::{BENCH_HANDLER, BUILT_IN_HANDLERS};
 
@@ -29,7 +30,10 @@ impl Guard {
     /// # Errors
     /// The answer to its caller.
     pub fn check(&self, replica: &Replica, op: &Op, user: Option<&str>) -> Result<(), Refused> {
-        let checked = replica.older_member(op.format()).map_or(Ok(()), |node| Err(Refused::OlderRelease(node)));
+        // Nodes write these operations on jobs by themselves.
+        let is_unasked = op.as_jobs().is_some() && op.format() >= ELAPSED_FORMAT;
+        let older = if is_unasked { replica.awaited_upgrade() } else { replica.older_member(op.format()) };
+        let checked = older.map_or(Ok(()), |node| Err(Refused::OlderRelease(node)));
         let checked = checked.and_then(|()| check_leases(replica, op, user));
         let checked = checked.and_then(|()| self.check_handlers(replica, op));
         // A follower may be behind, so the leader has the last word.

@@ -32,7 +32,15 @@ pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
         table.groups().get(&replica.group()).filter(|row| replica.group() != GroupId::FIRST && !row.uses(raft.id()));
     let is_left = raft.log().last().0 > Index(0) && !raft.in_touch() && replica.unanswered() == 0;
     // A copy of the table that is older than the row which brought the replica here says nothing about it.
-    is_left && row.is_some_and(|row| newest_epoch(replica) <= Some(row.epoch))
+    is_left && row.is_some_and(|row| newest_epoch(replica) <= Some(row.epoch) && !is_forgotten(replica, row.epoch))
+}
+
+/// Whether a table that was recovered may have lost the move that made this replica a voter.
+#[must_use]
+pub fn is_forgotten(replica: &Replica, table: Epoch) -> bool {
+    let raft = replica.raft();
+    let votes = raft.membership().is_voter(raft.id()) && !raft.is_superseded();
+    votes && !table.continues(newest_epoch(replica).unwrap_or_default())
 }
 
 /// The epoch of the newest row that a replica has. After a restart, a voter may not have applied the row that brought it here.

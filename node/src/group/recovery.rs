@@ -31,6 +31,8 @@ pub struct Order {
     pub recovery: Recovery,
     pub source: Source,
     pub unix_ms: u64,
+    /// Only find out whether it can be done.
+    pub is_trial: bool,
 }
 
 impl Order {
@@ -47,8 +49,8 @@ impl Order {
         }
         match self.source {
             _ if raft.is_second_copy() => refuse("is a second copy on this node"),
-            _ if group == GroupId::FIRST && raft.in_touch() => refuse("has a leader, and needs no recovery"),
-            _ if group != GroupId::FIRST && lineage.generation(group) != generation => {
+            _ if raft.in_touch() => refuse("has a leader, and needs no recovery"),
+            _ if group != GroupId::FIRST && !self.is_trial && lineage.generation(group) != generation => {
                 refuse(&format!("is to have generation {}, not {generation}", lineage.generation(group)))
             }
             Source::Empty if group == GroupId::FIRST => refuse("cannot begin empty: restore a backup"),
@@ -101,7 +103,6 @@ impl Order {
 /// Prepares the state of one of several groups for a cluster that is restored from a backup. `indexes` are the last entries
 /// of all groups there: the copies were made one after the other, so only they tell the generation of each.
 pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
-    let generation = |index: u64| u32::try_from(index / PER_GENERATION).unwrap_or(u32::MAX);
     let mut ops = vec![Op::Clear];
     if let own @ 1.. = generation(machine.applied()) {
         ops.push(Op::Found(Origin { generation: own, id: 1 })); // The same on all nodes.
@@ -110,6 +111,16 @@ pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
         ops.push(Op::Resume(GroupId::all(indexes.len()).zip(indexes.iter().copied().map(generation)).collect()));
     }
     apply(machine, ops);
+}
+
+/// Lets a new state stand for a group of which a backup has nothing, and leaves out so many ids and revisions.
+pub fn begin_empty(machine: &mut Machine, skipped: u64) {
+    apply(machine, vec![Op::Found(Origin { generation: generation(skipped), id: 1 })]);
+    machine.skip(skipped);
+}
+
+fn generation(index: u64) -> u32 {
+    u32::try_from(index / PER_GENERATION).unwrap_or(u32::MAX)
 }
 
 /// Applies operations that cannot fail, as one entry.

@@ -31,7 +31,7 @@ use super::{
     disk_space::DiskSpaces,
     effects::{Applied, Details, Effects, Event, Outcome, Refused},
     formats::Formats,
-    founding::{self, Founded, ORIGIN_FORMAT},
+    founding::{self, Founded},
     input::{Input, Ticket, Waiting},
     log_time::LogTime,
     long_poll::LongPolls,
@@ -411,17 +411,25 @@ impl<S: Founded> Replica<S> {
         proposals.last_mut().expect("there is one now").add(Call { op, session }, ticket);
     }
 
-    /// Whether all members read commands that say how much time has passed. No client asks for these, so a member that was not
-    /// heard yet counts as older, until the log has one.
-    fn may_skip_time(&self) -> bool {
-        self.older_member(ELAPSED_FORMAT).is_none()
-            && (self.machine.skipped().is_some() || self.formats.knows_all(&self.raft))
+    /// A node for which the log must not get entries of format 4 that no operator has asked for. Until the log has one, a node
+    /// that was not heard yet counts as older.
+    #[must_use]
+    pub fn awaited_upgrade(&self) -> Option<NodeId> {
+        if self.raft.origin().is_recorded() || self.machine.skipped().is_some() {
+            self.older_member(ELAPSED_FORMAT)
+        } else {
+            self.formats.unconfirmed(&self.raft, ELAPSED_FORMAT)
+        }
+    }
+
+    pub(super) fn set_cluster(&mut self, nodes: impl Iterator<Item = NodeId>) {
+        self.formats.nodes = nodes.collect();
     }
 
     /// Records the origin of the log with the first operation of a client, as soon as all members can read that.
     fn add_origin(&self, proposals: &mut [Proposal<S>]) {
         let origin = self.raft.origin();
-        if origin.is_recorded() || self.older_member(ORIGIN_FORMAT).is_some() || !self.formats.knows_all(&self.raft) {
+        if origin.is_recorded() || self.awaited_upgrade().is_some() {
             return;
         }
         let stamp_ms = proposals[0].command.stamp_ms;
@@ -434,7 +442,7 @@ impl<S: Founded> Replica<S> {
     fn propose(&mut self, mut proposals: Vec<Proposal<S>>, now_ms: u64, effects: &mut Effects<S>) {
         let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
         self.add_origin(&mut proposals);
-        if self.may_skip_time() {
+        if self.awaited_upgrade().is_none() {
             // If the log has no such command yet, this is the first.
             let term = self.machine.skipped().map(|_| self.raft.term());
             self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now_ms);

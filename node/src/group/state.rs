@@ -380,7 +380,7 @@ impl Service for State {
 
     fn begin_new_cluster(&mut self, count: u64) {
         self.jobs.begin_new_cluster(count);
-        self.keys.skip_revisions(count);
+        self.keys.skip_revisions(count, self.placement.origin().generation > 0);
     }
 
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {

@@ -31,6 +31,7 @@ use super::{
     sqlite::{checkpoint, close},
     state_store::{self, StateStore},
 };
+use crate::group::recovery;
 
 const MAGIC: &[u8; 15] = b"raftdeck backup";
 
@@ -96,7 +97,7 @@ pub fn make_empty(files: &dyn Files, group: GroupId, at_ms: u64, known: u64) -> 
     let mut conn = files.connect(BACKUP)?;
     state_store::read(&mut conn)?; // Makes the tables.
     let mut machine = new_machine(group);
-    machine.skip(at_ms * LOST_IDS_PER_MS + known % RESTORED_IDS_MAX);
+    recovery::begin_empty(&mut machine, at_ms * LOST_IDS_PER_MS + known % RESTORED_IDS_MAX);
     let changes = machine.take_changes();
     let start = LogStart { index: Index(changes.applied), term: Term(1), membership: Membership::default() };
     StateStore::new("").write(&mut conn, &changes, &start)?;

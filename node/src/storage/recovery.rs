@@ -59,7 +59,7 @@ impl Recovered {
     }
 }
 
-/// Replaces the state database of a group. Runs on its thread. After a refusal, the replica is as it was.
+/// Replaces the state database of a group. Runs on its thread. After a refusal or a trial, the replica is as it was.
 ///
 /// # Errors
 /// The new database could not be put in place: the process must end.
@@ -70,11 +70,21 @@ pub fn install(
     order: &Order,
     before: Before,
 ) -> Result<Result<Recovered, Refused>, StorageError> {
-    let prepared = prepare(conn, files, store, order, before);
-    match prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.to_string()))) {
-        Ok(recovered) => snapshot::put_in_place(conn, files).map(|()| Ok(recovered)),
-        Err(refused) => set_aside::remove(files, INSTALLING).map(|()| Err(refused)),
+    let replaced = (order.source != Source::Replica && before.has_entries).then(|| before.tail.clone());
+    let prepared = prepare(conn, files, store, order, before).and_then(|prepared| {
+        let tail = replaced.clone().filter(|_| prepared.is_ok());
+        tail.map_or(Ok(()), |tail| set_aside::copy_aside(conn, files, store, order.recovery.group, tail))?;
+        Ok(prepared)
+    });
+    let prepared = prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.to_string())));
+    if prepared.is_err() || order.is_trial {
+        set_aside::remove(files, INSTALLING).and_then(|()| set_aside::remove(files, set_aside::ASIDE))?;
+    } else {
+        snapshot::put_in_place(conn, files)?;
+        // Only now, because it may take the place of the source.
+        replaced.map_or(Ok(()), |_| set_aside::name_copy(files))?;
     }
+    Ok(prepared)
 }
 
 fn prepare(
@@ -82,14 +92,14 @@ fn prepare(
     files: &GroupFiles<&dyn Files>,
     store: &StateStore,
     order: &Order,
-    Before { tail, has_entries, term, storage }: Before,
+    Before { tail, term, storage, .. }: Before,
 ) -> Result<Result<Recovered, Refused>, StorageError> {
     let group = order.recovery.group;
     set_aside::remove(files, INSTALLING)?;
     let mut merged = match order.source {
         Source::Replica => {
             snapshot::copy_to(conn, files, INSTALLING)?;
-            Merged::open(files, (group, INSTALLING), |_, _| tail.clone())?
+            Merged::open(files, (group, INSTALLING), |_, _| tail)?
         }
         Source::SetAside => set_aside::unpack(files, group, (files, INSTALLING))?,
         Source::Empty => Merged::open(files, (group, INSTALLING), |_, _| Tail::default())?,
@@ -104,9 +114,6 @@ fn prepare(
     };
     merged.end = start.clone();
     let machine = merged.close(store.storage_id())?;
-    if order.source != Source::Replica && has_entries {
-        set_aside::keep(conn, files, store, group, tail)?;
-    }
     let hard = HardState { term: start.term, voted_for: None, damage: None };
     Ok(Ok(Recovered { found: Restart { hard, applied: start.index, start, entries: Vec::new() }, machine, last }))
 }

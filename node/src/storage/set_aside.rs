@@ -97,15 +97,31 @@ pub fn keep(
     group: GroupId,
     tail: Tail,
 ) -> Result<(), StorageError> {
-    remove(files, ASIDE)?;
-    let merged = snapshot::copy_to(conn, files, ASIDE).and_then(|()| Merged::open(files, (group, ASIDE), |_, _| tail));
-    let (kept, io) = (damaged(STATE), StorageError::io(STATE));
-    match merged.and_then(|merged| merged.close(store.storage_id())) {
-        Ok(_) => files.remove(&format!("{kept}-wal")).and_then(|()| files.rename(ASIDE, &kept)).map_err(io),
+    match copy_aside(conn, files, store, group, tail) {
+        Ok(()) => name_copy(files),
         // Other tools may still read a part of it.
-        Err(error) if error.is_damage() => copy(files, STATE, (files, &kept)),
+        Err(error) if error.is_damage() => copy(files, STATE, (files, &damaged(STATE))),
         Err(error) => Err(error),
     }
+}
+
+/// The first half of [`keep`].
+pub(super) fn copy_aside(
+    conn: &Connection,
+    files: &dyn Files,
+    store: &StateStore,
+    group: GroupId,
+    tail: Tail,
+) -> Result<(), StorageError> {
+    remove(files, ASIDE)?;
+    snapshot::copy_to(conn, files, ASIDE)?;
+    Merged::open(files, (group, ASIDE), |_, _| tail)?.close(store.storage_id()).map(drop)
+}
+
+/// The second half: replaces what was set aside before.
+pub(super) fn name_copy(files: &dyn Files) -> Result<(), StorageError> {
+    let kept = damaged(STATE);
+    files.remove(&format!("{kept}-wal")).and_then(|()| files.rename(ASIDE, &kept)).map_err(StorageError::io(STATE))
 }
 
 /// Whether a data directory has files that may hold data of a group.

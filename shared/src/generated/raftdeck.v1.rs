@@ -815,6 +815,9 @@ pub struct RecoverRequest {
     /// the nodes that can hold its other replicas
     #[prost(uint64, repeated, tag = "5")]
     pub answering: ::prost::alloc::vec::Vec<u64>,
+    /// for `Recover`: only checks the source, and changes nothing
+    #[prost(bool, tag = "6")]
+    pub trial: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -1953,11 +1956,13 @@ pub struct HeartbeatLeasesReply {
 pub struct LeaseRenewal {
     #[prost(bool, tag = "3")]
     pub cancel_requested: bool,
+    /// Absent if the call has leases of several groups, and the group of this one did not answer: send it again.
     #[prost(oneof = "lease_renewal::Outcome", tags = "1, 2")]
     pub outcome: ::core::option::Option<lease_renewal::Outcome>,
 }
 /// Nested message and enum types in `LeaseRenewal`.
 pub mod lease_renewal {
+    /// Absent if the call has leases of several groups, and the group of this one did not answer: send it again.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
         #[prost(uint64, tag = "1")]

@@ -50,7 +50,7 @@ const NO_QUORUM_WITHIN: Duration = Duration::from_millis(500);
 pub struct Backup {
     /// File to write
     file: PathBuf,
-    /// Replace the file if it exists
+    /// Replace the file if it exists, unless a group must be left out
     #[arg(long)]
     force: bool,
 }
@@ -116,6 +116,10 @@ pub(super) fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
 fn put_in_place(draft: NamedTempFile, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
     draft.as_file().sync_all()?;
     let headers = backup::read(draft.reopen()?, |_, _, _| Ok(()))?;
+    if let Some(place) = headers.iter().position(|header| header.source() == BackupSource::None) {
+        let why = format!("group {} has no replica to copy, so this file is not replaced; name a new one", place + 1);
+        anyhow::ensure!(!args.file.exists(), why);
+    }
     let folder = draft.path().parent().map(File::open).transpose()?;
     if args.force {
         draft.persist(&args.file)?
@@ -163,7 +167,7 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
         Err(ClientError::Refused { code: Code::PermissionDenied | Code::Unauthenticated, message }) => {
             return Err(message.into());
         }
-        Err(_) => replicas(&View::gather_within(target, STATUS_WITHIN).await),
+        Err(_) => replicas(&View::gather_within(target, STATUS_WITHIN).await.reached()?),
     };
     let (start, mut whys, mut is_lost) = (file.stream_position()?, Vec::new(), true);
     for source in &sources {
@@ -184,8 +188,8 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
 /// The nodes that have entries of a group, the one with the newest log first: as in an election, it has most of what was committed.
 fn replicas(view: &View) -> Vec<Source> {
     let mut rows: Vec<_> = view.rows.iter().filter_map(|row| Some((row, row.status.as_ref()?))).collect();
-    rows.retain(|(_, status)| status.last > 0);
-    rows.sort_by_key(|(_, status)| Reverse(log_end(status)));
+    rows.retain(|(_, status)| status.last > 0 && !status.second_copy);
+    rows.sort_by_key(|(_, status)| Reverse((status.generation, log_end(status))));
     let sources = rows.into_iter().map(|(row, status)| Source {
         name: row.name(),
         api: row.member.api.clone(),

@@ -90,7 +90,7 @@ fn a_new_cluster_completes_the_operation_under_way() {
     let mut store = large_store(KEYS);
     store.begin(&Op::Do(delete(false))).unwrap();
     let revision = store.keys.revision();
-    store.keys.skip_revisions(1000);
+    store.keys.skip_revisions(1000, false);
     assert_eq!((store.keys.under_way(), store.keys.len(), store.keys.revision()), (None, 0, revision + 1001));
 }
 

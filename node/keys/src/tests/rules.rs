@@ -77,10 +77,10 @@ fn a_history_is_cleaned_up_in_parts() {
 #[test]
 fn a_new_cluster_continues_with_other_revisions() {
     let mut store = Store::default();
-    store.keys.skip_revisions(1000);
+    store.keys.skip_revisions(1000, false);
     assert_eq!(store.keys.digest(), 0, "a store that was never used stays so");
     store.apply(&Op::Do(put("a", 0)));
-    store.keys.skip_revisions(1000);
+    store.keys.skip_revisions(1000, false);
     assert_eq!(store.keys.events(&Span::one("a"), 2, 10), Err(1002));
     assert_eq!(store.apply(&Op::Do(put("a", 0))).revision, 1003);
     store.wait(0);

@@ -1,5 +1,6 @@
 //! The laws of placement. They do not use the controller's code to judge a placement.
 
+use raftdeck_node::group::placement::is_forgotten;
 use raftdeck_placement::{Group, State, Table};
 use raftdeck_raft::{GroupId, Index, NodeId};
 
@@ -46,7 +47,10 @@ fn follows(nodes: &Nodes, group: &Cluster, row: &Group) -> Result<(), String> {
     }
     for node in nodes.first().members().into_iter().filter(|node| !is_first && group.is_needed(*node)) {
         let replica = group.replica(node).ok_or_else(|| format!("{node} is down"))?;
-        if !row.uses(node) && (replica.raft().log().last().0 > Index(0) || replica.machine().applied() > 0) {
+        if !row.uses(node)
+            && !is_forgotten(replica, row.epoch)
+            && (replica.raft().log().last().0 > Index(0) || replica.machine().applied() > 0)
+        {
             return Err(format!("{node} has not deleted its replica"));
         }
     }

@@ -134,6 +134,7 @@ impl Run<'_> {
         while self.nodes.now_ms() < self.options.seconds * 1000 {
             if self.rng.random_bool(0.3) {
                 let at = self.rng.random_range(self.with_queues());
+                self.follow_base(at);
                 self.workloads[at].ask(&mut self.nodes.groups[at], &mut self.rng)?;
             }
             self.across.ask(&self.nodes.groups);
@@ -191,6 +192,7 @@ impl Run<'_> {
         self.count();
         (self.table, self.nodes) = (new.first_table.clone(), new);
         (self.controllers, self.frozen, self.routine, self.rescue) = Default::default();
+        self.across = Across::new(rng.random());
         self.note_fault(number, ("backup-and-restore", NodeId(1)));
         self.nodes.first().ids().into_iter().try_for_each(|node| self.nodes.add(node))
     }
@@ -335,12 +337,18 @@ impl Run<'_> {
         self.table.groups().values().any(|row| row.moving.is_some())
     }
 
+    /// Returns where the log of a group begins. If that is new, its clients forget what they were promised.
+    fn follow_base(&mut self, at: usize) -> Index {
+        let base = self.nodes.groups[at].base();
+        if std::mem::replace(&mut self.bases[at], base) != base {
+            self.workloads[at].forget(self.seed.wrapping_add(at as u64));
+        }
+        base
+    }
+
     fn take_events(&mut self) -> Result<(), Violation> {
         for at in 0..self.nodes.groups.len() {
-            let base = self.nodes.groups[at].base();
-            if std::mem::replace(&mut self.bases[at], base) != base {
-                self.workloads[at].forget(self.seed.wrapping_add(at as u64));
-            }
+            let base = self.follow_base(at);
             for (_, event) in self.nodes.groups[at].take_events() {
                 if self.options.transcript
                     && let Some(line) = words::line(&event)

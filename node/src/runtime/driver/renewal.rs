@@ -86,12 +86,13 @@ impl Driver {
             (self.disk.group, Arc::clone(&self.disk.directory), self.disk.state_store.clone());
         let (before, generation) =
             (recovery::Before::of(self.replica.raft(), self.persisted), order.recovery.generation);
+        let is_trial = order.is_trial;
         let installing = self.disk.state.call(move |conn| {
             recovery::install(conn, &GroupFiles { files: &*directory, group }, &store, &order, before)
         });
         let recovered = match installing.await? {
-            Ok(recovered) => recovered,
-            Err(refused) => return Ok(Err(refused)),
+            Ok(recovered) if !is_trial => recovered,
+            other => return Ok(other.map(|tried| tried.last)),
         };
         self.disk.write(vec![recovered.write()]).await?;
         self.renew(recovered.found, recovered.machine);

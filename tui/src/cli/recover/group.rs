@@ -46,9 +46,18 @@ pub(super) async fn run(target: &Target, args: &Recover, out: Out) -> Result<(),
     if ids[0] != GroupId::FIRST && !view.groups()[0].state.can_commit() {
         return Err("group 1 cannot commit, and must record the recovery: add it, as in --group 1,N".into());
     }
+    // An announcement cannot be taken back, so all sources are tried first.
+    let mut ends = Vec::new();
     for plan in &plans {
-        let last = if args.accept_data_loss { Some(carry_out(target, plan).await?) } else { None };
-        report(plan, last, out)?;
+        ends.push(ask_node(target, plan, true).await?);
+    }
+    for (plan, mut last) in plans.iter().zip(ends) {
+        if args.accept_data_loss {
+            let group = plan.request.group;
+            let halted = |why: Failure| format!("{}; group {group} may be halted until it is recovered", why.message());
+            last = carry_out(target, plan).await.map_err(halted)?;
+        }
+        report(plan, last, args.accept_data_loss, out)?;
     }
     if args.accept_data_loss { Ok(()) } else { Err("nothing was changed; to continue, add --accept-data-loss".into()) }
 }
@@ -85,7 +94,8 @@ fn plan(view: &View, id: GroupId, args: &Recover) -> Result<Plan, Failure> {
     };
     let generation = replicas().map(|(_, own)| own.generation.max(own.wanted_generation)).max().unwrap_or(0) + 1;
     let answering = view.statuses().map(|status| status.node).collect();
-    let request = RecoverRequest { group: number, node: status.node, generation, source: source.into(), answering };
+    let request =
+        RecoverRequest { group: number, node: status.node, generation, source: source.into(), answering, trial: false };
     // A replica that answers, is whole, and has no more than this one hides nothing.
     let is_covered = |node: u64| {
         let has_no_more = |its: &GroupStatus| its.last > 0 && !its.damaged && end(its) <= end(own);
@@ -104,6 +114,14 @@ fn rank(group: &Group, status: &NodeStatus, own: &GroupStatus) -> impl Ord + use
 
 fn end(own: &GroupStatus) -> (u32, u64, u64) {
     (own.generation, own.last_term, own.last)
+}
+
+/// Returns the last entry of the source.
+async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<u64, Failure> {
+    let (Plan { name, api, .. }, request) = (plan, RecoverRequest { trial, ..plan.request.clone() });
+    let mut groups = GroupsClient::new(target.credentials.channel(api)?);
+    let reply = patiently(&format!("{name} copies its state"), groups.recover(request)).await;
+    Ok(reply.map_err(|status| format!("{name}: {}", ask::why(&status)))?.into_inner().last)
 }
 
 /// Returns the last entry of the source, when the group can commit again.
@@ -125,21 +143,18 @@ async fn carry_out(target: &Target, plan: &Plan) -> Result<u64, Failure> {
         until("has not learned of the recovery; try again", |own, request| own.wanted_generation >= request.generation)
             .await?;
     }
-    let mut groups = GroupsClient::new(target.credentials.channel(api)?);
-    let reply = patiently(&format!("{name} copies its state"), groups.recover(request.clone())).await;
-    let last = reply.map_err(|status| format!("{name}: {}", ask::why(&status)))?.into_inner().last;
+    let last = ask_node(target, plan, false).await?;
     until("has the new generation, but does not lead it yet", |own, _| own.in_touch && own.commit == own.last).await?;
     Ok(last)
 }
 
-/// Prints what the group continues with, and what may be missing. `done` is the last entry of the source, if it does continue.
-fn report(plan: &Plan, done: Option<u64>, out: Out) -> Result<(), Failure> {
+/// Prints what the group continues with, and what may be missing.
+fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure> {
     let Plan { request, name, own, lost, .. } = plan;
     let (group, source) = (request.group, request.source());
-    let last = done.or((source == RecoverySource::Replica).then_some(own.last));
     let json = json!({
         "group": group, "node": name, "generation": request.generation, "last": last, "lost_members": lost,
-        "recovered": done.is_some(),
+        "recovered": is_done,
         "source": match source {
             RecoverySource::Replica => "replica",
             RecoverySource::SetAside => "set aside",
@@ -147,8 +162,8 @@ fn report(plan: &Plan, done: Option<u64>, out: Out) -> Result<(), Failure> {
         },
     });
     out.print(&json, || {
-        let continues = if done.is_some() { "continues" } else { "would continue" };
-        let up_to = last.map(|last| format!(" up to index {last}")).unwrap_or_default();
+        let continues = if is_done { "continues" } else { "would continue" };
+        let up_to = format!(" up to index {last}");
         let (with, missing) = match source {
             RecoverySource::Replica => {
                 let jobs = count(own.live_jobs as usize, "unfinished job");
@@ -163,7 +178,7 @@ fn report(plan: &Plan, done: Option<u64>, out: Out) -> Result<(), Failure> {
         let mut lines = vec![
             format!("group {group} {continues} on {name}, {with}"),
             format!("  may be missing: {missing} ({what}); a job whose end is missing runs again"),
-            "  no job id or token is used again; a lost replica that returns sets its data aside".to_owned(),
+            "  job ids and tokens continue far higher; a lost replica that returns sets its data aside".to_owned(),
         ];
         if own.damaged && source == RecoverySource::Replica {
             lines.push(format!("  the disk of {name} has lost entries, too"));
