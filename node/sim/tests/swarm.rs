@@ -118,10 +118,11 @@ fn replicas_move_although_the_controller_fails() {
 }
 
 #[test]
+#[ignore = "hundreds of seeds"]
 fn seeds_draw_every_act_of_an_operator() {
     let mut missing = BTreeSet::from(ACTS);
     let options = SwarmOptions { seconds: 12, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
-    for seed in 1..=300 {
+    for seed in 1..=2000 {
         let outcome = run_seed(seed, &options);
         assert_eq!(outcome.violation, None, "raftdeck sim --groups any --seed {seed} --seconds 12");
         missing.retain(|act| !outcome.counts.faults.contains_key(act));

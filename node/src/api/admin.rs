@@ -234,6 +234,7 @@ fn summary(kind: &EntryKind) -> String {
         Err(error) => error.to_string(),
         Ok(Command { calls, .. }) => match &calls[..] {
             [first] => first.op.to_string(),
+            [first, last] if last.op.records_origin() => first.op.to_string(),
             [first, rest @ ..] => format!("{} and {} more calls", first.op, rest.len()),
             [] => "no calls".into(),
         },

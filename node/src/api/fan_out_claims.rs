@@ -24,7 +24,7 @@ use crate::access::Caller;
 /// Time for a group that did not answer the last time. A group that is down must not slow the workers of the others.
 const SILENT_MAX: Duration = Duration::from_millis(50);
 
-/// A claim of a session waits so long for a group that has become silent. It may be a repeat, whose jobs that group has leased.
+/// A claim of a session waits so long for a group that has become silent.
 const ELECTION_MAX: Duration = Duration::from_secs(2);
 
 /// Pause after a group has refused to wait.
@@ -40,24 +40,10 @@ impl JobsService {
     ) -> Result<ClaimReply, Status> {
         let end = Instant::now() + Duration::from_millis(claim.wait_ms).min(CLAIM_WAIT_MAX);
         let claim = &ClaimRequest { wait_ms: 0, ..claim };
-        // All groups are asked first: a claim that is sent again must go where it has leased jobs.
-        let asks = groups.in_turn(turn).map(|group| {
-            self.probe(group);
-            let within = if self.peers.silent_for(group).is_some() { SILENT_MAX } else { OTHER_GROUP_MAX };
-            self.prospect(group, Request::Claim(claim.clone()), caller, within)
-        });
-        let asked = Vec::from_iter(groups.in_turn(turn).zip(join_all(Vec::from_iter(asks)).await));
+        let asked = self.prospects(groups, claim, (turn, end), caller).await?;
         let mut prospects =
             Vec::from_iter(asked.iter().filter_map(|(group, prospect)| Some((*group, *prospect.as_ref().ok()?))));
         prospects.sort_by_key(|(_, prospect)| *prospect);
-        let may_be_lost =
-            claim.session.is_some() && prospects.first().is_none_or(|(_, first)| *first != Prospect::Done);
-        let is_electing = |group: GroupId| self.peers.silent_for(group).is_some_and(|time| time < ELECTION_MAX);
-        if let Some((_, Err(status))) =
-            asked.iter().find(|(group, own)| may_be_lost && own.is_err() && is_electing(*group))
-        {
-            return Err(status.clone());
-        }
         let mut nothing = match asked.into_iter().find_map(|(_, prospect)| prospect.err()) {
             Some(status) if prospects.is_empty() => Err(status),
             _ => Ok(ClaimReply::default()),
@@ -81,6 +67,36 @@ impl JobsService {
             nothing = Ok(ClaimReply::default());
         }
         nothing
+    }
+
+    /// Asks all groups what a claim would get. One that is sent again must go where it has leased jobs, so it waits for a group
+    /// that may only be electing a leader.
+    async fn prospects(
+        &self,
+        groups: GroupSet,
+        claim: &ClaimRequest,
+        (turn, end): (usize, Instant),
+        caller: &Caller,
+    ) -> Result<Vec<(GroupId, Result<Prospect, Status>)>, Status> {
+        loop {
+            let asks = groups.in_turn(turn).map(|group| {
+                self.probe(group);
+                let within = if self.peers.silent_for(group).is_some() { SILENT_MAX } else { OTHER_GROUP_MAX };
+                self.prospect(group, Request::Claim(claim.clone()), caller, within)
+            });
+            let asked = Vec::from_iter(groups.in_turn(turn).zip(join_all(Vec::from_iter(asks)).await));
+            let may_be_repeat =
+                claim.session.is_some() && !asked.iter().any(|(_, own)| matches!(own, Ok(Prospect::Done)));
+            let is_electing = |group: GroupId| self.peers.silent_for(group).is_some_and(|time| time < ELECTION_MAX);
+            match asked
+                .iter()
+                .find_map(|(group, own)| own.as_ref().err().filter(|_| may_be_repeat && is_electing(*group)))
+            {
+                None => return Ok(asked),
+                Some(status) if Instant::now() >= end => return Err(status.clone()),
+                Some(_) => sleep(SILENT_MAX).await,
+            }
+        }
     }
 
     /// Gives a silent group the usual time now and then, beside the claims: it may only be slow.

@@ -74,6 +74,11 @@ impl Op {
         }
     }
 
+    /// The leader adds such an operation to the first one of a client.
+    pub(crate) fn records_origin(&self) -> bool {
+        matches!(self, Self::Placement(op) if matches!(**op, raftdeck_placement::Op::Found(_)))
+    }
+
     pub(crate) fn as_jobs(&self) -> Option<&raftdeck_jobs::Op> {
         if let Self::Jobs(op) = self { Some(op) } else { None }
     }

@@ -100,6 +100,12 @@ async fn a_lost_group_waits_for_the_operator_and_gives_no_id_again() {
     assert!(output.code == 1 && output.err.contains("all replicas of 1 group are lost"), "{output:?}");
     let output = cluster.call(&["recover", "--group", "1", "--accept-data-loss"]);
     assert!(output.code == 1 && output.err.contains("needs no recovery"), "{output:?}");
+    let output = cluster.call(&["recover", &holder, "--set-aside", "--group", "2", "--accept-data-loss"]);
+    assert!(output.code == 1 && output.err.contains("has set aside nothing of group 2"), "{output:?}");
+    let backup = cluster.path("backup").display().to_string();
+    fs::write(&backup, "complete").unwrap();
+    let output = cluster.call(&["backup", &backup, "--force"]);
+    assert!(output.code == 1 && fs::read(&backup).unwrap() == b"complete", "{output:?}");
     let output = cluster.call(&["recover", "--group", "2"]);
     assert!(output.code == 1 && output.out.contains("everything that the group had"), "{output:?}");
     assert_eq!(json(&cluster, "recover --group 2 --accept-data-loss")["source"], "empty");
@@ -169,8 +175,14 @@ async fn the_only_group_continues_and_takes_its_old_voters_back() {
 #[tokio::test]
 async fn a_replica_with_another_origin_keeps_its_data_and_halts() {
     let cluster = Cluster::start(3, "");
+    let stop = async || {
+        let last = cluster.wait_until_equal().await[2].last;
+        cluster.statuses_until("the state databases", |all| all.iter().all(|status| status.remembered >= last)).await;
+        cluster.run("down");
+        last
+    };
     let job = submit(&cluster, 1, "first");
-    cluster.run("down");
+    stop().await;
     // The same cluster file is used for a second cluster, whose n3 then meets the first.
     let swap = |node: &str, from: &str, to: &str| {
         for file in ["", ".id", ".generation"] {
@@ -181,9 +193,7 @@ async fn a_replica_with_another_origin_keeps_its_data_and_halts() {
     ["n1", "n2", "n3"].iter().for_each(|node| swap(node, "", "first-"));
     cluster.up();
     submit(&cluster, 1, "second");
-    let last = cluster.wait_until_equal().await[2].last;
-    cluster.node_until(3, "a state database", |status| status.remembered >= last).await;
-    cluster.run("down");
+    let last = stop().await;
     for node in ["n1", "n2"] {
         swap(node, "", "second-");
         swap(node, "first-", "");
@@ -202,7 +212,7 @@ async fn a_wrong_state_of_one_group_costs_no_other() {
     let groups = settled(&cluster, |groups| groups.iter().all(|group| group.behind == Some(0))).await;
     let node = (1..=3).map(NodeId).find(|node| Some(*node) != groups[1].leader).unwrap();
     let storage_id = cluster.node_until(node.0, "its status", |_| true).await.storage_id;
-    cluster.run(&format!("kill {node}"));
+    cluster.run(&format!("kill {node} --hard"));
     submit(&cluster, 2, "missed");
     {
         // Its state database gets another entry in the place of the one that it has missed.

@@ -102,9 +102,9 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
                 if service == "Peer" {
                     continue; // On another port.
                 }
-                if method == "Deliver" {
+                if ["Deliver", "Forward"].contains(&method) {
                     for (role, credentials) in &clients {
-                        let code = call(credentials, &api, "/raftdeck.v1.Groups/Deliver").await;
+                        let code = call(credentials, &api, &format!("/raftdeck.v1.Groups/{method}")).await;
                         assert_eq!(code, Code::PermissionDenied, "only nodes may deliver, not a {role}");
                     }
                     continue;

@@ -91,6 +91,11 @@ async fn assert_whole(cluster: &Cluster, archive: &Path) {
         if let Some(revision) = today.get_mut("revision") {
             *revision = (revision.as_u64().unwrap() % 1_000_000_000).into();
         }
+        // Release 0.2.0 left out the dependents in other groups.
+        let group = |job: &Value| job.as_u64().map(raftdeck_shared::groups::group_of_job);
+        if let Some(Value::Array(dependents)) = today.get_mut("dependents") {
+            dependents.retain(|job| group(job) == group(&released["id"]));
+        }
         assert_includes(&today, released, &format!("{}: `{question}`", file.display()));
     }
     let id_of = |payload: &str| answers.values().find(|job| job["payload"] == payload).unwrap()["id"].clone();

@@ -15,6 +15,9 @@ fn leader() -> Raft {
     let mut raft = Raft::new(Config::new(LEADER, StorageId(1), membership, 1), Restart::default());
     while raft.leader() != Some(LEADER) {
         raft.tick();
+        for follower in FOLLOWERS {
+            receive(&mut raft, follower, Body::Vote { pre: true, asked: Term(1), refused: None });
+        }
         let _ = carry_out(&mut raft);
     }
     raft.propose(vec![Bytes::from_static(b"a"), Bytes::from_static(b"b")]).unwrap();

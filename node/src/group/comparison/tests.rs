@@ -1,9 +1,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
-    Ack, AckBatch, CatchUp, Claim, ClockChange, Cron, Deliver, IfExists, JobId, JobOption, LeaseToken, Message,
-    MessageKind, NewJob, Op as JobOp, Overlap, PauseQueue, Purge, QueueLimits, Rate, Register, Schedule, SetLimits,
-    SetSchedule, Submit, SubmitWith, Unique, Until, limits::TICK_MOVES_MAX,
+    Ack, AckBatch, CatchUp, Claim, ClockChange, Cron, Deliver, IfExists, JobId, JobOption, LeaseToken, LockReading,
+    Message, MessageKind, NewJob, Op as JobOp, Overlap, PauseQueue, Purge, QueueLimits, Rate, Register, Relay,
+    Schedule, SetLimits, SetSchedule, Submit, SubmitChecked, SubmitWith, Unique, Until, limits::TICK_MOVES_MAX,
 };
 use raftdeck_keys::{Action, Alarm, AlarmKind, Delete, LeaseId, Op as KeyOp, Put, Span};
 use raftdeck_machine::digest;
@@ -89,7 +89,17 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
             unused.remove(changes.schema.table);
         }
     }
-    // Only entries of format 4 work in pieces, or skip time.
+    // Only entries of format 4 use the other tables.
+    let fence = JobOption::Fence { lock: "l".into(), token: 1 };
+    let submit = SubmitWith { jobs: vec![(NewJob { handler: "h".into(), ..NewJob::default() }, vec![fence])] };
+    let lock = Some(LockReading { oldest: 1, index: machine.applied() });
+    for op in [
+        JobOp::SubmitChecked(SubmitChecked { submit, parents: BTreeMap::new(), lock }).into(),
+        JobOp::Relay(Relay::Keep { event: "e".into(), groups: vec![2] }).into(),
+        Op::from(PlacementOp::Found(raftdeck_raft::Origin::new(0, 1, NodeId(1)))),
+    ] {
+        machine.apply(machine.applied() + 1, &Command::of(0, op, None));
+    }
     let delete = Action::Delete(Delete { span: Span::prefix(""), returns_previous: true });
     for op in [KeyOp::Pieces { work: 1 }.into(), KeyOp::Do(delete).into(), Op::from(JobOp::Tick)] {
         machine.apply(machine.applied() + 1, &Command::of(0, op, None));

@@ -13,7 +13,7 @@ use crate::{
     cli::{Out, backup::patiently},
     cluster::{
         CALL_WITHIN, Target, View, ask,
-        groups::{Group, State},
+        groups::{self, Group, State},
         wait::{self, Seen},
     },
     failure::Failure,
@@ -49,6 +49,7 @@ pub(super) async fn run(target: &Target, args: &Recover, out: Out) -> Result<(),
     // An announcement cannot be taken back, so all sources are tried first.
     let mut ends = Vec::new();
     for plan in &plans {
+        until(target, plan, "still hears a leader", |own| !own.in_touch).await?;
         ends.push(ask_node(target, plan, true).await?);
     }
     for (plan, mut last) in plans.iter().zip(ends) {
@@ -126,26 +127,35 @@ async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<u64, Fail
 
 /// Returns the last entry of the source, when the group can commit again.
 async fn carry_out(target: &Target, plan: &Plan) -> Result<u64, Failure> {
-    let (Plan { request, name, api, .. }, id) = (plan, GroupId(plan.request.group));
-    let own = async || {
-        let status = ask::group_status(&target.credentials, api, None, STATUS_WITHIN).await.ok()?;
-        Some(status.groups.get(id.position()).cloned().unwrap_or_else(|| crate::cluster::groups::only(&status)))
-    };
-    let until = async |what: &str, holds: fn(&GroupStatus, &RecoverRequest) -> bool| {
-        wait::until(STEP_WITHIN, async || match own().await {
-            Some(own) if holds(&own, request) => Ok::<_, Failure>(Seen::Done(())),
-            _ => Ok(Seen::NotYet(format!("group {}: {name} {what}", id.0))),
-        })
-        .await
-    };
-    if id != GroupId::FIRST {
+    let request = &plan.request;
+    if GroupId(request.group) != GroupId::FIRST {
         target.client_of_caller()?.announce_recovery(request.clone(), CALL_WITHIN).await?;
-        until("has not learned of the recovery; try again", |own, request| own.wanted_generation >= request.generation)
+        until(target, plan, "has not learned of the recovery", |own| own.wanted_generation >= request.generation)
             .await?;
     }
     let last = ask_node(target, plan, false).await?;
-    until("has the new generation, but does not lead it yet", |own, _| own.in_touch && own.commit == own.last).await?;
+    until(target, plan, "does not lead the new generation yet", |own| own.in_touch && own.commit == own.last).await?;
     Ok(last)
+}
+
+/// Waits for the replica on the chosen node.
+async fn until(
+    target: &Target,
+    plan: &Plan,
+    not_yet: &str,
+    holds: impl Fn(&GroupStatus) -> bool,
+) -> Result<(), Failure> {
+    let id = GroupId(plan.request.group);
+    wait::until(STEP_WITHIN, async || {
+        let status = ask::status(&target.credentials, &plan.api, STATUS_WITHIN).await.ok();
+        let own =
+            status.map(|status| status.groups.get(id.position()).cloned().unwrap_or_else(|| groups::only(&status)));
+        Ok(match own {
+            Some(own) if holds(&own) => Seen::Done(()),
+            _ => Seen::NotYet(format!("group {}: {} {not_yet}", id.0, plan.name)),
+        })
+    })
+    .await
 }
 
 /// Prints what the group continues with, and what may be missing.
