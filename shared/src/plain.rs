@@ -38,7 +38,7 @@ fn hostile(c: char) -> bool {
 /// Returns a name that was not checked, for an error message: its beginning, with control characters escaped.
 #[must_use]
 pub fn shown(name: &str) -> String {
-    escaped(name[..name.floor_char_boundary(raftdeck_jobs::limits::NAME_BYTES_MAX)].as_bytes())
+    escaped(&name.as_bytes()[..name.floor_char_boundary(raftdeck_jobs::limits::NAME_BYTES_MAX)])
 }
 
 #[cfg(test)]

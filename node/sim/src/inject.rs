@@ -112,7 +112,7 @@ pub(crate) fn inject_at(
             cluster.set_clock(any, 100, ahead_ms);
         }
         Kind::StepAllClocks => {
-            cluster.step_clocks([-3_600_000, -3_000, 700, 3_000, 60_000, 7_200_000][rng.random_range(0..6)])
+            cluster.step_clocks([-3_600_000, -3_000, 700, 3_000, 60_000, 7_200_000][rng.random_range(0..6)]);
         }
         Kind::ClockFlash => cluster.flash_clock(any, rng.random_range(AHEAD_MS), false),
         Kind::CrashWrongClock => {

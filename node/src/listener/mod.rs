@@ -267,9 +267,9 @@ mod tests {
         let (mut alive, mut turns, mut most) = (tasks.num_alive_tasks(), 0, 0);
         while connections.iter().any(|stream| stream.peek(&mut [0]).is_err()) {
             if turn.is_zero() {
-                yield_now().await
+                yield_now().await;
             } else {
-                advance(turn).await
+                advance(turn).await;
             }
             let now = tasks.num_alive_tasks();
             (alive, turns, most) = (now, turns + 1, most.max(now.saturating_sub(alive)));

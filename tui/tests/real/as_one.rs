@@ -254,8 +254,8 @@ async fn a_group_that_is_down_gets_an_event_later_and_stops_no_worker() {
     let mut next = open(&mut plain).await;
     let claimed = plain.claim(claim(5_000, next())).await.unwrap().into_inner().jobs.remove(0);
     assert_eq!(claimed.id, up);
-    let leases = [down, up].map(|job| wire::Lease { job, token: claimed.token }).to_vec();
-    let request = wire::HeartbeatLeasesRequest { leases, lease_ms: 60_000, ..Default::default() };
+    let leases = [down, up].map(|job| wire::LeaseRef { job, token: claimed.token }).to_vec();
+    let request = wire::HeartbeatLeasesRequest { leases, lease_ms: 60_000, session: None };
     let renewals = plain.heartbeat(request).await.unwrap().into_inner().renewals;
     let outcomes = Vec::from_iter(renewals.into_iter().map(|renewal| renewal.outcome));
     assert!(matches!(outcomes[..], [None, Some(wire::lease_renewal::Outcome::DeadlineMs(_))]), "{outcomes:?}");

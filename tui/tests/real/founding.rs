@@ -227,7 +227,7 @@ async fn a_wrong_state_of_one_group_costs_no_other() {
         for entry in &own.found.entries[own.machine.applied() as usize..] {
             match &entry.kind {
                 raftdeck_raft::EntryKind::Command(bytes) => {
-                    _ = own.machine.apply(entry.index.0, &Command::decode(bytes).unwrap())
+                    _ = own.machine.apply(entry.index.0, &Command::decode(bytes).unwrap());
                 }
                 _ => own.machine.apply_nothing(entry.index.0),
             }

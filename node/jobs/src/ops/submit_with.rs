@@ -183,7 +183,7 @@ impl Jobs {
                 JobOption::After { job, .. }
                     if self.is_remote(*job) && self.parent(*job, read) == Some(Parent::Live) =>
                 {
-                    self.outbox.watch(*job, submitted.id)
+                    self.outbox.watch(*job, submitted.id);
                 }
                 _ => {}
             }

@@ -206,7 +206,7 @@ impl Across {
                     self.asked.insert((at, groups[at].steer(node, Steer::Read)?), Purpose::Read(node, delivery));
                 }
                 Later::GiveUp(from, to) => {
-                    self.couriers.get_mut(&from).into_iter().for_each(|courier| courier.ended(to))
+                    self.couriers.get_mut(&from).into_iter().for_each(|courier| courier.ended(to));
                 }
             }
         }
@@ -240,7 +240,7 @@ impl Across {
         let (ClusterEvent::Answered(ticket, _) | ClusterEvent::Steered(ticket, _)) = event else { return Ok(()) };
         match (self.asked.remove(&(at, *ticket)), event) {
             (Some(Purpose::Read(node, delivery)), ClusterEvent::Steered(_, Some(Ok(_)))) => {
-                self.receive(groups, node, delivery)
+                self.receive(groups, node, delivery);
             }
             (Some(purpose), ClusterEvent::Answered(_, Some(Ok(applied)))) => {
                 return self.answered(groups, at, purpose, applied);

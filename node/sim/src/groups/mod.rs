@@ -147,7 +147,7 @@ impl Run<'_> {
                     match rng.random_range(0..kinds) {
                         0 => waiting = Some((number, FOR_CONTROLLER[rng.random_range(0..3)].0)),
                         1..8 => {
-                            self.inject(number, &self.plan.clone(), rng.random_range(0..self.nodes.groups.len()))?
+                            self.inject(number, &self.plan.clone(), rng.random_range(0..self.nodes.groups.len()))?;
                         }
                         // Moves need more working nodes than a single group does.
                         8..11 => self.inject(number, &Plan { repairs: 1.0, ..self.plan.clone() }, 0)?,

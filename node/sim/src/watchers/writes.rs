@@ -65,7 +65,7 @@ fn put(rng: &mut StdRng, key: &'static str, lease: LeaseId) -> Action {
 }
 
 fn puts(rng: &mut StdRng, keys: &[&'static str], lease: LeaseId) -> Vec<Action> {
-    keys.iter().filter_map(|key| rng.random::<bool>().then(|| put(rng, key, lease))).collect()
+    keys.iter().filter_map(|key| if rng.random::<bool>() { Some(put(rng, key, lease)) } else { None }).collect()
 }
 
 fn draw_auth(rng: &mut StdRng) -> AuthChange {

@@ -210,7 +210,7 @@ impl Features {
             for option in job.options.iter() {
                 match (option, &job.lease) {
                     (JobOption::Unique(Unique { key, .. }), _) if !is_retried => {
-                        law("one job has a unique key", unique.insert(key))?
+                        law("one job has a unique key", unique.insert(key))?;
                     }
                     (JobOption::Key(key), Some(_)) => law("one job of a key runs at a time", keys.insert(key))?,
                     (JobOption::Needs(_), Some(lease)) => {

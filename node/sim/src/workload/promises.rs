@@ -71,7 +71,7 @@ impl Promises {
                 }
             }
             (Op::Register(register), Reply::Worker(Ok(_))) => {
-                promise(Lasting::Registration(register.worker), WORKER_TTL_MS)
+                promise(Lasting::Registration(register.worker), WORKER_TTL_MS);
             }
             (_, Reply::SessionOpened { session }) => promise(Lasting::Session(*session), SESSION_TTL_MS),
             _ => {}

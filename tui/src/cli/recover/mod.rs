@@ -73,7 +73,8 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Recover, out: Out) -> Result
         None => node_of_file(cluster_args, name)?,
     };
     let data = args.data.clone().or(folder.as_ref().map(|folder| folder.home(&node))).unwrap_or_default();
-    if !FileMark::exists(&data.join(MARK)) && !(args.set_aside && data.is_dir()) {
+    let is_directory = if args.set_aside { data.is_dir() } else { FileMark::exists(&data.join(MARK)) };
+    if !is_directory {
         return Err(format!("{}: expected the data directory of a node", data.display()).into());
     }
     let directory = Directory::open(&data)?;
