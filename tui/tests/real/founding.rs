@@ -179,7 +179,6 @@ async fn a_replica_with_another_origin_keeps_its_data_and_halts() {
         let last = cluster.wait_until_equal().await[2].last;
         cluster.statuses_until("the state databases", |all| all.iter().all(|status| status.remembered >= last)).await;
         cluster.run("down");
-        last
     };
     let job = submit(&cluster, 1, "first");
     stop().await;
@@ -193,13 +192,14 @@ async fn a_replica_with_another_origin_keeps_its_data_and_halts() {
     ["n1", "n2", "n3"].iter().for_each(|node| swap(node, "", "first-"));
     cluster.up();
     submit(&cluster, 1, "second");
-    let last = stop().await;
+    submit(&cluster, 1, "second too");
+    stop().await;
     for node in ["n1", "n2"] {
         swap(node, "", "second-");
         swap(node, "first-", "");
     }
     cluster.up();
-    assert_eq!(cluster.node_until(3, "a halt", |status| status.second_copy).await.last, last);
+    assert_eq!(cluster.node_until(3, "a halt", |status| status.second_copy).await.live_jobs, 2);
     let output = cluster.call(&["status"]);
     assert!(output.code == 1 && output.err.contains("n3 has a second copy"), "{output:?}");
     has(&cluster, job, "first");
@@ -239,7 +239,7 @@ async fn a_wrong_state_of_one_group_costs_no_other() {
     cluster.run(&format!("restart {node}"));
     let refilled = cluster.node_until(node.0, "a refill", |status| status.groups[1].live_jobs == 2).await;
     assert_eq!(refilled.storage_id, storage_id);
-    let aside = json(&cluster, &format!("recover {node} --set-aside"));
-    assert_eq!(Vec::from_iter(aside["set_aside"].as_array().unwrap().iter().map(|row| &row["group"])), [2]);
+    let is_aside = |prefix| cluster.path(&node.to_string()).join(format!("{prefix}state.db.damaged")).exists();
+    assert_eq!(["", "g2.", "g3."].map(is_aside), [false, true, false]);
     jobs.iter().for_each(|job| has(&cluster, *job, "old"));
 }
