@@ -192,7 +192,7 @@ async fn a_replica_with_another_origin_keeps_its_data_and_halts() {
     ["n1", "n2", "n3"].iter().for_each(|node| swap(node, "", "first-"));
     cluster.up();
     submit(&cluster, 1, "second");
-    submit(&cluster, 1, "second too");
+    submit(&cluster, 1, "third");
     stop().await;
     for node in ["n1", "n2"] {
         swap(node, "", "second-");
