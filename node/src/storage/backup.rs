@@ -89,7 +89,7 @@ pub fn add_entries(files: &dyn Files, store: &StateStore, group: GroupId, tail: 
 /// Makes a copy for a group of which nothing is left at the time `at_ms`. `known` is the highest index of another group.
 ///
 /// No one knows which ids, tokens and revisions the group has given out. So they continue at a number that grows with the
-/// time, by [`LOST_IDS_PER_MS`]. Earlier restores have added the same to all groups, and `known` has that in its lower digits.
+/// time, by ten a millisecond. Earlier restores have added the same to all groups, and `known` has that in its lower digits.
 ///
 /// # Errors
 /// The copy cannot be written.

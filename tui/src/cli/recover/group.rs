@@ -162,6 +162,7 @@ async fn until(
 fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure> {
     let Plan { request, name, own, lost, .. } = plan;
     let (group, source) = (request.group, request.source());
+    let holds_jobs = group > 1 || own.replicas.is_empty(); // A single group has no table.
     let json = json!({
         "group": group, "node": name, "generation": request.generation, "last": last, "lost_members": lost,
         "recovered": is_done,
@@ -176,15 +177,18 @@ fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure
         let up_to = format!(" up to index {last}");
         let (with, missing) = match source {
             RecoverySource::Replica => {
-                let jobs = count(own.live_jobs as usize, "unfinished job");
-                (format!("with its log{up_to} (about {jobs})"), format!("what only {} had", lost.join(", ")))
+                let jobs = format!(" (about {})", count(own.live_jobs as usize, "unfinished job"));
+                (
+                    format!("with its log{up_to}{}", if holds_jobs { &jobs } else { "" }),
+                    format!("what only {} had", lost.join(", ")),
+                )
             }
             RecoverySource::SetAside => {
                 (format!("with the files that it set aside{up_to}"), "all that came later".into())
             }
             RecoverySource::Empty => ("empty".to_owned(), "everything that the group had".into()),
         };
-        let what = if group == 1 && own.epoch > 0 { "keys, locks and users" } else { "jobs, results and schedules" };
+        let what = if holds_jobs { "jobs, results, schedules and keys" } else { "keys, locks and users" };
         let mut lines = vec![
             format!("group {group} {continues} on {name}, {with}"),
             format!("  may be missing: {missing} ({what}); a job whose end is missing runs again"),
@@ -193,6 +197,7 @@ fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure
         if own.damaged && source == RecoverySource::Replica {
             lines.push(format!("  the disk of {name} has lost entries, too"));
         }
+        lines.extend(is_done.then(|| "  make a new backup now: an older one would give out lower tokens".into()));
         lines.join("\n")
     })
 }

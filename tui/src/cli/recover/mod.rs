@@ -64,6 +64,11 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Recover, out: Out) -> Result
     let Some(name) = args.node.as_ref().filter(|_| args.group.is_empty()) else {
         return group::run(&Target::find(cluster_args)?, args, out).await;
     };
+    // The node may have left the cluster file.
+    if let Some(data) = args.data.as_ref().filter(|data| args.set_aside && data.is_dir()) {
+        let file = Target::find(cluster_args)?.file.ok_or("--data needs the cluster's file: name it with --cluster")?;
+        return set_aside::run((&file, name), &Directory::open(data)?, args.to.as_deref(), out);
+    }
     let folder = match &args.data {
         Some(_) => None,
         None => Some(Folder::open(&cluster_args.local_dir("recover")?)?),

@@ -69,7 +69,9 @@ pub(super) fn run(
         let mut text = Vec::from_iter(rows.iter().map(line));
         text.push(match written {
             Some(to) => format!("{}: `raftdeck restore` makes a cluster of it{}", to.display(), left_out(&headers)),
-            None if has_data => "--to FILE writes them to a backup; --group N continues a group from them".into(),
+            None if has_data => {
+                "--to FILE writes them to a backup; --group N continues a group without a quorum from them".into()
+            }
             None => format!("{name} has set aside no entries that can be read"),
         });
         text.join("\n")
