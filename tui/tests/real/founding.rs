@@ -66,7 +66,7 @@ async fn new_disks_of_drained_founders_begin_no_second_copy() {
     cluster.up();
     let statuses = cluster.statuses_until("several election timeouts", |all| all.iter().all(|s| s.uptime_ms > 2_500));
     for status in statuses.await.iter().filter(|status| founders.contains(&status.name)) {
-        assert_eq!((status.groups[1].term, status.groups[1].last), (0, 0), "{status:?}");
+        assert_eq!((status.groups[1].voters.len(), status.groups[1].last), (0, 0), "{status:?}");
     }
     has(&cluster, job, "old");
 }

@@ -11,7 +11,7 @@ use raftdeck_shared::wire::{LinkState, QueueStatus, Role};
 use super::{Node, NodeId, Slot, Status, Term};
 use crate::cluster::{
     groups::Group,
-    quorum::{Network, Nodes, Voters, is_frozen},
+    quorum::{Network, Nodes, Voters, is_frozen, is_refilling},
 };
 
 #[derive(Clone, Debug, Default)]
@@ -73,7 +73,7 @@ fn claims(nodes: &[Node]) -> impl Iterator<Item = (Slot, bool)> {
     })
 }
 
-/// Whether a live node has a direct link to a voter, as [`Network`] has it.
+/// Whether a live node has a direct link to a voter and both can vote, as [`Network`] has it.
 fn reaches(nodes: &[Node], node: NodeId, voter: NodeId) -> bool {
     let live = || nodes.iter().filter_map(Node::live_status);
     let reports = |status: &Status, to: NodeId, links: &[LinkState]| {
@@ -84,7 +84,10 @@ fn reaches(nodes: &[Node], node: NodeId, voter: NodeId) -> bool {
         live().any(|status| status.id() == at && reports(status, to, &[LinkState::Down, LinkState::Cut]))
     };
     let is_frozen = live().any(|status| status.id() == voter && is_frozen(status));
-    voter == node || (is_up && !is_frozen && !breaks(node, voter) && !breaks(voter, node))
+    let commit = live().map(|status| status.commit).max().unwrap_or_default();
+    let has_no_vote =
+        live().any(|status| [node, voter].contains(&status.id()) && is_refilling(status.damaged, status.last, commit));
+    !has_no_vote && (voter == node || (is_up && !is_frozen && !breaks(node, voter) && !breaks(voter, node)))
 }
 
 /// The voters, as the node with the newest log reports them: a membership holds from the moment it is in the log.
