@@ -44,7 +44,11 @@ impl Cluster {
 
     /// Ends a replica, or adds one. Only [`Cluster::switch_on`] starts it.
     pub(crate) fn switch_off(&mut self, id: NodeId) {
+        let is_new = !self.nodes.contains_key(&id);
         self.add_node(id).is_off = true;
+        if is_new {
+            self.tell_formats(id); // A node connects once for all groups, also for those of which it has no replica.
+        }
         self.crash(id);
     }
 
