@@ -10,7 +10,7 @@
 //! - [`access`]: authentication and authorization; `operator` records what operators ask for;
 //! - [`address_book`]: the names and addresses of nodes;
 //! - `listener`: serves the connections of both listeners;
-//! - [`free_space`]: how much disk space is free;
+//! - [`free_space`]: how much disk space is free; [`memory`]: the memory budget;
 //! - [`observe`], [`status`], [`latency`], [`metrics`], `counters`, `traces`, [`health`]: what a node reports about itself; `service_manager` tells systemd;
 //! - [`faults`]: faults that are injected on purpose;
 //! - [`api`]: the services for clients, workers and the console;
@@ -37,6 +37,7 @@ pub mod health;
 pub mod latency;
 pub(crate) mod legacy;
 pub(crate) mod listener;
+pub mod memory;
 pub mod metrics;
 pub mod node;
 pub mod observe;

@@ -37,6 +37,7 @@ use crate::{
     faults::Faults,
     free_space::{self, FreeSpace},
     group::{Replica, founding::Start},
+    memory::Budget,
     metrics::{self, Source},
     observe::Observer,
     planned_stop,
@@ -155,7 +156,9 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         storage_id.clone(),
         handles.iter().map(Handle::pulse).collect(),
     ));
+    let budget = Budget::of_process(&cluster);
     let me = Me {
+        state_bytes_max: budget.state_bytes,
         cluster_id: cluster.cluster_id.clone(),
         node: node.id,
         groups: handles.len() as u32,
@@ -170,6 +173,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         node: node.id,
         storage_id,
         started,
+        budget,
         observer: Arc::clone(&observer),
         book: Arc::clone(&book),
         links: Arc::clone(&links),
@@ -276,7 +280,7 @@ fn assemble_groups(
     let (count, joins) = (groups.len(), joins || groups[0].found.joins);
     let storage = membership::storage_id(&view.storage_id).expect("the storage makes its own ids");
     let (node, started, standing) = (view.node, view.started.into(), view.standing.clone());
-    let setup = Arc::new(Setup { cluster: Arc::clone(cluster), node, storage, started, standing });
+    let setup = Arc::new(Setup { cluster: Arc::clone(cluster), node, storage, started, budget: view.budget, standing });
     let directory: Arc<dyn Files> = Arc::new(directory.clone());
     let stored = groups[0].machine.service().placement.clone();
     let first_table = match stored.table() {
@@ -298,6 +302,7 @@ fn assemble_groups(
         };
         let replica = setup.replica(group, bootstrap, Restart { hard, start, entries, applied }, machine);
         state_store.retention = Arc::new(cluster.jobs.clone());
+        state_store.cache_bytes = view.budget.cache_bytes();
         let disk = Disk {
             group,
             log: Arc::clone(log),

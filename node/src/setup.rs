@@ -2,19 +2,16 @@
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{Jobs, limits::LIVE_BYTES_MAX};
 use raftdeck_placement::{Steward, Table, Zone};
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, StorageId};
 use raftdeck_shared::cluster::ClusterFile;
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
-    group::{Machine, Replica, Retention, State, founding::Standing},
+    group::{Machine, Replica, Retention, founding::Standing},
+    memory::Budget,
     observe::wall_ms,
 };
-
-/// The share of the memory that live jobs may take. The rest is for the log, messages, caches and the programs of jobs.
-const LIVE_PERCENT: u64 = 40;
 
 #[derive(Debug)]
 pub(crate) struct Setup {
@@ -22,30 +19,17 @@ pub(crate) struct Setup {
     pub(crate) node: NodeId,
     pub(crate) storage: StorageId,
     pub(crate) started: Instant,
+    pub(crate) budget: Budget,
     /// The driver of group 1 publishes it.
     pub(crate) standing: watch::Sender<Standing>,
 }
 
 impl Setup {
-    pub(crate) fn replica(
-        &self,
-        group: GroupId,
-        bootstrap: Membership,
-        found: Restart,
-        mut machine: Machine,
-    ) -> Replica {
-        let ClusterFile { timing, log, groups, nodes, .. } = &*self.cluster;
-        // The replicas of a node share its memory evenly.
-        let replicas_here = (groups.count * groups.replicas).div_ceil(nodes.len()).min(groups.count);
-        let live_bytes_max =
-            raftdeck_shared::system::memory_limit_bytes().map_or(LIVE_BYTES_MAX, |bytes| bytes / 100 * LIVE_PERCENT);
-        machine.take_settings(&State {
-            jobs: Jobs::with_live_bytes_max(live_bytes_max / replicas_here as u64),
-            ..State::default()
-        });
+    pub(crate) fn replica(&self, group: GroupId, bootstrap: Membership, found: Restart, machine: Machine) -> Replica {
+        let (ClusterFile { timing, log, nodes, .. }, budget) = (&*self.cluster, &self.budget);
         // The seeds must differ between replicas and between runs of a node, or elections would tie for ever.
         let seed = wall_ms() ^ (group.0 << 56) ^ (self.node.0 << 48) ^ (u64::from(std::process::id()) << 32);
-        let config = Config {
+        let mut config = Config {
             heartbeat_ticks: self.ticks(timing.heartbeat_ms),
             election_ticks_min: self.ticks(timing.election_min_ms),
             election_ticks_max: self.ticks(timing.election_max_ms),
@@ -53,7 +37,11 @@ impl Setup {
             witnesses: nodes.iter().filter(|node| node.joins && group == GroupId::FIRST).map(|node| node.id).collect(),
             ..Config::new(self.node, self.storage, bootstrap, seed)
         };
-        Replica::new(group, config, found, machine, Retention::new(log.keep_entries, log.keep_bytes / replicas_here))
+        config.uncommitted_bytes_max = config.uncommitted_bytes_max.min(budget.uncommitted_bytes());
+        let mut replica =
+            Replica::new(group, config, found, machine, Retention::new(log.keep_entries, budget.log_bytes()));
+        replica.set_memory_limit(self.node, budget.share(group, budget.state_bytes));
+        replica
     }
 
     pub(crate) fn steward(&self, group: GroupId) -> Steward {

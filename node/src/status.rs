@@ -22,9 +22,10 @@ use crate::{
     codec::{membership, observation::role_to_wire},
     faults::Faults,
     free_space::FreeSpace,
-    group::{Replica, founding::Standing},
+    group::{MemoryUse, Replica, founding::Standing},
     handle::{Handle, RequestError, SharedTable},
     latency::Latencies,
+    memory::Budget,
     observe::{Observer, wall_ms},
     transport::Links,
 };
@@ -49,6 +50,7 @@ pub struct NodeView {
     /// Of the data directory.
     pub storage_id: String,
     pub started: Instant,
+    pub budget: Budget,
     pub observer: Arc<Observer>,
     pub book: Arc<AddressBook>,
     pub links: Arc<Links>,
@@ -97,14 +99,16 @@ impl NodeView {
     /// # Errors
     /// The node is stopping.
     pub async fn status(&self) -> Result<wire::NodeStatus, RequestError> {
-        let tick_ms = self.cluster.timing.tick_ms;
+        let (tick_ms, budget_bytes) = (self.cluster.timing.tick_ms, self.budget.bytes);
         let (observed, busiest) = (self.observer.newest(), Arc::clone(&self.busiest));
         // Read together with the replica, so that a reader knows which observations the status includes.
         let look = move |replica: &Replica, remembered| {
             let mut status =
                 replica_status(replica, remembered, tick_ms, &mut busiest.lock().expect("no holder panics"));
             add_figures(&mut status.queues, replica);
-            wire::NodeStatus { observation_seq: *observed.borrow(), ..status }
+            let MemoryUse { bytes: used_bytes, limit: limit_bytes, .. } = replica.memory_use();
+            let memory = Some(wire::Memory { budget_bytes, used_bytes, limit_bytes });
+            wire::NodeStatus { observation_seq: *observed.borrow(), memory, ..status }
         };
         let mut status = self.handle.look(look).await?;
         status.node = self.node.0;

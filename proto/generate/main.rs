@@ -85,8 +85,17 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     let messages = set.file.iter().filter(of).flat_map(|file| &file.message_type).map(DescriptorProto::name);
     let members = ["Membership", "Learner", "Binding", "MemberAddress", "DiskSpace"];
     let job_events = ["JobsChanged", "JobIds", "JobsClaimed", "JobsPurged"];
-    let statuses =
-        ["NodeStatus", "PeerStatus", "SnapshotProgress", "LogCell", "QueueStatus", "HandlerFigures", "Latency"];
+    let statuses = [
+        "NodeStatus",
+        "PeerStatus",
+        "SnapshotProgress",
+        "LogCell",
+        "QueueStatus",
+        "HandlerFigures",
+        "Latency",
+        "Memory",
+        "Problem",
+    ];
     let jobs = ["ListReply", "Job", "JobEvent", "JobSummary", "JobGroup", "Progress", "Step", "Dependency"];
     let keys = ["KeysSummary", "LockRow", "KeyRow", "LeaseRow", "WatchRow"];
     let requests = [

@@ -71,8 +71,8 @@ mod settings;
 pub use address::{Address, check_address};
 pub use given::{Given, SETTINGS, SWITCH};
 pub use settings::{
-    DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings, LogSettings, QueueSettings,
-    Timing, TlsSettings,
+    DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings, LogSettings,
+    MemorySettings, QueueSettings, Timing, TlsSettings,
 };
 
 /// The handlers that every node runs without a line in the cluster file.
@@ -86,6 +86,9 @@ pub const NODES_MAX: usize = 63;
 
 /// Most queues under `[jobs.queues]`. Each costs one more pass over the finished jobs.
 const QUEUE_RULES_MAX: usize = 64;
+
+/// With less memory, a node could not hold one bulk beside its program.
+const BUDGET_MB_MIN: u64 = 64;
 
 /// How an address that other machines can reach becomes valid.
 pub const ALLOWS_REMOTE: &str = "that needs [tls], or both allow_remote = true and allow_plaintext = true";
@@ -116,6 +119,8 @@ pub struct ClusterFile {
     pub log: LogSettings,
     #[serde(default, skip_serializing_if = "is_default")]
     pub disk: DiskSettings,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub memory: MemorySettings,
     #[serde(default)]
     pub jobs: JobSettings,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -483,6 +488,9 @@ impl ClusterFile {
         }
         if self.log.keep_bytes < 1 << 10 {
             at("keep_bytes", format!("keep_bytes {}: 1024 or more", self.log.keep_bytes));
+        }
+        if let Some(mb) = self.memory.budget_mb.filter(|mb| *mb < BUDGET_MB_MIN) {
+            at("budget_mb", format!("expected budget_mb of {BUDGET_MB_MIN} or more, got {mb}"));
         }
         if self.jobs.keep_finished == 0 || self.jobs.keep_finished_days == 0 {
             at("keep_finished", "keep_finished = 0: the result of a job could not be read".into());

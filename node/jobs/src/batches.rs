@@ -26,6 +26,7 @@ pub(crate) struct BatchTable;
 
 impl Table for BatchTable {
     const NAME: &'static str = "batches";
+    const IS_LARGE: bool = true;
     /// A queue and a batch.
     type Key = Name;
     type Value = Batch;

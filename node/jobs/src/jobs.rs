@@ -27,7 +27,7 @@ use crate::{
     fairness::TurnTable,
     figures::Figures,
     keys::Keys,
-    limits::{Bounds, JOB_BYTES, KEY_BYTES, LIVE_BYTES_MAX},
+    limits::{Bounds, JOB_BYTES, KEY_BYTES},
     lines::{Line, Lines},
     ops::LockTable,
     outbox::Outbox,
@@ -56,8 +56,6 @@ pub struct Jobs {
     pub(crate) live_digest: u64,
     live_payload_bytes: u64,
     live_option_bytes: u64,
-    /// A setting of this node, not part of the state: the leader refuses submits beyond it. See [`Jobs::live_bytes`].
-    pub(crate) live_bytes_max: u64,
     /// Finished jobs that the state database may not have yet.
     pub(crate) finished: BTreeMap<JobId, Arc<Job>>,
     /// Sum of the digests of all finished jobs except those in `changed`; it includes those that have left memory.
@@ -114,7 +112,6 @@ impl Jobs {
             live_digest: 0,
             live_payload_bytes: 0,
             live_option_bytes: 0,
-            live_bytes_max: LIVE_BYTES_MAX,
             finished: BTreeMap::new(),
             finished_digest: 0,
             ready: Ready::default(),
@@ -139,11 +136,6 @@ impl Jobs {
             changed: BTreeSet::new(),
             deleted: Vec::new(),
         }
-    }
-
-    /// An empty service whose live jobs may take this much memory.
-    pub fn with_live_bytes_max(live_bytes_max: u64) -> Self {
-        Self { live_bytes_max, ..Self::default() }
     }
 
     /// Changes a live job.
@@ -305,10 +297,10 @@ impl Jobs {
         self.live.len()
     }
 
-    /// The memory that live jobs and idempotency keys take, roughly.
+    /// The memory that live jobs, idempotency keys and schedules take, roughly.
     pub fn live_bytes(&self) -> u64 {
         let (jobs, keys) = (self.live.len() as u64, self.keys.table.len() as u64);
-        self.live_payload_bytes + self.live_option_bytes + jobs * JOB_BYTES + keys * KEY_BYTES
+        self.live_payload_bytes + self.live_option_bytes + jobs * JOB_BYTES + keys * KEY_BYTES + self.schedules.bytes
     }
 
     /// The size of the payloads of live jobs.

@@ -39,6 +39,7 @@ pub(crate) struct KeyTable;
 
 impl Table for KeyTable {
     const NAME: &'static str = "keys";
+    const IS_LARGE: bool = true;
     type Key = Name;
     type Value = KeyEntry;
 }

@@ -118,7 +118,7 @@ pub use lookup::{Lookup, Parent};
 pub use ops::*;
 pub use options::{Condition, IfFailed, JobOption, JobOptions};
 pub use outbox::{Message, MessageKind};
-pub use persist::{JobRecords, Meta, RestoreError};
+pub use persist::{JobRecords, LiveSummary, Meta, RestoreError};
 pub use progress::Progress;
 pub use queue_limits::{QueueLimits, Rate};
 pub use queue_name::{check_queue_name, partitions, tag};

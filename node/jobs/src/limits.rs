@@ -73,8 +73,6 @@ pub const ZONE_BYTES_MAX: usize = 16 << 10;
 
 /// Most live jobs, all of which are in memory; beyond them, submits are refused.
 pub const LIVE_JOBS_MAX: usize = 2_000_000;
-/// Most memory that live jobs and idempotency keys may take, in bytes, if the node sets no other limit.
-pub const LIVE_BYTES_MAX: u64 = 4 << 30;
 /// Approximate memory of a live job, without its payload.
 pub const JOB_BYTES: u64 = 1000;
 /// Approximate memory of an idempotency key.

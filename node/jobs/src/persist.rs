@@ -10,7 +10,7 @@ use raftdeck_machine::{At, Persisted, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    FinishedJobs, Job, JobId, JobState, Jobs, MissingRecent, QueueCounts, Withdrawn, withdrawn::FinishedNumbers,
+    FinishedJobs, Job, JobId, JobState, Jobs, MissingRecent, Name, QueueCounts, Withdrawn, withdrawn::FinishedNumbers,
 };
 
 /// What changed in the tables of jobs.
@@ -62,6 +62,23 @@ pub enum RestoreError {
     Finished { counted: u64, finished: u64 },
     #[error(transparent)]
     Recent(#[from] MissingRecent),
+}
+
+/// What a check needs of the live jobs in a database, which it reads one at a time.
+#[derive(Clone, Debug, Default)]
+pub struct LiveSummary {
+    digest: u64,
+    counts: BTreeMap<Name, QueueCounts>,
+}
+
+impl LiveSummary {
+    /// Adds a job, and returns its digest.
+    pub fn add(&mut self, job: &Job) -> u64 {
+        let digest = job.digest();
+        self.digest = self.digest.wrapping_add(digest);
+        *self.counts.entry(job.queue.clone()).or_default().get_mut(job.state) += 1;
+        digest
+    }
 }
 
 impl Jobs {
@@ -193,17 +210,14 @@ impl Jobs {
 
     /// Completes a service whose tables have been loaded.
     pub(crate) fn complete(&mut self, meta: &Meta, live: Vec<Arc<Job>>) -> Result<(), RestoreError> {
-        self.next_id = meta.next_id;
-        self.finish_seq = meta.finish_seq;
-        self.finished_digest = meta.finished_digest;
-        self.counts.restore(meta.now_ms);
+        self.take_meta(meta)?;
         self.keys.restore();
         self.schedules.restore();
         self.uniques.restore();
         self.limited.restore();
         self.batches.restore();
         self.workers.restore();
-        self.recents.restore(meta.finish_seq, self.bounds.recent_max)?;
+        let mut found = LiveSummary::default();
         for job in live {
             if job.state.is_final() {
                 return Err(RestoreError::NotLive { job: job.id, state: job.state });
@@ -211,21 +225,35 @@ impl Jobs {
             if !self.was_made(job.id) {
                 return Err(RestoreError::BeyondNext { job: job.id, last: self.next_id.0.saturating_sub(1) });
             }
-            let digest = job.digest();
+            let digest = found.add(&job);
             self.add_live(job, digest);
         }
         self.reopen_all();
-        self.recount()
+        self.recount(&found.counts)
+    }
+
+    /// Like a restore without the live jobs: afterwards the service has the state hash of the database, and is of no other use.
+    ///
+    /// # Errors
+    /// The tables do not match each other or the jobs.
+    pub fn check_stored(&mut self, meta: &Meta, live: &LiveSummary) -> Result<(), RestoreError> {
+        self.take_meta(meta)?;
+        self.live_digest = live.digest;
+        self.recount(&live.counts)
+    }
+
+    fn take_meta(&mut self, meta: &Meta) -> Result<(), RestoreError> {
+        self.next_id = meta.next_id;
+        self.finish_seq = meta.finish_seq;
+        self.finished_digest = meta.finished_digest;
+        self.counts.restore(meta.now_ms);
+        Ok(self.recents.restore(meta.finish_seq, self.bounds.recent_max)?)
     }
 
     /// Checks that the counts of live states are those of the live jobs, and that those of finished states add up.
-    fn recount(&self) -> Result<(), RestoreError> {
-        let mut found: BTreeMap<&str, QueueCounts> = BTreeMap::new();
-        for job in self.live() {
-            *found.entry(&job.queue).or_default().get_mut(job.state) += 1;
-        }
+    fn recount(&self, found: &BTreeMap<Name, QueueCounts>) -> Result<(), RestoreError> {
         let counted: BTreeMap<&str, &QueueCounts> = self.queues().collect();
-        for &queue in counted.keys().chain(found.keys()) {
+        for queue in counted.keys().copied().chain(found.keys().map(Name::as_str)) {
             for state in JobState::ALL.into_iter().filter(|state| !state.is_final()) {
                 let counted = counted.get(queue).map_or(0, |counts| counts.get(state));
                 let found = found.get(queue).map_or(0, |counts| counts.get(state));

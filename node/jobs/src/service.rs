@@ -121,7 +121,6 @@ impl Service for Jobs {
     }
 
     fn take_settings(&mut self, from: &Self) {
-        self.live_bytes_max = from.live_bytes_max;
         self.figures = from.figures.clone();
     }
 

@@ -63,6 +63,7 @@ pub(crate) struct PeriodTable;
 
 impl Table for PeriodTable {
     const NAME: &'static str = "unique_periods";
+    const IS_LARGE: bool = true;
     type Key = Name;
     type Value = Period;
 

@@ -15,6 +15,7 @@ pub(crate) struct ChangeTable;
 
 impl Table for ChangeTable {
     const NAME: &'static str = "key_changes";
+    const IS_LARGE: bool = true;
     type Key = u64;
     type Value = KeyValue;
 }
@@ -53,6 +54,10 @@ impl Persisted for History {
 
     fn load(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
         self.changes.load(key, record)
+    }
+
+    fn check(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
+        self.changes.check(key, record)
     }
 }
 

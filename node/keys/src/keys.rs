@@ -451,6 +451,12 @@ impl Keys {
         self.history.changes.after(&place).next().map(|(_, change)| change.modified)
     }
 
+    /// Whether the history is compacted as far as it can be, and has deleted values that only the next revision frees.
+    pub fn awaits_next_revision(&self) -> bool {
+        let Numbers { revision, compacted, places, .. } = self.numbers();
+        compacted == revision && self.history.changes.get(&places).is_some_and(KeyValue::is_deleted)
+    }
+
     /// The memory that keys and their history take, roughly.
     pub fn bytes(&self) -> u64 {
         self.history.bytes

@@ -53,6 +53,7 @@ pub(crate) struct LeaseTable;
 
 impl Table for LeaseTable {
     const NAME: &'static str = "key_leases";
+    const IS_LARGE: bool = true;
     type Key = LeaseId;
     type Value = Lease;
 }

@@ -255,10 +255,23 @@ impl<S: Service> Machine<S> {
                 reply.map_err(|error| RestoreError::Session { session, error })?;
             }
         }
+        self.compare_hash(meta).map(|()| self)
+    }
+
+    /// Checks what [`Machine::restore`] checks, after the rows were given to [`Persisted::check`]. `complete` does that for the
+    /// service.
+    pub fn check(
+        &mut self,
+        meta: &S::Meta,
+        complete: impl FnOnce(&mut S) -> Result<(), S::RestoreError>,
+    ) -> Result<(), RestoreError<S::RestoreError>> {
+        self.now_ms = meta.now_ms();
+        complete(&mut self.service).map_err(RestoreError::Service)?;
+        self.compare_hash(meta)
+    }
+
+    fn compare_hash(&self, meta: &S::Meta) -> Result<(), RestoreError<S::RestoreError>> {
         let (written, found) = (meta.state_hash(), self.state_hash());
-        if found != written {
-            return Err(RestoreError::Hash { written, found });
-        }
-        Ok(self)
+        if found == written { Ok(()) } else { Err(RestoreError::Hash { written, found }) }
     }
 }

@@ -51,6 +51,16 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// and not applied.
     fn admit<'a>(&self, op: &Self::Op, under_way: impl Iterator<Item = &'a Self::Op>) -> Admission;
 
+    /// The memory that the state takes, roughly.
+    fn memory_bytes(&self) -> u64 {
+        0
+    }
+
+    /// How much of that memory counts against `limit` for this operation. `None` if it adds nothing that lasts.
+    fn memory_before(&self, _op: &Self::Op, _limit: u64) -> Option<u64> {
+        None
+    }
+
     /// The reply when there is nothing to give, if `op` is a long poll: an operation that may wait at the leader until
     /// there is something. With this reply it changed nothing.
     fn nothing(op: &Self::Op) -> Option<Self::Reply>;
@@ -83,7 +93,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// Completes a service whose tables have been loaded.
     fn restore(&mut self, meta: &Self::Meta, records: Self::Records) -> Result<(), Self::RestoreError>;
 
-    /// Takes over from another instance what is not part of the replicated state, such as a limit that depends on the memory of
+    /// Takes over from another instance what is not part of the replicated state, such as the statistics of
     /// this node. Of what other replicas must agree on, nothing may depend on it.
     fn take_settings(&mut self, _from: &Self) {}
 

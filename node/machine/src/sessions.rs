@@ -141,6 +141,7 @@ pub(crate) struct SessionTable;
 
 impl Table for SessionTable {
     const NAME: &'static str = "sessions";
+    const IS_LARGE: bool = true;
     type Key = SessionId;
     type Value = SessionEntry;
 }

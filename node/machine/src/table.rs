@@ -21,6 +21,8 @@ pub trait Table {
     type Key: TableKey;
     /// `()` for a table of keys alone.
     type Value: Clone + fmt::Debug + Serialize + DeserializeOwned;
+    /// It may take a good part of the memory, so [`Persisted::check`] keeps none of its rows.
+    const IS_LARGE: bool = false;
 
     /// The share of a row in the state hash.
     fn digest(key: &Self::Key, value: &Self::Value) -> u64 {
@@ -84,6 +86,11 @@ pub trait Persisted {
 
     /// Adds a row that was read.
     fn load(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError>;
+
+    /// Like [`Persisted::load`], for a machine that only checks a database. A large table keeps only the digest of the row.
+    fn check(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
+        self.load(key, record)
+    }
 }
 
 /// The rows of a table, and which of them changed.
@@ -213,6 +220,14 @@ impl<T: Table> Persisted for Tracked<T> {
         let digest = T::digest(&key, &value);
         self.digest = self.digest.wrapping_add(digest);
         self.rows.insert(key, Row { value, digest: Some(digest) });
+        Ok(())
+    }
+
+    fn check(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
+        self.load(key, record)?;
+        if T::IS_LARGE {
+            self.rows.pop_first();
+        }
         Ok(())
     }
 }

@@ -276,6 +276,7 @@ mod tests {
             payload,
             steps,
             needs,
+            backoff_ms: 0,
         }];
         operator.pauses.insert(Index(5), 1);
         operator.resumes.insert(Index(9));

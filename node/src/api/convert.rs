@@ -89,6 +89,7 @@ pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJo
         handler: job.handler.into(),
         payload: job.payload,
         lease_ms,
+        backoff_ms: job.backoff_ms,
         needs: job.needs.into_iter().map(Into::into).collect(),
         steps: job.steps.into_iter().map(|(name, value)| wire::Step { name: name.into(), value }).collect(),
     }

@@ -57,6 +57,9 @@ fn status(view: &NodeView, error: &RequestError) -> Status {
         RequestError::Refused(Refused::LowDisks(disks)) => {
             Status::resource_exhausted(low_disks(disks, |node| book.name_of(*node)))
         }
+        RequestError::Refused(Refused::NoMemory(used)) => {
+            Status::resource_exhausted(used.describe(book.name_of(used.node)))
+        }
         RequestError::Refused(Refused::Overloaded { .. } | Refused::Full { .. }) | RequestError::QueueFull => {
             Status::resource_exhausted(error.to_string())
         }

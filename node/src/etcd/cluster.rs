@@ -54,8 +54,8 @@ impl Store {
     /// Lists the alarms that operators have raised, and one for this node if the store is full.
     async fn alarms(&self) -> Result<Vec<Alarm>, Status> {
         self.catch_up().await?;
-        let full = Alarm { member: self.view.node.0, kind: AlarmKind::NoSpace };
-        self.look(move |keys| keys.alarms().chain(keys.full().map(|_| full)).collect()).await
+        let full = self.full().await?.map(|_| Alarm { member: self.view.node.0, kind: AlarmKind::NoSpace });
+        self.look(move |keys| keys.alarms().chain(full).collect()).await
     }
 
     /// Raises or clears an alarm. Returns it, unless there was none to clear.

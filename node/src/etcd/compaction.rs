@@ -7,6 +7,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tracing::{info, warn};
 
 use super::{leader::carry_out, store::Store};
+use crate::group::MemoryUse;
 
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 
@@ -52,7 +53,10 @@ pub(super) async fn run(store: Store) {
         if !store.leads() {
             continue;
         }
-        let Ok((revision, full)) = store.look(move |keys| (due(keys, keep), keys.full())).await else { return };
+        let Ok(full) = store.full().await else { return };
+        let look =
+            store.handle().look(move |replica, _| due(&replica.machine().service().keys, keep, replica.memory_use()));
+        let Ok(revision) = look.await else { return };
         if let Some(revision) = revision
             && as_node(&store).run(Op::Compact { revision }).await.is_ok()
         {
@@ -68,8 +72,14 @@ pub(super) async fn run(store: Store) {
 }
 
 /// Returns the revision to compact at, if the history is twice as long as it is to be, or the store is almost full.
-fn due(keys: &Keys, keep: u64) -> Option<i64> {
+fn due(keys: &Keys, keep: u64, memory: MemoryUse) -> Option<i64> {
     let old_changes = (keys.change_count() - keys.len()) as u64;
-    let keep = if keys.bytes() >= ALMOST_FULL_BYTES { keep.min(old_changes / 2).max(1) } else { keep };
+    // A short history stays, however much memory the jobs take.
+    let is_tight = |percent| memory.reaches_percent(percent) && keys.bytes() >= memory.limit / 32;
+    let keep = match () {
+        () if is_tight(100) => 1,
+        () if is_tight(75) || keys.bytes() >= ALMOST_FULL_BYTES => keep.min(old_changes / 2).max(1),
+        () => keep,
+    };
     keys.revision_before(keep).filter(|revision| old_changes / 2 >= keep && *revision > keys.compacted())
 }

@@ -120,7 +120,8 @@ pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Routes {
 async fn health(State(gateway): State<Gateway>) -> Response {
     let has_leader = gateway.store.handle().pulse().borrow().leader.is_some();
     let is_healthy = has_leader
-        && gateway.store.look(|keys| keys.alarms().next().is_none() && keys.full().is_none()).await.is_ok_and(|is| is);
+        && gateway.store.look(|keys| keys.alarms().next().is_none()).await.is_ok_and(|is| is)
+        && matches!(gateway.store.full().await, Ok(None));
     let code = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, json_body(&json!({ "health": is_healthy.to_string() }))).into_response()
 }

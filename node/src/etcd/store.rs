@@ -259,6 +259,16 @@ impl Store {
         self.handle().look(|replica, _| look(&replica.machine().service().keys)).await.map_err(|_| stopped())
     }
 
+    /// Why the store takes no more keys, if it does not.
+    pub(super) async fn full(&self) -> Result<Option<String>, Status> {
+        let look = self.handle().look(|replica, _| {
+            let grant = Op::Grant { lease: LeaseId::NONE, ttl_s: 1 };
+            (replica.machine().service().keys.full(), replica.lacks_memory(&grant.into(), || 0))
+        });
+        let (full, memory) = look.await.map_err(|_| stopped())?;
+        Ok(full.or_else(|| memory.map(|used| used.describe(self.view.book.name_of(used.node)))))
+    }
+
     fn prepare(&self, op: Op) -> Result<Op, Status> {
         op.validate().map_err(refused)?;
         if op.weight_bytes() > REQUEST_BYTES_MAX {

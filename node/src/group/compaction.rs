@@ -53,6 +53,18 @@ impl Retention {
         raft.compact(by_entries.max(log.first_within(kept_bytes)).min(self.compactable(raft)));
     }
 
+    /// How much longer the log is than it should be.
+    pub(super) fn excess_bytes(&self, raft: &Raft) -> u64 {
+        raft.log().bytes().saturating_sub(self.bytes.saturating_mul(2)) as u64
+    }
+
+    /// Compacts a log that a snapshot has held back. There may be no further write, because its length refuses them.
+    pub(super) fn tick(&mut self, raft: &mut Raft) {
+        if self.excess_bytes(raft) > 0 {
+            self.state_persisted(raft, self.persisted);
+        }
+    }
+
     /// The last entry that may be removed.
     fn compactable(&self, raft: &Raft) -> Index {
         let is_sent = raft.followers().any(|(_, p)| p.sending == Sending::Snapshot && p.heard_ticks_ago.is_some());

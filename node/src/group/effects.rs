@@ -5,7 +5,7 @@ use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observed, SnapshotTask,
 use raftdeck_shared::wire::DiskSpace;
 use thiserror::Error;
 
-use super::input::Ticket;
+use super::{input::Ticket, memory::MemoryUse};
 
 /// The reply to a request that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +29,9 @@ pub enum Refused {
     /// The disks of these nodes are low on space, and the operation would add data.
     #[error("{}", low_disks(.0, NodeId::to_string))]
     LowDisks(Vec<(NodeId, DiskSpace)>),
+    /// A member is at the limit of its memory, and the operation would add data.
+    #[error("{}", .0.describe(.0.node))]
+    NoMemory(MemoryUse),
     /// A limit of the service is reached.
     #[error("{0}")]
     Full(String),
@@ -49,7 +52,7 @@ pub enum Refused {
     Invalid(String),
     #[error("the lease of job {job} belongs to another user")]
     ForeignLease { job: u64 },
-    #[error("{0} runs an older release, which does not know this operation; upgrade it first")]
+    #[error("{0} runs an older release, which does not know this operation, or is down; upgrade or start it first")]
     OlderRelease(NodeId),
 }
 

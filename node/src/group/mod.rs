@@ -6,6 +6,7 @@
 //! | `input`, `effects` | what arrives at a replica, and what it wants done |
 //! | `log_time` | the time that a leader stamps into its entries, and the clocks of the nodes |
 //! | `disk_space` | whether the disks of the members have room for more data |
+//! | `memory` | whether the members have memory for more jobs and keys |
 //! | `formats` | which formats of entries the members read |
 //! | `long_poll` | requests that wait at the leader, such as claims without a job |
 //! | `reads` | linearizable reads |
@@ -30,6 +31,7 @@ mod input;
 mod log_time;
 mod long_poll;
 mod membership;
+mod memory;
 pub mod placement;
 mod reads;
 pub mod recovery;
@@ -57,4 +59,5 @@ pub use compaction::Retention;
 pub use effects::{Details, Refused, low_disks};
 pub use guard::Guard;
 pub use input::{Change, Ticket};
+pub use memory::MemoryUse;
 pub use state::{LOG_FORMAT, Op, Reply, State};

@@ -14,72 +14,31 @@
 //! - the state machine learns the time by the leader's stamps alone (`log_time`);
 //! - the state database only ever gets a state that the log on this disk can reproduce.
 
+mod proposals;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raftdeck_machine::{
-    Admission, Answer, Call, Changes, Command, ELAPSED_FORMAT, Machine, Operation as _, Service, SessionCall,
-};
+use raftdeck_machine::{Answer, Call, Changes, Command, Machine, Operation as _, Service};
 use raftdeck_raft::{
     Body, Cause, Config, Entry, EntryKind, Envelope, GroupId, Index, LogStart, MessageRefusal, NodeId, Observation,
-    Observed, Origin, ProposeError, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
+    Observed, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
 };
 
 use super::{
     compaction::{Retention, snapshot_taken},
     comparison::Comparison,
     disk_space::DiskSpaces,
-    effects::{Applied, Details, Effects, Event, Outcome, Refused},
+    effects::{Applied, Details, Effects, Event, Refused},
     formats::Formats,
     founding::{self, Founded},
     input::{Input, Ticket, Waiting},
     log_time::LogTime,
     long_poll::LongPolls,
     membership,
+    memory::{MemoryLimits, MemoryUse},
     reads::Reads,
 };
-
-/// Most calls that share an entry, and the bytes after which it takes no more. An entry is sent and stored whole.
-const COMMAND_CALLS_MAX: usize = 256;
-const COMMAND_FULL_BYTES: usize = 64 << 10;
-
-/// An entry that is about to be proposed.
-#[derive(Clone, Debug)]
-struct Proposal<S: Service> {
-    command: Command<S::Op>,
-    weight_bytes: usize,
-    /// The request that waits for each call.
-    tickets: Vec<Option<Ticket>>,
-    /// The long polls among the calls.
-    polls: Vec<Call<S::Op>>,
-}
-
-impl<S: Service> Proposal<S> {
-    fn new(stamp_ms: u64) -> Self {
-        let command = Command { stamp_ms, elapsed_ms: None, calls: Vec::new() };
-        Self { command, weight_bytes: 0, tickets: Vec::new(), polls: Vec::new() }
-    }
-
-    /// Adds a call, for which [`Proposal::takes`] must hold.
-    fn add(&mut self, call: Call<S::Op>, ticket: Option<Ticket>) {
-        self.weight_bytes += call.op.weight_bytes();
-        if S::nothing(&call.op).is_some() {
-            self.polls.push(call.clone());
-        }
-        self.command.calls.push(call);
-        self.tickets.push(ticket);
-    }
-
-    fn takes(&self, op: &S::Op) -> bool {
-        let is_full = self.tickets.len() >= COMMAND_CALLS_MAX || self.weight_bytes >= COMMAND_FULL_BYTES;
-        !is_full && self.command.takes(op)
-    }
-
-    fn is_tick(&self) -> bool {
-        // A tick is alone in its entry.
-        self.command.calls.first().is_some_and(|call| call.op == S::Op::TICK)
-    }
-}
 
 /// Messages that may leave when write `after` is on disk.
 #[derive(Clone, Debug)]
@@ -131,6 +90,7 @@ pub struct Replica<S: Service> {
     comparison: Comparison,
     disk_spaces: DiskSpaces,
     formats: Formats,
+    memory_limits: MemoryLimits,
 }
 
 impl<S: Founded> Replica<S> {
@@ -168,6 +128,7 @@ impl<S: Founded> Replica<S> {
             comparison: Comparison::default(),
             disk_spaces,
             formats: Formats::default(),
+            memory_limits: MemoryLimits::default(),
         }
     }
 
@@ -175,12 +136,33 @@ impl<S: Founded> Replica<S> {
     pub fn replace(&mut self, other: Self) {
         let (formats, replaced) =
             (std::mem::take(&mut self.formats), Some(Box::new(std::mem::take(&mut self.machine))));
-        *self = Replica { formats, replaced, ..other };
+        *self = Replica { formats, replaced, memory_limits: std::mem::take(&mut self.memory_limits), ..other };
     }
 
     /// Records the newest format of log entries that a peer reads.
     pub fn peer_reads(&mut self, peer: NodeId, format: u32) {
         self.formats.heard(peer, format);
+    }
+
+    /// Records how much memory a node, also this one, has for the state of this group.
+    pub fn set_memory_limit(&mut self, node: NodeId, bytes: u64) {
+        self.memory_limits.set(node, bytes);
+    }
+
+    #[must_use]
+    pub fn memory_use(&self) -> MemoryUse {
+        let (limit, node) = self.memory_limits.smallest(&self.raft);
+        let bytes = self.machine.service().memory_bytes() + self.retention.excess_bytes(&self.raft);
+        MemoryUse { bytes, limit, node }
+    }
+
+    /// The memory in use, if there is none for this operation. `proposed` bytes are about to enter the log.
+    #[must_use]
+    pub fn lacks_memory(&self, op: &S::Op, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
+        let (limit, node) = self.memory_limits.smallest(&self.raft);
+        let state = self.machine.service().memory_before(op, limit)?;
+        let log = self.retention.excess_bytes(&self.raft) + proposed();
+        (state + log >= limit).then(|| MemoryUse { bytes: self.machine.service().memory_bytes() + log, limit, node })
     }
 
     /// A member that is known not to read entries of this format.
@@ -214,6 +196,7 @@ impl<S: Founded> Replica<S> {
                     self.ticks += 1;
                     self.compare_clocks(now_ms);
                     self.raft.tick();
+                    self.retention.tick(&mut self.raft);
                     self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
                     let (now, limit) = (self.ticks, self.unknown_after_ticks);
                     let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= now).is_some();
@@ -338,137 +321,6 @@ impl<S: Founded> Replica<S> {
         if let Some(successor) = self.log_time.successor(&self.raft, now_ms) {
             self.changes.hand_over(&mut self.raft, successor);
         }
-    }
-
-    /// Answers a request that needs no log entry: a long poll for which there is nothing, a request beyond a limit of
-    /// the service, and every request to a leader that hears no majority. Such a leader may have been replaced. If it
-    /// answered "no jobs", the worker would keep asking it and never find the new leader.
-    fn answer_without_log(
-        &self,
-        op: &S::Op,
-        call: Option<SessionCall>,
-        proposals: &[Proposal<S>],
-    ) -> Option<Outcome<S::Reply>> {
-        if self.raft.role() != RoleKind::Leader {
-            return None;
-        }
-        if !self.raft.in_touch() {
-            return Some(Err(Refused::NoMajority));
-        }
-        if call.is_some_and(|call| !self.machine.is_new_call(call)) {
-            return None; // It ran before: applying it again returns its first answer.
-        }
-        if let Some(refused) = self.disk_spaces.refusal(&self.raft, op.free_space_percent()) {
-            return Some(Err(refused));
-        }
-        let proposed = proposals.iter().flat_map(|proposal| &proposal.polls);
-        let under_way = || self.long_polls.under_way().chain(proposed.clone());
-        match self.machine.service().admit(op, under_way().map(|poll| &poll.op)) {
-            Admission::Propose => None,
-            Admission::Full(why) => Some(Err(Refused::Full(why))),
-            Admission::Nothing if call.is_some_and(|call| self.may_be_under_way(call, under_way())) => None,
-            Admission::Nothing => {
-                let index = Index(self.machine.applied());
-                S::nothing(op).map(|reply| Ok(Applied { index, reply }))
-            }
-        }
-    }
-
-    /// Whether this long poll may already be in the log and not applied yet. It may then still get something, and must
-    /// not be answered with nothing. A leader knows all long polls of its own term; of earlier terms it knows only that
-    /// they are applied once an entry of its own is.
-    fn may_be_under_way<'a>(&self, call: SessionCall, mut under_way: impl Iterator<Item = &'a Call<S::Op>>) -> bool {
-        self.raft.log().term_at(Index(self.machine.applied())) != Some(self.raft.term())
-            || under_way.any(|poll| poll.session == Some(call))
-    }
-
-    /// Whether to propose a tick: it would change something, or a comparison needs more entries, and none is under way.
-    fn time_matters(&mut self, now_ms: u64, proposals: &[Proposal<S>]) -> bool {
-        self.raft.role() == RoleKind::Leader
-            && self.tick_under_way.is_none()
-            && !proposals.iter().any(Proposal::is_tick)
-            && (self.comparison.is_behind(Index(self.machine.applied()))
-                || self.machine.service().next_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now_ms)))
-    }
-
-    /// The time stamp of an entry that is proposed now.
-    fn stamp_ms(&mut self, now_ms: u64) -> u64 {
-        self.log_time.now(self.raft.membership(), now_ms).max(self.machine.now_ms())
-    }
-
-    /// Adds a call to the last proposal, or to a new one if the last is full or must not contain it.
-    fn join(
-        &mut self,
-        proposals: &mut Vec<Proposal<S>>,
-        now_ms: u64,
-        ticket: Option<Ticket>,
-        op: S::Op,
-        session: Option<SessionCall>,
-    ) {
-        if proposals.last().is_none_or(|last| !last.takes(&op)) {
-            proposals.push(Proposal::new(self.stamp_ms(now_ms)));
-        }
-        proposals.last_mut().expect("there is one now").add(Call { op, session }, ticket);
-    }
-
-    /// A node for which the log must not get entries of format 4 that no operator has asked for. Until the log has one, a node
-    /// that was not heard yet counts as older.
-    #[must_use]
-    pub fn awaited_upgrade(&self) -> Option<NodeId> {
-        if self.raft.origin().is_recorded() || self.machine.skipped().is_some() {
-            self.older_member(ELAPSED_FORMAT)
-        } else {
-            self.formats.unconfirmed(&self.raft, ELAPSED_FORMAT)
-        }
-    }
-
-    pub(super) fn set_cluster(&mut self, nodes: impl Iterator<Item = NodeId>) {
-        self.formats.nodes = nodes.collect();
-    }
-
-    /// Records the origin of the log with the first operation of a client, as soon as all members can read that.
-    fn add_origin(&self, proposals: &mut [Proposal<S>]) {
-        let origin = self.raft.origin();
-        if origin.is_recorded() || self.awaited_upgrade().is_some() {
-            return;
-        }
-        let stamp_ms = proposals[0].command.stamp_ms;
-        let Some(op) = S::record_origin(Origin::new(origin.generation, stamp_ms, self.raft.id())) else { return };
-        if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.takes(&op)) {
-            proposal.add(Call { op, session: None }, None);
-        }
-    }
-
-    fn propose(&mut self, mut proposals: Vec<Proposal<S>>, now_ms: u64, effects: &mut Effects<S>) {
-        let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
-        self.add_origin(&mut proposals);
-        if self.awaited_upgrade().is_none() {
-            // If the log has no such command yet, this is the first.
-            let term = self.machine.skipped().map(|_| self.raft.term());
-            self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now_ms);
-        }
-        let refused = match self.raft.propose(proposals.iter().map(|p| p.command.encode()).collect()) {
-            Ok((term, first)) => {
-                self.log_time.proposed(term, stamp_ms, now_ms);
-                for (index, proposal) in (first.0..).map(Index).zip(proposals) {
-                    if proposal.is_tick() {
-                        self.tick_under_way = Some(index);
-                    }
-                    let Proposal { tickets, polls, .. } = proposal;
-                    if tickets.iter().any(Option::is_some) {
-                        self.waiting.insert((index, term), Callers { tickets, since_tick: self.ticks });
-                    }
-                    if !polls.is_empty() {
-                        self.long_polls.entered(index, polls);
-                    }
-                }
-                return;
-            }
-            Err(ProposeError::NotLeader { leader }) => Refused::NotLeader { leader },
-            Err(ProposeError::TooManyUncommitted { limit_bytes }) => Refused::Overloaded { limit_bytes },
-            Err(ProposeError::Transferring { target }) => Refused::Transferring { target },
-        };
-        self.refuse(proposals.into_iter().flat_map(|p| p.tickets), &refused, effects);
     }
 
     /// Refuses requests.

@@ -32,6 +32,9 @@ const USERS: u8 = 126;
 /// The number of operations on placement in the log.
 const PLACEMENT: u8 = 125;
 
+/// Jobs and keys can each have one part in so many of the memory limit, whatever the other takes. So a full queue stops no lock.
+const RESERVE_SHARE: u64 = 16;
+
 /// The newest format of log entries that this release reads. A release that adds operations raises it, see [`Op::format`].
 pub const LOG_FORMAT: u32 = 4;
 
@@ -323,6 +326,25 @@ impl Service for State {
             Op::Jobs(op) => self.jobs.admit(op, under_way.filter_map(Op::as_jobs)),
             Op::Keys(op) => self.keys.admit(op),
             Op::Users(_) | Op::Placement(_) => Admission::Propose,
+        }
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        self.jobs.live_bytes() + self.keys.bytes()
+    }
+
+    fn memory_before(&self, op: &Op, limit: u64) -> Option<u64> {
+        let (jobs, keys) = (self.jobs.live_bytes(), self.keys.bytes());
+        let reserve = limit / RESERVE_SHARE;
+        let with = |own: u64, other: u64| own + other.min(limit - reserve);
+        match op {
+            // The jobs of a full cluster must still be able to finish.
+            Op::Jobs(raftdeck_jobs::Op::Report(report)) if !report.progress.steps.is_empty() => {
+                Some(with(jobs, keys).saturating_sub(reserve))
+            }
+            Op::Jobs(op) if op.free_space_percent() == 100 => Some(with(jobs, keys)),
+            Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => Some(with(keys, jobs)),
+            _ => None,
         }
     }
 

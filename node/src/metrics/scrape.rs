@@ -12,7 +12,7 @@ use prometheus_client::{
 };
 use raftdeck_jobs::{JobState, Name};
 use raftdeck_raft::NodeId;
-use raftdeck_shared::wire::{GroupStatus, LinkState, NodeStatus, Role};
+use raftdeck_shared::wire::{GroupStatus, LinkState, Memory, NodeStatus, Role};
 
 use super::{Source, process};
 use crate::{
@@ -190,6 +190,7 @@ impl Collector for Scrape {
         let logins =
             self.logins.map(|(code, count)| (vec![("grpc_code", code), ("grpc_method", "Authenticate")], count as f64));
         out.family(MetricType::Counter, "grpc_server_handled", "Logins of etcd clients", logins)?;
+        self.memory(&mut out)?;
         self.groups(&mut out)?;
         self.jobs(&mut out)?;
         for (name, help, kind, value) in process::figures() {
@@ -245,6 +246,20 @@ impl Scrape {
             out.gauge("raftdeck_server_voters_reached", "Members with a vote that the leader reaches", reached as f64)?;
         }
         Ok(())
+    }
+
+    fn memory(&self, out: &mut Out<'_>) -> fmt::Result {
+        let budget = self.status.memory.unwrap_or_default().budget_bytes;
+        out.gauge("raftdeck_memory_budget_bytes", "The memory that the node may use", budget as f64)?;
+        let lines = |figure: fn(Memory) -> u64| {
+            self.led.iter().map(move |led| {
+                let labels = Vec::from_iter(led.group.as_deref().map(|group| ("group", group)));
+                (labels, figure(led.status.memory.unwrap_or_default()) as f64)
+            })
+        };
+        out.gauges("raftdeck_memory_used_bytes", "Memory of jobs and keys, by the leader", lines(|of| of.used_bytes))?;
+        let help = "With so much memory of jobs and keys, new ones are refused";
+        out.gauges("raftdeck_memory_limit_bytes", help, lines(|of| of.limit_bytes))
     }
 
     fn disk_and_network(&self, out: &mut Out<'_>) -> fmt::Result {

@@ -437,7 +437,12 @@ impl Driver {
 
     fn hear(&mut self, message: FromPeer, inputs: &mut Vec<Input>) {
         match message {
-            FromPeer::Format(peer, format) => self.replica.peer_reads(peer, format),
+            FromPeer::Hello(peer, format, state_bytes) => {
+                self.replica.peer_reads(peer, format);
+                if state_bytes > 0 {
+                    self.replica.set_memory_limit(peer, self.setup.budget.share(self.disk.group, state_bytes));
+                }
+            }
             FromPeer::DiskSpace(peer, low) => inputs.push(Input::DiskSpace(peer, low)),
             FromPeer::Message(envelope, unix_ms) => {
                 inputs.extend([Input::Clock(envelope.from, unix_ms), Input::Message(envelope)]);

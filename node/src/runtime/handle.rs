@@ -102,8 +102,8 @@ pub(crate) enum FromPeer {
     Message(Envelope, u64),
     /// Whether the peer is low on disk space.
     DiskSpace(NodeId, Option<DiskSpace>),
-    /// The newest format of log entries that the peer reads.
-    Format(NodeId, u32),
+    /// The newest format of log entries that the peer reads, and its memory for jobs and keys; 0 if it does not say.
+    Hello(NodeId, u32, u64),
     LinkLost(NodeId),
     Gone(NodeId),
 }
@@ -252,9 +252,9 @@ impl Handle {
         let _ = self.peers.send(FromPeer::DiskSpace(peer, low)).await; // As above.
     }
 
-    /// Reports the newest format of log entries that a peer reads.
-    pub async fn format_read(&self, peer: NodeId, format: u32) {
-        let _ = self.peers.send(FromPeer::Format(peer, format)).await; // As above.
+    /// Reports the newest format of log entries that a peer reads, and its memory for jobs and keys.
+    pub async fn hello_read(&self, peer: NodeId, format: u32, state_bytes: u64) {
+        let _ = self.peers.send(FromPeer::Hello(peer, format, state_bytes)).await; // As above.
     }
 
     /// Reports that the messages on their way to a peer are lost.

@@ -29,7 +29,7 @@ use super::{
     set_aside::{Merged, Tail},
     snapshot::{self, CHUNK_BYTES, Sealed},
     sqlite::{checkpoint, close},
-    state_store::{self, StateStore},
+    state_store::{self, Checked, StateStore},
 };
 use crate::group::recovery;
 
@@ -110,7 +110,7 @@ pub fn make_empty(files: &dyn Files, group: GroupId, at_ms: u64, known: u64) -> 
 /// # Errors
 /// The copy is damaged or cannot be read.
 pub fn count_users(files: &dyn Files) -> Result<usize, StorageError> {
-    Ok(state_store::read_prepared(&files.connect(BACKUP)?)?.machine.service().users.iter().count())
+    Ok(state_store::check(&files.connect(BACKUP)?)?.users)
 }
 
 /// Checks the copy and describes it. It can then be sent in chunks, see [`snapshot::read_chunk`].
@@ -119,12 +119,11 @@ pub fn count_users(files: &dyn Files) -> Result<usize, StorageError> {
 /// The copy is damaged or cannot be read.
 pub fn seal(files: &dyn Files) -> Result<(Sealed, BackupHeader), StorageError> {
     let conn = files.connect(BACKUP)?;
-    let read = snapshot::check(&conn)?;
+    let Checked { applied, voters, .. } = state_store::check(&conn)?;
     let jobs = "select (select count(*) from live) + (select count(*) from finished)";
     let jobs: i64 = conn.query_row(jobs, [], |row| row.get(0)).map_err(StorageError::sqlite(STATE))?;
     close(conn)?;
-    let sealed = snapshot::sum_chunks(files, BACKUP, Index(read.machine.applied()), CHUNK_BYTES)?;
-    let voters = read.position.map_or(0, |position| position.start.membership.voters.len());
+    let sealed = snapshot::sum_chunks(files, BACKUP, applied, CHUNK_BYTES)?;
     let header = BackupHeader {
         index: sealed.id.index.0,
         jobs: jobs.cast_unsigned(),

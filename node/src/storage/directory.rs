@@ -1,7 +1,8 @@
 //! The file operations that storage needs ([`Files`]), and the real data directory.
 //!
 //! Beside the data directory is the *id file* `DATA.id` with the storage id of the directory. If the directory is
-//! emptied or replaced, the id file shows that it is not new.
+//! emptied or replaced, the id file shows that it is not new. If the parent directory cannot be written, there is no such
+//! file, and an emptied directory counts as a new disk.
 
 use std::{
     fmt,
@@ -14,6 +15,7 @@ use std::{
 
 use raftdeck_shared::groups::GROUPS_MAX;
 use tokio_rusqlite::rusqlite::Connection;
+use tracing::warn;
 
 use super::{
     GENERATION, GroupFiles, INSTALLING, LOG, MARK, STATE,
@@ -177,6 +179,12 @@ impl Directory {
         self.id_file.with_extension(GENERATION)
     }
 
+    /// Whether an error means that no file can be beside the directory, as with a volume in a read-only root.
+    fn stands_alone(&self, error: &io::Error) -> bool {
+        matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied)
+            && !self.id_file.exists()
+    }
+
     fn sync_names(&self) -> io::Result<()> {
         fs::File::open(&self.path)?.sync_all()
     }
@@ -200,6 +208,8 @@ impl Files for Directory {
         // On macOS, a plain fsync leaves the data in the cache of the drive. Rust's `sync_all` and `sync_data` flush that cache;
         // SQLite does so only with these. They change nothing on Linux.
         conn.execute_batch("pragma fullfsync = on; pragma checkpoint_fullfsync = on").map_err(error)?;
+        // Journals of statements and sorts would otherwise be files outside of the data directory.
+        conn.execute_batch("pragma temp_store = memory").map_err(error)?;
         Ok(conn)
     }
 
@@ -265,7 +275,14 @@ impl Files for Directory {
     fn set_storage_id(&self, storage_id: &str) -> io::Result<()> {
         let mut next = self.id_file.clone().into_os_string();
         next.push(".next");
-        let mut file = fs::File::create(&next)?;
+        let mut file = match fs::File::create(&next) {
+            Err(error) if self.stands_alone(&error) => {
+                let id_file = self.id_file.display();
+                warn!("{id_file}: {error}; the node will not notice if its data directory is replaced by an old copy");
+                return Ok(());
+            }
+            file => file?,
+        };
         file.write_all(format!("{storage_id}\n").as_bytes())?;
         file.sync_all()?;
         fs::rename(&next, &self.id_file)?;
@@ -281,7 +298,11 @@ impl Files for Directory {
 
     fn set_last_generation(&self, record: &[u8]) -> io::Result<()> {
         // In place, so that a process that is killed now leaves no empty file.
-        let mut file = fs::OpenOptions::new().write(true).create(true).truncate(false).open(self.generation_file())?;
+        let mut file =
+            match fs::OpenOptions::new().write(true).create(true).truncate(false).open(self.generation_file()) {
+                Err(error) if self.stands_alone(&error) => return Ok(()),
+                file => file?,
+            };
         file.write_all(record)?;
         file.set_len(record.len() as u64)
     }

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use raftdeck_jobs::{FinishedJobs, Job, JobId, JobRecords, JobState, Withdrawn};
+use raftdeck_jobs::{FinishedJobs, Job, JobId, JobRecords, JobState, LiveSummary, Withdrawn};
 use tokio_rusqlite::{
     params,
     rusqlite::{self, Connection, Row, types::Value},
@@ -186,16 +186,21 @@ pub(super) fn read_live(conn: &Connection) -> Result<Vec<Arc<Job>>, StorageError
     read_with(conn, "select record, crc from live", Vec::new(), |row| read_job(row).map(Arc::new))
 }
 
-/// Reads every record: how many jobs have finished, and the sum of their digests, with those that were deleted.
-pub(super) fn check(conn: &Connection) -> Result<(u64, u64), StorageError> {
-    for_each_job(conn, "select record, crc from live", &[], |_| true)?;
+/// Reads every record. Returns the live jobs in short, how many jobs have finished, and the sum of their digests, with those that
+/// were deleted.
+pub(super) fn check(conn: &Connection) -> Result<(LiveSummary, u64, u64), StorageError> {
+    let mut live = LiveSummary::default();
+    for_each_job(conn, "select record, crc from live", &[], |job| {
+        live.add(&job);
+        true
+    })?;
     let (mut finished, mut digest) = deletion::deleted(conn).map_err(StorageError::sqlite(STATE))?;
     for_each_job(conn, "select record, crc from finished", &[], |job| {
         finished += 1;
         digest = digest.wrapping_add(job.digest());
         true
     })?;
-    Ok((finished, digest))
+    Ok((live, finished, digest))
 }
 
 /// Calls `look` with one job after the other, because all of them may not fit into memory, until it returns false.

@@ -74,6 +74,7 @@ pub use log_store::{Found, LogStore};
 pub use mark::{FileMark, Mark, MarkFile};
 pub use opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups};
 use raftdeck_raft::NodeId;
+pub use sqlite::STATE_CACHE_BYTES_MAX;
 pub use state_store::StateStore;
 
 /// Term, vote and log.

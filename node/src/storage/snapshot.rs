@@ -26,7 +26,7 @@ use super::{
     directory::Files,
     error::StorageError,
     sqlite::{checkpoint, close, prepare},
-    state_store::{self, StateRead, StateStore},
+    state_store::{self, StateStore},
 };
 use crate::group::Machine;
 
@@ -109,17 +109,11 @@ pub struct Sealed {
 /// The copy is damaged, or a file operation failed.
 pub fn seal(files: &dyn Files, chunk_bytes: usize) -> Result<Sealed, StorageError> {
     let conn = files.connect(NEXT)?;
-    let index = Index(check(&conn)?.machine.applied());
+    let index = state_store::check(&conn)?.applied;
     close(conn)?;
     files.sync(NEXT).map_err(io)?;
     files.rename(NEXT, SNAPSHOT).map_err(io)?;
     sum_chunks(files, SNAPSHOT, index, chunk_bytes)
-}
-
-/// Checks a copy and returns what it contains.
-pub(super) fn check(conn: &Connection) -> Result<StateRead, StorageError> {
-    state_store::check_records(conn)?;
-    state_store::read_prepared(conn)
 }
 
 pub(super) fn sum_chunks(

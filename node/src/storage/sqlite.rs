@@ -9,10 +9,11 @@ use super::{STATE, error::StorageError};
 /// The oldest SQLite without the write-ahead-log reset bug.
 const SQLITE_VERSION_MIN: i32 = 3_051_003;
 
-/// Pages of a database that SQLite keeps in memory, KiB.
-const STATE_CACHE_KIB: i64 = 16 << 10;
-/// The log is read only at the start.
-const LOG_CACHE_KIB: i64 = 2 << 10;
+/// Most memory for the pages of a state database. A node mostly reads pages that it has just written.
+pub const STATE_CACHE_BYTES_MAX: u64 = 16 << 20;
+
+/// Enough to read a database from its beginning to its end, as a start does.
+const READ_CACHE_BYTES: u64 = 2 << 20;
 
 /// The number of the mode `INCREMENTAL` of `auto_vacuum`.
 const INCREMENTAL: i64 = 2;
@@ -37,10 +38,13 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     }
     set("journal_mode", &"WAL")?;
     set("synchronous", &synchronous)?;
-    // A node mostly reads pages that it has just written.
-    set("cache_size", &-(if file == STATE { STATE_CACHE_KIB } else { LOG_CACHE_KIB }))?;
+    set_cache(conn, READ_CACHE_BYTES).map_err(&error)?;
     conn.set_prepared_statement_cache_capacity(64);
     Ok(())
+}
+
+pub(super) fn set_cache(conn: &Connection, bytes: u64) -> rusqlite::Result<()> {
+    conn.pragma_update(None, "cache_size", -(bytes >> 10).max(1).cast_signed())
 }
 
 /// Some pragmas answer with a row and some do not.

@@ -12,8 +12,8 @@
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{Job, JobId, JobRecords, Meta};
-use raftdeck_machine::{Key, KeyKind, Persisted, Schema, TableChanges};
+use raftdeck_jobs::{Job, JobId, JobRecords, LiveSummary, Meta};
+use raftdeck_machine::{DecodeError, Key, KeyKind, Persisted, Schema, TableChanges};
 use raftdeck_raft::{Index, LogStart, Membership, Term};
 use raftdeck_shared::cluster::JobSettings;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -28,7 +28,7 @@ use super::{
     directory::{Files, put_aside},
     error::StorageError,
     job_store::{self, JobFilter, JobPart},
-    sqlite::{checkpoint, prepare, read_with},
+    sqlite::{STATE_CACHE_BYTES_MAX, checkpoint, prepare, read_with, set_cache},
 };
 use crate::group::{Changes, Machine};
 
@@ -47,6 +47,8 @@ pub struct StateStore {
     pub retention: Arc<JobSettings>,
     /// Return the space of deleted jobs to the file system, instead of keeping some of it for the next jobs.
     pub returns_all_pages: bool,
+    /// Memory for pages of the database.
+    pub cache_bytes: u64,
 }
 
 /// The position of the state database in the log.
@@ -106,15 +108,57 @@ fn make_tables(conn: &Connection) -> Result<(), StorageError> {
 
 /// As [`read`], but does not change the file.
 pub(super) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError> {
+    let mut machine = Machine::new();
+    let Some(Head { owner, applied, position, meta }) = read_head(conn)? else {
+        return Ok(StateRead { owner: None, position: None, machine });
+    };
+    for table in machine.tables() {
+        read_table(conn, table, |table, key, record| table.load(key, record))?;
+    }
+    let live = JobRecords { jobs: job_store::read_live(conn)?, ..JobRecords::default() };
+    let machine = machine.restore(applied, &meta, live).map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
+    Ok(StateRead { owner: Some(owner), position, machine })
+}
+
+/// What a check tells about a database.
+#[derive(Debug, Default)]
+pub(super) struct Checked {
+    pub(super) applied: Index,
+    pub(super) voters: usize,
+    pub(super) users: usize,
+}
+
+/// Checks all that [`check_records`] and [`read`] do. It holds one job or key at a time, because the node may have no memory for a
+/// second state.
+pub(super) fn check(conn: &Connection) -> Result<Checked, StorageError> {
+    let live = check_records(conn)?;
+    let Some(Head { applied, position, meta, .. }) = read_head(conn)? else { return Ok(Checked::default()) };
+    let mut machine = Machine::new();
+    for table in machine.tables() {
+        read_table(conn, table, |table, key, record| table.check(key, record))?;
+    }
+    let checked = machine.check(&meta, |state| state.jobs.check_stored(&meta, &live));
+    checked.map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
+    let voters = position.map_or(0, |position| position.start.membership.voters.len());
+    Ok(Checked { applied: Index(applied), voters, users: machine.service().users.iter().count() })
+}
+
+/// The two rows that describe a database.
+struct Head {
+    owner: String,
+    applied: u64,
+    position: Option<Position>,
+    meta: Meta,
+}
+
+/// `None` if the database was never written.
+fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError> {
     let error = StorageError::sqlite(STATE);
     let meta: Option<(String, i64, Vec<u8>)> = conn
         .query_row("select storage_id, applied, record from meta", [], |r| Ok((r.get(0)?, r.get(1)?, r.get(2)?)))
         .optional()
         .map_err(&error)?;
-    let mut machine = Machine::new();
-    let Some((owner, applied, meta)) = meta else {
-        return Ok(StateRead { owner: None, position: None, machine });
-    };
+    let Some((owner, applied, meta)) = meta else { return Ok(None) };
     let applied = applied.cast_unsigned();
     let position =
         read_with(conn, "select record from position", Vec::new(), |r| unpack::<PositionRecord>(&blob(r, 0)?))?;
@@ -128,19 +172,14 @@ pub(super) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError
             "{STATE}: its last entry is {applied} in one table and {index} in another"
         )));
     }
-    for table in machine.tables() {
-        read_table(conn, table)?;
-    }
-    let machine = machine.restore(
-        applied,
-        &unpack::<Meta>(&meta)?,
-        JobRecords { jobs: job_store::read_live(conn)?, ..JobRecords::default() },
-    );
-    let machine = machine.map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
-    Ok(StateRead { owner: Some(owner), position, machine })
+    Ok(Some(Head { owner, applied, position, meta: unpack(&meta)? }))
 }
 
-fn read_table(conn: &Connection, into: &mut dyn Persisted) -> Result<(), StorageError> {
+fn read_table(
+    conn: &Connection,
+    into: &mut dyn Persisted,
+    take: fn(&mut dyn Persisted, Key, &[u8]) -> Result<(), DecodeError>,
+) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
     let Schema { table, key, key_kind, has_record } = into.schema();
     // A snapshot may come from a release without this table.
@@ -157,20 +196,20 @@ fn read_table(conn: &Connection, into: &mut dyn Persisted) -> Result<(), Storage
         };
         let packed = if has_record { blob(row, 1)? } else { Vec::new() };
         let record = if has_record { checked(&packed)? } else { &[] };
-        into.load(key, record).map_err(|e| StorageError::Damaged(format!("{STATE}: {table}: {e}")))?;
+        take(into, key, record).map_err(|e| StorageError::Damaged(format!("{STATE}: {table}: {e}")))?;
     }
     Ok(())
 }
 
 /// Checks all pages, indexes and job records, and that no finished job is missing. Nothing else would notice a missing
 /// one, because the state machine does not need finished jobs.
-pub(super) fn check_records(conn: &Connection) -> Result<(), StorageError> {
+pub(super) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageError> {
     let check: String =
         conn.query_row("pragma integrity_check(1)", [], |r| r.get(0)).map_err(StorageError::sqlite(STATE))?;
     if check != "ok" {
         return Err(StorageError::Damaged(format!("{STATE}: {check}")));
     }
-    let (finished, digest) = job_store::check(conn)?;
+    let (live, finished, digest) = job_store::check(conn)?;
     let counted = read_meta(conn)?.map_or((0, 0), |meta| (meta.finish_seq, meta.finished_digest));
     if counted != (finished, digest) {
         let (written, _) = counted;
@@ -178,7 +217,7 @@ pub(super) fn check_records(conn: &Connection) -> Result<(), StorageError> {
             "{STATE}: its {finished} finished jobs are not the {written} that were written"
         )));
     }
-    Ok(())
+    Ok(live)
 }
 
 fn read_meta(conn: &Connection) -> Result<Option<Meta>, StorageError> {
@@ -212,7 +251,8 @@ fn fail<T>(conn: &mut Connection, files: &dyn Files, error: StorageError) -> Res
 impl StateStore {
     /// The state database of this directory.
     pub(super) fn new(storage_id: &str) -> StateStore {
-        StateStore { storage_id: storage_id.into(), retention: Arc::default(), returns_all_pages: false }
+        let (storage_id, retention) = (storage_id.into(), Arc::default());
+        StateStore { storage_id, retention, returns_all_pages: false, cache_bytes: STATE_CACHE_BYTES_MAX }
     }
 
     pub(super) fn storage_id(&self) -> &str {
@@ -262,7 +302,7 @@ impl StateStore {
     /// # Errors
     /// As [`StateStore::persist`].
     pub fn scrub(&self, conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
-        check_records(conn).or_else(|error| fail(conn, files, error))
+        check_records(conn).or_else(|error| fail(conn, files, error)).map(drop)
     }
 
     /// Writes all changes as one transaction, and where a log that continues from them begins. Durable when it returns.
@@ -272,6 +312,8 @@ impl StateStore {
     pub fn write(&self, conn: &mut Connection, changes: &Changes, start: &LogStart) -> Result<(), StorageError> {
         assert_eq!(start.index, Index(changes.applied), "the state and the start of the log are of different entries");
         let error = StorageError::sqlite(STATE);
+        // The connection is replaced with each snapshot.
+        set_cache(conn, self.cache_bytes).map_err(&error)?;
         let tx = conn.transaction().map_err(&error)?;
         job_store::write(&tx, &changes.records)?;
         changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;

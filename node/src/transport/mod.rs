@@ -40,6 +40,8 @@ pub struct Me {
     pub node: NodeId,
     /// The number of Raft groups.
     pub groups: u32,
+    /// Memory for jobs and keys.
+    pub state_bytes_max: u64,
     /// Of the data directory.
     pub storage_id: String,
     pub address: wire::MemberAddress,

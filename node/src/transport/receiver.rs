@@ -116,7 +116,7 @@ impl Peer for Receiver {
         };
         let from = self.check(&hello, &caller)?;
         for handle in &*self.handles {
-            handle.format_read(from, hello.log_format).await;
+            handle.hello_read(from, hello.log_format, hello.state_bytes_max).await;
         }
         let storage = membership::storage_id(&hello.storage_id).map_err(Status::invalid_argument)?;
         let reply = wire::HelloReply {

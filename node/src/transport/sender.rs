@@ -120,6 +120,7 @@ async fn connect(me: &Me, peer: &MemberAddress) -> Result<Open, String> {
     let hello = wire::Hello {
         log_format: LOG_FORMAT,
         groups: me.groups,
+        state_bytes_max: me.state_bytes_max,
         cluster_id: me.cluster_id.clone(),
         from: me.node.0,
         to: peer.node,

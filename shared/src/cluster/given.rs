@@ -14,7 +14,7 @@ use toml::{Table, Value};
 use super::ClusterFile;
 
 /// Each setting: its option on the command line, what its value is, and what it does. A switch needs no value.
-pub const SETTINGS: [(&str, &str, &str); 22] = [
+pub const SETTINGS: [(&str, &str, &str); 23] = [
     ("listen-api", "IP:PORT", "Listen for clients here, if that is not the address of the cluster file"),
     ("listen-peer", "IP:PORT", "Listen for other nodes here, if that is not the address of the cluster file"),
     ("listen-etcd", "IP:PORT", "Listen for clients of etcd here, if that is not the address of the cluster file"),
@@ -27,6 +27,7 @@ pub const SETTINGS: [(&str, &str, &str); 22] = [
     ("executor-lease-ms", "MS", "Return the jobs of this node when it has been silent for this long"),
     ("executor-output-bytes-max", "BYTES", "Keep at most this much of a program's output"),
     ("disk-free-min-mb", "MB", "Report low disk space when less is free"),
+    ("memory-budget-mb", "MB", "Use at most this much memory for jobs, keys, logs and caches"),
     ("jobs-keep-finished", "N", "Keep at most this many finished jobs"),
     ("jobs-keep-finished-days", "DAYS", "Keep finished jobs for this long"),
     ("keys-keep-changes", "N", "Keep older versions of keys for this many changes"),
@@ -43,7 +44,7 @@ pub const SETTINGS: [(&str, &str, &str); 22] = [
 pub const SWITCH: &str = "true|false";
 
 /// The tables of the cluster file with settings.
-const TABLES: [&str; 7] = ["tls", "timing", "log", "disk", "jobs", "keys", "executor"];
+const TABLES: [&str; 8] = ["tls", "timing", "log", "disk", "memory", "jobs", "keys", "executor"];
 
 /// The settings in the entry of a node.
 const OF_NODE: [&str; 4] = ["listen-api", "listen-peer", "listen-etcd", "metrics"];

@@ -71,6 +71,15 @@ pub struct DiskSettings {
     pub free_min_mb: Option<u64>,
 }
 
+/// How much memory a node uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct MemorySettings {
+    /// For jobs, keys, logs and caches together, in megabytes. `None`: the limit of its control group, or the memory of the machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub budget_mb: Option<u64>,
+}
+
 /// How long finished jobs are kept. It must be the same in the file of each node, or some answer for longer than others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]

@@ -1924,6 +1924,9 @@ pub struct ClaimedJob {
     /// its labels. Each group counts only its own jobs against their capacities
     #[prost(string, repeated, tag = "12")]
     pub needs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the wait after this attempt, if it fails without `retry_after_ms`; 0 from releases before 0.3.0
+    #[prost(uint64, tag = "13")]
+    pub backoff_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRef {
@@ -5071,6 +5074,9 @@ pub struct Hello {
     /// the newest format of log entries that the sender reads; release 0.1 reads format 0
     #[prost(uint32, tag = "10")]
     pub log_format: u32,
+    /// memory that the sender has for jobs and keys; 0 from releases before 0.3.0
+    #[prost(uint64, tag = "12")]
+    pub state_bytes_max: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HelloReply {
@@ -6764,6 +6770,15 @@ pub struct NodeStatus {
     pub clock_ahead_ms: i64,
     #[prost(message, optional, tag = "64")]
     pub disk_space: ::core::option::Option<DiskSpace>,
+    /// of the selected group; absent from releases before 0.3.0
+    #[prost(message, optional, tag = "92")]
+    pub memory: ::core::option::Option<Memory>,
+    /// of this node, and of its connections to peers
+    #[prost(message, repeated, tag = "93")]
+    pub problems: ::prost::alloc::vec::Vec<Problem>,
+    /// it was asked to stop, and its executor still needs the cluster
+    #[prost(bool, tag = "94")]
+    pub finishing_jobs: bool,
     /// in this node's log
     #[prost(message, optional, tag = "57")]
     pub membership: ::core::option::Option<Membership>,
@@ -6792,6 +6807,34 @@ pub struct NodeStatus {
     pub dead: ::prost::alloc::vec::Vec<u64>,
     #[prost(string, tag = "83")]
     pub zone: ::prost::alloc::string::String,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Memory {
+    /// of the whole node
+    #[prost(uint64, tag = "1")]
+    pub budget_bytes: u64,
+    /// by the jobs and keys of the group, and by a log that cannot be compacted
+    #[prost(uint64, tag = "2")]
+    pub used_bytes: u64,
+    /// from here on, the group refuses new jobs and keys; that of its smallest member
+    #[prost(uint64, tag = "3")]
+    pub limit_bytes: u64,
+}
+/// Something that an operator should mend.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Problem {
+    #[prost(enumeration = "ProblemCause", tag = "1")]
+    pub cause: i32,
+    /// that it concerns
+    #[prost(uint64, tag = "2")]
+    pub node: u64,
+    /// what was seen, in words
+    #[prost(string, tag = "3")]
+    pub detail: ::prost::alloc::string::String,
 }
 /// Of the last 5 to 10 seconds. What is under way counts as if it ended now. Absent if there was nothing to measure.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -7203,6 +7246,75 @@ pub struct SnapshotReply {
     /// entries removed; 0: there was nothing to remove
     #[prost(uint64, tag = "2")]
     pub cut: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ProblemCause {
+    Unspecified = 0,
+    /// a name cannot be looked up
+    UnknownName = 1,
+    /// the node's own name resolves to loopback, so other machines cannot reach it
+    LoopbackName = 2,
+    ClosedPort = 3,
+    NoAnswer = 4,
+    /// one end does not accept the certificate of the other
+    Certificate = 5,
+    /// only one end uses TLS, or the other is no node
+    TlsMismatch = 6,
+    /// the address belongs to another cluster or another node
+    OtherCluster = 7,
+    /// the cluster file allows only loopback addresses
+    NotLoopback = 8,
+    /// the round trip is too long for the election timeout
+    TooFar = 9,
+    /// the first election waits for this node
+    AwaitsFounder = 10,
+    /// a group is near its memory limit
+    Memory = 11,
+    /// the data directory has files that the node has given up
+    SetAside = 12,
+}
+impl ProblemCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PROBLEM_CAUSE_UNSPECIFIED",
+            Self::UnknownName => "PROBLEM_CAUSE_UNKNOWN_NAME",
+            Self::LoopbackName => "PROBLEM_CAUSE_LOOPBACK_NAME",
+            Self::ClosedPort => "PROBLEM_CAUSE_CLOSED_PORT",
+            Self::NoAnswer => "PROBLEM_CAUSE_NO_ANSWER",
+            Self::Certificate => "PROBLEM_CAUSE_CERTIFICATE",
+            Self::TlsMismatch => "PROBLEM_CAUSE_TLS_MISMATCH",
+            Self::OtherCluster => "PROBLEM_CAUSE_OTHER_CLUSTER",
+            Self::NotLoopback => "PROBLEM_CAUSE_NOT_LOOPBACK",
+            Self::TooFar => "PROBLEM_CAUSE_TOO_FAR",
+            Self::AwaitsFounder => "PROBLEM_CAUSE_AWAITS_FOUNDER",
+            Self::Memory => "PROBLEM_CAUSE_MEMORY",
+            Self::SetAside => "PROBLEM_CAUSE_SET_ASIDE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PROBLEM_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "PROBLEM_CAUSE_UNKNOWN_NAME" => Some(Self::UnknownName),
+            "PROBLEM_CAUSE_LOOPBACK_NAME" => Some(Self::LoopbackName),
+            "PROBLEM_CAUSE_CLOSED_PORT" => Some(Self::ClosedPort),
+            "PROBLEM_CAUSE_NO_ANSWER" => Some(Self::NoAnswer),
+            "PROBLEM_CAUSE_CERTIFICATE" => Some(Self::Certificate),
+            "PROBLEM_CAUSE_TLS_MISMATCH" => Some(Self::TlsMismatch),
+            "PROBLEM_CAUSE_OTHER_CLUSTER" => Some(Self::OtherCluster),
+            "PROBLEM_CAUSE_NOT_LOOPBACK" => Some(Self::NotLoopback),
+            "PROBLEM_CAUSE_TOO_FAR" => Some(Self::TooFar),
+            "PROBLEM_CAUSE_AWAITS_FOUNDER" => Some(Self::AwaitsFounder),
+            "PROBLEM_CAUSE_MEMORY" => Some(Self::Memory),
+            "PROBLEM_CAUSE_SET_ASIDE" => Some(Self::SetAside),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -49,6 +49,8 @@ pub struct ClaimedJob {
     pub steps: BTreeMap<Name, Bytes>,
     /// The labels that it needs.
     pub needs: Vec<Name>,
+    /// The wait after this attempt, if it fails and names no other.
+    pub backoff_ms: u64,
 }
 
 impl JobOp for Claim {
@@ -162,6 +164,7 @@ fn claimed(job: &Job, token: LeaseToken, skipped: Skipped) -> Option<ClaimedJob>
         payload: job.payload.clone(),
         steps: job.options.progress().map(|progress| progress.steps.clone()).unwrap_or_default(),
         needs: job.options.needs().cloned().collect(),
+        backoff_ms: crate::backoff::delay_ms(job.backoff, job.id, job.attempt),
     })
 }
 
@@ -205,6 +208,7 @@ mod tests {
             token: LeaseToken(2),
             steps: [].into(),
             needs: Vec::new(),
+            backoff_ms: 5000,
             attempt: 1,
             max_attempts: 3,
             deadline_ms: 31_000,

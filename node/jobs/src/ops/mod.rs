@@ -232,7 +232,6 @@ impl Op {
             Op::Relay(relay) => relay.admit(jobs),
             Op::Claim(claim) => claim.admit(jobs, under_way.filter_map(Op::as_claim)),
             Op::Requeue(_) => Requeue::admit(jobs),
-            Op::Report(report) if !report.progress.steps.is_empty() => Report::admit_steps(jobs),
             _ => Admission::Propose,
         }
     }

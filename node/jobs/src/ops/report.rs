@@ -1,6 +1,6 @@
 //! Report: a worker records steps, progress and log lines under its lease.
 
-use raftdeck_machine::{Admission, At};
+use raftdeck_machine::At;
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
@@ -58,19 +58,6 @@ impl JobOp for Report {
         }
         jobs.change(self.lease.job, at, |job| job.options.set(JobOption::Progress(Box::new(progress))));
         Ok(())
-    }
-}
-
-impl Report {
-    /// Steps may take a quarter more memory than submits, so that the jobs of a full cluster can still finish.
-    pub(super) fn admit_steps(jobs: &Jobs) -> Admission {
-        let (bytes, limit) = (jobs.live_bytes(), jobs.live_bytes_max.saturating_add(jobs.live_bytes_max / 4));
-        match bytes < limit {
-            true => Admission::Propose,
-            false => {
-                Admission::Full(format!("jobs and their steps take {bytes} bytes of memory, the limit is {limit}"))
-            }
-        }
     }
 }
 

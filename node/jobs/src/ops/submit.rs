@@ -245,15 +245,9 @@ impl Jobs {
 
 /// The refusal if there is no room for more live jobs.
 pub(super) fn room(jobs: &Jobs) -> Option<Admission> {
-    let (live, bytes, bytes_max) = (jobs.live_count(), jobs.live_bytes(), jobs.live_bytes_max);
-    if live >= LIVE_JOBS_MAX {
-        return Some(Admission::Full(format!("{live} jobs are not finished, the limit is {LIVE_JOBS_MAX}")));
-    }
-    (bytes >= bytes_max).then(|| {
-        Admission::Full(format!(
-            "{live} jobs that are not finished take {bytes} bytes of memory, the limit of this node is {bytes_max}"
-        ))
-    })
+    let live = jobs.live_count();
+    (live >= LIVE_JOBS_MAX)
+        .then(|| Admission::Full(format!("{live} jobs are not finished, the limit is {LIVE_JOBS_MAX}")))
 }
 
 impl Default for NewJob {
@@ -467,19 +461,13 @@ mod tests {
     }
 
     #[test]
-    fn submits_are_refused_when_live_jobs_take_too_much_memory() {
+    fn live_jobs_take_memory_until_they_finish() {
         let mut log = TestLog::new();
-        log.machine.take_settings(&Jobs::with_live_bytes_max(3000));
-        let admit = |log: &TestLog, op| log.jobs().admit(&op, std::iter::empty());
-        let submit = || Op::Submit(Submit { jobs: vec![job()] });
         let lease = log.running(NewJob { payload: vec![0; 1990].into(), ..job() });
-        assert_eq!(admit(&log, submit()), Admission::Propose);
         log.submit(NewJob { payload: vec![0; 10].into(), ..job() });
-        let full = "2 jobs that are not finished take 4000 bytes of memory, the limit of this node is 3000";
-        assert_eq!(admit(&log, submit()), Admission::Full(full.into()));
-        assert_eq!(admit(&log, Op::Cancel(Cancel { job: lease.job })), Admission::Propose);
+        assert_eq!(log.jobs().live_bytes(), 4000);
         log.ack(lease, "").unwrap();
-        assert_eq!(admit(&log, submit()), Admission::Propose);
+        assert_eq!(log.jobs().live_bytes(), 1010);
     }
 
     #[test]

@@ -110,6 +110,7 @@ pub(crate) struct ScheduleTable;
 
 impl Table for ScheduleTable {
     const NAME: &'static str = "schedules";
+    const IS_LARGE: bool = true;
     type Key = Name;
     type Value = Schedule;
 
@@ -137,6 +138,7 @@ pub(crate) struct FireTable;
 
 impl Table for FireTable {
     const NAME: &'static str = "schedule_fires";
+    const IS_LARGE: bool = true;
     type Key = Name;
     type Value = Fire;
 
@@ -155,9 +157,15 @@ pub(crate) struct Schedules {
     due: BTreeSet<(u64, Name)>,
     /// The rules of their time zones, ready for use.
     zones: BTreeMap<Name, TimeZone>,
+    /// The memory that they take, roughly.
+    pub(crate) bytes: u64,
 }
 
 impl Schedule {
+    fn bytes(&self) -> u64 {
+        self.job.payload.len() as u64 + crate::limits::JOB_BYTES
+    }
+
     pub(crate) fn validate(&self) -> Result<(), Invalid> {
         self.zone.validate()?;
         self.job.validate()?;
@@ -195,6 +203,7 @@ impl ScheduleState {
 impl Schedules {
     /// Completes tables that have been loaded.
     pub(crate) fn restore(&mut self) {
+        self.bytes = self.table.iter().map(|(_, schedule)| schedule.bytes()).sum();
         self.zones = self.table.iter().map(|(name, schedule)| (name.clone(), schedule.zone.load())).collect();
         self.due = self.states.iter().filter_map(|(name, state)| Some((state.next_ms?, name.clone()))).collect();
     }
@@ -210,6 +219,7 @@ impl Schedules {
     /// Adds a schedule, or replaces one. Its history stays.
     pub(crate) fn set(&mut self, name: &Name, schedule: Schedule, now_ms: u64) {
         self.zones.insert(name.clone(), schedule.zone.load());
+        self.bytes = self.bytes + schedule.bytes() - self.table.get(name).map_or(0, Schedule::bytes);
         self.table.insert(name.clone(), schedule);
         if self.states.get(name).is_none() {
             self.states.insert(name.clone(), ScheduleState::new());
@@ -226,7 +236,7 @@ impl Schedules {
 
     pub(crate) fn remove(&mut self, name: &Name) {
         self.set_next(name, None);
-        self.table.remove(name);
+        self.bytes -= self.table.remove(name).map_or(0, |schedule| schedule.bytes());
         self.states.remove(name);
         self.zones.remove(name);
         let fires: Vec<Name> = self.fires_of(name).map(|(key, _)| key.clone()).collect();

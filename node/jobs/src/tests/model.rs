@@ -453,6 +453,7 @@ impl Model {
                 payload: row.new.payload.clone(),
                 steps: row.progress().steps,
                 needs: crate::JobOptions::new(row.options.clone()).needs().cloned().collect(),
+                backoff_ms: backoff::delay_ms(row.new.backoff, row.id, row.attempt),
             });
             self.count_start(next);
             self.state_changed(next);
