@@ -7,16 +7,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
-    net::SocketAddr,
     sync::Mutex,
 };
 
 use raftdeck_raft::{Membership, NodeId};
-use raftdeck_shared::{
-    cluster::{ALLOWS_REMOTE, ClusterFile},
-    wire::MemberAddress,
-};
+use raftdeck_shared::{cluster::ClusterFile, wire::MemberAddress};
 
 use crate::codec::membership;
 
@@ -25,7 +20,6 @@ const UNKNOWN_MAX: usize = 64;
 
 #[derive(Debug)]
 pub struct AddressBook {
-    /// See [`look_up`].
     allow_remote: bool,
     file: BTreeMap<NodeId, MemberAddress>,
     learnt: Mutex<Learnt>,
@@ -43,21 +37,6 @@ struct Learnt {
 #[error("{UNKNOWN_MAX} nodes that are not members are connected already, which is the limit")]
 pub struct TooManyUnknown;
 
-/// The IP addresses of `HOST:PORT`.
-///
-/// # Errors
-/// The name is not known, or belongs to another machine and the cluster file does not allow that.
-pub(crate) async fn look_up(address: &str, allow_remote: bool) -> io::Result<Vec<SocketAddr>> {
-    let found: Vec<SocketAddr> = tokio::net::lookup_host(address).await?.collect();
-    match found.iter().find(|address| !allow_remote && !address.ip().is_loopback()) {
-        Some(remote) => {
-            let error = format!("{} is not loopback; {ALLOWS_REMOTE}", remote.ip());
-            Err(io::Error::new(io::ErrorKind::PermissionDenied, error))
-        }
-        None => Ok(found),
-    }
-}
-
 impl AddressBook {
     /// The nodes of a cluster file.
     #[must_use]
@@ -72,14 +51,10 @@ impl AddressBook {
         AddressBook { allow_remote: cluster.is_remote_allowed(), file, learnt: Mutex::default() }
     }
 
-    /// The address for a connection to a node.
-    ///
-    /// # Errors
-    /// It is not known, or must not be used.
-    pub async fn route(&self, node: NodeId) -> Result<MemberAddress, String> {
-        let address = self.find(node).ok_or("its address is unknown")?;
-        look_up(&address.peer, self.allow_remote).await.map_err(|error| format!("{}: {error}", address.peer))?;
-        Ok(address)
+    /// Whether nodes may have addresses other than loopback.
+    #[must_use]
+    pub fn is_remote_allowed(&self) -> bool {
+        self.allow_remote
     }
 
     /// Takes the addresses of a new membership.

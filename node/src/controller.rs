@@ -5,33 +5,29 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use raftdeck_placement::{Epoch, Op, Patience, Report, Survey};
 use raftdeck_raft::{GroupId, NodeId};
-use raftdeck_shared::{
-    client::{Credentials, admin},
-    wire::{GroupStatus, NodeStatus, StatusRequest},
-};
+use raftdeck_shared::wire::GroupStatus;
 use tokio::{
     task::spawn_blocking,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 use tracing::info;
 
 use crate::{setup, status::NodeView};
 
 const SURVEY_EVERY: Duration = Duration::from_millis(200);
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// Ends with the node. `view` is that of group 1.
-pub(crate) async fn run(view: Arc<NodeView>, credentials: Credentials) {
+pub(crate) async fn run(view: Arc<NodeView>) {
     let mut pulse = view.handle.pulse();
     while let Ok(term) = pulse.wait_for(|pulse| pulse.leads).await.map(|pulse| pulse.term) {
         tokio::select! {
             _ = pulse.wait_for(|pulse| !pulse.leads || pulse.term != term) => {}
-            () = lead(&view, &credentials) => return,
+            () = lead(&view) => return,
         }
     }
 }
 
-async fn lead(view: &NodeView, credentials: &Credentials) {
+async fn lead(view: &NodeView) {
     let timing = view.cluster.timing;
     let dead_after_ms = u64::from(view.cluster.groups.replace_after_s) * 1000;
     let patience = Patience { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
@@ -51,7 +47,7 @@ async fn lead(view: &NodeView, credentials: &Credentials) {
             Ok(Err(creation)) => creation,
             Ok(Ok(None)) => None,
             Ok(Ok(Some(mut survey))) => {
-                ask_nodes(view, credentials, &mut survey).await;
+                ask_nodes(view, &mut survey).await;
                 decide(survey, &mut settled).await
             }
         };
@@ -76,17 +72,11 @@ async fn decide(survey: Survey, settled: &mut Option<Survey>) -> Option<Op> {
     op
 }
 
-async fn ask_nodes(view: &NodeView, credentials: &Credentials, survey: &mut Survey) {
-    let answers = join_all(survey.to_ask().into_iter().map(|node| status_of(view, credentials, node))).await;
+async fn ask_nodes(view: &NodeView, survey: &mut Survey) {
+    let answers = join_all(survey.to_ask().into_iter().map(|node| view.status_of(node))).await;
     for status in answers.into_iter().flatten() {
         survey.add(NodeId(status.node), setup::zone(&status.zone), status.groups.iter().filter_map(report));
     }
-}
-
-async fn status_of(view: &NodeView, credentials: &Credentials, node: NodeId) -> Option<NodeStatus> {
-    let mut admin = admin(credentials.channel_to_node(&view.book.find(node)?.api, node).ok()?);
-    let status = timeout(ANSWER_WITHIN, admin.status(StatusRequest::default())).await.ok()?.ok()?.into_inner();
-    (status.node == node.0 && status.cluster_id == view.cluster.cluster_id).then_some(status)
 }
 
 fn report(status: &GroupStatus) -> Option<(GroupId, Report)> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raftdeck_raft::{Index, Raft};
 use raftdeck_shared::{
     certificate::AUTHORITIES,
-    client::{Credentials, describe},
+    client::{Credentials, Dial, describe},
     cluster::{ClusterFile, NodeEntry},
     wire::jobs_server,
 };
@@ -71,10 +71,11 @@ pub async fn ask(cluster: &ClusterFile, node: &NodeEntry) -> Result<(), String> 
         None => Credentials::None,
     };
     let address = node.listen_api.map_or_else(|| node.api.to_string(), |address| address.to_string());
-    let mut health = HealthClient::new(credentials.channel(&address).map_err(|error| error.to_string())?);
-    let request = HealthCheckRequest { service: jobs_server::SERVICE_NAME.into() };
-    let reply = timeout(ANSWER_WITHIN, health.check(request)).await;
-    let reply = reply.map_err(|_| format!("{address} did not answer within {} ms", ANSWER_WITHIN.as_millis()))?;
+    let dial = Dial::within(cluster.timing.stretch(ANSWER_WITHIN));
+    let (channel, round_trip) = credentials.connect(&address, dial).await.map_err(|why| format!("{address}: {why}"))?;
+    let (mut health, limit) = (HealthClient::new(channel), dial.limit(round_trip.unwrap_or_default()));
+    let reply = timeout(limit, health.check(HealthCheckRequest { service: jobs_server::SERVICE_NAME.into() })).await;
+    let reply = reply.map_err(|_| format!("{address} did not answer within {} ms", limit.as_millis()))?;
     match reply.map_err(|status| format!("{address}: {}", describe(&status)))?.into_inner().status() {
         ServingStatus::Serving => Ok(()),
         _ => Err(format!("{} has no leader", node.name)),

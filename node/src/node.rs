@@ -11,7 +11,6 @@
 //! ```
 
 use std::{
-    net::SocketAddr,
     path::PathBuf,
     sync::{Arc, atomic::AtomicU64},
     time::{Duration, Instant},
@@ -21,16 +20,16 @@ use futures_util::future::{BoxFuture, join_all, select_all};
 use raftdeck_raft::{GroupId, Index, Membership, NodeId, Restart};
 use raftdeck_shared::{
     client::{Client, ClientError, Credentials},
-    cluster::{Address, ClusterFile, NodeEntry},
-    wire::{HealFaultsRequest, NodeStarted, NodeStopping, observation::What},
+    cluster::{ClusterFile, NodeEntry},
+    wire::{HealFaultsRequest, MB, NodeStarted, NodeStopping, observation::What},
 };
 use thiserror::Error;
-use tokio::{net::TcpListener, sync::watch};
+use tokio::sync::watch;
 use tracing::{Instrument as _, Span, debug, info, info_span};
 
 use crate::{
     access::{Gate, Tls, audit::Audit},
-    address_book::{AddressBook, look_up},
+    address_book::AddressBook,
     api::{self, Served, StateDb},
     codec::membership,
     controller, etcd, executor,
@@ -41,6 +40,8 @@ use crate::{
     metrics::{self, Source},
     observe::Observer,
     planned_stop,
+    ports::{BindError, Ports},
+    problems,
     runtime::{
         disk::Disk,
         driver::Driver,
@@ -83,9 +84,8 @@ pub struct Options {
 pub enum NodeError {
     #[error("{}: {source}", data.display())]
     Storage { data: PathBuf, source: StorageError },
-    /// A listener cannot be opened, most often because its address is in use.
-    #[error("{what} address {address}: {source}")]
-    Bind { what: &'static str, address: String, source: std::io::Error },
+    #[error(transparent)]
+    Bind(#[from] BindError),
     #[error("{}: entry {index} of the log was written by a newer release; run that release again", data.display())]
     NewerEntry { data: PathBuf, index: Index },
     #[error("{0}")]
@@ -116,19 +116,12 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     }
     let cluster = Arc::new(cluster);
     // The ports come first: if one is in use, the disk is not touched.
-    let api_listener = bind("api", &node.api, node.listen_api, cluster.is_remote_allowed()).await?;
-    let peer_listener = bind("peer", &node.peer, node.listen_peer, cluster.is_remote_allowed()).await?;
-    let metrics_listener = match node.metrics {
-        Some(address) => Some(bind("metrics", &address.into(), None, cluster.is_remote_allowed()).await?),
-        None => None,
-    };
-    let etcd_listener = match &node.etcd {
-        Some(address) => Some(bind("etcd", address, node.listen_etcd, cluster.is_remote_allowed()).await?),
-        None => None,
-    };
+    let ports = Ports::open(&cluster, &node).await?;
+    let (bound, loopback_name) = (ports.to_string(), ports.loopback_name(&node));
+    let Ports { api: api_listener, peer: peer_listener, metrics: metrics_listener, etcd: etcd_listener } = ports;
     let tls = cluster.tls.as_ref().map(|tls| Tls::load(&tls.certificates, &cluster.cluster_id, node.id, &node.name));
     let tls = tls.transpose().map_err(NodeError::Certificate)?;
-    let credentials = tls.as_ref().map(|tls| tls.credentials()).unwrap_or_default();
+    let credentials = tls.as_ref().map(|tls| tls.credentials().forwarded_by("")).unwrap_or_default();
     let own_api = api_listener.local_addr().map_or_else(|_| node.api.to_string(), |address| address.to_string());
     let identity = Identity { cluster_id: cluster.cluster_id.clone(), node: node.id };
     let opened = open_disk(&data, cluster.groups.count, identity).await;
@@ -147,7 +140,8 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let book = Arc::new(AddressBook::of(&cluster));
     let faults = Arc::new(Faults::new(cluster.enable_faults, node.id, Arc::clone(&book), Arc::clone(&observer)));
     let free_space = Arc::new(FreeSpace::new(&data, cluster.disk, Arc::clone(&faults), Arc::clone(&observer)));
-    let links = Arc::new(Links::new(Arc::clone(&faults), Arc::clone(&observer), Arc::clone(&free_space)));
+    let links =
+        Arc::new(Links::new(Arc::clone(&faults), Arc::clone(&observer), Arc::clone(&free_space), cluster.timing));
     tokio::spawn(Arc::clone(&free_space).watch());
     let (handles, inboxes): (Vec<Handle>, Vec<Inbox>) = opened.groups.iter().map(|_| handle::channel()).unzip();
     let (handle, handles) = (handles[0].clone(), Arc::<[Handle]>::from(handles));
@@ -165,6 +159,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         storage_id: storage_id.clone(),
         address: book.find(node.id).expect("it is in the cluster file"),
         credentials: credentials.clone(),
+        answer_within: cluster.timing.stretch(transport::ANSWER_WITHIN),
     };
     let outbox = Outbox::new(me.clone(), Arc::clone(&book), Arc::clone(&links), Arc::clone(&handles));
     let executing = Arc::new(AtomicU64::new(0));
@@ -180,6 +175,8 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         faults: Arc::clone(&faults),
         free_space,
         latencies: Arc::default(),
+        problems: Arc::default(),
+        credentials: credentials.clone(),
         audit: Arc::new(audit),
         table: SharedTable::default(),
         standing: watch::Sender::default(),
@@ -198,7 +195,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let mut driver = tokio::spawn(run_drivers(drivers, log, driver_stops));
     drop(outbox); // The streams to the peers end with the drivers.
     if groups.len() > 1 {
-        tokio::spawn(controller::run(Arc::clone(&view), credentials.clone()));
+        tokio::spawn(controller::run(Arc::clone(&view)));
     }
     let boot_id = observer.boot_id().to_owned();
     let unknown = UnknownStreams::default();
@@ -229,6 +226,12 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     ));
     observer.record(What::NodeStarted(NodeStarted {}));
     info!("{} is up: api {}, peer {}, pid {}", node.name, node.api, node.peer, std::process::id());
+    info!("it listens on {bound}");
+    info!("its memory budget is {} MB, with {} MB for jobs and keys", budget.bytes / MB, budget.state_bytes / MB);
+    tokio::spawn(problems::watch(Arc::clone(&view), data.clone()));
+    if let Some(name) = loopback_name {
+        tokio::spawn(problems::check_loopback_name(Arc::clone(&view), name));
+    }
     tokio::spawn(report);
     if let Some(etcd) = &node.etcd {
         info!("clients of etcd are served at {etcd}");
@@ -353,18 +356,6 @@ fn span(group: GroupId, count: usize) -> Span {
 /// The result of a task. If the task panicked, the node panics too, because it cannot work without that task.
 fn joined<T>(ended: Result<T, tokio::task::JoinError>) -> T {
     ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
-}
-
-/// Listens on an address, or on the one by which the node is reached.
-async fn bind(
-    what: &'static str,
-    address: &Address,
-    listen: Option<SocketAddr>,
-    allow_remote: bool,
-) -> Result<TcpListener, NodeError> {
-    let address = listen.map_or_else(|| address.to_string(), |listen| listen.to_string());
-    let listener = async { TcpListener::bind(&look_up(&address, allow_remote).await?[..]).await };
-    listener.await.map_err(|source| NodeError::Bind { what, address, source })
 }
 
 /// The executor's client asks this node first: it knows the leader.

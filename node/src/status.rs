@@ -14,7 +14,12 @@ use futures_util::future::try_join_all;
 use raftdeck_jobs::{HandlerFigures, Jobs, Name, QueueCounts};
 use raftdeck_placement::{State, Table, report};
 use raftdeck_raft::{GroupId, Index, NodeId, PeerView, Raft, RoleKind, Sending};
-use raftdeck_shared::{cluster::ClusterFile, wire};
+use raftdeck_shared::{
+    client::{Credentials, Dial, admin},
+    cluster::ClusterFile,
+    wire,
+};
+use tokio::time::timeout;
 
 use crate::{
     access::audit::Audit,
@@ -27,8 +32,12 @@ use crate::{
     latency::Latencies,
     memory::Budget,
     observe::{Observer, wall_ms},
+    problems::Problems,
     transport::Links,
 };
+
+/// Time for another node to send its status.
+const STATUS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Most entries of the log's tail in a status.
 const TAIL_MAX: u64 = 96;
@@ -58,6 +67,9 @@ pub struct NodeView {
     pub free_space: Arc<FreeSpace>,
     pub latencies: Arc<Latencies>,
     pub audit: Arc<Audit>,
+    pub problems: Arc<Problems>,
+    /// For connections to other nodes.
+    pub credentials: Credentials,
     /// The number of jobs that this node's executor runs.
     pub executing: Arc<AtomicU64>,
     pub table: SharedTable,
@@ -151,12 +163,29 @@ impl NodeView {
                 }
             }
         }
+        status.problems = self.problems.all();
         for peer in &mut status.peers {
+            status.problems.extend(self.links.problem(NodeId(peer.node)));
             let (link, heard) = self.links.view(NodeId(peer.node));
             peer.link = link.into();
             peer.heard_ms = heard.map(millis);
         }
         Ok(status)
+    }
+
+    /// A time limit that follows the timing of the cluster. `default` is that for the default timing.
+    pub(crate) fn limit(&self, default: Duration) -> Duration {
+        self.cluster.timing.stretch(default)
+    }
+
+    /// Asks another node for its status.
+    pub(crate) async fn status_of(&self, node: NodeId) -> Option<wire::NodeStatus> {
+        let dial = Dial::within(self.limit(STATUS_WITHIN)).to(node, self.book.is_remote_allowed());
+        let (channel, round_trip) = self.credentials.connect(&self.book.find(node)?.api, dial).await.ok()?;
+        let limit = dial.limit(round_trip.unwrap_or_default());
+        let status =
+            timeout(limit, admin(channel).status(wire::StatusRequest::default())).await.ok()?.ok()?.into_inner();
+        (status.node == node.0 && status.cluster_id == self.cluster.cluster_id).then_some(status)
     }
 
     /// Returns the node that a client should ask instead of this one, which believes that `leader` leads.

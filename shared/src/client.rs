@@ -7,7 +7,9 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `connection` | how a connection to a node is made |
+//! | `connection` | the channel to a node |
+//! | `dial`, `names` | makes a connection; looks names up |
+//! | `not_connected` | why there is none |
 //! | `credentials` | what a client shows to nodes, and how it knows them |
 //! | `routes` | the nodes, and which of them is taken for the leader |
 //! | `attempts` | attempts at a request until a node decides it |
@@ -38,9 +40,12 @@ mod call_stream;
 mod claims;
 mod connection;
 mod credentials;
+mod dial;
 pub(crate) mod error;
 mod forward;
 mod groups;
+mod names;
+mod not_connected;
 mod operator;
 mod pages;
 pub mod parts;
@@ -58,10 +63,12 @@ use self::{
 pub use self::{
     connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
     credentials::{ALPN, Credentials},
+    dial::Dial,
     error::{
         ClientError, LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent, refusal,
     },
     forward::FORWARD_BYTES_MAX,
+    not_connected::NotConnected,
     token::Channel,
 };
 use crate::{

@@ -19,6 +19,7 @@
 //! - [`version`]: the version of the running program.
 
 pub mod calls;
+mod causes;
 pub mod certificate;
 pub mod client;
 pub mod cluster;

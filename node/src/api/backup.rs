@@ -80,7 +80,7 @@ impl Backup {
     async fn make_and_send(&self, BackupRequest { min_index, with_log }: BackupRequest) -> Result<(), Status> {
         let mut pulse = self.view.handle.pulse();
         let caught_up = async { pulse.wait_for(|pulse| with_log || pulse.persisted >= min_index).await.is_ok() };
-        if !timeout(CAUGHT_UP_WITHIN, caught_up).await.is_ok_and(|is| is) {
+        if !timeout(self.view.limit(CAUGHT_UP_WITHIN), caught_up).await.is_ok_and(|is| is) {
             return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
         }
         let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });

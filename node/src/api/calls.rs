@@ -228,7 +228,7 @@ impl CallStream {
                 Ok((terms, ask, convert)) => match self.caller.take(Resource::RequestBytes, ask.op.weight_bytes()) {
                     Err(status) => self.answer(number, Err(status)),
                     Ok(bytes) => {
-                        let within = OPERATION_MAX + terms.wait.unwrap_or_default();
+                        let within = service.limit(OPERATION_MAX) + terms.wait.unwrap_or_default();
                         let (asked, deadline) = (request_of(&ask.op), now + within);
                         self.pending.insert(
                             number,

@@ -49,7 +49,7 @@ impl JobsService {
         let inquiry = Inquiry::Children(id);
         let asks = watchers
             .into_iter()
-            .map(|group| self.inquire::<Vec<u64>>(GroupId(group), Some(caller), &inquiry, GROUP_MAX));
+            .map(|group| self.inquire::<Vec<u64>>(GroupId(group), Some(caller), &inquiry, self.limit(GROUP_MAX)));
         let (tree, others) = join(self.with_other_groups(tree, caller), join_all(Vec::from_iter(asks))).await;
         job.dependents = own.into_iter().chain(others.into_iter().flatten().flatten()).take(SHOWN_MAX).collect();
         let to_wire = |Branch { depth, name, handler, state, finished, total, .. }| wire::Dependency {
@@ -65,14 +65,19 @@ impl JobsService {
     }
 
     async fn with_other_groups(&self, mut tree: Vec<Branch>, caller: &Caller) -> Vec<Branch> {
-        let (end, mut silent) = (Instant::now() + GROUP_MAX, Vec::new());
+        let (end, mut silent) = (Instant::now() + self.limit(GROUP_MAX), Vec::new());
         for place in 0..SHOWN_MAX {
             let Some(&Branch { depth, remote: Some(job), .. }) = tree.get(place) else { continue };
-            if silent.contains(&job.group()) || Instant::now() > end + GROUP_MAX {
+            if silent.contains(&job.group()) || Instant::now() > end + self.limit(GROUP_MAX) {
                 continue;
             }
             match self
-                .inquire::<Vec<Branch>>(GroupId(job.group()), Some(caller), &Inquiry::Tree { job, depth }, GROUP_MAX)
+                .inquire::<Vec<Branch>>(
+                    GroupId(job.group()),
+                    Some(caller),
+                    &Inquiry::Tree { job, depth },
+                    self.limit(GROUP_MAX),
+                )
                 .await
             {
                 Ok(part) => drop(tree.splice(place..=place, part)),

@@ -38,8 +38,8 @@ impl JobsService {
         let session = SessionId::shared(owner, uuid::Uuid::new_v4().as_u64_pair().1);
         // Also in group 1: all nodes are its members, so it knows whether one runs an older release.
         let inquiry = Inquiry::JoinSession(session);
-        let joins =
-            GroupId::all(self.groups.len()).map(|group| self.inquire::<bool>(group, None, &inquiry, OTHER_GROUP_MAX));
+        let joins = GroupId::all(self.groups.len())
+            .map(|group| self.inquire::<bool>(group, None, &inquiry, self.limit(OTHER_GROUP_MAX)));
         let joined = join_all(Vec::from_iter(joins)).await;
         if joined.iter().any(|joined| joined.as_ref().is_err_and(|status| status.code() == Code::Unimplemented)) {
             return Err(self.session_without_group());
@@ -108,7 +108,7 @@ impl JobsService {
         let count = self.groups.len();
         let parts = Vec::from_iter(groups.iter().map(|group| (group, parts::part(request, group, count))));
         let sends = parts.iter().map(|(group, part)| async {
-            let sent = timeout(OTHER_GROUP_MAX, self.send(*group, part.clone(), caller)).await;
+            let sent = timeout(self.limit(OTHER_GROUP_MAX), self.send(*group, part.clone(), caller)).await;
             sent.unwrap_or_else(|_| Err(Status::unknown(format!("group {} does not answer", group.0))))
         });
         let outcomes = join_all(Vec::from_iter(sends)).await;
@@ -141,7 +141,7 @@ impl JobsService {
     /// A group that does not answer gets the event through the outbox of one that does.
     async fn happen_in(&self, groups: GroupSet, event: wire::EventRequest, caller: &Caller) -> Result<Outcome, Status> {
         let request = &Request::Event(event.clone());
-        let asks = groups.iter().map(|group| self.prospect(group, request.clone(), caller, EVENT_STEP_MAX));
+        let asks = groups.iter().map(|group| self.prospect(group, request.clone(), caller, self.limit(EVENT_STEP_MAX)));
         let prospects = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(asks)).await));
         if let Some((group, _)) = prospects.iter().find(|(_, prospect)| matches!(prospect, Ok(Prospect::Refused))) {
             self.send(*group, request.clone(), caller).await?;
@@ -150,7 +150,8 @@ impl JobsService {
         if up.iter().next().is_none() {
             return Err(prospects.into_iter().find_map(|(_, prospect)| prospect.err()).expect("no scope is empty"));
         }
-        let sends = up.iter().map(|group| timeout(EVENT_STEP_MAX, self.send(group, request.clone(), caller)));
+        let sends =
+            up.iter().map(|group| timeout(self.limit(EVENT_STEP_MAX), self.send(group, request.clone(), caller)));
         let sent = up.iter().zip(join_all(Vec::from_iter(sends)).await);
         let (done, outcomes): (Vec<_>, Vec<_>) =
             sent.filter_map(|(group, sent)| Some((group, sent.ok()?.ok()?))).unzip();
@@ -162,7 +163,7 @@ impl JobsService {
             let partly = |status: Status| {
                 Status::unknown(format!("done in {}; {}", GroupSet::from_iter(done.clone()), status.message()))
             };
-            self.inquire::<()>(*keeper, None, &keep, LEADER_MAX).await.map_err(partly)?;
+            self.inquire::<()>(*keeper, None, &keep, self.limit(LEADER_MAX)).await.map_err(partly)?;
         }
         Ok(parts::sum(request, self.groups.len(), outcomes))
     }
@@ -183,7 +184,7 @@ impl JobsService {
             let jobs = bulk.jobs.iter().zip(&homes).filter(|(_, home)| **home == group).map(|(job, _)| job.clone());
             Request::SubmitBulk(wire::SubmitBulkRequest { jobs: jobs.collect(), session: bulk.session })
         };
-        let asks = groups.iter().map(|group| self.prospect(group, part(group), caller, LEADER_MAX));
+        let asks = groups.iter().map(|group| self.prospect(group, part(group), caller, self.limit(LEADER_MAX)));
         let prospects: Vec<Prospect> = join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
         let is_begun = prospects.contains(&Prospect::Done);
         let mut outcomes = Vec::new();

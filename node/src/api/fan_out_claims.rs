@@ -81,13 +81,15 @@ impl JobsService {
         loop {
             let asks = groups.in_turn(turn).map(|group| {
                 self.probe(group);
-                let within = if self.peers.silent_for(group).is_some() { SILENT_MAX } else { OTHER_GROUP_MAX };
+                let within =
+                    if self.peers.silent_for(group).is_some() { SILENT_MAX } else { self.limit(OTHER_GROUP_MAX) };
                 self.prospect(group, Request::Claim(claim.clone()), caller, within)
             });
             let asked = Vec::from_iter(groups.in_turn(turn).zip(join_all(Vec::from_iter(asks)).await));
             let may_be_repeat =
                 claim.session.is_some() && !asked.iter().any(|(_, own)| matches!(own, Ok(Prospect::Done)));
-            let is_electing = |group: GroupId| self.peers.silent_for(group).is_some_and(|time| time < ELECTION_MAX);
+            let is_electing =
+                |group: GroupId| self.peers.silent_for(group).is_some_and(|time| time < self.limit(ELECTION_MAX));
             match asked
                 .iter()
                 .find_map(|(group, own)| own.as_ref().err().filter(|_| may_be_repeat && is_electing(*group)))
@@ -101,9 +103,11 @@ impl JobsService {
 
     /// Gives a silent group the usual time now and then, beside the claims: it may only be slow.
     fn probe(&self, group: GroupId) {
-        if self.peers.takes_probe(group, OTHER_GROUP_MAX) {
+        if self.peers.takes_probe(group, self.limit(OTHER_GROUP_MAX)) {
             let (service, inquiry) = (self.clone(), Inquiry::Parents(Vec::new()));
-            tokio::spawn(async move { service.inquire::<Vec<()>>(group, None, &inquiry, OTHER_GROUP_MAX).await });
+            tokio::spawn(async move {
+                service.inquire::<Vec<()>>(group, None, &inquiry, service.limit(OTHER_GROUP_MAX)).await
+            });
         }
     }
 

@@ -33,16 +33,19 @@ impl JobsService {
     ) -> Result<wire::ListReply, ClientError> {
         let (client, request) = (self.client_for(caller), wire::ListRequest { min_index: 0, ..request });
         if !request.summary {
-            return client.list(request, 2 * LEADER_MAX).await;
+            return client.list(request, 2 * self.limit(LEADER_MAX)).await;
         }
         // The order does not matter for counting, so the groups are counted one after the other, by falling ids.
-        let (end, mut summary, mut discarded) = (Instant::now() + OTHER_GROUP_MAX, wire::JobSummary::default(), 0);
+        let (end, mut summary, mut discarded) =
+            (Instant::now() + self.limit(OTHER_GROUP_MAX), wire::JobSummary::default(), 0);
         let groups = Vec::from_iter(GroupSet::of_queue(&request.queue, self.groups.len()).iter());
         let mut before_id = if request.before_id == 0 { u64::MAX } else { request.before_id };
         let next = |before_id| groups.iter().copied().rfind(|group| job_id_offset(*group) < before_id);
         while let Some(group) = next(before_id).filter(|_| Instant::now() < end) {
-            let part =
-                client.in_group(group).list(wire::ListRequest { before_id, ..request.clone() }, LEADER_MAX).await?;
+            let part = client
+                .in_group(group)
+                .list(wire::ListRequest { before_id, ..request.clone() }, self.limit(LEADER_MAX))
+                .await?;
             summary.append(part.summary.unwrap_or_default());
             discarded += if part.more { 0 } else { part.discarded };
             before_id = if part.more { part.next_before } else { job_id_offset(group) };

@@ -103,10 +103,10 @@ impl JobsService {
             }
         }
         let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
-        let grace = OPERATION_MAX + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
+        let grace = self.limit(OPERATION_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
         let call = wire::Call { number: 0, group: group.0, request: Some(request) };
         let client = self.client_of(group, Some(caller), wait_ms > 0);
-        match client.forward(Method::Call, &call, LEADER_MAX, grace).await {
+        match client.forward(Method::Call, &call, self.limit(LEADER_MAX), grace).await {
             Ok(wire::Answer { outcome: Some(Outcome::Failure(failure)), .. }) => Err(calls::status(failure)),
             Ok(answer) => answer.outcome.ok_or_else(|| Status::unknown("an answer without an outcome")),
             // The leader runs an older release, so the caller must go there itself.

@@ -69,7 +69,8 @@ impl Groups for JobsService {
 impl JobsService {
     /// Returns the index of the change.
     async fn change_table(&self, op: Op) -> Result<u64, Status> {
-        let applied = within(&self.view, CHANGE_MAX, self.handle().request_other(op.into(), None)).await;
+        let applied =
+            within(&self.view, self.view.limit(CHANGE_MAX), self.handle().request_other(op.into(), None)).await;
         applied.and_then(|applied| match applied.reply {
             Reply::Placement(outcome) => {
                 outcome.map(|()| applied.index.0).map_err(|refusal| Status::aborted(refusal.to_string()))

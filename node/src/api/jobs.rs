@@ -67,7 +67,7 @@ impl JobsService {
     }
 
     pub(super) async fn decide(&self, ask: Ask) -> Result<Applied, Status> {
-        let within = OPERATION_MAX + ask.wait.unwrap_or_default();
+        let within = self.limit(OPERATION_MAX) + ask.wait.unwrap_or_default();
         let decided = async {
             if self.reads_first(&ask.op) { Box::pin(self.read_and_propose(ask)).await } else { self.propose(ask).await }
         };
@@ -78,7 +78,7 @@ impl JobsService {
     pub(super) async fn decide_own(&self, op: Op) -> Result<Applied, Status> {
         op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
         let proposal = self.propose(Ask { op, session: None, wait: None, user: None });
-        timeout(OPERATION_MAX, proposal).await.map_err(|_| unconfirmed(OPERATION_MAX))?
+        timeout(self.limit(OPERATION_MAX), proposal).await.map_err(|_| unconfirmed(self.limit(OPERATION_MAX)))?
     }
 }
 
@@ -134,7 +134,7 @@ macro_rules! serve {
             async fn get(&self, request: Request<wire::GetRequest>) -> Result<Response<wire::GetReply>, Status> {
                 let (caller, id) = (Caller::of(&request), request.get_ref().id);
                 if self.passes_on(&request)
-                    && let Some(reply) = merged(self.client_for(&caller).get(JobId(id), 0, 2 * LEADER_MAX).await)
+                    && let Some(reply) = merged(self.client_for(&caller).get(JobId(id), 0, 2 * self.limit(LEADER_MAX)).await)
                 {
                     return reply;
                 }
@@ -156,7 +156,7 @@ macro_rules! serve {
 
             async fn limits(&self, request: Request<wire::LimitsRequest>) -> Result<Response<wire::LimitsReply>, Status> {
                 if self.passes_on(&request)
-                    && let Some(reply) = merged(self.client_for(&Caller::of(&request)).limits(LEADER_MAX).await)
+                    && let Some(reply) = merged(self.client_for(&Caller::of(&request)).limits(self.limit(LEADER_MAX)).await)
                 {
                     return reply;
                 }
@@ -165,7 +165,7 @@ macro_rules! serve {
 
             async fn workers(&self, request: Request<wire::WorkersRequest>) -> Result<Response<wire::WorkersReply>, Status> {
                 if self.passes_on(&request)
-                    && let Some(reply) = merged(self.client_for(&Caller::of(&request)).workers(LEADER_MAX).await)
+                    && let Some(reply) = merged(self.client_for(&Caller::of(&request)).workers(self.limit(LEADER_MAX)).await)
                 {
                     return reply;
                 }
@@ -178,7 +178,7 @@ macro_rules! serve {
             ) -> Result<Response<wire::SchedulesReply>, Status> {
                 let (caller, name) = (Caller::of(&request), &request.get_ref().name);
                 if self.passes_on(&request)
-                    && let Some(reply) = merged(self.client_for(&caller).schedules(name, LEADER_MAX).await)
+                    && let Some(reply) = merged(self.client_for(&caller).schedules(name, self.limit(LEADER_MAX)).await)
                 {
                     return reply;
                 }

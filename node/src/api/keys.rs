@@ -15,8 +15,10 @@ impl JobsService {
     /// Carries out an operation that another node passes on.
     pub(super) async fn keys(&self, request: wire::KeysRequest) -> Result<Outcome, Status> {
         let op = decode(&request.operation).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let done = timeout(OPERATION_MAX, carry_out(self.handle(), op, self.session(request.session, None)?)).await;
-        let done = done.map_err(|_| unconfirmed(OPERATION_MAX))?.map_err(|error| self.status(&error))?;
+        let done =
+            timeout(self.limit(OPERATION_MAX), carry_out(self.handle(), op, self.session(request.session, None)?))
+                .await;
+        let done = done.map_err(|_| unconfirmed(self.limit(OPERATION_MAX)))?.map_err(|error| self.status(&error))?;
         let reply = done.map_err(session_refused)?;
         let applied = self.handle().pulse().borrow().applied;
         Ok(Outcome::Keys(wire::KeysReply { reply: encode(&reply, 256).into(), applied }))

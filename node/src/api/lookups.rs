@@ -68,7 +68,12 @@ impl JobsService {
         let watches = watches.unwrap_or_default();
         let parcels = watches.chunk_by(|a, b| a.to() == b.to()).flat_map(|same| same.chunks(LOOKUPS_MAX));
         let send = async |watches: &[raftdeck_jobs::Message]| {
-            self.send_parcel(GroupId(watches[0].to()), &Parcel::Reminders(watches.to_vec()), OTHER_GROUP_MAX / 2).await
+            self.send_parcel(
+                GroupId(watches[0].to()),
+                &Parcel::Reminders(watches.to_vec()),
+                self.limit(OTHER_GROUP_MAX) / 2,
+            )
+            .await
         };
         join_all(Vec::from_iter(parcels.map(send))).await;
     }
@@ -91,7 +96,10 @@ impl JobsService {
         if self.groups.len() == 1 || group == self.view.group {
             return self.parents(ids).await;
         }
-        Ok(self.inquire(group, None, &Inquiry::Parents(ids.to_vec()), OTHER_GROUP_MAX).await.unwrap_or_default())
+        Ok(self
+            .inquire(group, None, &Inquiry::Parents(ids.to_vec()), self.limit(OTHER_GROUP_MAX))
+            .await
+            .unwrap_or_default())
     }
 
     /// Reads parents in this group.
@@ -116,7 +124,8 @@ impl JobsService {
             self.read_machine(move |machine| (machine.service().keys.holds_lock(&own, token), machine.applied()));
         let (false, index) = look.await? else { return Ok(None) };
         let inquiry = Inquiry::Lock { lock: lock.clone(), token };
-        let oldest: Option<i64> = match self.inquire(GroupId::FIRST, None, &inquiry, OTHER_GROUP_MAX).await {
+        let oldest: Option<i64> = match self.inquire(GroupId::FIRST, None, &inquiry, self.limit(OTHER_GROUP_MAX)).await
+        {
             Err(status) if status.code() == Code::Unimplemented => None, // Its leader is older.
             oldest => oldest?,
         };

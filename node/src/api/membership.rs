@@ -43,7 +43,7 @@ pub(super) async fn within<T>(
 
 /// The members of the group, as the leader knows them.
 pub(super) async fn members(view: &NodeView) -> Result<wire::MembersReply, Status> {
-    let reply = within(view, READ_MAX, async {
+    let reply = within(view, view.limit(READ_MAX), async {
         view.handle.control(Control::Read).await?;
         let seen = view.handle.look(|replica, _| MemberView::of(replica)).await?;
         seen.map_err(RequestError::Refused)
@@ -91,9 +91,14 @@ pub(super) async fn add(view: &NodeView, request: wire::AddMemberRequest) -> Res
 pub(super) async fn remove(view: &NodeView, request: wire::RemoveMemberRequest) -> Result<wire::ChangeReply, Status> {
     let node = NodeId(request.node);
     if view.handles.len() > 1 && view.group == GroupId::FIRST {
-        within(view, READ_MAX, view.handle.control(Control::Read)).await?;
+        within(view, view.limit(READ_MAX), view.handle.control(Control::Read)).await?;
         check_may_leave(view, node)?;
-        within(view, CHANGE_MAX, view.handle.request_other(raftdeck_placement::Op::Leave(node).into(), None)).await?;
+        within(
+            view,
+            view.limit(CHANGE_MAX),
+            view.handle.request_other(raftdeck_placement::Op::Leave(node).into(), None),
+        )
+        .await?;
         check_may_leave(view, node)?; // A move to it may have begun in between. None can begin now.
     }
     change(view, Change::Remove { node }).await
@@ -119,7 +124,7 @@ async fn change(view: &NodeView, change: Change) -> Result<wire::ChangeReply, St
             view.group.0
         )));
     }
-    let index = within(view, CHANGE_MAX, view.handle.control(Control::Change(change))).await?;
+    let index = within(view, view.limit(CHANGE_MAX), view.handle.control(Control::Change(change))).await?;
     Ok(wire::ChangeReply { index: index.0 })
 }
 
@@ -128,7 +133,7 @@ pub(super) async fn transfer(
     view: &NodeView,
     request: wire::TransferLeadershipRequest,
 ) -> Result<wire::TransferLeadershipReply, Status> {
-    let term = within(view, CHANGE_MAX, async {
+    let term = within(view, view.limit(CHANGE_MAX), async {
         view.handle.control(Control::Transfer(NodeId(request.node))).await?;
         view.handle.look(|replica, _| replica.raft().term()).await
     });
@@ -138,7 +143,7 @@ pub(super) async fn transfer(
 /// Compacts this node's log as far as possible.
 pub(super) async fn snapshot(view: &NodeView) -> Result<wire::SnapshotReply, Status> {
     let start = || view.handle.look(|replica, _| replica.raft().log().start().index);
-    let (before, now) = within(view, CHANGE_MAX, async {
+    let (before, now) = within(view, view.limit(CHANGE_MAX), async {
         let before = start().await?;
         match view.handle.control(Control::Compact).await {
             // There is nothing to compact.

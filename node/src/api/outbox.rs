@@ -53,7 +53,7 @@ impl JobsService {
 
     async fn deliver(&self, to: GroupId, parcel: Parcel) -> u64 {
         let delivery = async {
-            self.send_parcel(to, &parcel, OPERATION_MAX).await?;
+            self.send_parcel(to, &parcel, self.limit(OPERATION_MAX)).await?;
             match parcel.receipt() {
                 Some(receipt) => self.decide_own(receipt).await.map(drop),
                 None => Ok(()),

@@ -101,13 +101,13 @@ impl JobsService {
             self.handle().control(Control::Read).await?;
             pulse.wait_for(|p| p.applied >= min_index).await.map(|_| ()).map_err(|_| RequestError::Stopping)
         };
-        match timeout(READ_MAX, confirmed).await {
+        match timeout(self.limit(READ_MAX), confirmed).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(RequestError::Stopping)) => Err(stopping()),
             Ok(Err(error)) => Err(self.status(&error)),
             Err(_) => {
                 let name = self.view.book.name_of(self.view.node);
-                let within = READ_MAX.as_millis();
+                let within = self.limit(READ_MAX).as_millis();
                 Err(Status::unavailable(format!(
                     "no majority confirmed {name} as leader within {within} ms, or it has not applied index {min_index}"
                 )))

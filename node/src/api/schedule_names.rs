@@ -46,7 +46,7 @@ impl JobsService {
             let others =
                 Vec::from_iter(GroupSet::all(self.groups.len()).iter().filter(|group| *group != self.view.group));
             let inquiry = Inquiry::Schedule(name.clone());
-            let asks = others.iter().map(|group| self.inquire(*group, None, &inquiry, OTHER_GROUP_MAX));
+            let asks = others.iter().map(|group| self.inquire(*group, None, &inquiry, self.limit(OTHER_GROUP_MAX)));
             let mut rivals = Vec::new();
             for (group, answer) in others.iter().zip(join_all(Vec::from_iter(asks)).await) {
                 match answer {

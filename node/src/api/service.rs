@@ -92,6 +92,11 @@ impl JobsService {
         self.read_machine(move |machine| read(&machine.service().jobs, machine.applied())).await
     }
 
+    /// See [`NodeView::limit`].
+    pub(super) fn limit(&self, default: Duration) -> Duration {
+        self.view.limit(default)
+    }
+
     pub(super) fn handle(&self) -> &Handle {
         &self.view.handle
     }

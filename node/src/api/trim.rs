@@ -30,7 +30,7 @@ impl JobsService {
             let inquiry = Inquiry::Trim(trim);
             let older = groups.iter().zip(&kept).filter(|(_, kept)| has_older(kept));
             join_all(Vec::from_iter(
-                older.map(|(group, _)| self.inquire::<()>(group, None, &inquiry, OTHER_GROUP_MAX)),
+                older.map(|(group, _)| self.inquire::<()>(group, None, &inquiry, self.limit(OTHER_GROUP_MAX))),
             ))
             .await;
         }
@@ -38,7 +38,8 @@ impl JobsService {
 
     async fn kept_in(&self, groups: GroupSet, surplus: u64) -> Vec<Kept> {
         let inquiry = Inquiry::Kept { surplus };
-        let asks = Vec::from_iter(groups.iter().map(|group| self.inquire(group, None, &inquiry, OTHER_GROUP_MAX)));
+        let asks =
+            Vec::from_iter(groups.iter().map(|group| self.inquire(group, None, &inquiry, self.limit(OTHER_GROUP_MAX))));
         join_all(asks).await.into_iter().map(Result::unwrap_or_default).collect()
     }
 }

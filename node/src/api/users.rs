@@ -55,8 +55,11 @@ impl Access for JobsService {
 impl JobsService {
     /// Returns the log index of the change.
     async fn apply_to_users(&self, op: Op) -> Result<u64, Status> {
-        let applied = timeout(OPERATION_MAX, self.handle().request_other(group::Op::Users(Box::new(op)), None)).await;
-        let applied = applied.map_err(|_| unconfirmed(OPERATION_MAX))?.map_err(|error| self.status(&error))?;
+        let applied =
+            timeout(self.view.limit(OPERATION_MAX), self.handle().request_other(group::Op::Users(Box::new(op)), None))
+                .await;
+        let applied =
+            applied.map_err(|_| unconfirmed(self.view.limit(OPERATION_MAX)))?.map_err(|error| self.status(&error))?;
         let group::Reply::Users(reply) = applied.reply else { return Err(Status::internal("another service replied")) };
         reply.map(|()| applied.index.0).map_err(|refusal| match refusal {
             Refusal::NoUser(_) | Refusal::NoToken(..) => Status::not_found(refusal.to_string()),

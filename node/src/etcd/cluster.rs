@@ -163,7 +163,8 @@ impl Maintenance for Store {
         if !self.leads() {
             return Err(Status::failed_precondition("etcdserver: not leader"));
         }
-        let moved = match timeout(REQUEST_MAX, self.handle().control(Control::Transfer(target))).await {
+        let moved = match timeout(self.view.limit(REQUEST_MAX), self.handle().control(Control::Transfer(target))).await
+        {
             Ok(Ok(_)) => Ok(Response::new(pb::MoveLeaderResponse { header: self.header(self.revision()) })),
             Ok(Err(RequestError::Stopping)) => Err(stopped()),
             Ok(Err(_)) => Err(Status::failed_precondition("etcdserver: bad leader transferee")),

@@ -113,7 +113,7 @@ impl Store {
             }
             if needs_leader {
                 let mut pulse = self.handle().pulse();
-                let elected = timeout(LEADER_WAIT_MAX, pulse.wait_for(|pulse| pulse.leader.is_some()));
+                let elected = timeout(self.view.limit(LEADER_WAIT_MAX), pulse.wait_for(|pulse| pulse.leader.is_some()));
                 elected.await.map(drop).map_err(|_| no_leader())?;
             }
             if let Some(first) = self.guarding_group() {
@@ -240,7 +240,7 @@ impl Store {
             if applied >= index && keys_under_way != Some(index) {
                 return self.look(move |keys| keys.reply_to(index).cloned()).await?.ok_or_else(timed_out);
             }
-            let advanced = timeout(REQUEST_MAX, pulse.wait_for(|pulse| pulse.applied > applied));
+            let advanced = timeout(self.view.limit(REQUEST_MAX), pulse.wait_for(|pulse| pulse.applied > applied));
             advanced.await.map_err(|_| timed_out())?.map_err(|_| stopped())?;
         }
     }
@@ -284,7 +284,7 @@ impl Store {
     /// The reply of this node; `None` if it certainly did nothing, and another node may lead.
     async fn run_here(&self, op: Op) -> Result<Option<Reply>, Status> {
         let unknown = || Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure");
-        match timeout(REQUEST_MAX, carry_out(self.handle(), op, None)).await {
+        match timeout(self.view.limit(REQUEST_MAX), carry_out(self.handle(), op, None)).await {
             Ok(Ok(reply)) => Ok(reply.ok()), // It has no session that could refuse it.
             Ok(Err(RequestError::Refused(Refused::Unknown) | RequestError::Stopping)) | Err(_) => Err(unknown()),
             Ok(Err(RequestError::Refused(Refused::Overloaded { .. }) | RequestError::QueueFull)) => Err(too_many()),
@@ -295,7 +295,8 @@ impl Store {
     /// Sends an operation to the leader. Returns its reply, and the last index that the leader has applied.
     async fn forward(&self, op: &Op) -> Result<(Reply, u64), Status> {
         let operation = encode(op, 64 + op.weight_bytes()).into();
-        let reply = self.client.call(wire::KeysRequest { operation, session: None }, REQUEST_MAX).await;
+        let reply =
+            self.client.call(wire::KeysRequest { operation, session: None }, self.view.limit(REQUEST_MAX)).await;
         let reply = reply.map_err(|error| match error {
             ClientError::NotDone(_) => no_leader(),
             ClientError::Refused { code: Code::ResourceExhausted, .. } => too_many(),
@@ -331,7 +332,7 @@ impl Store {
             }
             Ok(())
         };
-        timeout(REQUEST_MAX, caught_up).await.map_err(|_| no_leader())?
+        timeout(self.view.limit(REQUEST_MAX), caught_up).await.map_err(|_| no_leader())?
     }
 
     async fn reach_leader(&self) -> Result<(), Status> {
@@ -346,7 +347,7 @@ impl Store {
 
     /// Like [`Store::catch_up`]. Without a leader, the caller continues with what this node has.
     pub(super) async fn try_catch_up(&self) {
-        let _ = timeout(LEADER_WAIT_MAX, self.catch_up()).await;
+        let _ = timeout(self.view.limit(LEADER_WAIT_MAX), self.catch_up()).await;
     }
 
     /// Waits until there was no leader for some time.
@@ -358,7 +359,7 @@ impl Store {
             }
             tokio::select! {
                 _ = pulse.wait_for(|pulse| pulse.leader.is_some()) => {}
-                () = sleep(NO_LEADER_MAX) => return,
+                () = sleep(self.view.limit(NO_LEADER_MAX)) => return,
             }
         }
     }

@@ -305,7 +305,8 @@ impl Driver {
     /// Whether this node will probably know a new leader in a moment. Requests wait for that: a client that is told the
     /// new leader asks it at once, and one that is told of none would have to try node after node.
     fn awaits_leader(&self) -> bool {
-        self.leaderless_since.is_some_and(|since| since.elapsed() < NEW_LEADER_WITHIN)
+        self.leaderless_since
+            .is_some_and(|since| since.elapsed() < self.setup.cluster.timing.stretch(NEW_LEADER_WITHIN))
     }
 
     /// Keeps a request for later, or refuses it if too many are waiting.

@@ -7,12 +7,19 @@ use std::{
 };
 
 use raftdeck_raft::NodeId;
-use raftdeck_shared::wire::{
-    LinkState, MessageError, MessageRefused, PeerConnected, PeerDisconnected, observation::What,
+use raftdeck_shared::{
+    client::NotConnected,
+    cluster::Timing,
+    plain::plain,
+    wire::{
+        LinkState, MessageError, MessageRefused, PeerConnected, PeerDisconnected, Problem, ProblemCause,
+        observation::What,
+    },
 };
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::{
+    address_book::AddressBook,
     faults::Faults,
     free_space::FreeSpace,
     latency::{Histogram, Latency},
@@ -22,9 +29,20 @@ use crate::{
 /// Pause between two measurements of a round trip: by then, the answers to earlier heartbeats have come.
 const MEASURED_EVERY: Duration = Duration::from_secs(1);
 
+/// A peer that is unreachable for so long does not just restart.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
+
+/// The log repeats why a peer is unreachable after this time, and after a shorter one if the cause has changed.
+const WARN_EVERY: Duration = Duration::from_secs(300);
+const OTHER_CAUSE_EVERY: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Default)]
 struct Link {
     up: bool,
+    /// Since when connections fail.
+    failing_since: Option<Instant>,
+    warned: Option<(Instant, ProblemCause)>,
+    problem: Option<Problem>,
     heard_at: Option<Instant>,
     /// When the last heartbeat left whose round trip is measured, and whether its answer has come.
     asked: Option<(Instant, bool)>,
@@ -37,14 +55,15 @@ pub struct Links {
     pub(super) faults: Arc<Faults>,
     pub(super) observer: Arc<Observer>,
     pub(super) free_space: Arc<FreeSpace>,
+    timing: Timing,
     links: Mutex<BTreeMap<NodeId, Link>>,
 }
 
 impl Links {
     /// All links are down.
     #[must_use]
-    pub fn new(faults: Arc<Faults>, observer: Arc<Observer>, free_space: Arc<FreeSpace>) -> Links {
-        Links { faults, observer, free_space, links: Mutex::default() }
+    pub fn new(faults: Arc<Faults>, observer: Arc<Observer>, free_space: Arc<FreeSpace>, timing: Timing) -> Links {
+        Links { faults, observer, free_space, timing, links: Mutex::default() }
     }
 
     /// The state of a link, and the time since its last message.
@@ -89,7 +108,42 @@ impl Links {
         self.links.lock().expect("no holder panics").entry(peer).or_default().heard_at = Some(Instant::now());
     }
 
-    pub(super) fn connected(&self, peer: NodeId) {
+    /// Why a peer stays unreachable, or that it is too far.
+    pub(crate) fn problem(&self, peer: NodeId) -> Option<Problem> {
+        self.links.lock().expect("no holder panics").get(&peer)?.problem.clone()
+    }
+
+    /// An attempt to connect has failed.
+    pub(super) fn failed(&self, peer: NodeId, book: &AddressBook, why: &NotConnected) {
+        let mut links = self.links.lock().expect("no holder panics");
+        let link = links.entry(peer).or_default();
+        let failing = link.failing_since.get_or_insert_with(Instant::now).elapsed();
+        let address = book.find(peer).unwrap_or_default();
+        // The text may be that of the peer.
+        let detail = format!("{}: {}", address.peer, plain(&why.detail));
+        let pause = |cause| if cause == why.cause { WARN_EVERY } else { OTHER_CAUSE_EVERY };
+        if failing < UNREACHABLE_AFTER {
+            link.problem = None;
+            return;
+        }
+        if link.warned.is_none_or(|(at, cause)| at.elapsed() >= pause(cause)) {
+            link.warned = Some((Instant::now(), why.cause));
+            warn!("{} is unreachable for {} s, at {detail}; {}", address.name, failing.as_secs(), why.cause.remedy());
+        }
+        link.problem = Some(Problem { cause: why.cause.into(), node: peer.0, detail });
+    }
+
+    pub(super) fn connected(&self, peer: NodeId, round_trip: Option<Duration>) {
+        let election_ms = self.timing.election_min_ms;
+        let too_far = round_trip.map(|time| time.as_millis()).filter(|ms| 2 * ms >= election_ms.into()).map(|ms| {
+            let detail = format!("a round trip takes {ms} ms, and election_min_ms is {election_ms}");
+            warn!("{peer} is too far: {detail}; {}", ProblemCause::TooFar.remedy());
+            Problem { cause: ProblemCause::TooFar.into(), node: peer.0, detail }
+        });
+        let mut links = self.links.lock().expect("no holder panics");
+        let link = links.entry(peer).or_default();
+        (link.failing_since, link.warned, link.problem) = (None, None, too_far);
+        drop(links);
         if self.set(peer, true) {
             info!("connected to {peer}");
             self.observer.record(What::PeerConnected(PeerConnected { peer: peer.0 }));

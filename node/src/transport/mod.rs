@@ -21,6 +21,8 @@ mod outbox;
 mod receiver;
 mod sender;
 
+use std::time::Duration;
+
 pub use links::Links;
 pub use outbox::Outbox;
 use raftdeck_raft::NodeId;
@@ -29,6 +31,9 @@ pub use receiver::{Receiver, UnknownStreams, serve};
 
 /// Version of the protocol between nodes.
 const PROTOCOL: u32 = 1;
+
+/// For [`Me::answer_within`], with the default timing.
+pub const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Largest frame: a whole bulk is one entry.
 const FRAME_BYTES_MAX: usize = 16 << 20;
@@ -46,4 +51,6 @@ pub struct Me {
     pub storage_id: String,
     pub address: wire::MemberAddress,
     pub credentials: Credentials,
+    /// Time for a peer to answer in each step of a connection.
+    pub answer_within: Duration,
 }

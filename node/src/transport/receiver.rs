@@ -5,7 +5,6 @@ use std::{
     convert::Infallible,
     pin::Pin,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 
 use futures_util::{Stream, StreamExt as _, stream};
@@ -38,9 +37,6 @@ use crate::{
     listener::{self, Services},
     observe::Moment,
 };
-
-/// Time for a peer to send its hello.
-const HELLO_MAX: Duration = Duration::from_secs(2);
 
 /// Most streams whose peer has not sent its hello. The oldest makes room for a new one, so that such streams never take
 /// the places of the members, which send it at once.
@@ -80,12 +76,12 @@ impl UnknownStreams {
 
 /// Serves the peer listener until the process ends.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Receiver) {
-    let gate = Gate::for_nodes(tls, &receiver.handles);
+    let (gate, silent_max) = (Gate::for_nodes(tls, &receiver.handles), receiver.me.answer_within);
     let service =
         PeerServer::new(receiver).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
     let server = Server::builder()
-        .http2_keepalive_interval(Some(Duration::from_secs(2)))
-        .http2_keepalive_timeout(Some(Duration::from_secs(2)))
+        .http2_keepalive_interval(Some(silent_max))
+        .http2_keepalive_timeout(Some(silent_max))
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20)
         .max_concurrent_streams(16);
@@ -109,7 +105,7 @@ impl Peer for Receiver {
             biased;
             first = frames.message() => first?,
             _ = self.unknown.add() => return Err(Status::resource_exhausted("too many streams without a hello")),
-            () = sleep(HELLO_MAX) => return Err(Status::deadline_exceeded("timed out waiting for a hello")),
+            () = sleep(self.me.answer_within) => return Err(Status::deadline_exceeded("timed out waiting for a hello")),
         };
         let Some(wire::PeerFrame { frame: Some(Frame::Hello(hello)) }) = first else {
             return Err(Status::invalid_argument("expected a hello in the first frame"));

@@ -6,8 +6,8 @@
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_shared::{
-    client::describe,
-    wire::{self, MemberAddress, peer_client::PeerClient, peer_frame::Frame, raft_message::Body},
+    client::{Credentials, Dial, NotConnected},
+    wire::{self, ProblemCause, peer_client::PeerClient, peer_frame::Frame, raft_message::Body},
 };
 use tokio::{
     sync::mpsc,
@@ -31,7 +31,6 @@ use crate::{
 const RETRY_MIN: Duration = Duration::from_millis(25);
 /// Short: a node that comes back must hear its leader before its election timeout.
 const RETRY_MAX: Duration = Duration::from_millis(150);
-const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Most messages in a frame.
 const FRAME_MESSAGES_MAX: usize = 256;
@@ -55,10 +54,10 @@ pub(super) async fn run(
 ) {
     let mut retry = RETRY_MIN;
     loop {
-        let why = match find_and_connect(&me, peer, &book).await {
-            Ok((frames, answers)) => {
+        let why = match connect(&me, peer, &book).await {
+            Ok((frames, answers, round_trip)) => {
                 retry = RETRY_MIN;
-                links.connected(peer);
+                links.connected(peer, round_trip);
                 // Messages sent without a link are lost; the peer may have restarted.
                 for handle in &*handles {
                     handle.link_lost(peer).await;
@@ -69,7 +68,10 @@ pub(super) async fn run(
                 }
                 why
             }
-            Err(why) => why,
+            Err(why) => {
+                links.failed(peer, &book, &why);
+                why.detail
+            }
         };
         debug!("no link to {peer}: {why}");
         links.disconnected(peer, why);
@@ -90,9 +92,11 @@ pub(super) async fn run_chunks(
 ) {
     let mut first = waiting.recv().await;
     while let Some(chunk) = first.take() {
-        let why = match find_and_connect(&me, peer, &book).await {
-            Ok((frames, answers)) => send_until_broken(peer, &links, Some(chunk), &mut waiting, frames, answers).await,
-            Err(why) => why,
+        let why = match connect(&me, peer, &book).await {
+            Ok((frames, answers, _)) => {
+                send_until_broken(peer, &links, Some(chunk), &mut waiting, frames, answers).await
+            }
+            Err(why) => why.detail,
         };
         debug!("no snapshot connection to {peer}: {why}");
         if !discard_for(&mut waiting, RETRY_MAX).await {
@@ -102,18 +106,16 @@ pub(super) async fn run_chunks(
     }
 }
 
-/// An open stream: frames to the peer, and its answers. The peer answers only the hello; the end of the answers shows
-/// that the peer is gone.
-type Open = (mpsc::Sender<wire::PeerFrame>, Streaming<wire::HelloReply>);
+/// An open stream: frames to the peer, its answers, and the round trip unless it is on loopback. The peer answers only the hello;
+/// the end of the answers shows that the peer is gone.
+type Open = (mpsc::Sender<wire::PeerFrame>, Streaming<wire::HelloReply>, Option<Duration>);
 
-/// Opens a stream to the peer's current address.
-async fn find_and_connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<Open, String> {
-    connect(me, &book.route(peer).await?).await
-}
-
-/// Opens a stream and checks the node at its other end.
-async fn connect(me: &Me, peer: &MemberAddress) -> Result<Open, String> {
-    let channel = me.credentials.channel_to_node(&peer.peer, NodeId(peer.node)).map_err(|e| e.to_string())?;
+/// Opens a stream to the peer's current address, and checks the node at its other end.
+async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<Open, NotConnected> {
+    let address =
+        book.find(peer).ok_or_else(|| NotConnected::new(ProblemCause::Unspecified, "its address is unknown"))?;
+    let dial = Dial::within(me.answer_within).to(peer, book.is_remote_allowed());
+    let (channel, round_trip) = me.credentials.connect(&address.peer, dial).await?;
     let mut client =
         PeerClient::new(channel).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
     let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
@@ -123,23 +125,29 @@ async fn connect(me: &Me, peer: &MemberAddress) -> Result<Open, String> {
         state_bytes_max: me.state_bytes_max,
         cluster_id: me.cluster_id.clone(),
         from: me.node.0,
-        to: peer.node,
+        to: peer.0,
         storage_id: me.storage_id.clone(),
         protocol: PROTOCOL,
         sender: Some(me.address.clone()),
     };
-    frames.try_send(frame(Frame::Hello(hello))).map_err(|e| e.to_string())?;
+    frames.try_send(frame(Frame::Hello(hello))).expect("the queue is new");
+    let (limit, started) = (dial.limit(round_trip.unwrap_or_default()), Instant::now());
     let opening = async {
-        let mut answers = client.exchange(ReceiverStream::new(outgoing)).await.map_err(|s| describe(&s))?.into_inner();
-        let reply = answers.message().await.map_err(|s| describe(&s))?;
-        let reply = reply.ok_or("the peer closed the stream at once")?;
-        if reply.node == peer.node {
-            Ok((frames, answers))
-        } else {
-            Err(format!("{} answers at {}", NodeId(reply.node), peer.peer))
-        }
+        let mut answers = client.exchange(ReceiverStream::new(outgoing)).await?.into_inner();
+        Ok((answers.message().await?, answers))
     };
-    timeout(HELLO_TIMEOUT, opening).await.unwrap_or_else(|_| Err("no answer to the hello".into()))
+    let has_tls = !matches!(me.credentials, Credentials::None);
+    let opened = timeout(limit, opening).await.map_err(|_| NotConnected::silent(limit))?;
+    match opened.map_err(|status| NotConnected::of_first_call(&status, has_tls))? {
+        // A busy thread makes each measurement longer, never shorter.
+        (Some(reply), answers) if reply.node == peer.0 => {
+            Ok((frames, answers, round_trip.min(Some(started.elapsed()))))
+        }
+        (Some(reply), _) => {
+            Err(NotConnected::new(ProblemCause::OtherCluster, format!("{} answers", NodeId(reply.node))))
+        }
+        (None, _) => Err(NotConnected::new(ProblemCause::Unspecified, "the peer closed the stream at once")),
+    }
 }
 
 /// Sends messages until the link breaks, and returns the error; empty if the peer is no longer a member.

@@ -1,7 +1,7 @@
 //! Sends a request to one node after the other, until one decides it or the time is up.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -9,11 +9,13 @@ use std::{
 use tonic::{Code, Status};
 
 use super::{
+    NotConnected,
     error::{ClientError, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent},
     routes::{Route, Routes},
 };
+use crate::wire::ProblemCause;
 
-/// Longest attempt before another node is asked.
+/// Longest first attempt at a node before another is asked. It doubles when it was too short, so that a distant node can answer.
 pub(super) const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 
 /// Pause before the next attempt when no node knows a leader, or a node does not answer.
@@ -79,7 +81,7 @@ enum Verdict {
     NotLeader,
     /// Not done: the cluster has reached a limit, such as that of unfinished jobs.
     Full,
-    /// Not sent: the node refused the connection.
+    /// Not sent: there was no connection.
     NotSent,
     /// It may have been done, or may be done later.
     Unknown,
@@ -135,12 +137,13 @@ impl Requester {
         let mut attempts = Attempts::new(self, deadline, repeat);
         loop {
             let left = deadline.left();
-            let limit = left.saturating_add(deadline.grace).min(attempt_max);
             if left.is_zero() {
                 return Err(Failed::Final(attempts.out_of_time()));
             }
             let route = self.routes.next().map_err(Failed::Final)?;
             let address = Arc::clone(&route.address);
+            let patience = attempts.patience.get(&address).copied().unwrap_or(attempt_max);
+            let (limit, started) = (left.saturating_add(deadline.grace).min(patience), Instant::now());
             let status = match tokio::time::timeout(limit, make(route, limit)).await {
                 Ok(Ok(reply)) => {
                     self.routes.leads(&address);
@@ -149,6 +152,9 @@ impl Requester {
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded(format!("no reply within {} ms", limit.as_millis())),
             };
+            if started.elapsed() >= patience {
+                attempts.patience.insert(Arc::clone(&address), patience.saturating_mul(2));
+            }
             let pause = attempts.failed(&address, &status)?;
             if !pause.is_zero() {
                 attempts.report_wait();
@@ -168,6 +174,12 @@ struct Attempts<'a> {
     full: Option<String>,
     /// The nodes that refused the connection since the last one that took it.
     refused_by: BTreeSet<Arc<str>>,
+    /// The time limit for each node that has missed one.
+    patience: BTreeMap<Arc<str>, Duration>,
+    /// The node that has named a leader in the last attempt.
+    named_by: Option<Arc<str>>,
+    /// Why no connection to a node can be made, unless it only does not run.
+    obstacle: Option<String>,
     /// The last attempt: its node, and why it failed.
     last: String,
     is_reported: bool,
@@ -182,6 +194,9 @@ impl Attempts<'_> {
             maybe_done: false,
             full: None,
             refused_by: BTreeSet::new(),
+            patience: BTreeMap::new(),
+            named_by: None,
+            obstacle: None,
             last: String::new(),
             is_reported: false,
         }
@@ -198,8 +213,12 @@ impl Attempts<'_> {
         }
         let routes = &self.requester.routes;
         routes.learn_group_count(status);
+        let named_by = self.named_by.take();
         match Verdict::of(status, self.repeat) {
-            Verdict::NotLeader if routes.follow(address, status) => Ok(Duration::ZERO),
+            Verdict::NotLeader if routes.follow(address, status) => {
+                self.named_by = Some(Arc::clone(address));
+                Ok(Duration::ZERO)
+            }
             Verdict::NotLeader => Ok(PAUSE),
             Verdict::Full => {
                 self.full = Some(status.message().to_owned());
@@ -207,6 +226,13 @@ impl Attempts<'_> {
             }
             Verdict::NotSent => {
                 routes.leave(address);
+                let cause = NotConnected::in_status(status).map(|failure| failure.cause);
+                if let Some(cause) = cause.filter(|cause| *cause != ProblemCause::ClosedPort) {
+                    if named_by.is_some() || self.obstacle.is_none() {
+                        self.obstacle = Some(format!("{}; {}", self.last, cause.remedy()));
+                    }
+                    named_by.inspect(|named_by| routes.reconnect(named_by));
+                }
                 self.refused_by.insert(Arc::clone(address));
                 self.fail_if_all_refuse()?;
                 Ok(PAUSE)
@@ -247,7 +273,8 @@ impl Attempts<'_> {
         if all.iter().any(|address| !self.refused_by.contains(address.as_str())) {
             return Ok(());
         }
-        Err(Failed::Final(self.not_done(format!("no node reachable: tried {}", all.join(", ")))))
+        let obstacle = self.obstacle.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        Err(Failed::Final(self.not_done(format!("no node reachable: tried {}{obstacle}", all.join(", ")))))
     }
 
     fn report_wait(&mut self) {
@@ -263,9 +290,10 @@ impl Attempts<'_> {
 
     fn out_of_time(self) -> ClientError {
         let within = self.deadline.within.as_millis();
-        let reason = match self.last.as_str() {
-            "" => format!("no time to ask a node within {within} ms"),
-            last => format!("no leader replied within {within} ms; last attempt at {last}"),
+        let reason = match (self.last.as_str(), &self.obstacle) {
+            ("", _) => format!("no time to ask a node within {within} ms"),
+            (_, Some(obstacle)) => format!("no leader replied within {within} ms; no connection to {obstacle}"),
+            (last, None) => format!("no leader replied within {within} ms; last attempt at {last}"),
         };
         match self.full.clone() {
             Some(message) if !self.maybe_done => ClientError::Refused { code: Code::ResourceExhausted, message },

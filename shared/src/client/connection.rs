@@ -1,13 +1,26 @@
-//! Connections to nodes. Every client and every tool connects through [`Credentials::channel`].
+//! Connections to nodes. Every client and every tool connects through [`Credentials::channel`] or [`Credentials::connect`].
 
-use std::time::Duration;
+use std::{
+    task::{Context, Poll},
+    time::Duration,
+};
 
-use tonic::{Code, transport::Endpoint};
+use futures_util::{FutureExt as _, future::BoxFuture};
+use hyper_util::rt::TokioIo;
+use tonic::{
+    Code,
+    codegen::{Service, http::Uri},
+    transport::Endpoint,
+};
 
-use super::{ClientError, Credentials, token::Channel};
+use super::{
+    ClientError, Credentials, NotConnected,
+    dial::{Connection, Dial, Dialer, Io},
+    token::{Bearer, Channel},
+};
 use crate::{
     ids::NodeId,
-    wire::{admin_client::AdminClient, jobs_client::JobsClient},
+    wire::{ProblemCause, admin_client::AdminClient, jobs_client::JobsClient},
 };
 
 /// Largest message on the api listener: a bulk with 4 MiB of payload, and what is around it.
@@ -28,7 +41,7 @@ impl Credentials {
     /// # Errors
     /// The address is malformed, or the certificate cannot be used.
     pub fn channel(&self, address: &str) -> Result<Channel, ClientError> {
-        self.channel_to(address, None)
+        Ok(Connector::new(self, address, Dial::default())?.channel())
     }
 
     /// As [`Credentials::channel`]. With TLS, only this node is accepted at the other end.
@@ -36,21 +49,93 @@ impl Credentials {
     /// # Errors
     /// The address is malformed, or the certificate cannot be used.
     pub fn channel_to_node(&self, address: &str, node: NodeId) -> Result<Channel, ClientError> {
-        self.channel_to(address, Some(node))
+        Ok(Connector::new(self, address, Dial::default().to(node, true))?.channel())
     }
 
-    fn channel_to(&self, address: &str, node: Option<NodeId>) -> Result<Channel, ClientError> {
+    /// Connects now. Also returns the round trip to the node, unless it is on loopback.
+    ///
+    /// # Errors
+    /// Has the probable cause.
+    pub async fn connect(&self, address: &str, dial: Dial) -> Result<(Channel, Option<Duration>), NotConnected> {
+        let mut connector = Connector::new(self, address, dial).map_err(|error| {
+            let is_unusable = matches!(self, Credentials::Unusable(_));
+            NotConnected::new(
+                if is_unusable { ProblemCause::Certificate } else { ProblemCause::UnknownName },
+                error.to_string(),
+            )
+        })?;
+        // Boxed, so that the futures of callers stay small.
+        let Connection { stream, round_trip } = Box::pin(connector.dialer().connect()).await?;
+        connector.first = Some(stream);
+        Ok((connector.channel(), round_trip))
+    }
+}
+
+/// Makes the connections of a channel.
+struct Connector {
+    credentials: Credentials,
+    endpoint: Endpoint,
+    dial: Dial,
+    /// A connection that is open already.
+    first: Option<Box<dyn Io>>,
+}
+
+impl Connector {
+    fn new(credentials: &Credentials, address: &str, dial: Dial) -> Result<Connector, ClientError> {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|e| ClientError::Refused {
             code: Code::InvalidArgument,
             message: format!("address {address:?}: {e}"),
         })?;
-        let endpoint = endpoint
-            .connect_timeout(Duration::from_secs(1))
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(Duration::from_secs(2))
-            .keep_alive_timeout(Duration::from_secs(2))
-            .keep_alive_while_idle(true);
-        self.connect(&endpoint, node).map_err(|message| ClientError::Refused { code: Code::Unauthenticated, message })
+        if let Credentials::Unusable(why) = credentials {
+            return Err(ClientError::Refused { code: Code::Unauthenticated, message: why.clone() });
+        }
+        let endpoint = endpoint.http2_keep_alive_interval(dial.silent_max).keep_alive_timeout(dial.silent_max);
+        Ok(Connector {
+            credentials: credentials.clone(),
+            endpoint: endpoint.keep_alive_while_idle(true),
+            dial,
+            first: None,
+        })
+    }
+
+    fn channel(self) -> Channel {
+        let token =
+            if let Credentials::Tls { token, .. } = &self.credentials { token.clone() } else { Bearer::default() };
+        Channel::new(self.endpoint.clone().connect_with_connector_lazy(self), token)
+    }
+
+    /// With the certificate of now.
+    fn dialer(&self) -> Dialer {
+        let (tls, forwarded_by) = match &self.credentials {
+            Credentials::Tls { current, forwarded_by, .. } => {
+                (Some(current.read().expect("no holder panics").clone()), forwarded_by.clone())
+            }
+            Credentials::None | Credentials::Unusable(_) => (None, None),
+        };
+        let uri = self.endpoint.uri();
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        Dialer { host, port: uri.port_u16().unwrap_or(80), dial: self.dial, tls, forwarded_by }
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Box<dyn Io>>;
+    type Error = NotConnected;
+    type Future = BoxFuture<'static, Result<Self::Response, NotConnected>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), NotConnected>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        if let Some(stream) = self.first.take() {
+            return std::future::ready(Ok(TokioIo::new(stream))).boxed();
+        }
+        // A task, so that the connection is there for the next request if this one gives up.
+        let dialer = self.dialer();
+        let connecting = tokio::spawn(async move { dialer.connect().await });
+        let ended = |ended: tokio::task::JoinError| NotConnected::new(ProblemCause::Unspecified, ended.to_string());
+        async move { Ok(TokioIo::new(connecting.await.map_err(ended)??.stream)) }.boxed()
     }
 }
 

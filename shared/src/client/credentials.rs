@@ -1,26 +1,20 @@
 //! The credentials of a client, and the authorities by which it verifies nodes.
 //!
 //! A node is known by the identity in its certificate, not by the name or address at which it answers: these may change, or be
-//! those of a tunnel. If a name cannot be looked up, the ports of the nodes may be forwarded by another host, such as one that runs them in containers
-//! ([`Credentials::forwarded_by`]).
+//! those of a tunnel. If a name cannot be looked up, the ports of the nodes may be forwarded by another host, such as one that runs them
+//! in containers, a service of Kubernetes or a load balancer ([`Credentials::forwarded_by`]).
 
 use std::{
-    fmt,
-    future::poll_fn,
-    io,
     path::Path,
-    pin::Pin,
     sync::{Arc, RwLock},
-    task::{Context, Poll},
 };
 
-use hyper_util::rt::TokioIo;
 use rustls::{
     ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
         Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor, verify_server_name,
+        verify_server_cert_signed_by_trust_anchor,
     },
     crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
@@ -28,21 +22,11 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
     version::TLS13,
 };
-use tokio::{
-    io::AsyncBufRead as _,
-    net::{TcpStream, lookup_host},
-};
-use tokio_rustls::{TlsConnector, client::TlsStream};
-use tonic::{
-    codegen::{Service, http::Uri},
-    transport::Endpoint,
-};
 
-use super::token::{Bearer, Channel};
+use super::token::Bearer;
 use crate::{
     certificate::{Certificate, Files, provider, read_authorities},
     identity::{Identity, Owner},
-    ids::NodeId,
 };
 
 /// The protocol inside of TLS.
@@ -98,8 +82,8 @@ impl Credentials {
         Ok(Credentials::of(config(None, read_authorities(authorities)?, None), Bearer::new(token)?))
     }
 
-    /// Looks for a node whose name is not known on this machine at this host, behind the same port. Only the node with that name in its
-    /// certificate is accepted there. Without TLS, this has no effect.
+    /// Looks for a node whose name is not known on this machine at all addresses of this host, behind the same port. Only the node
+    /// with that name in its certificate is accepted there. Without TLS, or with an empty host, this has no effect.
     #[must_use]
     pub fn forwarded_by(self, host: &str) -> Credentials {
         match self {
@@ -114,19 +98,6 @@ impl Credentials {
     pub fn replace(&self, certificate: &Certificate) {
         if let Credentials::Tls { current, .. } = self {
             *current.write().expect("no holder panics") = config_for(certificate);
-        }
-    }
-
-    /// Connects an endpoint when it is first used. If `node` is given, only that node is accepted.
-    pub(super) fn connect(&self, endpoint: &Endpoint, node: Option<NodeId>) -> Result<Channel, String> {
-        match self {
-            Credentials::None => Ok(Channel::new(endpoint.connect_lazy(), Bearer::default())),
-            Credentials::Tls { current, forwarded_by, token } => {
-                let (current, forwarded_by) = (Arc::clone(current), forwarded_by.clone());
-                let connector = Connector { current, forwarded_by, node };
-                Ok(Channel::new(endpoint.connect_with_connector_lazy(connector), token.clone()))
-            }
-            Credentials::Unusable(why) => Err(why.clone()),
         }
     }
 }
@@ -205,74 +176,3 @@ impl ServerCertVerifier for Nodes {
         self.algorithms.supported_schemes()
     }
 }
-
-/// Makes the connections of a channel.
-#[derive(Clone, Debug)]
-struct Connector {
-    current: Arc<RwLock<Arc<ClientConfig>>>,
-    forwarded_by: Option<Arc<str>>,
-    node: Option<NodeId>,
-}
-
-impl Service<Uri> for Connector {
-    type Response = TokioIo<TlsStream<TcpStream>>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let (config, node) = (Arc::clone(&self.current.read().expect("no holder panics")), self.node);
-        let forwarded_by = self.forwarded_by.clone();
-        Box::pin(async move {
-            let address = uri.authority().map(|address| address.as_str()).unwrap_or_default();
-            let (stream, is_forwarded) = match (lookup_host(address).await, forwarded_by) {
-                (Ok(found), _) => (TcpStream::connect(&found.collect::<Vec<_>>()[..]).await?, false),
-                (Err(_), Some(by)) => (TcpStream::connect((&*by, uri.port_u16().unwrap_or_default())).await?, true),
-                (Err(error), None) => return Err(error),
-            };
-            stream.set_nodelay(true)?;
-            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-            let host = ServerName::try_from(host).map_err(io::Error::other)?;
-            let connecting = TlsConnector::from(config).connect(host.clone(), stream);
-            let mut stream = connecting.await.map_err(NotTrusted::wrap)?;
-            if is_forwarded {
-                let shown = stream.get_ref().1.peer_certificates().and_then(|shown| shown.first());
-                let shown = shown.map(ParsedCertificate::try_from).ok_or_else(|| NotTrusted::wrap("no certificate"))?;
-                shown.and_then(|shown| verify_server_name(&shown, &host)).map_err(NotTrusted::wrap)?;
-            }
-            // The node looks at the certificate of this end only now. It speaks first, and so says whether it accepts it.
-            let answer = poll_fn(|cx| Pin::new(&mut stream).poll_fill_buf(cx).map_ok(|bytes| !bytes.is_empty())).await;
-            if !answer.map_err(NotTrusted::wrap)? {
-                return Err(NotTrusted::wrap("the node closed the connection"));
-            }
-            if let Some(node) = node {
-                let shown = stream.get_ref().1.peer_certificates().and_then(|shown| Identity::of(shown.first()?).ok());
-                if let Some(other) = shown.filter(|shown| shown.owner != Owner::Node(node)) {
-                    return Err(NotTrusted::wrap(format!("{other} answers, not {node}")));
-                }
-            }
-            Ok(TokioIo::new(stream))
-        })
-    }
-}
-
-/// A connection that ended before any request was sent, because its ends do not trust each other.
-#[derive(Debug)]
-pub(super) struct NotTrusted(String);
-
-impl NotTrusted {
-    fn wrap(why: impl fmt::Display) -> io::Error {
-        io::Error::other(NotTrusted(why.to_string()))
-    }
-}
-
-impl fmt::Display for NotTrusted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "no secure connection: {}", self.0)
-    }
-}
-
-impl std::error::Error for NotTrusted {}

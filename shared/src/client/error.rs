@@ -1,11 +1,9 @@
 //! How a request fails.
 
-use std::{error::Error as _, io};
-
 use thiserror::Error;
 use tonic::{Code, Status};
 
-use super::credentials::NotTrusted;
+use super::NotConnected;
 
 /// The header in which a node that is not the leader names the api address of the leader.
 pub const LEADER_HEADER: &str = "raftdeck-leader";
@@ -52,11 +50,8 @@ impl ClientError {
 /// Describes a status in one line.
 #[must_use]
 pub fn describe(status: &Status) -> String {
-    if io_error(status).is_some_and(is_refused) {
-        return "connection refused".into();
-    }
-    if let Some(refusal) = refusal(status) {
-        return refusal;
+    if let Some(failure) = NotConnected::in_status(status) {
+        return failure.to_string();
     }
     match status.message().lines().next() {
         Some(line) if !line.is_empty() => line.to_owned(),
@@ -67,9 +62,8 @@ pub fn describe(status: &Status) -> String {
 /// Why a node that runs does not let the caller in, if that is how a request failed.
 #[must_use]
 pub fn refusal(status: &Status) -> Option<String> {
-    let is_not_trusted = |error: &&io::Error| error.get_ref().is_some_and(|inner| inner.is::<NotTrusted>());
-    if let Some(error) = io_error(status).filter(is_not_trusted) {
-        return Some(error.to_string());
+    if let Some(failure) = NotConnected::in_status(status).filter(|failure| failure.is_refusal()) {
+        return Some(failure.to_string());
     }
     match status.code() {
         Code::Unauthenticated | Code::PermissionDenied => Some(status.message().to_owned()),
@@ -80,22 +74,5 @@ pub fn refusal(status: &Status) -> Option<String> {
 /// Whether there was no connection, so that the node cannot have seen the request.
 #[must_use]
 pub fn never_sent(status: &Status) -> bool {
-    let is_not_trusted = |error: &io::Error| error.get_ref().is_some_and(|inner| inner.is::<NotTrusted>());
-    io_error(status).is_some_and(|error| is_refused(error) || is_not_trusted(error))
-}
-
-fn is_refused(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::AddrNotAvailable)
-}
-
-/// The error of the connection that failed a request, if it was one.
-fn io_error(status: &Status) -> Option<&io::Error> {
-    let mut source = status.source();
-    while let Some(error) = source {
-        if let Some(io) = error.downcast_ref() {
-            return Some(io);
-        }
-        source = error.source();
-    }
-    None
+    NotConnected::in_status(status).is_some()
 }

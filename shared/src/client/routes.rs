@@ -63,6 +63,12 @@ impl Routes {
         if addresses.is_empty() {
             return Err(ClientError::NotDone("no address was given".into()));
         }
+        let credentials = match (&credentials, addresses[0].rsplit_once(':')) {
+            (Credentials::Tls { forwarded_by: None, .. }, Some((host, _))) => {
+                credentials.forwarded_by(host.trim_matches(['[', ']']))
+            }
+            _ => credentials,
+        };
         let known = Known { credentials, addresses, open: BTreeMap::new(), guesses: BTreeMap::new() };
         Ok(Routes { group: GroupId::FIRST, known: Arc::new(Mutex::new(known)), count: Arc::default() })
     }
@@ -154,6 +160,11 @@ impl Routes {
             guess.leader = None;
         }
         guess.turn += 1;
+    }
+
+    /// Lets the next attempt at an address make a new connection, which a load balancer may lead to another node.
+    pub(super) fn reconnect(&self, address: &str) {
+        self.lock().open.remove(address);
     }
 
     /// Adds the addresses of members, so that the cluster is found when all nodes that were known at first have left.

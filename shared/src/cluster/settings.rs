@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     num::NonZeroU32,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,15 @@ impl Default for Timing {
 }
 
 impl Timing {
+    /// Stretches a time limit that suits the default timing, by as much as the election timeout is longer. A cluster that always
+    /// waits is slow for a demonstration, not because of its network.
+    #[must_use]
+    pub fn stretch(&self, limit: Duration) -> Duration {
+        let default_ms = Timing::default().election_max_ms;
+        let ms = if self.always_wait { default_ms } else { self.election_max_ms.clamp(default_ms, 1000 * default_ms) };
+        limit * ms as u32 / default_ms as u32
+    }
+
     /// Classroom speed: an election takes seconds, so that one can watch it.
     #[must_use]
     pub fn slow() -> Timing {

@@ -120,7 +120,8 @@ impl Job {
         if new == Progress::default() || matches!(self.lease().stop_reason(), Some(Stop::Lost | Stop::Unrenewed)) {
             return;
         }
-        match self.send(&new, REPORT_EVERY).await {
+        match self.send(&new, REPORT_EVERY.max(Duration::from_millis(self.lease_ms / 3)).min(STEP_REPORT_WITHIN)).await
+        {
             Ok(()) => {}
             Err(refused @ ClientError::Refused { .. }) => warn!(job = self.id, "progress is not recorded: {refused}"),
             Err(_) => {

@@ -70,7 +70,9 @@ const CLAIM_PAUSE: Duration = Duration::from_millis(100);
 
 /// Interval at which a worker registers again.
 const REGISTER_EVERY: Duration = Duration::from_secs(30);
-const REGISTER_WITHIN: Duration = Duration::from_secs(1);
+
+/// Time for a worker that stops to say so.
+const LAST_REGISTRATION_WITHIN: Duration = Duration::from_secs(1);
 
 /// The settings of a worker.
 #[derive(Clone, Debug)]
@@ -252,7 +254,7 @@ impl Worker {
         let labels = self.options.labels.clone().into_iter().map(|(name, capacity)| wire::Label { name, capacity });
         let (worker, handlers) = (self.name.clone(), self.handlers.keys().cloned().collect());
         let request = wire::RegisterRequest { worker, handlers, labels: labels.collect(), stopping, session: None };
-        client.call(request, REGISTER_WITHIN).await.map(drop)
+        client.call(request, if stopping { LAST_REGISTRATION_WITHIN } else { REGISTER_EVERY / 3 }).await.map(drop)
     }
 
     /// Claims as many jobs of one group as there is room for, again and again, and starts a task for each.

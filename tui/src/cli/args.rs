@@ -73,7 +73,7 @@ pub enum Verb {
     },
     /// Show node logs, merged by time
     Logs(Logs),
-    /// Collect what a bug report needs in a folder, without secrets
+    /// Name problems with their remedies, and collect what a bug report needs in a folder, without secrets
     Doctor(Doctor),
     /// Submit a job, or many
     Submit(Box<Submit>),

@@ -1,4 +1,4 @@
-//! `doctor`: collects in a folder what a bug report needs.
+//! `doctor`: names the problems of a cluster, and collects in a folder what a bug report needs.
 //!
 //! Law: no file has a payload or a result of a job, a private key, or an argument of a handler, which may be a password.
 
@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use super::Out;
 use crate::{
-    cluster::Target,
+    cluster::{Target, View, diagnosis::Finding},
     failure::Failure,
     text::{clock, day, now_ms},
 };
@@ -43,7 +43,9 @@ pub async fn run(target: &Target, args: &Doctor, out: Out) -> Result<(), Failure
     let folder = args.output.clone().unwrap_or_else(|| format!("raftdeck-doctor-{}-{time}", day(now)).into());
     fs::create_dir(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let program = env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
-    let mut files = vec![("machine.txt", machine())];
+    let findings = View::gather(target).await.findings(target.file.as_ref().map(|file| &*file.cluster_id));
+    let found: String = findings.iter().map(|finding| format!("{finding}\n")).collect();
+    let mut files = vec![("machine.txt", machine()), ("problems.txt", found.clone())];
     if let Some(file) = &target.file {
         files.push(("cluster.toml", without_secrets(file.clone()).to_toml()));
     }
@@ -61,9 +63,12 @@ pub async fn run(target: &Target, args: &Doctor, out: Out) -> Result<(), Failure
         fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
-    out.print(&json!({ "folder": folder, "files": names }), || {
+    let problems = Vec::from_iter(findings.iter().map(Finding::to_json));
+    out.print(&json!({ "folder": folder, "files": names, "problems": problems }), || {
         let (folder, names) = (folder.display(), names.join(", "));
-        format!("{folder}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them.")
+        format!(
+            "{found}{folder}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them."
+        )
     })
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Out, groups, queues};
 use crate::{
-    cluster::{Row, Target, View, groups::State},
+    cluster::{Row, Target, View, diagnosis::Finding, groups::State},
     failure::Failure,
     text::{Table, count},
 };
@@ -66,6 +66,8 @@ struct Report {
     /// A line for each node that is draining or dead.
     #[serde(skip)]
     node_lines: Vec<String>,
+    #[serde(serialize_with = "as_json")]
+    problems: Vec<Finding>,
     faults: usize,
     queues: Vec<Value>,
     #[serde(skip)]
@@ -82,6 +84,10 @@ struct Quorum {
     ok: bool,
     #[serde(skip)]
     voters: usize,
+}
+
+fn as_json<S: serde::Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(findings.iter().map(Finding::to_json))
 }
 
 /// Milliseconds with one digit behind the point.
@@ -121,6 +127,7 @@ impl View {
             quorum: Quorum { needed: share.needed(), up: share.have, ok: share.is_majority(), voters: share.of },
             commit_p50_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p50_us))),
             commit_p99_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p99_us))),
+            problems: Vec::new(),
             faults: self.statuses().map(|status| status.faults.len()).sum(),
             queues: self.queues().iter().map(queues::to_json).collect(),
             disk_spaces: self.statuses().filter_map(|s| Some((self.name_of(s.node), s.disk_space?))).collect(),
@@ -153,6 +160,9 @@ impl View {
             "state_hash": status.map(|s| format!("{:016x}", s.state_hash)),
             "version": status.map(|s| &s.version),
             "clock_ahead_ms": status.map(|s| s.clock_ahead_ms),
+            "memory": status.and_then(|s| s.memory).map(|memory| json!({
+                "budget_bytes": memory.budget_bytes, "used_bytes": memory.used_bytes, "limit_bytes": memory.limit_bytes,
+            })),
             "disk_space": status.and_then(|s| s.disk_space),
             "fsync_p50_ms": status.and_then(|s| Some(ms_of(s.fsync_latency?.p50_us))),
             "fsync_p99_ms": status.and_then(|s| Some(ms_of(s.fsync_latency?.p99_us))),
@@ -217,6 +227,9 @@ impl Report {
         for (name, space) in self.disk_spaces.iter().filter(|(_, space)| space.is_low()) {
             words += &format!("\n{name} is low on disk space: {space}");
         }
+        for finding in &self.problems {
+            words += &format!("\n{finding}");
+        }
         if self.faults > 0 {
             words += &format!("\n{} active: see `raftdeck faults`", count(self.faults, "fault"));
         }
@@ -254,6 +267,7 @@ pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
         view = gather(target).await?;
     }
     let mut report = view.report();
+    report.problems = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
     // If a group cannot be asked, its line in the report says why.
     if !report.groups.is_empty()
         && let Ok(all) = queues::all(target, &view).await

@@ -355,7 +355,7 @@ mod tests {
             Row { member, status: Some(NodeStatus { node, voters, membership, ..NodeStatus::default() }) }
         };
         let rows = Target::of_folder(&folder).members.into_iter().zip(1..).map(row).collect();
-        let view = View { rows, refusal: None };
+        let view = View { rows, unreached: Vec::new() };
         assert_eq!(not_members(&folder, &view), ["n3"]);
     }
 }

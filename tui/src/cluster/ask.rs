@@ -7,7 +7,7 @@ use std::time::Duration;
 
 pub use raftdeck_shared::client::describe as why;
 use raftdeck_shared::{
-    client::{self, Channel, Credentials},
+    client::{self, Channel, Credentials, Dial, NotConnected},
     groups::GROUP_HEADER,
     ids::GroupId,
     wire::{self, admin_client::AdminClient},
@@ -38,15 +38,21 @@ pub async fn group_status(
     group: Option<GroupId>,
     within: Duration,
 ) -> Result<wire::NodeStatus, Status> {
-    let request = for_group(limited(wire::StatusRequest::default(), within), group);
-    answer(within, async { admin(credentials, api)?.status(request).await }).await
+    let request = for_group(Request::new(wire::StatusRequest::default()), group);
+    answer(credentials, api, within, request, |mut admin, request| async move { admin.status(request).await }).await
 }
 
 /// Reads all queues that a node has in a group. A queue may be listed twice.
 pub async fn queues(credentials: &Credentials, api: &str, group: GroupId) -> Result<Vec<wire::QueueStatus>, Status> {
     let status = |queues_after| {
-        let request = for_group(limited(wire::StatusRequest { queues_after }, STATUS_WITHIN), Some(group));
-        answer(STATUS_WITHIN, async { admin(credentials, api)?.status(request).await })
+        let request = for_group(Request::new(wire::StatusRequest { queues_after }), Some(group));
+        answer(
+            credentials,
+            api,
+            STATUS_WITHIN,
+            request,
+            |mut admin, request| async move { admin.status(request).await },
+        )
     };
     // Only a plain status has the paused queues that never had a job.
     let wire::NodeStatus { mut queues, other_queue_count, .. } = status(None).await?;
@@ -68,20 +74,35 @@ pub async fn inject(
 ) -> Result<wire::Fault, Status> {
     let spec = Some(wire::FaultSpec { fault: Some(fault) });
     let request = wire::InjectFaultRequest { spec, ttl_ms: ms(ttl), label: label.to_owned() };
-    let request = limited(request, FAULT_WITHIN);
-    answer(FAULT_WITHIN, async { admin(credentials, api)?.inject_fault(request).await }).await
+    let request = Request::new(request);
+    answer(
+        credentials,
+        api,
+        FAULT_WITHIN,
+        request,
+        |mut admin, request| async move { admin.inject_fault(request).await },
+    )
+    .await
 }
 
 /// Heals these faults of a node, or all if none is named.
 pub async fn heal(credentials: &Credentials, api: &str, ids: Vec<u64>) -> Result<wire::HealFaultsReply, Status> {
-    let request = limited(wire::HealFaultsRequest { ids, peers: Vec::new() }, FAULT_WITHIN);
-    answer(FAULT_WITHIN, async { admin(credentials, api)?.heal_faults(request).await }).await
+    let request = Request::new(wire::HealFaultsRequest { ids, peers: Vec::new() });
+    answer(
+        credentials,
+        api,
+        FAULT_WITHIN,
+        request,
+        |mut admin, request| async move { admin.heal_faults(request).await },
+    )
+    .await
 }
 
 /// Reads the last requests of operators from the audit log of a node.
 pub async fn audit(credentials: &Credentials, api: &str, limit: u32) -> Result<wire::AuditReply, Status> {
-    let request = limited(wire::AuditRequest { limit }, FAULT_WITHIN);
-    answer(FAULT_WITHIN, async { admin(credentials, api)?.audit(request).await }).await
+    let request = Request::new(wire::AuditRequest { limit });
+    answer(credentials, api, FAULT_WITHIN, request, |mut admin, request| async move { admin.audit(request).await })
+        .await
 }
 
 /// Compacts the log of a node as far as possible.
@@ -90,8 +111,15 @@ pub async fn snapshot(
     api: &str,
     group: Option<GroupId>,
 ) -> Result<wire::SnapshotReply, Status> {
-    let request = for_group(limited(wire::SnapshotRequest {}, SNAPSHOT_WITHIN), group);
-    answer(SNAPSHOT_WITHIN, async { admin(credentials, api)?.snapshot(request).await }).await
+    let request = for_group(Request::new(wire::SnapshotRequest {}), group);
+    answer(
+        credentials,
+        api,
+        SNAPSHOT_WITHIN,
+        request,
+        |mut admin, request| async move { admin.snapshot(request).await },
+    )
+    .await
 }
 
 /// Whether the node saw the request and decided against it, so that its message is the answer.
@@ -116,16 +144,20 @@ pub fn for_group<T>(mut request: Request<T>, group: Option<GroupId>) -> Request<
     request
 }
 
-/// A request that the node gives up after this time.
-fn limited<T>(message: T, within: Duration) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(within);
-    request
-}
-
-async fn answer<T>(within: Duration, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
-    match tokio::time::timeout(within, call).await {
+/// Connects and makes one call. `within` counts for each of the two, and grows with the distance of the node.
+async fn answer<M, T, F: Future<Output = Result<Response<T>, Status>>>(
+    credentials: &Credentials,
+    api: &str,
+    within: Duration,
+    mut request: Request<M>,
+    call: impl FnOnce(AdminClient<Channel>, Request<M>) -> F,
+) -> Result<T, Status> {
+    let dial = Dial::within(within);
+    let (channel, round_trip) = credentials.connect(api, dial).await?;
+    let limit = dial.limit(round_trip.unwrap_or_default());
+    request.set_timeout(limit);
+    match tokio::time::timeout(limit, call(client::admin(channel), request)).await {
         Ok(reply) => reply.map(Response::into_inner),
-        Err(_) => Err(Status::deadline_exceeded(format!("no answer within {} ms", within.as_millis()))),
+        Err(_) => Err(Status::deadline_exceeded(NotConnected::silent(limit).detail)),
     }
 }

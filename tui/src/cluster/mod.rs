@@ -11,6 +11,7 @@
 //! - [`find`], [`wait`]: the node that a name means, and waiting for something to happen.
 
 pub mod ask;
+pub mod diagnosis;
 pub mod find;
 pub mod groups;
 pub mod keys;

@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use raftdeck_shared::{
-    client::{Credentials, never_sent, refusal},
+    client::{Credentials, NotConnected},
     ids::NodeId,
-    wire::{self, LinkState, NodeStatus, QueueStatus, Role},
+    wire::{self, LinkState, NodeStatus, ProblemCause, QueueStatus, Role},
 };
-use tonic::{Code, Status};
 
 use super::{
     ask,
@@ -34,8 +33,8 @@ pub struct Row {
 pub struct View {
     /// In the order of the cluster file.
     pub rows: Vec<Row>,
-    /// Why a node that runs did not let this caller in.
-    pub refusal: Option<String>,
+    /// Why nodes did not answer, with their api addresses.
+    pub unreached: Vec<(String, NotConnected)>,
 }
 
 impl Row {
@@ -54,14 +53,16 @@ impl Row {
 impl View {
     /// Asks all nodes at the same time, then the members that they name and the target does not.
     pub async fn gather(target: &Target) -> View {
-        View::gather_within(target, ask::STATUS_WITHIN).await
+        let timing = target.file.as_ref().map(|file| file.timing).unwrap_or_default();
+        View::gather_within(target, timing.stretch(ask::STATUS_WITHIN)).await
     }
 
     /// As [`View::gather`], with so much time for a node to answer.
     pub async fn gather_within(target: &Target, within: Duration) -> View {
-        let (rows, refusal) = ask_all(target, &target.members, within).await;
-        let mut view = View { rows, refusal };
-        view.rows.extend(ask_all(target, &view.later_members(), within).await.0);
+        let mut view = ask_all(target, &target.members, within).await;
+        let later = ask_all(target, &view.later_members(), within).await;
+        view.rows.extend(later.rows);
+        view.unreached.extend(later.unreached);
         view
     }
 
@@ -93,7 +94,14 @@ impl View {
             return Ok(self);
         }
         let tried: Vec<&str> = self.rows.iter().map(|row| row.member.api.as_str()).collect();
-        let why = self.refusal.map_or_else(String::new, |why| format!(": {why}"));
+        let obstacles = self.unreached.iter().map(|(_, why)| why).filter(|why| why.cause != ProblemCause::ClosedPort);
+        let why = obstacles.max_by_key(|why| why.is_refusal()).map(|why| match why.cause {
+            ProblemCause::Certificate | ProblemCause::TlsMismatch | ProblemCause::Unspecified => {
+                format!(": {}", plain(&why.detail))
+            }
+            cause => format!(": {}; {}", plain(&why.detail), cause.remedy()),
+        });
+        let why = why.unwrap_or_default();
         Err(format!("no node reachable: tried {}{why}", tried.join(", ")).into())
     }
 
@@ -187,27 +195,22 @@ pub fn log_end(status: &NodeStatus) -> (u64, u64) {
     (status.log_tail.last().map_or(status.last_term, |entry| entry.term), status.last)
 }
 
-/// Why a node that runs does not let this caller in. A node with TLS only ends the connection of a caller without.
-fn why_refused(credentials: &Credentials, status: &Status) -> Option<String> {
-    let has_ended = matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Internal) && !never_sent(status);
-    let needs_tls = matches!(credentials, Credentials::None) && has_ended;
-    let hint = || "the connection was closed; a cluster with TLS needs a certificate (--cert)".to_owned();
-    refusal(status).or_else(|| needs_tls.then(hint))
-}
-
-/// Asks nodes at the same time. Also returns why one of them refused this caller.
-async fn ask_all(target: &Target, members: &[Member], within: Duration) -> (Vec<Row>, Option<String>) {
+/// Asks nodes at the same time.
+async fn ask_all(target: &Target, members: &[Member], within: Duration) -> View {
     let Target { credentials, group, .. } = target;
     let answers =
         join_all(members.iter().map(|member| ask::group_status(credentials, &member.api, *group, within))).await;
-    let refusal = answers.iter().find_map(|answer| why_refused(credentials, answer.as_ref().err()?));
-    let has_ended = |answer: &Result<_, Status>| answer.as_ref().is_err_and(never_sent);
-    let ended = members.iter().zip(&answers).filter(|(_, answer)| has_ended(answer));
-    let ended: Vec<u64> = ended.filter_map(|(member, _)| member.id).collect();
-    let rows = members.iter().zip(answers);
-    let mut rows: Vec<Row> = rows.map(|(member, status)| Row { member: member.clone(), status: status.ok() }).collect();
+    let (mut rows, mut unreached, mut ended) = (Vec::new(), Vec::new(), Vec::new());
+    for (member, answer) in members.iter().zip(answers) {
+        if let Err(status) = &answer {
+            let why = NotConnected::of_first_call(status, !matches!(credentials, Credentials::None));
+            ended.extend(member.id.filter(|_| why.cause == ProblemCause::ClosedPort));
+            unreached.push((member.api.clone(), why));
+        }
+        rows.push(Row { member: member.clone(), status: answer.ok() });
+    }
     rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| close_links(status, &ended));
-    (rows, refusal)
+    View { rows, unreached }
 }
 
 /// A node may not have noticed yet that the process of a peer has ended.

@@ -27,6 +27,7 @@ const NOT_SHOWN: &[&str] = &[
     "bench open_loop_rate",
     "bench unsent",
     "chaos violations[]",
+    "doctor problems[]",
     "faults unreachable[]",
     "groups [].missing[]",
     "heal unreachable[]",
@@ -46,6 +47,7 @@ const NOT_SHOWN: &[&str] = &[
     "schedule schedules[].payload",
     "schedule schedules[].payload_base64",
     "sim violations[]",
+    "status problems[]",
     "up started[]",
     "watch what",
 ];

@@ -34,7 +34,7 @@ fn view(statuses: [Option<NodeStatus>; 3]) -> View {
         },
         status,
     });
-    View { rows: rows.collect(), refusal: None }
+    View { rows: rows.collect(), unreached: Vec::new() }
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn nodes_without_a_known_address_are_reported_by_their_peers() {
     let peers = vec![peer(1, LinkState::Up), peer(3, LinkState::Down)];
     let follower = NodeStatus { peers, ..status(2, Role::Follower, 4, 1) };
     let member = Member { name: None, id: None, api: "h:2".into(), peer: None };
-    let report = View { rows: vec![Row { member, status: Some(follower) }], refusal: None }.report();
+    let report = View { rows: vec![Row { member, status: Some(follower) }], unreached: Vec::new() }.report();
     assert_eq!((report.leader.as_deref(), report.quorum.up, report.quorum.ok), (Some("n1"), 2, true));
 }
 
@@ -247,7 +247,7 @@ fn nodes_given_by_address_are_found_by_their_reported_names() {
         Row { member: member("h:1"), status: Some(status(2, Role::Leader, 4, 2)) },
         Row { member: member("h:2"), status: None },
     ];
-    let view = View { rows, refusal: None };
+    let view = View { rows, unreached: Vec::new() };
     assert_eq!(view.row("n2").unwrap().id(), Some(2));
     assert_eq!(view.row("h:2").unwrap().id(), None);
     assert_eq!(view.row("n9").unwrap_err(), "no node \"n9\": the cluster has n2, h:2");

@@ -189,8 +189,10 @@ impl Watch {
             let first = stream.message().await?;
             Ok::<_, tonic::Status>((stream, first))
         };
-        let (mut stream, mut next) = match timeout(FIRST_EVENT_MAX, opening).await {
-            Err(_) => return format!("no answer within {} ms", FIRST_EVENT_MAX.as_millis()),
+        // A distant node gets more time after each failure.
+        let limit = FIRST_EVENT_MAX * (1 + self.failures.min(4));
+        let (mut stream, mut next) = match timeout(limit, opening).await {
+            Err(_) => return format!("no answer within {} ms", limit.as_millis()),
             Ok(Err(status)) => return describe(&status),
             Ok(Ok(opened)) => opened,
         };

@@ -1,0 +1,87 @@
+//! Opens the ports of a node.
+
+use std::{fmt, io, net::SocketAddr};
+
+use raftdeck_shared::cluster::{ALLOWS_REMOTE, Address, ClusterFile, NodeEntry};
+use thiserror::Error;
+use tokio::net::{TcpListener, lookup_host};
+
+/// A listener cannot be opened, most often because its address is in use.
+#[derive(Debug, Error)]
+#[error("{what} address {address}: {source}{}", remedy(what, source))]
+pub struct BindError {
+    what: &'static str,
+    address: String,
+    source: io::Error,
+}
+
+fn remedy(what: &str, error: &io::Error) -> String {
+    let is_elsewhere = error.kind() == io::ErrorKind::AddrNotAvailable || error.kind() == io::ErrorKind::NotFound;
+    let remedy = format!("; if that is not an address of this machine, set listen_{what} = \"0.0.0.0:PORT\"");
+    if is_elsewhere && what != "metrics" { remedy } else { String::new() }
+}
+
+#[derive(Debug)]
+pub(crate) struct Ports {
+    pub(crate) api: TcpListener,
+    pub(crate) peer: TcpListener,
+    pub(crate) metrics: Option<TcpListener>,
+    pub(crate) etcd: Option<TcpListener>,
+}
+
+impl Ports {
+    pub(crate) async fn open(cluster: &ClusterFile, node: &NodeEntry) -> Result<Ports, BindError> {
+        let bind = async |what, address: &Address, listen: Option<SocketAddr>| {
+            let address = listen.map_or_else(|| address.to_string(), |listen| listen.to_string());
+            let bound = async { TcpListener::bind(&look_up(&address, cluster.is_remote_allowed()).await?[..]).await };
+            bound.await.map_err(|source| BindError { what, address, source })
+        };
+        let bind_if = async |what, address: Option<Address>, listen| match address {
+            Some(address) => bind(what, &address, listen).await.map(Some),
+            None => Ok(None),
+        };
+        // Side by side, because each lookup may be slow.
+        let (api, peer, metrics, etcd) = tokio::join!(
+            bind("api", &node.api, node.listen_api),
+            bind("peer", &node.peer, node.listen_peer),
+            bind_if("metrics", node.metrics.map(Address::from), None),
+            bind_if("etcd", node.etcd.clone(), node.listen_etcd),
+        );
+        Ok(Ports { api: api?, peer: peer?, metrics: metrics?, etcd: etcd? })
+    }
+
+    /// The name by which a port is to be reached, and the loopback address that it was bound to instead.
+    pub(crate) fn loopback_name(&self, node: &NodeEntry) -> Option<(Address, SocketAddr)> {
+        let ports = [(&node.peer, node.listen_peer, &self.peer), (&node.api, node.listen_api, &self.api)];
+        ports.into_iter().find_map(|(address, listen, listener)| {
+            let bound = listener.local_addr().ok()?;
+            (listen.is_none() && !address.is_local() && bound.ip().is_loopback()).then(|| (address.clone(), bound))
+        })
+    }
+}
+
+/// The addresses that are bound.
+impl fmt::Display for Ports {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ports = [
+            ("api", Some(&self.api)),
+            ("peer", Some(&self.peer)),
+            ("etcd", self.etcd.as_ref()),
+            ("metrics", self.metrics.as_ref()),
+        ];
+        let bound = ports.into_iter().filter_map(|(what, port)| Some(format!("{what} {}", port?.local_addr().ok()?)));
+        f.write_str(&Vec::from_iter(bound).join(", "))
+    }
+}
+
+async fn look_up(address: &str, allow_remote: bool) -> io::Result<Vec<SocketAddr>> {
+    let found = lookup_host(address).await.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))?;
+    let found = Vec::from_iter(found);
+    match found.iter().find(|address| !allow_remote && !address.ip().is_loopback()) {
+        Some(remote) => {
+            let error = format!("{} is not loopback; {ALLOWS_REMOTE}", remote.ip());
+            Err(io::Error::new(io::ErrorKind::PermissionDenied, error))
+        }
+        None => Ok(found),
+    }
+}

@@ -1,0 +1,49 @@
+//! The names of the causes of problems, and their remedies. The log of a node, `status` and `doctor` use the same.
+
+use crate::wire::ProblemCause;
+
+impl ProblemCause {
+    /// The name in `--json`.
+    #[must_use]
+    pub fn name(self) -> String {
+        self.as_str_name().trim_start_matches("PROBLEM_CAUSE_").to_lowercase()
+    }
+
+    /// What an operator can do.
+    #[must_use]
+    pub fn remedy(self) -> &'static str {
+        match self {
+            ProblemCause::Unspecified => "read the log of the node",
+            ProblemCause::UnknownName => {
+                "correct the name, or add it to DNS or /etc/hosts; behind forwarded ports, forward that of each node"
+            }
+            ProblemCause::LoopbackName => {
+                "set listen_api and listen_peer to 0.0.0.0:PORT, or take the name off the loopback line of /etc/hosts"
+            }
+            ProblemCause::ClosedPort => {
+                "start the node; if it runs, compare its port with the addresses that its log says it listens on"
+            }
+            ProblemCause::NoAnswer => {
+                "check that the machine is up, that the process runs, and that no firewall drops the port"
+            }
+            ProblemCause::Certificate => {
+                "give both ends the same ca.crt, and test their certificates with `raftdeck cert check`"
+            }
+            ProblemCause::TlsMismatch => {
+                "give all nodes and clients the same [tls], and check that the port is that of the node"
+            }
+            ProblemCause::OtherCluster => {
+                "give all nodes the same cluster file, and check the address of the node in it"
+            }
+            ProblemCause::NotLoopback => "add [tls] to the cluster file",
+            ProblemCause::TooFar => {
+                "under [timing], raise election_min_ms to four round trips and election_max_ms to eight, on all nodes"
+            }
+            ProblemCause::AwaitsFounder => {
+                "start it; to begin without it, give it `joins = true` in the file of every node, and add it later"
+            }
+            ProblemCause::Memory => "run or cancel jobs, delete keys, or give the nodes more memory",
+            ProblemCause::SetAside => "inspect the files with `raftdeck recover NODE --set-aside`, then delete them",
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! Makes one connection to a node.
+//!
+//! Laws:
+//! - the addresses of a name are tried side by side, each a moment after the one before, and the first that works is used;
+//! - the time limit counts for each address and each step, not for the lookup. It grows with the round trip that was measured;
+//! - while a name server is slow, the last known addresses are tried, too.
+
+use std::{
+    collections::VecDeque,
+    future::poll_fn,
+    io,
+    net::SocketAddr,
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::{FutureExt as _, StreamExt as _, future::Fuse, stream::FuturesUnordered};
+use rustls::{ClientConfig, client::verify_server_name, pki_types::ServerName, server::ParsedCertificate};
+use tokio::{
+    io::{AsyncBufRead as _, AsyncRead, AsyncWrite},
+    net::TcpStream,
+    time::{Instant, sleep, sleep_until, timeout},
+};
+use tokio_rustls::TlsConnector;
+
+use super::{names, not_connected::NotConnected};
+use crate::{
+    cluster::ALLOWS_REMOTE,
+    identity::{Identity, Owner},
+    ids::NodeId,
+    wire::ProblemCause,
+};
+
+/// The head start of an address before the next one (RFC 8305), and of a lookup before the last known addresses.
+const HEAD_START: Duration = Duration::from_millis(250);
+
+/// The round trips that a handshake or a first call may take beyond the time limit.
+const ROUND_TRIPS: u32 = 4;
+
+/// How often a load balancer is asked for a connection until it leads to the wanted node.
+const BALANCER_TRIES: usize = 16;
+
+/// How a connection is made.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Dial {
+    /// With TLS, only this node is accepted. Without, the caller must check it.
+    pub node: Option<NodeId>,
+    pub is_remote_allowed: bool,
+    /// Time for an answer in each step.
+    pub within: Duration,
+    /// A connection is tested after so much silence, and closed after as much again.
+    pub silent_max: Duration,
+}
+
+impl Default for Dial {
+    fn default() -> Dial {
+        Dial::within(Duration::from_secs(2))
+    }
+}
+
+impl Dial {
+    #[must_use]
+    pub fn within(within: Duration) -> Dial {
+        Dial { node: None, is_remote_allowed: true, within, silent_max: within.max(Duration::from_secs(2)) }
+    }
+
+    #[must_use]
+    pub fn to(self, node: NodeId, is_remote_allowed: bool) -> Dial {
+        Dial { node: Some(node), is_remote_allowed, ..self }
+    }
+
+    /// The time for a step on a connection with this round trip.
+    #[must_use]
+    pub fn limit(&self, round_trip: Duration) -> Duration {
+        self.within + ROUND_TRIPS * round_trip
+    }
+}
+
+pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+pub(super) struct Connection {
+    pub(super) stream: Box<dyn Io>,
+    /// `None` on loopback.
+    pub(super) round_trip: Option<Duration>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Dialer {
+    pub(super) host: String,
+    pub(super) port: u16,
+    pub(super) dial: Dial,
+    pub(super) tls: Option<Arc<ClientConfig>>,
+    /// A host that may lead to the node if its own name does not.
+    pub(super) forwarded_by: Option<Arc<str>>,
+}
+
+/// Where an address comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    Lookup,
+    LastKnown,
+    /// It belongs to another name, and may lead to any node. With only one such address, that may be a load balancer.
+    Forwarded {
+        is_only: bool,
+    },
+}
+
+impl Dialer {
+    pub(super) async fn connect(&self) -> Result<Connection, NotConnected> {
+        let mut lookup = pin!(names::look_up(&self.host, self.port).fuse());
+        let mut others = pin!(Fuse::terminated());
+        let mut is_slow = pin!(sleep(HEAD_START));
+        let (mut is_looking, mut has_others, mut awaits_others) = (true, false, false);
+        let (mut waiting, mut seen, mut tries) = (VecDeque::new(), Vec::new(), FuturesUnordered::new());
+        let (mut next_at, mut failures, mut current) = (Instant::now(), Vec::new(), Vec::new());
+        while is_looking || awaits_others || !waiting.is_empty() || !tries.is_empty() {
+            if (tries.is_empty() || next_at <= Instant::now())
+                && let Some((address, source)) = waiting.pop_front()
+            {
+                if !seen.contains(&address) {
+                    seen.push(address);
+                    tries.push(self.try_address(address, source).map(move |tried| (Some((address, source)), tried)));
+                    next_at = Instant::now() + HEAD_START;
+                }
+                continue;
+            }
+            tokio::select! {
+                biased;
+                Some((source, tried)) = tries.next() => match tried {
+                    Ok(connection) => return Ok(connection),
+                    Err(failure) => {
+                        failures.push((source, failure));
+                        next_at = Instant::now();
+                    }
+                },
+                found = &mut lookup => {
+                    is_looking = false;
+                    match found {
+                        Ok(found) => {
+                            self.check_remote(&found)?;
+                            waiting.extend(found.iter().map(|address| (*address, Source::Lookup)));
+                            current = found;
+                        }
+                        Err(why) => {
+                            let detail = format!("{} cannot be looked up: {why}", self.host);
+                            failures.push((None, NotConnected::new(ProblemCause::UnknownName, detail)));
+                            if !std::mem::replace(&mut has_others, true) {
+                                // The last address may belong to another cluster by now, so the node must be checked.
+                                others.set(self.other_addresses(self.dial.node.is_some()).fuse());
+                                awaits_others = true;
+                            }
+                        }
+                    }
+                }
+                () = &mut is_slow, if is_looking && !has_others => {
+                    others.set(self.other_addresses(true).fuse());
+                    (has_others, awaits_others) = (true, true);
+                }
+                found = &mut others => {
+                    awaits_others = false;
+                    waiting.extend(found);
+                }
+                () = sleep_until(next_at), if !waiting.is_empty() => {}
+            }
+        }
+        let source = |tried: Option<(SocketAddr, Source)>| {
+            tried.filter(|(address, _)| !current.contains(address)).map_or(Source::Lookup, |(_, source)| source)
+        };
+        Err(self.most_telling(failures.into_iter().map(|(tried, failure)| (source(tried), failure)).collect()))
+    }
+
+    async fn other_addresses(&self, with_last_known: bool) -> Vec<(SocketAddr, Source)> {
+        let last = if with_last_known { names::last_known(&self.host, self.port) } else { Vec::new() };
+        if !last.is_empty() && self.check_remote(&last).is_ok() {
+            return last.into_iter().map(|address| (address, Source::LastKnown)).collect();
+        }
+        let Some(by) = self.forwarded_by.as_deref().filter(|by| !by.is_empty() && *by != self.host) else {
+            return Vec::new();
+        };
+        let found = names::look_up(by, self.port).await.unwrap_or_default();
+        let is_only = found.iter().filter(|address| address.is_ipv4()).count() <= 1;
+        found.into_iter().map(|address| (address, Source::Forwarded { is_only })).collect()
+    }
+
+    fn check_remote(&self, addresses: &[SocketAddr]) -> Result<(), NotConnected> {
+        match addresses.iter().find(|address| !self.dial.is_remote_allowed && !address.ip().is_loopback()) {
+            Some(remote) => Err(NotConnected::new(
+                ProblemCause::NotLoopback,
+                format!("{} is not loopback; {ALLOWS_REMOTE}", remote.ip()),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Of several failures, that of an address which the name has now says most.
+    fn most_telling(&self, failures: Vec<(Source, NotConnected)>) -> NotConnected {
+        let (own, others): (Vec<_>, Vec<_>) = failures.into_iter().partition(|(source, _)| *source == Source::Lookup);
+        let worst = |failures: Vec<(Source, NotConnected)>| failures.into_iter().max_by_key(|(_, why)| why.rank());
+        let none = || NotConnected::new(ProblemCause::UnknownName, format!("{} has no address", self.host));
+        let mut failure = worst(own).map_or_else(none, |(_, failure)| failure);
+        if let (ProblemCause::UnknownName, Some((Source::Forwarded { .. }, other)), Some(by)) =
+            (failure.cause, worst(others), &self.forwarded_by)
+        {
+            failure.detail += &format!("; at {by}:{}: {other}", self.port);
+        }
+        failure
+    }
+
+    async fn try_address(&self, address: SocketAddr, source: Source) -> Result<Connection, NotConnected> {
+        let mut tries = if source == (Source::Forwarded { is_only: true }) { BALANCER_TRIES } else { 1 };
+        loop {
+            tries -= 1;
+            match self.try_once(address, matches!(source, Source::Forwarded { .. })).await {
+                Err(failure) if failure.cause == ProblemCause::OtherCluster && tries > 0 => {}
+                tried => return tried,
+            }
+        }
+    }
+
+    async fn try_once(&self, address: SocketAddr, checks_name: bool) -> Result<Connection, NotConnected> {
+        let started = Instant::now();
+        let stream = timeout(self.dial.within, TcpStream::connect(address)).await;
+        let stream = stream.map_err(|_| NotConnected::silent(self.dial.within))?;
+        let stream =
+            stream.and_then(|stream| stream.set_nodelay(true).map(|()| stream)).map_err(|error| of_tcp(&error))?;
+        let round_trip = (!address.ip().is_loopback()).then(|| started.elapsed());
+        let Some(config) = &self.tls else { return Ok(Connection { stream: Box::new(stream), round_trip }) };
+        let limit = self.dial.limit(round_trip.unwrap_or_default());
+        let secured = timeout(limit, self.secure(Arc::clone(config), stream, checks_name)).await;
+        Ok(Connection { stream: secured.map_err(|_| NotConnected::silent(limit))??, round_trip })
+    }
+
+    async fn secure(
+        &self,
+        config: Arc<ClientConfig>,
+        stream: TcpStream,
+        checks_name: bool,
+    ) -> Result<Box<dyn Io>, NotConnected> {
+        let host = ServerName::try_from(self.host.clone());
+        let host = host.map_err(|why| NotConnected::new(ProblemCause::UnknownName, format!("{}: {why}", self.host)))?;
+        let connecting = TlsConnector::from(config).connect(host.clone(), stream);
+        let mut stream = connecting.await.map_err(|error| NotConnected::of_tls(&error, ProblemCause::TlsMismatch))?;
+        let shown = stream.get_ref().1.peer_certificates().and_then(|shown| shown.first()).expect("it was verified");
+        let identity = Identity::of(shown).map_err(|why| NotConnected::insecure(ProblemCause::Certificate, why))?;
+        if checks_name
+            && ParsedCertificate::try_from(shown).and_then(|shown| verify_server_name(&shown, &host)).is_err()
+        {
+            return Err(NotConnected::insecure(
+                ProblemCause::OtherCluster,
+                format!("{identity} answers, not {}", self.host),
+            ));
+        }
+        if let Some(node) = self.dial.node.filter(|node| identity.owner != Owner::Node(*node)) {
+            return Err(NotConnected::insecure(ProblemCause::OtherCluster, format!("{identity} answers, not {node}")));
+        }
+        // The node looks at the certificate of this end only now. It speaks first, and so says whether it accepts it.
+        match poll_fn(|cx| Pin::new(&mut stream).poll_fill_buf(cx).map_ok(|bytes| !bytes.is_empty())).await {
+            Ok(true) => Ok(Box::new(stream)),
+            Ok(false) => Err(NotConnected::insecure(ProblemCause::Certificate, "the node closed the connection")),
+            Err(error) => Err(NotConnected::of_tls(&error, ProblemCause::Certificate)),
+        }
+    }
+}
+
+fn of_tcp(error: &io::Error) -> NotConnected {
+    match error.kind() {
+        io::ErrorKind::ConnectionRefused | io::ErrorKind::AddrNotAvailable => {
+            NotConnected::new(ProblemCause::ClosedPort, "connection refused")
+        }
+        _ => NotConnected::new(ProblemCause::NoAnswer, error.to_string()),
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;

@@ -1,0 +1,93 @@
+use std::{collections::BTreeMap, sync::Mutex};
+
+use tokio::net::{TcpListener, TcpSocket};
+
+use super::*;
+
+type Record = (Duration, Result<Vec<SocketAddr>, String>);
+
+static RECORDS: Mutex<BTreeMap<&str, Record>> = Mutex::new(BTreeMap::new());
+
+/// The name server of these tests.
+pub(in crate::client) fn resolve(host: &str) -> Option<Result<Vec<SocketAddr>, String>> {
+    let (delay, answer) = RECORDS.lock().unwrap().get(host)?.clone();
+    std::thread::sleep(delay);
+    Some(answer)
+}
+
+fn publish(host: &'static str, delay_ms: u64, addresses: &[SocketAddr]) {
+    let answer = if addresses.is_empty() { Err("no such name".into()) } else { Ok(addresses.to_vec()) };
+    RECORDS.lock().unwrap().insert(host, (Duration::from_millis(delay_ms), answer));
+}
+
+async fn connect(host: &str, port: u16, dial: Dial) -> Result<(), NotConnected> {
+    let dialer = Dialer { host: host.into(), port, dial, tls: None, forwarded_by: None };
+    timeout(Duration::from_secs(20), dialer.connect()).await.expect("an end").map(drop)
+}
+
+async fn listening() -> (TcpListener, SocketAddr) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    (listener, address)
+}
+
+#[tokio::test]
+async fn a_lookup_may_take_longer_than_the_time_limit() {
+    let (_listener, address) = listening().await;
+    publish("slow.test", 1200, &[address]);
+    connect("slow.test", address.port(), Dial::within(Duration::from_secs(1))).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_last_known_address_is_used_while_the_name_server_is_silent() {
+    let (_listener, address) = listening().await;
+    publish("silent.test", 0, &[address]);
+    connect("silent.test", address.port(), Dial::default()).await.unwrap();
+    publish("silent.test", 60_000, &[]);
+    connect("silent.test", address.port(), Dial::default()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_node_is_found_at_its_last_address_when_its_name_is_gone() {
+    let (_listener, address) = listening().await;
+    publish("gone.test", 0, &[address]);
+    connect("gone.test", address.port(), Dial::default()).await.unwrap();
+    publish("gone.test", 0, &[]);
+    connect("gone.test", address.port(), Dial::default().to(NodeId(1), true)).await.unwrap();
+    publish("never.test", 0, &[]);
+    let failure = connect("never.test", address.port(), Dial::default()).await.unwrap_err();
+    assert_eq!(failure.cause, ProblemCause::UnknownName, "{failure}");
+}
+
+/// A listener with a full backlog drops packets, as a machine without power does.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_silent_address_does_not_keep_the_next_one_waiting() {
+    let (_listener, address) = listening().await;
+    let silent = SocketAddr::from(([127, 0, 0, 2], address.port()));
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(silent).unwrap();
+    let (_full, mut backlog) = (socket.listen(0).unwrap(), Vec::new());
+    while let Ok(stream) = timeout(Duration::from_millis(200), TcpStream::connect(silent)).await {
+        backlog.push(stream.unwrap());
+    }
+    publish("two.test", 0, &[silent, address]);
+    connect("two.test", address.port(), Dial::within(Duration::from_secs(60))).await.unwrap();
+    let failure = connect("127.0.0.2", address.port(), Dial::within(Duration::from_millis(50))).await.unwrap_err();
+    assert_eq!((failure.cause, &*failure.detail), (ProblemCause::NoAnswer, "no answer within 50 ms"));
+}
+
+#[tokio::test]
+async fn no_packet_goes_to_an_address_that_is_not_allowed() {
+    publish("remote.test", 0, &[SocketAddr::from(([192, 0, 2, 1], 0))]);
+    let dialer = Dialer {
+        host: "remote.test".into(),
+        port: 1,
+        dial: Dial::default().to(NodeId(1), false),
+        tls: None,
+        forwarded_by: None,
+    };
+    let found = names::look_up(&dialer.host, 1).await.unwrap();
+    assert_eq!(dialer.check_remote(&found).unwrap_err().cause, ProblemCause::NotLoopback);
+    assert_eq!(dialer.other_addresses(true).await, []);
+}

@@ -1,0 +1,107 @@
+//! Why there is no connection to a node.
+
+use std::{error::Error, fmt, io, sync::Arc, time::Duration};
+
+use rustls::{AlertDescription, CertificateError};
+use tonic::{Code, Status};
+
+use crate::wire::ProblemCause;
+
+/// A connection that ended before any request was sent.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{detail}")]
+#[non_exhaustive]
+pub struct NotConnected {
+    /// The probable cause.
+    pub cause: ProblemCause,
+    pub detail: String,
+}
+
+impl NotConnected {
+    pub fn new(cause: ProblemCause, detail: impl Into<String>) -> NotConnected {
+        NotConnected { cause, detail: detail.into() }
+    }
+
+    #[must_use]
+    pub fn silent(limit: Duration) -> NotConnected {
+        NotConnected::new(ProblemCause::NoAnswer, format!("no answer within {} ms", limit.as_millis()))
+    }
+
+    pub(super) fn insecure(cause: ProblemCause, why: impl fmt::Display) -> NotConnected {
+        NotConnected::new(cause, format!("no secure connection: {why}"))
+    }
+
+    /// `if_closed` is the cause if the other end has only closed the connection.
+    pub(super) fn of_tls(error: &io::Error, if_closed: ProblemCause) -> NotConnected {
+        use rustls::Error::{AlertReceived, General, InvalidCertificate, InvalidMessage};
+        let certificate = |why: &dyn fmt::Display| NotConnected::insecure(ProblemCause::Certificate, why);
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)) => {
+                certificate(&"no authority that this end trusts has signed the certificate of the node")
+            }
+            Some(InvalidCertificate(why)) => {
+                certificate(&format_args!("the certificate of the node is invalid: {why}"))
+            }
+            Some(AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError)) => {
+                certificate(&"no authority that the node trusts has signed the certificate of this end")
+            }
+            Some(AlertReceived(AlertDescription::CertificateExpired)) => {
+                certificate(&"by the clock of the node, the certificate of this end has expired or is not valid yet")
+            }
+            Some(General(why)) => NotConnected::insecure(ProblemCause::OtherCluster, why),
+            Some(InvalidMessage(_)) => {
+                NotConnected::insecure(ProblemCause::TlsMismatch, "the other end does not speak TLS")
+            }
+            Some(other) => certificate(other),
+            None => NotConnected::insecure(if_closed, "the node closed the connection"),
+        }
+    }
+
+    /// The failure that a status comes from, if the request was never sent.
+    #[must_use]
+    pub fn in_status(status: &Status) -> Option<&NotConnected> {
+        std::iter::successors(status.source(), |error| (*error).source()).find_map(|error| error.downcast_ref())
+    }
+
+    /// The probable cause why the first call on a connection has failed.
+    #[must_use]
+    pub fn of_first_call(status: &Status, has_tls: bool) -> NotConnected {
+        if let Some(failure) = NotConnected::in_status(status) {
+            return failure.clone();
+        }
+        let cause = match status.code() {
+            Code::FailedPrecondition => ProblemCause::OtherCluster,
+            Code::Unimplemented => {
+                return NotConnected::new(ProblemCause::OtherCluster, "another service answers at this port");
+            }
+            Code::Unauthenticated | Code::PermissionDenied => ProblemCause::Certificate,
+            Code::Unavailable | Code::Unknown | Code::Internal if !has_tls && status.source().is_some() => {
+                let why = "the connection was closed; a cluster with TLS needs a certificate (--cert)";
+                return NotConnected::new(ProblemCause::TlsMismatch, why);
+            }
+            Code::DeadlineExceeded | Code::Cancelled => ProblemCause::NoAnswer,
+            _ => ProblemCause::Unspecified,
+        };
+        NotConnected::new(cause, super::describe(status))
+    }
+
+    /// Whether a node runs there, and one end does not accept the other.
+    #[must_use]
+    pub fn is_refusal(&self) -> bool {
+        matches!(self.cause, ProblemCause::Certificate | ProblemCause::TlsMismatch | ProblemCause::OtherCluster)
+    }
+
+    /// Of several failures, the one with the highest rank is reported.
+    pub(super) fn rank(&self) -> (bool, bool) {
+        (self.is_refusal(), self.cause == ProblemCause::ClosedPort)
+    }
+}
+
+impl From<NotConnected> for Status {
+    fn from(failure: NotConnected) -> Status {
+        let code = if failure.cause == ProblemCause::NoAnswer { Code::DeadlineExceeded } else { Code::Unavailable };
+        let mut status = Status::new(code, failure.detail.clone());
+        status.set_source(Arc::new(failure));
+        status
+    }
+}
