@@ -8,9 +8,10 @@ use std::{
     fs::File,
     io::{self, Write as _},
     os::unix::process::CommandExt as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::Command,
     sync::Mutex,
+    time::{Duration, Instant},
 };
 
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
@@ -31,10 +32,13 @@ use tracing_subscriber::{
 };
 
 use crate::{
-    free_space, health, legacy,
+    check, free_space, health, legacy,
     node::{self, NodeError, Options},
     storage::StorageError,
 };
+
+/// A wrapper may pass on a signal that the node has got by itself. That is no second one.
+const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
 
 /// One node of a Raftdeck cluster.
 #[derive(Debug, Parser)]
@@ -46,8 +50,17 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Tool {
-    /// Check a cluster file: print a line for each mistake. Exits with 1 if there are any, and with 2 if it cannot be read
-    Check { file: PathBuf },
+    /// Check a cluster file, and the programs and certificates that it names on this machine: print a line for each mistake. Exits
+    /// with 1 if there are any, and with 2 if the file cannot be read
+    Check {
+        file: PathBuf,
+        /// Also require the certificate of this node
+        #[arg(long)]
+        node: Option<String>,
+        /// Check only the file, for a machine that runs no node
+        #[arg(long, conflicts_with = "node")]
+        file_only: bool,
+    },
     /// Ask the running node for its health. Exits with 1 if it does not answer or has no leader
     Health(Which),
 }
@@ -139,21 +152,12 @@ pub async fn main() {
     let Arguments { tool } = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let given = given(&matches);
     let status = match tool {
-        Some(Tool::Check { file }) => check(&file),
+        Some(Tool::Check { file, node, file_only }) => check::run(&file, node.as_deref(), file_only),
         Some(Tool::Health(which)) => health(&which, &given).await,
         None => run_node(Run::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()), &given).await,
     };
     // Ends all tasks at once: after a failed write, their answers cannot be trusted. Threads may still copy the state database.
     std::process::exit(status)
-}
-
-fn check(file: &Path) -> i32 {
-    let Err(mistakes) = ClusterFile::check_all(file) else {
-        println!("{}: no mistakes", file.display());
-        return 0;
-    };
-    mistakes.iter().for_each(|mistake| eprintln!("{mistake}"));
-    if file.is_file() { 1 } else { 2 }
 }
 
 async fn health(which: &Which, given: &[Given]) -> i32 {
@@ -238,10 +242,16 @@ fn start_log(file: Option<PathBuf>, format: LogFormat) -> anyhow::Result<()> {
 fn wait_for_signal(stop: watch::Sender<bool>) -> io::Result<impl Future<Output = ()>> {
     let (mut term, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     Ok(async move {
-        tokio::select! {
-            _ = term.recv() => {}
-            _ = interrupt.recv() => {}
+        let mut first: Option<Instant> = None;
+        loop {
+            tokio::select! {
+                _ = term.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+            if first.is_none_or(|first| first.elapsed() >= SAME_SIGNAL_WITHIN) {
+                stop.send_replace(true);
+            }
+            first.get_or_insert_with(Instant::now);
         }
-        stop.send_replace(true);
     })
 }

@@ -1,6 +1,6 @@
 //! Whether a node can serve clients: for probes, and for the health check of a container.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use raftdeck_raft::{Index, Raft};
 use raftdeck_shared::{
@@ -36,6 +36,9 @@ pub(crate) fn is_refilling(raft: &Raft) -> bool {
 /// Says why not.
 pub(crate) fn readiness(view: &NodeView) -> Result<(), String> {
     let pulse = *view.handle.pulse().borrow();
+    if view.is_stopping.load(Ordering::Relaxed) {
+        return Err("the node is stopping".into());
+    }
     if pulse.leader.is_none() {
         return Err("no leader is known".into());
     }

@@ -19,11 +19,12 @@
 //! - `controller`: moves the replicas of several groups between nodes;
 //! - `legacy`: what programs written for release 0.1.0 expect;
 //! - [`node`] and `setup` put all of it together, and `planned_stop` takes it apart;
-//! - [`cli`]: the command line of the program.
+//! - [`cli`]: the command line of the program; `check`: its check of a cluster file.
 
 pub mod access;
 pub mod address_book;
 pub mod api;
+pub(crate) mod check;
 pub mod cli;
 pub mod codec;
 pub(crate) mod controller;

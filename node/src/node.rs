@@ -55,9 +55,6 @@ use crate::{
     transport::{self, Links, Me, Outbox, Receiver, UnknownStreams},
 };
 
-/// Time for a stopping node to return its jobs. The others return when their leases end.
-const GIVE_BACK_MAX: Duration = Duration::from_secs(5);
-
 /// Time for the last answers to leave, and for a busy client to learn that it must send no more. Streams of observers never
 /// end by themselves.
 const LAST_ANSWERS_MAX: Duration = Duration::from_millis(250);
@@ -99,7 +96,7 @@ pub enum NodeError {
     Client(#[from] ClientError),
 }
 
-/// Runs a node until `stop` is true.
+/// Runs a node until `stop` is true. If it is set once more, running jobs get no time to finish.
 ///
 /// # Errors
 /// See [`NodeError`]. The caller must end the process.
@@ -176,6 +173,8 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         free_space,
         latencies: Arc::default(),
         problems: Arc::default(),
+        is_stopping: Arc::default(),
+        finishes_jobs: Arc::default(),
         credentials: credentials.clone(),
         audit: Arc::new(audit),
         table: SharedTable::default(),
@@ -254,14 +253,16 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         _ = stop.wait_for(|stop| *stop) => {}
     }
     observer.record(What::NodeStopping(NodeStopping {}));
-    service_manager::notify("STOPPING=1");
     info!("{} stops", node.name);
     // Nothing that a fault holds up may hold up the end.
     faults.heal(&HealFaultsRequest::default());
     if !executor.is_finished() {
-        let _ = tokio::time::timeout(GIVE_BACK_MAX, &mut executor).await; // The others return when their leases end.
+        tokio::select! {
+            () = planned_stop::finish_jobs(&view, executor, stop) => {}
+            ended = &mut driver => return joined(ended).map_err(|source| NodeError::Storage { data, source }),
+        }
     }
-    join_all(handles.iter().map(planned_stop::hand_over)).await;
+    join_all(handles.iter().map(|handle| planned_stop::hand_over(&view, handle))).await;
     stop_api.send_replace(true);
     if !api_service.is_finished() {
         let _ = tokio::time::timeout(LAST_ANSWERS_MAX, &mut api_service).await;

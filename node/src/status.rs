@@ -5,7 +5,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -72,6 +72,9 @@ pub struct NodeView {
     pub credentials: Credentials,
     /// The number of jobs that this node's executor runs.
     pub executing: Arc<AtomicU64>,
+    pub is_stopping: Arc<AtomicBool>,
+    /// It stops, and its executor has not ended yet.
+    pub finishes_jobs: Arc<AtomicBool>,
     pub table: SharedTable,
     pub standing: tokio::sync::watch::Sender<Standing>,
     /// One for each group.
@@ -140,6 +143,7 @@ impl NodeView {
         status.faults = self.faults.active();
         status.ended_faults = self.faults.ended();
         status.executing = self.executing.load(Ordering::Relaxed);
+        status.finishing_jobs = self.finishes_jobs.load(Ordering::Relaxed);
         status.known = self.book.known();
         if self.handles.len() > 1 {
             let standing = self.table.borrow().is_some().then(|| Arc::new(self.standing.borrow().clone()));

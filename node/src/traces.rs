@@ -14,21 +14,34 @@ use opentelemetry_otlp::{ExporterBuildError, SpanExporter};
 use opentelemetry_sdk::{
     Resource,
     propagation::TraceContextPropagator,
+    resource::EnvResourceDetector,
     trace::{SdkTracer, SdkTracerProvider, Span},
 };
 use tonic::{Code, codegen::http};
 
 static TRACER: OnceLock<SdkTracer> = OnceLock::new();
 
-/// Starts to send spans, if `OTEL_EXPORTER_OTLP_ENDPOINT` names a collector.
+/// Starts to send spans, if an `OTEL_EXPORTER_OTLP_*ENDPOINT` names a collector.
 ///
 /// # Errors
 /// An `OTEL_*` environment variable has an invalid value.
 pub fn start(node: &str) -> Result<(), ExporterBuildError> {
-    if env::var_os("OTEL_EXPORTER_OTLP_ENDPOINT").is_some() {
+    let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
+    let is = |name, value: &str| variable(name).is_some_and(|given| given.eq_ignore_ascii_case(value));
+    let endpoint = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or_else(|| variable("OTEL_EXPORTER_OTLP_ENDPOINT"));
+    if endpoint.is_some() && !is("OTEL_SDK_DISABLED", "true") && !is("OTEL_TRACES_EXPORTER", "none") {
         let exporter = SpanExporter::builder().with_tonic().build()?;
-        let instance = KeyValue::new("service.instance.id", node.to_owned());
-        let resource = Resource::builder().with_service_name("raftdeck").with_attribute(instance).build();
+        let defaults = [
+            ("service.name", "raftdeck"),
+            ("service.instance.id", node),
+            ("service.version", env!("CARGO_PKG_VERSION")),
+        ];
+        // Later attributes replace earlier ones, and the environment has the last word.
+        let resource = Resource::builder()
+            .with_attributes(defaults.map(|(name, value)| KeyValue::new(name, value.to_owned())))
+            .with_detector(Box::new(EnvResourceDetector::new()))
+            .with_attributes(variable("OTEL_SERVICE_NAME").map(|name| KeyValue::new("service.name", name)))
+            .build();
         let provider = SdkTracerProvider::builder().with_resource(resource).with_batch_exporter(exporter).build();
         TRACER.get_or_init(|| provider.tracer("raftdeck"));
     }
@@ -42,7 +55,18 @@ pub(crate) fn begin<T>(request: &http::Request<T>) -> Option<Span> {
     let header = |name: &str| Some((name.to_owned(), request.headers().get(name)?.to_str().ok()?.to_owned()));
     let parent = propagator.extract(&propagator.fields().filter_map(header).collect::<HashMap<_, _>>());
     let name = request.uri().path().trim_start_matches('/').to_owned();
-    Some(tracer.span_builder(name).with_kind(SpanKind::Server).start_with_context(tracer, &parent))
+    let (service, method) = name.split_once('/').unwrap_or_default();
+    // The first is the name in newer versions of the conventions.
+    let attributes =
+        [("rpc.system.name", "grpc"), ("rpc.system", "grpc"), ("rpc.service", service), ("rpc.method", method)];
+    let attributes = attributes.map(|(name, value)| KeyValue::new(name, value.to_owned()));
+    Some(
+        tracer
+            .span_builder(name)
+            .with_attributes(attributes)
+            .with_kind(SpanKind::Server)
+            .start_with_context(tracer, &parent),
+    )
 }
 
 /// Ends the span of a call with its outcome.
@@ -50,7 +74,9 @@ pub(crate) fn end<T>(span: Option<Span>, reply: &http::Response<T>) {
     let Some(mut span) = span else { return };
     let code = tonic::Status::from_header_map(reply.headers()).map_or(Code::Ok, |status| status.code());
     span.set_attribute(KeyValue::new("rpc.grpc.status_code", code as i64));
-    if code != Code::Ok {
+    // The other codes are answers, such as a redirect or a mistake of the caller.
+    use Code::{DataLoss, DeadlineExceeded, Internal, Unavailable, Unimplemented, Unknown};
+    if matches!(code, Unknown | DeadlineExceeded | Unimplemented | Internal | Unavailable | DataLoss) {
         span.set_status(Status::error(code.description()));
     }
 }

@@ -27,7 +27,8 @@ with tempfile.TemporaryDirectory() as folder:
     file.write_text(f"cluster_id = 'traces'\n[[nodes]]\nid = 1\napi = '{api}'\npeer = '{peer}'\n")
     command = [sys.argv[1], "--cluster", file, "--node", "n1", "--data", Path(folder, "n1")]
     environment = {
-        "OTEL_EXPORTER_OTLP_ENDPOINT": endpoint,
+        "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": endpoint,
+        "OTEL_SERVICE_NAME": "own-name",
         "OTEL_BSP_SCHEDULE_DELAY": "50",
         "OTEL_TRACES_SAMPLER": "parentbased_always_off",
     }
@@ -36,8 +37,14 @@ with tempfile.TemporaryDirectory() as folder:
             status = grpc.insecure_channel(api).unary_unary(f"/{CALL}")
             status(b"", metadata=[("traceparent", f"00-{TRACE}-{PARENT}-01")], wait_for_ready=True, timeout=30)
             spans = exports.get(timeout=30)
+            get = grpc.insecure_channel(api).unary_unary("/raftdeck.v1.Jobs/Get")
+            refusal = get.future(b"\x08\x07", metadata=[("traceparent", f"00-{TRACE}-{PARENT}-01")], timeout=30)
+            assert refusal.code() in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.FAILED_PRECONDITION), refusal
+            refused = exports.get(timeout=30)
         finally:
             node.kill()
-for part in (bytes.fromhex(TRACE), bytes.fromhex(PARENT), CALL.encode()):
+for part in (bytes.fromhex(TRACE), bytes.fromhex(PARENT), CALL.encode(), b"rpc.system", b"own-name"):
     assert part in spans, f"{part!r} is not in {spans!r}"
+STATUS_CODE_ERROR = b"\x18\x02\x85"  # The last field of the status of a span, and the flags that follow.
+assert b"Jobs/Get" in refused and STATUS_CODE_ERROR not in refused, f"a refusal is marked as an error: {refused!r}"
 print("the collector got the span")

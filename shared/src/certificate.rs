@@ -7,6 +7,7 @@
 //! ca.key                  the key that signs certificates; needed only to make them
 //! node.n1.crt  .key       of a node
 //! client.alice.crt  .key  of a client
+//! tls.crt  .key           of the node that runs here, if it has none under its name
 //! ```
 
 use std::{
@@ -20,15 +21,24 @@ use std::{
 use rustls::{
     RootCertStore,
     crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject},
+    pki_types::{
+        CertificateDer, PrivateKeyDer, UnixTime,
+        pem::{self, PemObject},
+    },
     sign::CertifiedKey,
 };
 use webpki::{EndEntityCert, KeyUsage};
 
-use crate::identity::Identity;
+use crate::{
+    identity::{Identity, Owner},
+    ids::NodeId,
+};
 
 pub const AUTHORITIES: &str = "ca.crt";
 pub const AUTHORITY_KEY: &str = "ca.key";
+
+/// The keys that TLS can use.
+pub const KEY_KINDS: &str = "RSA with 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519";
 
 /// The files of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +62,13 @@ impl Files {
     #[must_use]
     pub fn of_node(folder: &Path, name: &str) -> Files {
         Files::beside(&folder.join(format!("node.{name}.crt")))
+    }
+
+    /// Also finds the files under the names that Kubernetes and cert-manager give them.
+    #[must_use]
+    pub fn of_running_node(folder: &Path, name: &str) -> Files {
+        let (own, common) = (Files::of_node(folder, name), Files::beside(&folder.join("tls.crt")));
+        if !own.certificate.exists() && common.certificate.exists() { common } else { own }
     }
 
     #[must_use]
@@ -92,19 +109,28 @@ impl Certificate {
         if expires <= SystemTime::now() {
             return Err(own(&"the certificate has expired; `raftdeck cert` makes a new one"));
         }
-        let provider = provider();
-        EndEntityCert::try_from(&chain[0])
-            .and_then(|certificate| {
-                let algorithms = provider.signature_verification_algorithms.all;
-                let (anchors, between) = (&authorities.roots, &chain[1..]);
-                let usage = KeyUsage::client_auth();
-                certificate.verify_for_usage(algorithms, anchors, between, UnixTime::now(), usage, None, None).map(drop)
-            })
-            .map_err(|why| own(&format!("not valid by {}: {why}", files.authorities.display())))?;
+        verify(&chain, &authorities, &files.authorities).map_err(|why| own(&why))?;
         check_private(&files.key)?;
-        let key = read_key(&files.key)?;
-        let key = CertifiedKey::from_der(chain, key, &provider).map_err(|why| at(&files.key, &why))?;
+        let key = CertifiedKey::from_der(chain, read_key(&files.key)?, &provider()).map_err(|why| match why {
+            rustls::Error::InconsistentKeys(_) => {
+                at(&files.key, &format!("it is not the key of {}", files.certificate.display()))
+            }
+            _ => at(&files.key, &format!("expected a key of {KEY_KINDS}")),
+        })?;
         Ok(Certificate { identity, expires, key: Arc::new(key), authorities })
+    }
+
+    /// Reads and checks the certificate of a node.
+    ///
+    /// # Errors
+    /// Names the file, and what is wrong with it.
+    pub fn load_node(files: &Files, cluster: &str, node: NodeId) -> Result<Certificate, String> {
+        let certificate = Certificate::load(files)?;
+        let wanted = Identity { cluster: cluster.to_owned(), owner: Owner::Node(node) };
+        if certificate.identity == wanted {
+            return Ok(certificate);
+        }
+        Err(format!("{}: the certificate is for {}, not {wanted}", files.certificate.display(), certificate.identity))
     }
 
     /// The certificate and its key, for one end of a connection.
@@ -119,6 +145,36 @@ impl Certificate {
     }
 }
 
+/// Checks that the authorities in `file` have signed a certificate, and that it has the usages which its owner needs.
+///
+/// # Errors
+/// Says what is wrong with it.
+pub fn verify(chain: &[CertificateDer<'_>], authorities: &RootCertStore, file: &Path) -> Result<(), String> {
+    let (own, between) = chain.split_first().ok_or("there is no certificate")?;
+    let is_node = matches!(Identity::of(own)?.owner, Owner::Node(_));
+    let (own, file) = (EndEntityCert::try_from(own).map_err(|why| why.to_string())?, file.display());
+    let usages = [(KeyUsage::client_auth(), "clientAuth"), (KeyUsage::server_auth(), "serverAuth")];
+    let algorithms = provider().signature_verification_algorithms.all;
+    usages.into_iter().take(1 + usize::from(is_node)).try_for_each(|(usage, name)| {
+        use webpki::Error::*;
+        let verified = own.verify_for_usage(algorithms, &authorities.roots, between, UnixTime::now(), usage, None, None);
+        verified.map(drop).map_err(|why| match why {
+            RequiredEkuNotFoundContext(_) if is_node => format!("it lacks the extended key usage {name}; a node needs serverAuth and clientAuth"),
+            RequiredEkuNotFoundContext(_) => format!("it lacks the extended key usage {name}"),
+            UnknownIssuer | InvalidSignatureForPublicKey => {
+                format!("no authority in {file} has signed it; an intermediate authority must follow it in the same file")
+            }
+            UnsupportedSignatureAlgorithmContext(_) | UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+                format!("its signature is of a kind that is not supported; expected an authority with {KEY_KINDS}, and SHA-256 or SHA-384")
+            }
+            CertNotValidYet { .. } => "it is not valid yet; compare the clocks of this machine and of the authority".into(),
+            CertExpired { .. } => "it or its intermediate authority has expired".into(),
+            CaUsedAsEndEntity => "it is an authority itself (CA:TRUE)".into(),
+            other => format!("not valid by {file}: {other}"),
+        })
+    })
+}
+
 /// Reads the certificates of a file, at least one.
 ///
 /// # Errors
@@ -126,7 +182,8 @@ impl Certificate {
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
     let text = fs::read(path).map_err(|why| failed(&why))?;
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+    let certificates: Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text)).collect();
     let certificates = certificates.map_err(|why| failed(&why))?;
     if certificates.is_empty() { Err(failed(&"there is no certificate in PEM")) } else { Ok(certificates) }
 }
@@ -148,7 +205,10 @@ pub fn read_authorities(path: &Path) -> Result<Arc<RootCertStore>, String> {
 /// # Errors
 /// Names the file, and what is wrong with it.
 pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    PrivateKeyDer::from_pem_file(path).map_err(|why| format!("{}: {why}", path.display()))
+    PrivateKeyDer::from_pem_file(path).map_err(|why| match why {
+        pem::Error::Io(why) => format!("{}: {why}", path.display()),
+        _ => format!("{}: expected a private key in PEM, without a password", path.display()),
+    })
 }
 
 /// The time when a certificate expires.

@@ -257,28 +257,43 @@ impl Client {
         self.call(wire::PauseQueueRequest { queue: queue.to_owned(), paused: false, session: None }, within).await
     }
 
-    /// Makes all attempts at an operation as the same call of one session. If the session has expired, another one is
-    /// used, but only if no earlier attempt can have been done.
     async fn call_with<O: OperationRequest>(
         &self,
-        mut request: O,
+        request: O,
         within: Duration,
         attempt_max: Duration,
     ) -> Result<O::Reply, ClientError> {
+        self.in_session(within, attempt_max, |route, session| self.send(route, request.clone(), session)).await
+    }
+
+    /// One attempt at a call of a session.
+    async fn send<O: OperationRequest>(
+        &self,
+        route: Route,
+        mut request: O,
+        session: wire::SessionCall,
+    ) -> Result<O::Reply, Status> {
+        *request.session() = Some(session);
+        let outcome = route.calls.call(self.requester.routes.group, request.into_call()).await?;
+        O::reply(outcome).ok_or_else(|| Status::unknown("the node replied to another operation"))
+    }
+
+    /// Makes all attempts at an operation as the same call of one session. If the session has expired, another one is
+    /// used, but only if no earlier attempt can have been done.
+    async fn in_session<Rep, Fut: Future<Output = Result<Rep, Status>>>(
+        &self,
+        within: Duration,
+        attempt_max: Duration,
+        send: impl Fn(Route, wire::SessionCall) -> Fut,
+    ) -> Result<Rep, ClientError> {
         let deadline = Deadline::after(within);
         loop {
             let session = match self.sessions.take() {
                 Some(session) => session,
                 None => self.sessions.opened(self.open_session(deadline).await?),
             };
-            *request.session() = Some(session.call());
-            let attempt = |route: Route, _| {
-                let call = request.clone().into_call();
-                async move {
-                    let outcome = route.calls.call(self.requester.routes.group, call).await?;
-                    O::reply(outcome).ok_or_else(|| Status::unknown("the node replied to another operation"))
-                }
-            };
+            let call = session.call();
+            let attempt = |route, _| send(route, call);
             match self.requester.attempt(deadline, attempt_max, Repeat::Allowed, attempt).await {
                 Ok(reply) => return Ok(reply),
                 Err(Failed::SessionExpired { maybe_done, error }) => {

@@ -65,11 +65,13 @@ use crate::{groups::GROUPS_MAX, ids::NodeId};
 
 mod address;
 mod given;
+mod handler;
 mod mistakes;
 mod settings;
 
 pub use address::{Address, check_address};
 pub use given::{Given, SETTINGS, SWITCH};
+pub use handler::{Handler, JOB_VARIABLES, Text};
 pub use settings::{
     DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings, LogSettings,
     MemorySettings, QueueSettings, Timing, TlsSettings,
@@ -89,6 +91,9 @@ const QUEUE_RULES_MAX: usize = 64;
 
 /// With less memory, a node could not hold one bulk beside its program.
 const BUDGET_MB_MIN: u64 = 64;
+
+/// No attempt takes longer than a day.
+const DRAIN_MS_MAX: u64 = 86_400_000;
 
 /// How an address that other machines can reach becomes valid.
 pub const ALLOWS_REMOTE: &str = "that needs [tls], or both allow_remote = true and allow_plaintext = true";
@@ -239,74 +244,6 @@ impl TryFrom<RawNode> for NodeEntry {
     }
 }
 
-/// A handler of the cluster file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "RawHandler")]
-pub struct Handler {
-    /// Program and arguments. Empty for the other kinds of handler.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub command: Vec<String>,
-    /// The payload is posted to this URL.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub url: Option<String>,
-    /// The file with the secret that signs these requests.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub secret_file: Option<std::path::PathBuf>,
-    /// Run by workers outside the nodes.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub external: bool,
-    /// Time limit of one execution; a job may set a shorter one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub timeout_ms: Option<u64>,
-    /// The user that runs the program: a name of `/etc/passwd`, or `UID:GID`. By default, the user of the node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub user: Option<String>,
-    #[serde(skip_serializing_if = "is_default")]
-    pub limits: HandlerLimits,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RawHandler {
-    #[serde(default)]
-    command: Vec<String>,
-    url: Option<String>,
-    secret_file: Option<std::path::PathBuf>,
-    #[serde(default)]
-    external: bool,
-    timeout_ms: Option<u64>,
-    user: Option<String>,
-    #[serde(default)]
-    limits: HandlerLimits,
-}
-
-impl TryFrom<RawHandler> for Handler {
-    type Error = &'static str;
-
-    fn try_from(raw: RawHandler) -> Result<Self, Self::Error> {
-        let RawHandler { command, url, secret_file, external, timeout_ms, user, limits } = raw;
-        let is_http = |url: &String| {
-            let url: tonic::transport::Uri = url.parse().unwrap_or_default();
-            matches!(url.scheme_str(), Some("http" | "https"))
-                && url.authority().is_some_and(|host| !host.as_str().contains('@'))
-        };
-        match [!command.is_empty(), url.is_some(), external].into_iter().filter(|is| *is).count() {
-            0 => Err("a handler needs command = [\"PROGRAM\", \"ARG\", ..], a url or external = true"),
-            2.. => Err("a handler has only one of command, url and external = true"),
-            _ if command.first().is_some_and(String::is_empty) => Err("the command's program is empty"),
-            _ if !url.iter().all(is_http) => Err("expected a url such as https://example.com/jobs, without a user"),
-            _ if timeout_ms == Some(0) => Err("timeout_ms = 0 would kill at once"),
-            _ if command.is_empty() && (user.is_some() || !is_default(&limits)) => {
-                Err("user and limits need a handler with a command")
-            }
-            _ if secret_file.as_ref().is_some_and(|file| url.is_none() || file.is_relative()) => {
-                Err("secret_file needs a handler with a url, and an absolute path")
-            }
-            _ => Ok(Handler { command, url, secret_file, external, timeout_ms, user, limits }),
-        }
-    }
-}
-
 /// An error in a cluster file, shown as `FILE:LINE: MESSAGE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterFileError {
@@ -321,6 +258,13 @@ impl ClusterFileError {
     fn of_toml(path: &Path, text: &str, error: &toml::de::Error) -> ClusterFileError {
         let line = error.span().map(|span| line_at(text, span.start));
         ClusterFileError { path: path.to_owned(), line, message: error.message().trim().replace('\n', ", ") }
+    }
+
+    /// A mistake in the last line of a file that has `needle`.
+    #[must_use]
+    pub fn at(path: &Path, needle: &str, message: String) -> ClusterFileError {
+        let line = read(path).ok().and_then(|text| line_of(&text, needle));
+        ClusterFileError { path: path.to_owned(), line, message }
     }
 
     fn of_setting(setting: &Given, message: String) -> ClusterFileError {
@@ -527,6 +471,9 @@ impl ClusterFile {
         }
         if !(1_000..=3_600_000).contains(&self.executor.lease_ms) {
             at("lease_ms", format!("lease_ms {}: 1000 to 3600000", self.executor.lease_ms));
+        }
+        if self.executor.drain_ms > DRAIN_MS_MAX {
+            at("drain_ms", format!("drain_ms is {}, the limit is {DRAIN_MS_MAX}", self.executor.drain_ms));
         }
         if self.executor.output_bytes_max > raftdeck_jobs::limits::RESULT_BYTES_MAX {
             let limit = raftdeck_jobs::limits::RESULT_BYTES_MAX;

@@ -11,6 +11,8 @@ use webpki::EndEntityCert;
 
 use crate::{cluster::check_name, ids::NodeId};
 
+const FORMS: &str = "spiffe://CLUSTER_ID/node/NUMBER or spiffe://CLUSTER_ID/client/NAME/role/ROLE";
+
 /// The owner of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
@@ -31,12 +33,17 @@ impl Identity {
     /// # Errors
     /// It names none, or several.
     pub fn of(certificate: &CertificateDer<'_>) -> Result<Identity, String> {
-        let certificate =
-            EndEntityCert::try_from(certificate).map_err(|error| format!("not a certificate: {error}"))?;
+        let certificate = EndEntityCert::try_from(certificate).map_err(|error| match error {
+            webpki::Error::UnsupportedCertVersion => {
+                format!("the certificate has no extensions; expected the URI name {FORMS}")
+            }
+            webpki::Error::UnsupportedCriticalExtension => "the certificate has an unknown critical extension".into(),
+            error => format!("not a certificate: {error}"),
+        })?;
         let names: Vec<&str> = certificate.valid_uri_names().collect();
         match names[..] {
             [name] => name.parse(),
-            _ => Err(format!("the certificate has {} URI names, expected one of a node or a client", names.len())),
+            _ => Err(format!("the certificate has {} URI names, expected one: {FORMS}", names.len())),
         }
     }
 }
@@ -55,7 +62,8 @@ impl FromStr for Identity {
     type Err = String;
 
     fn from_str(uri: &str) -> Result<Identity, String> {
-        let refuse = || format!("the certificate is for {uri:?}, which is neither a node nor a client");
+        let refuse =
+            || format!("the certificate is for {uri:?}, which is neither a node nor a client; expected {FORMS}");
         let parts: Vec<&str> = uri.strip_prefix("spiffe://").ok_or_else(refuse)?.split('/').collect();
         let (cluster, owner) = match parts[..] {
             [cluster, "node", node] => (cluster, Owner::Node(NodeId(node.parse().map_err(|_| refuse())?))),

@@ -56,8 +56,8 @@ impl Tls {
     /// # Errors
     /// Names the file, and what is wrong with it.
     pub fn load(folder: &Path, cluster: &str, node: NodeId, name: &str) -> Result<Arc<Tls>, String> {
-        let files = Files::of_node(folder, name);
-        let certificate = load(&files, cluster, node)?;
+        let files = Files::of_running_node(folder, name);
+        let certificate = Certificate::load_node(&files, cluster, node)?;
         Ok(Arc::new(Tls {
             cluster: cluster.to_owned(),
             node,
@@ -124,7 +124,7 @@ impl Tls {
             if left < EXPIRES_SOON && is_due {
                 warned = Some(SystemTime::now());
                 let (hours, file) = (left.as_secs() / 3600, self.files.certificate.display());
-                warn!("{file} expires in {hours} hours; `raftdeck cert node` makes a new one");
+                warn!("{file} expires in {hours} hours; `raftdeck cert renew` makes a new one");
             }
         }
     }
@@ -138,21 +138,12 @@ impl Tls {
     }
 
     fn read_again(&self) -> Result<(), String> {
-        let certificate = load(&self.files, &self.cluster, self.node)?;
+        let certificate = Certificate::load_node(&self.files, &self.cluster, self.node)?;
         *self.server.write().expect("no holder panics") = server_config(&certificate)?;
         self.credentials.replace(&certificate);
         *self.expires.write().expect("no holder panics") = certificate.expires;
         Ok(())
     }
-}
-
-fn load(files: &Files, cluster: &str, node: NodeId) -> Result<Certificate, String> {
-    let certificate = Certificate::load(files)?;
-    let wanted = Identity { cluster: cluster.to_owned(), owner: Owner::Node(node) };
-    if certificate.identity == wanted {
-        return Ok(certificate);
-    }
-    Err(format!("{}: the certificate is for {}, not {wanted}", files.certificate.display(), certificate.identity))
 }
 
 fn server_config(certificate: &Certificate) -> Result<Arc<ServerConfig>, String> {

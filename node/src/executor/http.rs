@@ -5,143 +5,195 @@
 //! |---|---|
 //! | 2xx | completes, with the body as its result |
 //! | 4xx, except 408 and 429 | is discarded |
-//! | others | is retried, after the seconds of `Retry-After` if there are any |
+//! | others | is retried after its backoff, or after `Retry-After` if that is longer |
+//!
+//! The status decides, also if the body breaks off or hangs: the server has done the work. The log of the job then says so.
 //!
 //! With a secret, the request is signed as <https://www.standardwebhooks.com> specifies, so that its libraries can verify it.
 
-use std::{env, fs, path::Path, sync::Arc, time::Duration};
+use std::{
+    fs,
+    path::Path,
+    pin::pin,
+    time::{Duration, SystemTime},
+};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
-use hyper::{Request, Response, Uri, body::Incoming, client::conn::http1, header};
-use hyper_util::rt::TokioIo;
+use hyper::{
+    Request, Uri,
+    header::{self, HeaderName, HeaderValue},
+};
 use raftdeck_shared::{
-    certificate::provider,
     cluster::Handler,
     worker::{Job, JobError, Outcome},
 };
 use ring::hmac;
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, ServerName, pem::PemObject as _},
-};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-    sync::OnceCell,
-};
-use tokio_rustls::TlsConnector;
+use tokio::sync::OnceCell;
 
-use super::output::Tail;
+use super::{http_client::HttpClient, output::Tail};
 use crate::observe::wall_ms;
 
 /// Time limit of a request if its handler has none.
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
 
-pub(super) async fn run(handler: &Handler, url: &str, job: &Job, output_bytes_max: usize) -> Outcome {
-    tokio::select! {
-        outcome = post(url, handler.secret_file.as_deref(), job, output_bytes_max) => outcome,
-        error = job.interrupted(handler.timeout_ms.or(Some(TIMEOUT_MS_DEFAULT))) => Err(error),
+const USER_AGENT: &str = concat!("raftdeck/", env!("CARGO_PKG_VERSION"));
+
+/// `client` is that of the handler. The first job makes it.
+pub(super) async fn run(
+    (handler, url): (&Handler, &str),
+    client: &OnceCell<HttpClient>,
+    job: &Job,
+    output_bytes_max: usize,
+) -> Outcome {
+    let mut interrupted = pin!(job.interrupted(handler.timeout_ms.or(Some(TIMEOUT_MS_DEFAULT))));
+    let url: Uri = url.parse()?;
+    let post = async {
+        let client = client.get_or_try_init(|| HttpClient::new(&url, handler.proxy.as_deref())).await?;
+        client.send(request(handler, &url, job)?).await
+    };
+    let mut response = tokio::select! {
+        response = post => response?,
+        error = &mut interrupted => return Err(error),
+    };
+    let (mut body, mut bytes) = (Tail::new(output_bytes_max), 0);
+    let read = async {
+        while let Some(frame) = response.frame().await {
+            let data = frame?.into_data().unwrap_or_default();
+            bytes += data.len();
+            body.push(&data);
+        }
+        Ok::<_, hyper::Error>(())
+    };
+    let is_whole = tokio::select! {
+        read = read => read.is_ok(),
+        _ = interrupted => false,
+    };
+    if !is_whole {
+        job.log(&format!("the body of the reply is incomplete: it has not ended after {bytes} bytes"));
+    }
+    let status = response.status();
+    let error = format!("HTTP {status}{}", body.last_line().map(|line| format!(": {line}")).unwrap_or_default());
+    let wait = retry_after(response.headers(), SystemTime::now());
+    match (status.as_u16(), wait.filter(|wait| *wait > Duration::from_millis(job.backoff_ms))) {
+        (200..300, _) => Ok(body.into_bytes()),
+        (code @ 400..500, _) if code != 408 && code != 429 => Err(JobError::Discard(error)),
+        (_, Some(wait)) => Err(JobError::RetryAfter(error, wait)),
+        (_, None) => Err(JobError::Retry(error)),
     }
 }
 
-async fn post(url: &str, secret_file: Option<&Path>, job: &Job, output_bytes_max: usize) -> Outcome {
-    let url: Uri = url.parse()?;
-    let authority = url.authority().ok_or("the URL has no host")?;
+fn request(handler: &Handler, url: &Uri, job: &Job) -> Result<Request<Full<Bytes>>, String> {
     let (id, timestamp) = (format!("job-{}", job.id), wall_ms() / 1000);
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&job.payload).is_ok();
-    let mut request = Request::post(url.path_and_query().map_or("/", |path| path.as_str()))
-        .header(header::HOST, authority.as_str())
+    let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let url = Uri::builder()
+        .scheme(url.scheme_str().unwrap_or_default())
+        .path_and_query(format!("{}{query}", url.path()))
+        .authority(url.authority().map_or("", |authority| authority.as_str()))
+        .build();
+    let mut request = Request::post(url.map_err(|error| error.to_string())?)
+        .header(header::USER_AGENT, USER_AGENT)
         .header(header::CONTENT_TYPE, if is_json { "application/json" } else { "application/octet-stream" })
+        .header(header::CONTENT_LENGTH, job.payload.len())
         .header("webhook-id", &id)
         .header("webhook-timestamp", timestamp)
         .header("raftdeck-queue", &job.queue)
         .header("raftdeck-attempt", job.attempt)
         .header("raftdeck-fence-token", job.token);
-    if let Some(file) = secret_file {
-        let secret = fs::read(file).map_err(|error| format!("secret_file {}: {error}", file.display()))?;
-        request = request.header("webhook-signature", sign(secret.trim_ascii(), &id, timestamp, &job.payload)?);
+    if let Some(file) = &handler.secret_file {
+        request = request.header("webhook-signature", sign(&read_key(file)?, &id, timestamp, &job.payload));
     }
-    let request = request.body(Full::new(job.payload.clone()))?;
-
-    let (host, is_tls) = (authority.host().trim_matches(['[', ']']), url.scheme_str() == Some("https"));
-    let port = url.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-    let failed = |error| format!("cannot connect to {authority}: {error}");
-    let stream = TcpStream::connect((host, port)).await.map_err(failed)?;
-    if !is_tls {
-        return exchange(stream, request, output_bytes_max).await;
+    let mut request = request.body(Full::new(job.payload.clone())).map_err(|error| error.to_string())?;
+    for (name, value) in own_headers(handler)? {
+        request.headers_mut().insert(name, value);
     }
-    static TLS: OnceCell<TlsConnector> = OnceCell::const_new();
-    let tls = TLS.get_or_try_init(async || load_tls()).await?;
-    let stream = tls.connect(ServerName::try_from(host.to_owned())?, stream).await;
-    let needs = "needs TLS 1.3 and a certificate signed by a trusted authority";
-    let stream = stream.map_err(|error| format!("{authority} {needs}: {error}"))?;
-    exchange(stream, request, output_bytes_max).await
+    Ok(request)
 }
 
-/// A secret is `whsec_` and base64, or the bytes of the key.
-fn sign(secret: &[u8], id: &str, timestamp: u64, body: &[u8]) -> Result<String, &'static str> {
-    let key = secret.strip_prefix(b"whsec_").map_or_else(|| Ok(secret.to_vec()), |key| BASE64_STANDARD.decode(key));
-    let key = key.ok().filter(|key| !key.is_empty()).ok_or("the secret is empty, or is not base64 after whsec_")?;
-    let signed = [format!("{id}.{timestamp}.").as_bytes(), body].concat();
-    Ok(format!("v1,{}", BASE64_STANDARD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), &signed))))
+pub(super) fn own_headers(handler: &Handler) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
+    let headers = handler.headers.iter().map(|(name, text)| {
+        let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(text.read()?).ok());
+        header.ok_or_else(|| format!("headers: expected one line without control characters for {name}"))
+    });
+    headers.collect()
 }
 
-/// Trusts the authorities of the system, unless `SSL_CERT_FILE` names others.
-fn load_tls() -> Result<TlsConnector, String> {
-    let file = env::var("SSL_CERT_FILE").unwrap_or_else(|_| raftdeck_shared::system::CA_FILE.into());
-    let certificates = CertificateDer::pem_file_iter(&file).map_err(|error| format!("{file}: {error}"))?;
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates.map_while(Result::ok));
-    let config = ClientConfig::builder_with_provider(provider());
-    let config = config.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-    Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()).into())
+/// The least wait that a server asks for, in seconds or as a date. A date counts by the server's clock, if it names that.
+fn retry_after(headers: &header::HeaderMap, now: SystemTime) -> Option<Duration> {
+    let text = |name| Some(headers.get(name)?.to_str().ok()?.trim());
+    let date = |name| httpdate::parse_http_date(text(name)?).ok();
+    match text(header::RETRY_AFTER)? {
+        "" => None,
+        seconds if seconds.bytes().all(|c| c.is_ascii_digit()) => {
+            Some(Duration::from_secs(seconds.parse().unwrap_or(u64::MAX)))
+        }
+        _ => date(header::RETRY_AFTER)?.duration_since(date(header::DATE).unwrap_or(now)).ok(),
+    }
 }
 
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<Full<Bytes>>,
-    output_bytes_max: usize,
-) -> Outcome {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let answered = async { outcome(sender.send_request(request).await?, output_bytes_max).await };
-    // The connection must be polled to do its I/O. If it fails, so does the request.
-    let drives = async {
-        let _ = connection.await;
-        std::future::pending().await
+pub(super) fn read_key(file: &Path) -> Result<Vec<u8>, String> {
+    let failed = |why: &dyn std::fmt::Display| format!("secret_file {}: {why}", file.display());
+    let secret = fs::read(file).map_err(|error| failed(&error))?;
+    key_of(&secret).ok_or_else(|| failed(&"the secret is empty, or is not base64 after whsec_"))
+}
+
+/// A secret is base64, with or without `whsec_`. Any other text, such as a word or hexadecimal digits, is the key itself.
+fn key_of(secret: &[u8]) -> Option<Vec<u8>> {
+    let secret = secret.strip_prefix("\u{feff}".as_bytes()).unwrap_or(secret).trim_ascii();
+    let has_both_cases = secret.iter().any(u8::is_ascii_lowercase) && secret.iter().any(u8::is_ascii_uppercase);
+    let key = match secret.strip_prefix(b"whsec_") {
+        Some(encoded) => BASE64_STANDARD.decode(encoded).ok()?,
+        None => BASE64_STANDARD
+            .decode(secret)
+            .ok()
+            .filter(|key| has_both_cases && key.len() >= 16)
+            .unwrap_or_else(|| secret.to_vec()),
     };
-    tokio::select! {
-        outcome = answered => outcome,
-        outcome = drives => outcome,
-    }
+    Some(key).filter(|key| !key.is_empty())
 }
 
-async fn outcome(mut response: Response<Incoming>, output_bytes_max: usize) -> Outcome {
-    let mut body = Tail::new(output_bytes_max);
-    // The status decides, also if the body breaks off: the server has done the work, and many close TLS without a goodbye.
-    while let Some(Ok(frame)) = response.frame().await {
-        body.push(&frame.into_data().unwrap_or_default());
-    }
-    let status = response.status();
-    let error = format!("HTTP {status}{}", body.last_line().map(|line| format!(": {line}")).unwrap_or_default());
-    let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-    match (status.as_u16(), retry_after) {
-        (200..300, _) => Ok(body.into_bytes()),
-        (code @ 400..500, _) if code != 408 && code != 429 => Err(JobError::Discard(error)),
-        (_, Some(seconds)) => Err(JobError::RetryAfter(error, Duration::from_secs(seconds))),
-        (_, None) => Err(JobError::Retry(error)),
-    }
+fn sign(key: &[u8], id: &str, timestamp: u64, body: &[u8]) -> String {
+    let signed = [format!("{id}.{timestamp}.").as_bytes(), body].concat();
+    format!("v1,{}", BASE64_STANDARD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), &signed)))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
     /// The expected value is from the `hmac` module of Python.
     #[test]
     fn the_signature_covers_id_time_and_body() {
-        for secret in ["secret", "whsec_c2VjcmV0"] {
-            let signature = super::sign(secret.as_bytes(), "job-1", 1_700_000_000, b"ping");
-            assert_eq!(signature.unwrap(), "v1,SuTKqnwe0Li4mf2sMTj0nEUS1KR7gS6bgfH6dzO7lfE=");
+        for secret in ["secret", "whsec_c2VjcmV0", "\u{feff}secret\r\n"] {
+            let signature = sign(&key_of(secret.as_bytes()).unwrap(), "job-1", 1_700_000_000, b"ping");
+            assert_eq!(signature, "v1,SuTKqnwe0Li4mf2sMTj0nEUS1KR7gS6bgfH6dzO7lfE=");
+        }
+    }
+
+    #[test]
+    fn base64_is_decoded_without_its_prefix_and_hexadecimal_digits_are_not() {
+        assert_eq!(key_of(b"YSBrZXkgb2YgdHdlbnR5LWZvdXIgbGV0").unwrap(), b"a key of twenty-four let");
+        let digits = b"00112233445566778899aabbccddeeff";
+        assert_eq!(key_of(digits).unwrap(), digits);
+        assert_eq!([key_of(b"\n"), key_of(b"whsec_"), key_of(b"whsec_?")], [None, None, None]);
+    }
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let now = httpdate::parse_http_date("Sun, 06 Nov 1994 08:00:00 GMT").unwrap();
+        let seconds = |value: &str, date: Option<&str>| {
+            let headers = [(header::RETRY_AFTER, value)].into_iter().chain(date.map(|date| (header::DATE, date)));
+            let headers = headers.map(|(name, value)| (name, value.parse().unwrap())).collect();
+            retry_after(&headers, now).map(|wait| wait.as_secs())
+        };
+        assert_eq!(seconds("120", None), Some(120));
+        assert_eq!(seconds("99999999999999999999999", None), Some(u64::MAX));
+        assert_eq!(seconds("Sun, 06 Nov 1994 09:00:00 GMT", None), Some(3600));
+        assert_eq!(seconds("Sunday, 06-Nov-94 09:00:00 GMT", Some("Sun, 06 Nov 1994 08:59:00 GMT")), Some(60));
+        for nothing in ["Sun, 06 Nov 1994 07:00:00 GMT", "-1", "soon", ""] {
+            assert_eq!(seconds(nothing, None), None, "{nothing}");
         }
     }
 }

@@ -17,12 +17,13 @@
 //! - The monotonic clock stops while the machine is suspended: a program may continue to run for a moment after the machine
 //!   wakes up, until the first renewal is refused.
 //! - A timeout does not end a program that has left its process group (setsid).
-//! - A claim that is pending when the node stops is dropped. If it has leased jobs, they return when their leases end.
 
 mod builtin;
 mod http;
+mod http_client;
 mod output;
 mod process;
+mod readiness;
 mod sandbox;
 #[cfg(test)]
 mod tests;
@@ -39,14 +40,14 @@ use raftdeck_shared::{
     cluster::{ExecutorSettings, Handler, NodeEntry},
     worker::{Job, Options, Worker},
 };
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 use tracing::warn;
 
-use self::output::Tail;
-pub(crate) use self::sandbox::unenforceable;
+use self::{output::Tail, process::Host};
+pub(crate) use self::{readiness::lack, sandbox::unenforceable};
 
-/// Claims and runs jobs until `shutdown` turns true or its sender is dropped, then ends the running programs and returns
-/// their jobs to the queue. Takes at most three seconds for that, whether the cluster answers or not.
+/// Claims and runs jobs until `shutdown` turns true or its sender is dropped. Running jobs then have `drain_ms` to finish, or
+/// until `shutdown` is set once more. The others are ended and given back, which takes at most three seconds.
 ///
 /// External `handlers` are left to other workers. `running` is kept at the number of running jobs. Programs work in folders
 /// below `scratch`; what an earlier run of this node left there is removed.
@@ -62,29 +63,48 @@ pub async fn run(
     if let Err(error) = process::sweep(&scratch) {
         warn!("{}: {error}", scratch.display()); // Programs will fail with the same error; built-in handlers will not.
     }
-    let ExecutorSettings { concurrency, lease_ms, output_bytes_max } = settings;
+    let ExecutorSettings { concurrency, lease_ms, drain_ms, output_bytes_max } = settings;
+    let host = Arc::new(Host { scratch, output_bytes_max, stopping: shutdown.clone() });
     // Only labels need a registration. Without one, an idle cluster writes nothing to its log.
     let (registers, labels) = (!node.labels.is_empty(), node.labels);
-    let options =
-        Options { queues: Vec::new(), concurrency, labels, lease_ms, drain: Duration::ZERO, registers, running };
+    let options = Options {
+        queues: Vec::new(),
+        concurrency,
+        labels,
+        lease_ms,
+        drain: Duration::from_millis(drain_ms),
+        registers,
+        running,
+    };
     let mut worker = Worker::new(node.name, client, options)
         .handle("echo", move |job: Job| async move { Ok(Tail::of(&job.payload, output_bytes_max)) })
         .handle("fail", builtin::fail)
         .handle("sleep", builtin::sleep);
     for (name, handler) in handlers.into_iter().filter(|(_, handler)| !handler.external) {
-        let shared = Arc::new((handler, scratch.clone()));
+        let shared = Arc::new((handler, Arc::clone(&host), OnceCell::new()));
+        if concurrency > 0 {
+            let (name, shared) = (name.clone(), Arc::clone(&shared));
+            tokio::task::spawn_blocking(move || {
+                lack(&shared.0).inspect(|why| warn!("the jobs of handler {name} will fail here: {why}"))
+            });
+        }
         worker = worker.handle_with_cleanup(&name, move |job| {
             let shared = Arc::clone(&shared);
             async move {
-                let (handler, scratch) = &*shared;
+                let (handler, host, client) = &*shared;
                 match &handler.url {
-                    Some(url) => http::run(handler, url, &job, output_bytes_max).await,
-                    None => process::run(handler, scratch, &job, output_bytes_max).await,
+                    Some(url) => http::run((handler, url), client, &job, output_bytes_max).await,
+                    None => process::run(handler, host, &job).await,
                 }
             }
         });
     }
-    if let Err(error) = worker.run(async { drop(shutdown.wait_for(|stop| *stop).await) }).await {
+    let mut again = shutdown.clone();
+    let hurry = async move {
+        again.mark_unchanged();
+        let _ = again.changed().await;
+    };
+    if let Err(error) = worker.run_until(async { drop(shutdown.wait_for(|stop| *stop).await) }, hurry).await {
         warn!("this node runs no jobs: {error}");
         let _ = shutdown.wait_for(|stop| *stop).await; // The node ends when its executor does.
     }

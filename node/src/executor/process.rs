@@ -1,18 +1,8 @@
 //! Runs a program for one attempt at a job.
 //!
-//! The program gets the arguments of the cluster file (no shell, and nothing from the job), the payload on stdin, an empty
-//! working directory of its own, and only these variables:
-//!
-//! | variable | value |
-//! |---|---|
-//! | `PATH`, `LANG` | the node's own |
-//! | `JOB_ID`, `ATTEMPT`, `QUEUE` | of the job |
-//! | `FENCE_TOKEN` | grows with each attempt: a store that keeps the greatest can refuse an older one |
-//! | `DEADLINE` | end of the lease when the job was claimed, in unix ms by the cluster's clock; renewals extend it |
-//! | `STEP_name` | the value of each step that an earlier attempt has finished |
-//!
-//! A program is looked up in `PATH`. One named with a slash should be an absolute path, since the working directory is
-//! empty.
+//! The program gets the arguments of the cluster file (no shell, and nothing from the job), the payload on stdin, and only the
+//! variables that `config/README.md` lists. Each attempt has an empty directory of its own, which is also its working directory
+//! unless the handler names one.
 //!
 //! Exit code 0 is success, and stdout the result. Codes 100 to 109 fail the job without a retry, all others with one. The
 //! last line of stderr becomes part of the error.
@@ -28,6 +18,7 @@
 //! - Output costs bounded memory, and a pipe that a process outside the group keeps open costs bounded time.
 
 use std::{
+    collections::BTreeMap,
     env, fs, io,
     os::unix::{
         fs::{DirBuilderExt as _, chown},
@@ -46,15 +37,16 @@ use futures_util::{
 };
 use raftdeck_jobs::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
 use raftdeck_shared::{
-    cluster::Handler,
-    system::public_temp_dir,
+    cluster::{Handler, JOB_VARIABLES},
+    system::{kill_first_for_memory, public_temp_dir},
     wire,
-    worker::{Job, JobError, Outcome},
+    worker::{Job, JobError, Outcome, Stop},
 };
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     process::{Child, ChildStderr, ChildStdin, Command},
+    sync::watch,
     time::timeout,
 };
 use tracing::warn;
@@ -79,35 +71,54 @@ const EXIT_NON_RETRYABLE: std::ops::RangeInclusive<i32> = 100..=109;
 /// The search path if the node was started without one.
 const PATH_DEFAULT: &str = "/usr/local/bin:/usr/bin:/bin";
 
+/// A service manager may signal all processes at once. The node has seen its own signal within this time.
+const SIGNALLED_WITHIN: Duration = Duration::from_millis(500);
+
+/// What all programs of a node share.
+#[derive(Debug)]
+pub(super) struct Host {
+    /// The parent of the directories of attempts.
+    pub(super) scratch: PathBuf,
+    pub(super) output_bytes_max: usize,
+    /// True when the node stops.
+    pub(super) stopping: watch::Receiver<bool>,
+}
+
 /// Runs a program until it exits, the time limit has passed, or the job has to stop.
-pub(super) async fn run(handler: &Handler, folder: &Path, job: &Job, output_bytes_max: usize) -> Outcome {
+pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Outcome {
     let argv = sandbox::command_line(handler);
     let (program, arguments) = argv.split_first().ok_or("the handler has no program")?;
     let account = handler.user.as_deref().map(Account::find).transpose()?;
-    let scratch = Scratch::create(folder, job, account).map_err(|error| format!("no working directory: {error}"))?;
+    let scratch =
+        Scratch::create(&host.scratch, job, account).map_err(|error| format!("no working directory: {error}"))?;
     let mut command = Command::new(program);
-    command.args(arguments).current_dir(&scratch.path).process_group(0);
+    command.args(arguments).current_dir(handler.working_directory.as_ref().unwrap_or(&scratch.path)).process_group(0);
     if let Some(Account { uid, gid }) = account {
         command.uid(uid).gid(gid);
     }
-    command.env_clear().envs(environment(job));
+    command.env_clear().env("HOME", &scratch.path).env("TMPDIR", &scratch.path);
+    command.envs(handler_environment(handler)?).envs(job_environment(job));
     for step in &job.steps {
         command.env(format!("STEP_{}", step.name), String::from_utf8_lossy(&step.value).replace('\0', ""));
     }
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let outcome = match command.spawn() {
-        Ok(child) => supervise(child, job, handler.timeout_ms, output_bytes_max).await,
+        Ok(child) => supervise(child, job, handler.timeout_ms, host).await,
         // Retryable: another node may have the program.
-        Err(error) => Err(format!("program {program:?}: {error}").into()),
+        Err(error) => match handler.working_directory.as_ref().filter(|folder| !folder.is_dir()) {
+            Some(folder) => Err(format!("working_directory {}: {error}", folder.display()).into()),
+            None => Err(format!("program {program:?}: {error}").into()),
+        },
     };
     scratch.remove().await;
     outcome
 }
 
 /// Feeds a program and reads its output until it has ended, or has to end. Then ends its process group.
-async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, output_bytes_max: usize) -> Outcome {
+async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &Host) -> Outcome {
     let group = Group::led_by(&child);
-    let (mut stdout, mut stderr) = (Tail::new(output_bytes_max), Tail::new(STDERR_BYTES_MAX));
+    child.id().into_iter().for_each(kill_first_for_memory);
+    let (mut stdout, mut stderr) = (Tail::new(host.output_bytes_max), Tail::new(STDERR_BYTES_MAX));
     let end = {
         let pipes = "stdin, stdout and stderr are piped";
         let feeding = feed(child.stdin.take().expect(pipes), &job.payload);
@@ -134,7 +145,16 @@ async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, output_
         end
     };
     let status = end?.map_err(|error| format!("cannot wait for the program: {error}"))?;
+    if is_terminated(status) && timeout(SIGNALLED_WITHIN, host.stopping.clone().wait_for(|stop| *stop)).await.is_ok() {
+        return Err(JobError::Stopped(Stop::Shutdown));
+    }
     outcome(status, stdout, &stderr)
+}
+
+/// Whether a program has ended by SIGTERM. A shell and the JVM report that as an exit code.
+fn is_terminated(status: ExitStatus) -> bool {
+    let term = Signal::TERM.as_raw();
+    status.signal() == Some(term) || status.code() == Some(128 + term)
 }
 
 /// The outcome that an exit status means.
@@ -197,16 +217,25 @@ async fn poll_beside<T>(other: Pin<&mut impl FusedFuture>, until: impl Future<Ou
     }
 }
 
-fn environment(job: &wire::ClaimedJob) -> [(&'static str, String); 7] {
-    [
-        ("PATH", env::var("PATH").unwrap_or_else(|_| PATH_DEFAULT.into())),
-        ("LANG", env::var("LANG").unwrap_or_else(|_| "C.UTF-8".into())),
-        ("JOB_ID", job.id.to_string()),
-        ("ATTEMPT", job.attempt.to_string()),
-        ("QUEUE", job.queue.clone()),
-        ("FENCE_TOKEN", job.token.to_string()),
-        ("DEADLINE", job.deadline_ms.to_string()),
-    ]
+/// The variables that are the same for all jobs of a handler. There is always a `PATH`.
+pub(super) fn handler_environment(handler: &Handler) -> Result<BTreeMap<&str, String>, String> {
+    let mut variables = BTreeMap::from([("PATH", PATH_DEFAULT.into()), ("LANG", "C.UTF-8".into())]);
+    variables.extend(["PATH", "LANG", "TZ"].into_iter().filter_map(|name| Some((name, env::var(name).ok()?))));
+    for (name, text) in &handler.env {
+        variables.insert(name, text.read().map_err(|why| format!("env {name}: {why}"))?);
+    }
+    Ok(variables)
+}
+
+fn job_environment(job: &wire::ClaimedJob) -> impl Iterator<Item = (&'static str, String)> {
+    let wire::ClaimedJob { id, attempt, queue, token, deadline_ms, .. } = job;
+    JOB_VARIABLES.into_iter().zip([
+        id.to_string(),
+        attempt.to_string(),
+        queue.clone(),
+        token.to_string(),
+        deadline_ms.to_string(),
+    ])
 }
 
 /// The process group of a program. It is killed when this is dropped.

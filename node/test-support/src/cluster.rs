@@ -327,7 +327,7 @@ impl Drop for Cluster {
             }
         }
         if self.has_had_commands.load(Ordering::Relaxed) {
-            self.call(&["down"]);
+            self.call(&["down", "--now"]);
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use tokio::sync::watch;
 use tonic::Response;
 
 use super::{
@@ -31,6 +32,43 @@ impl Client {
             return self.call_with(request, 2 * attempt_max, attempt_max).await;
         }
         Box::pin(self.claim_by(&request, Deadline::after(2 * attempt_max))).await
+    }
+
+    /// As [`Client::claim`] in one group, but waits no longer once `stop` is true. To drop a claim instead would leave the jobs that it
+    /// has just leased to the end of their leases, which costs each an attempt.
+    pub(crate) async fn claim_until(
+        &self,
+        request: ClaimRequest,
+        stop: &watch::Receiver<bool>,
+    ) -> Result<ClaimReply, ClientError> {
+        let attempt_max = wait(&request) + ATTEMPT_MAX;
+        let stopped = async || drop(stop.clone().wait_for(|stop| *stop).await);
+        let (is_sent, request) = (watch::Sender::new(false), &request);
+        let attempt = |route: Route, session| {
+            let (is_sent, stopped) = (&is_sent, &stopped);
+            async move {
+                is_sent.send_replace(true);
+                let reply = tokio::select! {
+                    biased;
+                    reply = self.send(route.clone(), request.clone(), session) => reply,
+                    // The same call with a shorter wait takes the place of the first.
+                    () = stopped(), if request.wait_ms > 1 => {
+                        self.send(route, ClaimRequest { wait_ms: 1, ..request.clone() }, session).await
+                    }
+                };
+                is_sent.send_replace(false);
+                reply
+            }
+        };
+        let can_end = async {
+            stopped().await;
+            drop(is_sent.subscribe().wait_for(|is| !is).await);
+        };
+        tokio::select! {
+            biased;
+            reply = self.in_session(2 * attempt_max, attempt_max, attempt) => reply,
+            () = can_end => Ok(ClaimReply::default()),
+        }
     }
 
     pub(super) async fn claim_by(&self, claim: &ClaimRequest, deadline: Deadline) -> Result<ClaimReply, ClientError> {

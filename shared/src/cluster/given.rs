@@ -14,7 +14,7 @@ use toml::{Table, Value};
 use super::ClusterFile;
 
 /// Each setting: its option on the command line, what its value is, and what it does. A switch needs no value.
-pub const SETTINGS: [(&str, &str, &str); 23] = [
+pub const SETTINGS: [(&str, &str, &str); 24] = [
     ("listen-api", "IP:PORT", "Listen for clients here, if that is not the address of the cluster file"),
     ("listen-peer", "IP:PORT", "Listen for other nodes here, if that is not the address of the cluster file"),
     ("listen-etcd", "IP:PORT", "Listen for clients of etcd here, if that is not the address of the cluster file"),
@@ -25,6 +25,7 @@ pub const SETTINGS: [(&str, &str, &str); 23] = [
     ("enable-faults", SWITCH, "Allow faults to be injected over the api"),
     ("executor-concurrency", "N", "Run at most this many jobs at a time"),
     ("executor-lease-ms", "MS", "Return the jobs of this node when it has been silent for this long"),
+    ("executor-drain-ms", "MS", "When the node stops, let running jobs finish for this long"),
     ("executor-output-bytes-max", "BYTES", "Keep at most this much of a program's output"),
     ("disk-free-min-mb", "MB", "Report low disk space when less is free"),
     ("memory-budget-mb", "MB", "Use at most this much memory for jobs, keys, logs and caches"),

@@ -158,13 +158,15 @@ pub struct ExecutorSettings {
     pub concurrency: u32,
     /// Length of the node's leases: the jobs of a node that fails return after this time.
     pub lease_ms: u64,
+    /// When the node stops, running jobs have this time to finish. The others are given back.
+    pub drain_ms: u64,
     /// Most bytes of a program's output that become the job's result: the last ones.
     pub output_bytes_max: usize,
 }
 
 impl Default for ExecutorSettings {
     fn default() -> Self {
-        ExecutorSettings { concurrency: 4, lease_ms: 10_000, output_bytes_max: 16 * 1024 }
+        ExecutorSettings { concurrency: 4, lease_ms: 10_000, drain_ms: 10_000, output_bytes_max: 16 * 1024 }
     }
 }
 

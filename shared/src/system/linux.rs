@@ -9,9 +9,6 @@ use std::{
 
 use rustix::param::clock_ticks_per_second;
 
-/// The public certificate authorities.
-pub const CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
-
 /// `prlimit` of util-linux sets the limits of another program.
 pub const HAS_PRLIMIT: bool = true;
 
@@ -114,6 +111,11 @@ fn limit_under(root: &Path) -> Option<u64> {
         groups.filter_map(|file| number(&read(&file))).min()
     });
     group.chain(bytes_in(&info, "MemTotal:")).chain(address_space.and_then(number)).min()
+}
+
+/// Makes a process, and those that it starts, the first that the kernel kills when memory runs out, if that is allowed.
+pub fn kill_first_for_memory(pid: u32) {
+    let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), "1000");
 }
 
 /// The name of this machine.

@@ -11,9 +11,6 @@ use sysinfo::{
     MemoryRefreshKind, Pid, Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, RefreshKind, System,
 };
 
-/// The public certificate authorities. Those that were added to the keychain are not in it.
-pub const CA_FILE: &str = "/etc/ssl/cert.pem";
-
 /// There is no `prlimit`, which sets the limits of another program.
 pub const HAS_PRLIMIT: bool = false;
 
@@ -92,6 +89,9 @@ fn memory() -> Option<System> {
 pub fn memory_limit_bytes() -> Option<u64> {
     Some(memory()?.total_memory()).filter(|bytes| *bytes > 0)
 }
+
+/// macOS has no such order.
+pub fn kill_first_for_memory(_pid: u32) {}
 
 /// The name of this machine.
 #[must_use]

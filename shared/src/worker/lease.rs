@@ -96,9 +96,14 @@ impl Leases {
     }
 
     /// Adds the lease of a job that was just claimed.
-    pub(super) fn hold(self: &Arc<Self>, job: &wire::ClaimedJob, claim_sent: Instant) -> (Lease, Renewal) {
+    pub(super) fn hold(
+        self: &Arc<Self>,
+        job: &wire::ClaimedJob,
+        claim_sent: Instant,
+        stop: Option<Stop>,
+    ) -> (Lease, Renewal) {
         let id = (JobId(job.id), LeaseToken(job.token));
-        let state = LeaseState { sent: claim_sent, length: Duration::from_millis(job.lease_ms), stop: None };
+        let state = LeaseState { sent: claim_sent, length: Duration::from_millis(job.lease_ms), stop };
         let (sender, state) = watch::channel(state);
         self.change(|held| held.insert(id, sender));
         self.added.notify_one();

@@ -29,16 +29,20 @@ mod slots;
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     panic::AssertUnwindSafe,
     pin::pin,
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use futures_util::{
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, join},
+    stream::FuturesUnordered,
+};
 use raftdeck_jobs::limits::CLAIM_JOBS_MAX;
 use tokio::{
+    sync::watch,
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
@@ -47,7 +51,7 @@ use tracing::{debug, warn};
 
 use self::{
     backoff::Backoff,
-    lease::{GRACE, Leases},
+    lease::{GRACE, Lease, Leases, Renewal},
     settle::{SETTLE_AT_STOP_MAX, settle},
     slots::{Slot, Slots},
 };
@@ -158,6 +162,14 @@ impl Worker {
     /// # Errors
     /// The cluster has refused the registration, for example because a name is invalid.
     pub async fn run(self, shutdown: impl Future) -> Result<(), ClientError> {
+        self.run_until(shutdown, std::future::pending::<()>()).await
+    }
+
+    /// As [`Worker::run`]. When `hurry` is ready after the shutdown, the running jobs are given back at once.
+    ///
+    /// # Errors
+    /// As [`Worker::run`].
+    pub async fn run_until(self, shutdown: impl Future, hurry: impl Future) -> Result<(), ClientError> {
         let mut shutdown = pin!(shutdown);
         let count = tokio::select! {
             count = self.group_count() => count?,
@@ -175,17 +187,25 @@ impl Worker {
             renewals.push(async move { own.renew_forever(client).await });
         }
         let work = async {
+            let (stop, stopping) = watch::channel(false);
             let mut claims = FuturesUnordered::new();
             for ((client, leases), jobs) in leases.iter().zip(&mut jobs) {
-                claims.push(self.claim_forever(client, &slots, leases, jobs));
+                claims.push(self.claim_until_stop(client, (&slots, leases, jobs), &stopping));
             }
             let registered = tokio::select! {
                 biased;
-                Some(never) = claims.next() => match never {},
+                // They end only after the stop.
+                Some(()) = claims.next() => Ok(()),
                 registered = self.stay_registered(count, shutdown) => registered,
             };
-            drop(claims);
-            if !finish(&mut jobs, self.options.drain).await {
+            stop.send_replace(true);
+            let stopped_at = Instant::now();
+            let _ = join(timeout(SETTLE_AT_STOP_MAX, claims.count()), self.register_as_stopping()).await;
+            let has_drained = tokio::select! {
+                has_drained = finish(&mut jobs, self.options.drain.saturating_sub(stopped_at.elapsed())) => has_drained,
+                () = hurry.map(drop) => false,
+            };
+            if !has_drained {
                 leases.iter().for_each(|(_, leases)| leases.stop_all(Stop::Shutdown));
             }
             if !finish(&mut jobs, GRACE + SETTLE_AT_STOP_MAX).await {
@@ -220,7 +240,7 @@ impl Worker {
         }
     }
 
-    /// Registers periodically until `shutdown`, then registers as stopping, so that the pending claim gets no jobs.
+    /// Registers periodically until `shutdown`.
     async fn stay_registered(&self, groups: usize, shutdown: impl Future) -> Result<(), ClientError> {
         let until_refused = |group| async move {
             let mut backoff = Backoff::new("registering");
@@ -237,14 +257,16 @@ impl Worker {
         };
         let mut refused: FuturesUnordered<_> = GroupSet::all(groups).iter().map(until_refused).collect();
         tokio::select! {
-            Some(error) = refused.next() => return Err(error),
-            () = shutdown.map(drop) => drop(refused),
+            Some(error) = refused.next() => Err(error),
+            () = shutdown.map(drop) => Ok(()),
         }
-        // A worker that does not drain closes its connection at once, which ends the claim, too.
+    }
+
+    /// Shows a worker that drains as stopping in the list of workers.
+    async fn register_as_stopping(&self) {
         if !self.options.drain.is_zero() {
-            let _ = self.register(&self.client, true).await; // If a job is leased after all, it returns when the lease ends.
+            let _ = self.register(&self.client, true).await; // The registration expires, too.
         }
-        Ok(())
     }
 
     async fn register(&self, client: &Client, stopping: bool) -> Result<(), ClientError> {
@@ -257,22 +279,25 @@ impl Worker {
         client.call(request, if stopping { LAST_REGISTRATION_WITHIN } else { REGISTER_EVERY / 3 }).await.map(drop)
     }
 
-    /// Claims as many jobs of one group as there is room for, again and again, and starts a task for each.
-    async fn claim_forever(
+    /// Claims as many jobs of one group as there is room for, again and again, and starts a task for each. The jobs of a claim that
+    /// was under way at the stop are given back.
+    async fn claim_until_stop(
         &self,
         client: &Client,
-        slots: &Slots,
-        leases: &Arc<Leases>,
-        jobs: &mut JoinSet<()>,
-    ) -> Infallible {
+        (slots, leases, jobs): (&Slots, &Arc<Leases>, &mut JoinSet<()>),
+        stopping: &watch::Receiver<bool>,
+    ) {
         let mut backoff = Backoff::new("claiming jobs");
         // The index at which the group had no more jobs; `None` while it may have some.
         let mut empty_at = Some(0);
         loop {
-            if let Some(index) = empty_at.filter(|_| slots.are_shared) {
-                self.await_jobs(client, index, &mut backoff).await;
-            }
-            let mut free = slots.take().await;
+            let room = async {
+                if let Some(index) = empty_at.filter(|_| slots.are_shared) {
+                    self.await_jobs(client, index, &mut backoff).await;
+                }
+                slots.take().await
+            };
+            let Some(mut free) = unless(stopping, room).await else { return };
             while jobs.try_join_next().is_some() {}
             let mut request = self.claim_request(free.num_permits());
             if slots.are_shared {
@@ -280,24 +305,25 @@ impl Worker {
             }
             let wait = Duration::from_millis(request.wait_ms);
             let sent = Instant::now();
-            match client.claim(request).await {
+            match client.claim_until(request, stopping).await {
                 Ok(reply) => {
                     backoff.succeeded();
                     empty_at = reply.jobs.is_empty().then_some(reply.index);
                     if reply.jobs.is_empty() && sent.elapsed() < wait {
-                        sleep(CLAIM_PAUSE).await;
+                        unless(stopping, sleep(CLAIM_PAUSE)).await;
                     }
+                    let stop = stopping.borrow().then_some(Stop::Shutdown);
                     for job in reply.jobs {
                         // There is a slot for each job, unless the cluster sent more than were claimed; those return when their leases end.
                         if let Some(slot) = slots.assign(&mut free, &job) {
-                            jobs.spawn(self.run_job(leases, job, sent, slot));
+                            jobs.spawn(self.run_job(leases.hold(&job, sent, stop), job, slot));
                         }
                     }
                 }
                 Err(error) => {
                     drop(free);
                     empty_at = Some(0);
-                    backoff.failed(&error).await;
+                    unless(stopping, backoff.failed(&error)).await;
                 }
             }
         }
@@ -328,18 +354,17 @@ impl Worker {
         }
     }
 
-    /// Holds the lease of a claimed job, and returns the task that runs and settles it.
+    /// Returns the task that runs and settles a claimed job.
     fn run_job(
         &self,
-        leases: &Arc<Leases>,
+        (lease, renewal): (Lease, Renewal),
         job: wire::ClaimedJob,
-        claim_sent: Instant,
         slot: Slot,
     ) -> impl Future<Output = ()> + use<> {
         debug!(job = job.id, attempt = job.attempt, handler = job.handler, "starting");
         let unknown = || format!("handler {:?} is not known to {}", job.handler, self.name);
         let handler = self.handlers.get(&job.handler).cloned().ok_or_else(unknown);
-        let ((lease, renewal), client) = (leases.hold(&job, claim_sent), Arc::clone(&self.client));
+        let client = Arc::clone(&self.client);
         let job = Job::new(job, lease, Arc::clone(&client));
         async move {
             let work = AssertUnwindSafe(async {
@@ -366,6 +391,16 @@ impl Worker {
             };
             slot.free_after(end).await;
         }
+    }
+}
+
+/// Waits for `work`, unless the worker stops first.
+async fn unless<T>(stopping: &watch::Receiver<bool>, work: impl Future<Output = T>) -> Option<T> {
+    let mut stopping = stopping.clone();
+    tokio::select! {
+        biased;
+        _ = stopping.wait_for(|stop| *stop) => None,
+        done = work => Some(done),
     }
 }
 

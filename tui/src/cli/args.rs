@@ -10,6 +10,7 @@ use super::{
     console::{Record, Replay},
     demo::Demo,
     doctor::Doctor,
+    init::Init,
     jobs::{ListArgs, ShowArgs},
     keys::KeysCommand,
     learn::Learn,
@@ -55,8 +56,14 @@ pub enum Verb {
     Learn(Learn),
     /// Start a local cluster, or any of its nodes that are down
     Up(Up),
-    /// Stop the local cluster (its data is kept)
-    Down,
+    /// Stop the local cluster (its data is kept); running jobs get some time to finish
+    Down {
+        /// Give running jobs back at once
+        #[arg(long)]
+        now: bool,
+    },
+    /// Prepare a cluster on several machines: its file, its certificates, and a folder for each machine
+    Init(Init),
     /// Show cluster health: nodes, leader, quorum, queues
     Status(InGroup),
     /// List Raft groups with their leaders and replicas

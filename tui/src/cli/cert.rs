@@ -8,9 +8,9 @@ use std::{
 
 use clap::{Args, Subcommand};
 use raftdeck_shared::{
-    certificate::{AUTHORITIES, AUTHORITY_KEY, expires, read_certificates},
+    certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, expires, read_certificates},
     cluster::{ClusterFile, check_name},
-    identity::{Identity, Role},
+    identity::{Identity, Owner, Role},
 };
 use serde_json::json;
 
@@ -18,8 +18,11 @@ use super::Out;
 use crate::{
     cluster::ClusterArgs,
     failure::Failure,
-    launch::certificates::{self, AUTHORITY_LASTS, Authority, CERTIFICATE_LASTS, DAY},
-    text::{Table, day, ms},
+    launch::{
+        certificates::{self, AUTHORITY_LASTS, Authority, CERTIFICATE_LASTS, DAY},
+        machines,
+    },
+    text::{Table, count, day, ms},
 };
 
 /// The folder of a cluster file that does not name one.
@@ -49,7 +52,7 @@ enum What {
     Node {
         /// Name of the node
         node: Option<String>,
-        /// More names and IP addresses of its machine, for clients that check them
+        /// More names and IP addresses of its machine, for clients that check them [default: those of its last certificate]
         #[arg(requires = "node")]
         hosts: Vec<String>,
         /// Days until it expires
@@ -69,6 +72,14 @@ enum What {
     },
     /// Make what is missing or expires soon: the authority, and the certificates of the nodes and of these commands
     All,
+    /// Make all certificates of the folder again, with the same names and roles
+    Renew {
+        /// Days until they expire
+        #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS))]
+        days: u32,
+    },
+    /// Check the certificates of the folder, also those of another authority; exits with 1 if one cannot be used
+    Check,
     /// List certificates, with their owners and when they expire
     List,
 }
@@ -85,8 +96,11 @@ pub fn run(cluster_args: &ClusterArgs, args: &Cert, out: Out) -> Result<(), Fail
     let folder = folder.unwrap_or_else(|| path.with_file_name(FOLDER));
     let made = match &args.what {
         What::List => return list(&folder, out),
+        What::Check => return check(&folder, &file, out),
+        What::Renew { days } => renew(&folder, &file, DAY * *days)?,
         What::All => {
             certificates::complete(&folder, &file)?;
+            refresh_machines(&path, &file)?;
             return list(&folder, out);
         }
         What::Ca { forget_old: true, .. } => {
@@ -121,10 +135,101 @@ pub fn run(cluster_args: &ClusterArgs, args: &Cert, out: Out) -> Result<(), Fail
         }
     };
     out.print(&json!({ "folder": folder, "files": made }), || format!("{}: {}", folder.display(), made.join(", ")))?;
+    if matches!(args.what, What::Ca { forget_old: true, .. }) {
+        problems(&folder, &file)?.iter().filter_map(|(_, why)| why.as_ref()).try_for_each(|why| out.note(why))?;
+    }
+    if refresh_machines(&path, &file)? {
+        out.note(&format!("copy the folders in {} to their machines again", machines::folder(&path).display()))?;
+    }
     if has_tls {
         return Ok(());
     }
     out.note(&format!("to use them, add to {}:\n[tls]\ncertificates = \"{FOLDER}\"", path.display()))
+}
+
+/// Returns whether there are folders for machines, as `init` makes them.
+fn refresh_machines(path: &Path, file: &ClusterFile) -> Result<bool, String> {
+    if machines::folder(path).is_dir() { machines::fill(path, file).map(|()| true) } else { Ok(false) }
+}
+
+/// The files of certificates in a folder, by name.
+fn paths(folder: &Path) -> Result<Vec<PathBuf>, String> {
+    let entries = fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
+    let is_certificate = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "crt");
+    let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).filter(is_certificate).collect();
+    paths.sort();
+    Ok(paths)
+}
+
+/// Returns the names of the files that it has written.
+fn renew(folder: &Path, file: &ClusterFile, lasts: Duration) -> Result<Vec<String>, String> {
+    let (authority, mut made) = (Authority::open(folder)?, Vec::new());
+    for node in &file.nodes {
+        authority.sign_node(&file.cluster_id, node, &[], lasts)?;
+        made.push(format!("node.{}", node.name));
+    }
+    for path in paths(folder)? {
+        let owner = read_certificates(&path).and_then(|chain| Identity::of(&chain[0]));
+        if let Ok(Identity { cluster, owner: Owner::Client { name, role } }) = owner
+            && cluster == file.cluster_id
+            && Files::of_client(folder, &name).certificate == path
+        {
+            authority.sign_client(&cluster, &name, role, lasts)?;
+            made.push(format!("client.{name}"));
+        }
+    }
+    Ok(made.iter().flat_map(|owner| ["crt", "key"].map(|kind| format!("{owner}.{kind}"))).collect())
+}
+
+/// The name of each certificate's file, and why it cannot be used.
+fn problems(folder: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<String>)>, String> {
+    let test = |path: &Path| {
+        let files = Files::beside(path);
+        let Identity { cluster, owner } = Certificate::load(&files)?.identity;
+        let named = file.nodes.iter().find(|node| Files::of_node(folder, &node.name) == files);
+        if let Some(node) = named.or_else(|| file.nodes.iter().find(|node| owner == Owner::Node(node.id))) {
+            Certificate::load_node(&files, &file.cluster_id, node.id)?;
+            let hosts = certificates::hosts_in(path);
+            let covers = |host: &str| {
+                let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+                hosts.iter().any(|known| known.eq_ignore_ascii_case(host) || Some(known) == wildcard.as_ref())
+            };
+            if !covers(node.api.host()) {
+                let (path, host) = (path.display(), node.api.host());
+                return Err(format!(
+                    "{path}: it lacks the name {host}, so clients such as grpcurl, etcdctl and Python refuse the node"
+                ));
+            }
+        }
+        match cluster == file.cluster_id {
+            true => Ok(()),
+            false => {
+                Err(format!("{}: the certificate is for cluster {cluster}, not {}", path.display(), file.cluster_id))
+            }
+        }
+    };
+    let paths = paths(folder)?.into_iter().filter(|path| !path.ends_with(AUTHORITIES));
+    Ok(paths
+        .map(|path| (path.file_name().unwrap_or_default().to_string_lossy().into_owned(), test(&path).err()))
+        .collect())
+}
+
+fn check(folder: &Path, file: &ClusterFile, out: Out) -> Result<(), Failure> {
+    let all = problems(folder, file)?;
+    if all.is_empty() {
+        return Err(format!("{} has no certificate of a node or a client", folder.display()).into());
+    }
+    let json = Vec::from_iter(all.iter().map(|(file, problem)| json!({ "file": file, "problem": problem })));
+    out.print(&json!({ "folder": folder, "certificates": json }), || {
+        let line = |(file, problem): &(String, Option<String>)| {
+            problem.clone().unwrap_or_else(|| format!("{}: ok", folder.join(file).display()))
+        };
+        Vec::from_iter(all.iter().map(line)).join("\n")
+    })?;
+    match all.iter().filter(|(_, problem)| problem.is_some()).count() {
+        0 => Ok(()),
+        bad => Err(format!("{} cannot be used", count(bad, "certificate")).into()),
+    }
 }
 
 const TABLE: Table<4> = Table {
@@ -134,12 +239,8 @@ const TABLE: Table<4> = Table {
 };
 
 fn list(folder: &Path, out: Out) -> Result<(), Failure> {
-    let entries = fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
-    let is_certificate = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "crt");
-    let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).filter(is_certificate).collect();
-    paths.sort();
     let mut all = Vec::new();
-    for path in paths {
+    for path in paths(folder)? {
         let is_authority = path.ends_with(AUTHORITIES);
         for certificate in read_certificates(&path)?.iter().take(if is_authority { usize::MAX } else { 1 }) {
             let owner = match is_authority {

@@ -1,11 +1,15 @@
 //! `doctor`: names the problems of a cluster, and collects in a folder what a bug report needs.
 //!
-//! Law: no file has a payload or a result of a job, a private key, or an argument of a handler, which may be a password.
+//! Law: no file has a payload or a result of a job, a private key, or an argument, variable, header or path of a
+//! handler, which may be a password.
 
 use std::{env, fs, path::PathBuf, process::Stdio};
 
 use clap::Args;
-use raftdeck_shared::{cluster::ClusterFile, system, version};
+use raftdeck_shared::{
+    cluster::{ClusterFile, Text},
+    system, version,
+};
 use serde_json::json;
 use tokio::process::Command;
 
@@ -77,8 +81,17 @@ fn machine() -> String {
 }
 
 fn without_secrets(mut file: ClusterFile) -> ClusterFile {
-    for argument in file.handlers.values_mut().flat_map(|handler| handler.command.iter_mut().skip(1)) {
-        REMOVED.clone_into(argument);
+    for handler in file.handlers.values_mut() {
+        handler.command.iter_mut().skip(1).for_each(|argument| REMOVED.clone_into(argument));
+        let values = handler.env.values_mut().chain(handler.headers.values_mut());
+        values.filter(|value| matches!(value, Text::Given(_))).for_each(|value| *value = Text::Given(REMOVED.into()));
+        // The path of a webhook is often its password.
+        for url in handler.url.iter_mut().chain(&mut handler.proxy) {
+            let Some((scheme, rest)) = url.split_once("://") else { continue };
+            let place =
+                rest.split(['/', '?', '#']).next().and_then(|place| place.rsplit('@').next()).unwrap_or_default();
+            *url = format!("{scheme}://{place}/{REMOVED}");
+        }
     }
     file
 }

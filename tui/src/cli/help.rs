@@ -6,7 +6,7 @@ use super::args::Cli;
 
 /// Each command is in one topic. One that is missing here is listed last.
 pub const TOPICS: [(&str, &[&str]); 9] = [
-    ("Cluster", &["demo", "up", "down", "restart", "status", "logs", "watch", "doctor"]),
+    ("Cluster", &["demo", "up", "down", "init", "restart", "status", "logs", "watch", "doctor"]),
     (
         "Jobs and queues",
         &[

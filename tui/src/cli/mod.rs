@@ -18,6 +18,7 @@ pub mod faults;
 pub mod groups;
 pub mod held;
 pub mod help;
+pub mod init;
 pub mod jobs;
 pub mod keys;
 pub mod learn;
@@ -99,7 +100,7 @@ fn changes_cluster(verb: &Verb, cluster_args: &ClusterArgs) -> bool {
         Verb::User(command) => !matches!(command, user::User::List),
         Verb::Up(_)
         | Verb::Token(_)
-        | Verb::Down
+        | Verb::Down { .. }
         | Verb::Submit(_)
         | Verb::Scenario(_)
         | Verb::Command(_)
@@ -142,7 +143,8 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         Verb::Chaos(args) => chaos::run(cluster_args, args, out).await,
         Verb::Bench(args) => bench::run(cluster_args, args, out).await,
         Verb::Up(args) => up::up(cluster_args, args, out).await,
-        Verb::Down => up::down(cluster_args, out).await,
+        Verb::Down { now } => up::down(cluster_args, *now, out).await,
+        Verb::Init(args) => init::run(args, out),
         Verb::Logs(args) => logs::run(cluster_args, args, out).await,
         Verb::Groups => groups::run(&target()?, out).await,
         Verb::Status(group) => status::run(&group.select(target()?).await?, out).await,

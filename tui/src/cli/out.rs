@@ -21,7 +21,8 @@ pub struct Out {
 
 impl Out {
     pub fn new(json: bool) -> Out {
-        let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+        let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
+            || std::env::var_os("TERM").is_some_and(|terminal| terminal == "dumb");
         let is_terminal = io::stdout().is_terminal();
         let columns = is_terminal.then(crossterm::terminal::size).and_then(Result::ok).map(|(columns, _)| columns);
         // A terminal that does not know its size reports 0.

@@ -6,6 +6,7 @@
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use clap::Args;
@@ -17,13 +18,16 @@ use serde_json::{Value, json};
 use super::{Out, cert, status};
 use crate::{
     cluster::{ClusterArgs, View, target::DEFAULT_DIR},
-    failure::Failure,
+    failure::{Failure, print_to_stderr},
     launch::{
         CLUSTER_FILE, Folder, Shape, Stopped, Terminal, new_file, ports,
         ready::{self, Answer},
     },
     text::{count, duration, shell_line, shell_path},
 };
+
+/// `down` says why it takes longer.
+const SILENT_WAIT_MAX: Duration = Duration::from_millis(1500);
 
 /// With five nodes, two may fail.
 const NODES_DEFAULT: u8 = 5;
@@ -318,11 +322,21 @@ fn next_steps(folder: &Folder, dir: &Path, started: usize) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-pub async fn down(cluster_args: &ClusterArgs, out: Out) -> Result<(), Failure> {
+pub async fn down(cluster_args: &ClusterArgs, is_now: bool, out: Out) -> Result<(), Failure> {
     let folder = Folder::open(&cluster_args.local_dir("down")?)?;
     let nodes: Vec<&NodeEntry> = folder.file.nodes.iter().collect();
     join_all(nodes.iter().map(|node| ready::adopt(&folder, node))).await;
-    let stopped = folder.stop(&nodes);
+    let drain_s = folder.file.executor.drain_ms.div_ceil(1000);
+    let waiting = (!is_now).then(|| {
+        tokio::spawn(async move {
+            tokio::time::sleep(SILENT_WAIT_MAX).await;
+            print_to_stderr(&format!(
+                "waiting, up to {drain_s} s for running jobs to finish; `down --now` gives them back at once"
+            ));
+        })
+    });
+    let stopped = if is_now { folder.stop_now(&nodes) } else { folder.stop(&nodes) };
+    waiting.inspect(tokio::task::JoinHandle::abort);
     nodes.iter().for_each(|node| folder.close_tab(node));
     let (mut json, mut lines) = (Vec::new(), Vec::new());
     for (stopped, NodeEntry { name, .. }) in stopped.into_iter().zip(nodes) {

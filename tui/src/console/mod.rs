@@ -190,6 +190,9 @@ pub(crate) fn need_terminal(instead: &str) -> anyhow::Result<()> {
     if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
         bail!("the console needs a terminal; without one, use: {instead}");
     }
+    if std::env::var_os("TERM").is_some_and(|terminal| terminal == "dumb") {
+        bail!("the console needs a terminal that can move its cursor, and TERM is dumb; use: {instead}");
+    }
     Ok(())
 }
 

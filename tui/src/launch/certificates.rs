@@ -3,6 +3,7 @@
 //! Law: a private key is created so that only its owner can read it, and a file is replaced as a whole.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, Permissions},
     io::Write as _,
     net::IpAddr,
@@ -13,7 +14,10 @@ use std::{
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use raftdeck_shared::{
-    certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, read_certificates, read_key},
+    certificate::{
+        AUTHORITIES, AUTHORITY_KEY, Certificate, Files, KEY_KINDS, read_authorities, read_certificates, read_key,
+        verify,
+    },
     cluster::{ClusterFile, NodeEntry},
     identity::{Identity, Owner, Role},
 };
@@ -22,6 +26,7 @@ use rcgen::{
     KeyUsagePurpose, SanType,
 };
 use time::OffsetDateTime;
+use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
 pub const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -44,6 +49,8 @@ const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 pub struct Authority {
     folder: PathBuf,
     issuer: Issuer<'static, KeyPair>,
+    /// Its own certificate in PEM, if it is an intermediate authority. It follows each certificate that it signs.
+    chain: String,
 }
 
 impl Authority {
@@ -59,7 +66,7 @@ impl Authority {
         let others = if path.exists() { fs::read_to_string(&path).map_err(|e| at(&path, &e))? } else { String::new() };
         write_private(&folder.join(AUTHORITY_KEY), &pem("PRIVATE KEY", key.serialized_der()))?;
         write_public(&path, &(pem("CERTIFICATE", signed.der()) + &others))?;
-        Ok(Authority { folder: folder.to_owned(), issuer: Issuer::new(certificate, key) })
+        Ok(Authority { folder: folder.to_owned(), issuer: Issuer::new(certificate, key), chain: String::new() })
     }
 
     pub fn open(folder: &Path) -> Result<Authority, String> {
@@ -67,10 +74,20 @@ impl Authority {
         if !path.exists() {
             return Err(format!("{} does not exist: it is needed to sign certificates", path.display()));
         }
-        let key = read_key(&path)?;
-        let key = KeyPair::try_from(&key).map_err(|e| at(&path, &e))?;
-        // Its name is all that a certificate tells of its authority.
-        Ok(Authority { folder: folder.to_owned(), issuer: Issuer::new(params("Raftdeck CA", DAY)?, key) })
+        let convert = "`openssl pkcs8 -topk8 -nocrypt` converts other forms";
+        let key = KeyPair::try_from(&read_key(&path)?);
+        let key = key.map_err(|_| at(&path, &format!("expected a key of {KEY_KINDS} in PKCS #8; {convert}")))?;
+        let authorities = folder.join(AUTHORITIES);
+        for certificate in read_certificates(&authorities)? {
+            let (_, read) = parse_x509_certificate(&certificate).map_err(|e| at(&authorities, &e))?;
+            if *read.public_key().subject_public_key.data == *key.public_key_raw() {
+                let chain =
+                    if read.subject() == read.issuer() { String::new() } else { pem("CERTIFICATE", &certificate) };
+                let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(|e| at(&authorities, &e))?;
+                return Ok(Authority { folder: folder.to_owned(), issuer, chain });
+            }
+        }
+        Err(at(&path, &format!("it is the key of no certificate in {}", authorities.display())))
     }
 
     /// Trusts the newest authority only.
@@ -79,15 +96,14 @@ impl Authority {
         write_public(&path, &pem("CERTIFICATE", &read_certificates(&path)?[0]))
     }
 
-    /// Makes the certificate of a node, which also names its hosts.
+    /// Makes the certificate of a node, which also names its hosts. Without further `hosts`, it keeps those of the one before.
     pub fn sign_node(&self, cluster: &str, node: &NodeEntry, hosts: &[String], lasts: Duration) -> Result<(), String> {
-        let reached = node.addresses().map(|address| address.host().to_owned());
-        let mut all: Vec<String> = LOCAL_HOSTS.map(str::to_owned).into_iter().chain(reached).collect();
-        all.extend_from_slice(hosts);
-        all.sort();
-        all.dedup();
+        let files = Files::of_node(&self.folder, &node.name);
+        let mut all = hosts_of_node(node);
+        all.extend(if hosts.is_empty() { hosts_in(&files.certificate) } else { hosts.iter().cloned().collect() });
+        all.extend(LOCAL_HOSTS.map(str::to_owned));
         let identity = Identity { cluster: cluster.to_owned(), owner: Owner::Node(node.id) };
-        self.sign(&Files::of_node(&self.folder, &node.name), &node.name, &identity, &all, lasts)
+        self.sign(&files, &node.name, &identity, &Vec::from_iter(all), lasts)
     }
 
     /// Makes the certificate of a client.
@@ -121,8 +137,11 @@ impl Authority {
         certificate.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
         let signed = certificate.signed_by(&key, &self.issuer).map_err(|error| error.to_string())?;
+        verify(&[signed.der().clone()], &*read_authorities(&files.authorities)?, &files.authorities).map_err(|why| {
+            format!("the certificate for {identity} would not be valid ({why}); sign it with the tools of this authority")
+        })?;
         write_private(&files.key, &pem("PRIVATE KEY", key.serialized_der()))?;
-        write_public(&files.certificate, &pem("CERTIFICATE", signed.der()))
+        write_public(&files.certificate, &(pem("CERTIFICATE", signed.der()) + &self.chain))
     }
 }
 
@@ -134,30 +153,73 @@ pub fn complete(folder: &Path, file: &ClusterFile) -> Result<(), String> {
     }
     let cluster = &file.cluster_id;
     // The authority for a certificate that is needed; `None` if there is a good one.
-    let authority = |files: &Files, owner: Owner| {
+    let authority = |files: &Files, owner: Owner, hosts: BTreeSet<String>| {
         let wanted = Identity { cluster: cluster.clone(), owner };
-        if is_good(files, &wanted, folder) {
-            return Ok(None);
+        let has_authority = folder.join(AUTHORITY_KEY).exists();
+        match Certificate::load(files) {
+            // If the authority that made it is elsewhere, it will make the next one, too.
+            Ok(it) if it.identity == wanted && !has_authority => return Ok(None),
+            Ok(it)
+                if it.identity == wanted
+                    && it.expires > SystemTime::now() + RENEWED_BEFORE
+                    && hosts.is_subset(&hosts_in(&files.certificate)) =>
+            {
+                return Ok(None);
+            }
+            Err(why) if !has_authority && files.certificate.exists() => return Err(why),
+            _ => {}
         }
         Authority::open(folder).map(Some).map_err(|why| format!("no certificate for {wanted}: {why}"))
     };
     for node in &file.nodes {
-        if let Some(authority) = authority(&Files::of_node(folder, &node.name), Owner::Node(node.id))? {
+        if let Some(authority) =
+            authority(&Files::of_node(folder, &node.name), Owner::Node(node.id), hosts_of_node(node))?
+        {
             authority.sign_node(cluster, node, &[], CERTIFICATE_LASTS)?;
         }
     }
     let owner = Owner::Client { name: OWN_CLIENT.to_owned(), role: Role::Admin };
-    match authority(&Files::of_client(folder, OWN_CLIENT), owner)? {
+    match authority(&Files::of_client(folder, OWN_CLIENT), owner, BTreeSet::new())? {
         Some(authority) => authority.sign_client(cluster, OWN_CLIENT, Role::Admin, CERTIFICATE_LASTS),
         None => Ok(()),
     }
 }
 
-/// Whether a certificate is that of its owner, and does not expire soon. If the authority that made it is elsewhere, it will make
-/// the next one, too.
-fn is_good(files: &Files, wanted: &Identity, folder: &Path) -> bool {
-    let (soon, has_authority) = (SystemTime::now() + RENEWED_BEFORE, folder.join(AUTHORITY_KEY).exists());
-    Certificate::load(files).is_ok_and(|it| it.identity == *wanted && (it.expires > soon || !has_authority))
+/// The hosts by which a node is reached. A pod of Kubernetes is also reached by the name of its service, and by short forms of both.
+pub fn hosts_of_node(node: &NodeEntry) -> BTreeSet<String> {
+    let mut hosts = BTreeSet::new();
+    for host in node.addresses().map(|address| address.host()) {
+        hosts.insert(host.to_owned());
+        if let [pod, service, space, "svc", ..] = Vec::from_iter(host.split('.'))[..] {
+            let domains = ["", &format!(".{space}"), &format!(".{space}.svc"), &format!(".{space}.svc.cluster.local")];
+            hosts.extend(
+                domains.iter().flat_map(|domain| [format!("{service}{domain}"), format!("{pod}.{service}{domain}")]),
+            );
+        }
+    }
+    // The same address has one spelling.
+    hosts.into_iter().map(|host| host.parse::<IpAddr>().map_or(host, |address| address.to_string())).collect()
+}
+
+/// The names and addresses in a certificate; none if it cannot be read.
+pub fn hosts_in(certificate: &Path) -> BTreeSet<String> {
+    let read = || {
+        let chain = read_certificates(certificate).ok()?;
+        let (_, certificate) = parse_x509_certificate(&chain[0]).ok()?;
+        let hosts =
+            certificate.subject_alternative_name().ok()??.value.general_names.iter().filter_map(|name| match name {
+                GeneralName::DNSName(name) => Some((*name).to_owned()),
+                GeneralName::IPAddress(bytes) => {
+                    let address = <[u8; 4]>::try_from(*bytes)
+                        .map(IpAddr::from)
+                        .or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+                    address.ok().map(|address| address.to_string())
+                }
+                _ => None,
+            });
+        Some(hosts.collect())
+    };
+    read().unwrap_or_default()
 }
 
 fn params(name: &str, lasts: Duration) -> Result<CertificateParams, String> {
@@ -184,8 +246,13 @@ fn at(path: &Path, error: &dyn std::fmt::Display) -> String {
     format!("{}: {error}", path.display())
 }
 
-fn create_folder(folder: &Path) -> Result<(), String> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|e| at(folder, &e))
+/// Creates a folder for private keys. Git ignores one that is new.
+pub(super) fn create_folder(folder: &Path) -> Result<(), String> {
+    if folder.exists() {
+        return Ok(());
+    }
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|e| at(folder, &e))?;
+    write_public(&folder.join(".gitignore"), "*\n")
 }
 
 fn write_private(path: &Path, text: &str) -> Result<(), String> {
@@ -196,7 +263,7 @@ fn write_public(path: &Path, text: &str) -> Result<(), String> {
     write(path, text, 0o644)
 }
 
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
+pub(super) fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let folder = path.parent().unwrap_or(Path::new("."));
     let written = tempfile::NamedTempFile::new_in(folder).and_then(|mut draft| {
         draft.write_all(text.as_bytes())?;

@@ -43,8 +43,11 @@ use crate::cluster::find::find_node;
 
 pub const CLUSTER_FILE: &str = "cluster.toml";
 
-/// A node that was asked to stop is killed after this time.
-pub const STOP_WITHIN: Duration = Duration::from_secs(5);
+/// The pause before a node is asked to stop once more, which ends its jobs at once.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
+
+/// A node that was asked to stop is killed when its jobs have had their time, and this one has passed, too.
+const STOP_WITHIN: Duration = Duration::from_secs(5);
 
 /// A killed process has ended within this time.
 const KILL_WITHIN: Duration = Duration::from_secs(2);
@@ -288,11 +291,25 @@ impl Folder {
         Some(terminal)
     }
 
-    /// Stops nodes, all at the same time. Those that have not ended within [`STOP_WITHIN`] are killed.
+    /// Stops nodes, all at the same time, and lets their running jobs finish. A node that does not end is killed.
     pub fn stop(&self, nodes: &[&NodeEntry]) -> Vec<Stopped> {
+        self.stop_with(nodes, Duration::from_millis(self.file.executor.drain_ms))
+    }
+
+    /// As [`Folder::stop`], but running jobs are given back at once.
+    pub fn stop_now(&self, nodes: &[&NodeEntry]) -> Vec<Stopped> {
+        self.stop_with(nodes, Duration::ZERO)
+    }
+
+    fn stop_with(&self, nodes: &[&NodeEntry], drain: Duration) -> Vec<Stopped> {
         let running: Vec<Option<Process>> = nodes.iter().map(|node| self.process(node)).collect();
+        let mut ask_at = Instant::now() + drain.max(ASK_AGAIN_AFTER);
+        let deadline = ask_at + self.file.timing.stretch(STOP_WITHIN);
         running.iter().flatten().for_each(Process::terminate);
-        let deadline = Instant::now() + STOP_WITHIN;
+        while ask_at < deadline && !running.iter().flatten().all(|process| process.ended_by(ask_at)) {
+            running.iter().flatten().for_each(Process::terminate);
+            ask_at += ASK_AGAIN_AFTER;
+        }
         let stopped = running.into_iter().zip(nodes).map(|(process, node)| {
             let Some(process) = process else { return Stopped::NotRunning };
             let (pid, has_ended) = (process.pid, process.ended_by(deadline));

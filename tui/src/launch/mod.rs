@@ -16,6 +16,7 @@ pub mod binary;
 pub mod certificates;
 pub mod folder;
 pub mod log;
+pub mod machines;
 pub mod ports;
 pub mod process;
 pub mod ready;

@@ -127,10 +127,11 @@ impl Terminal {
     pub fn open(&self, run: &Run) -> Result<Tab, String> {
         let commands = self.commands();
         let (first, rest) = commands.open.split_first().ok_or("no command")?;
-        let opened = self.run(first, "", Some(run)).or_else(|why| match commands.open_first {
-            Some(first) => self.run(first, "", Some(run)),
-            None => Err(why),
-        })?;
+        let opened =
+            self.run(first, "", Some(run)).or_else(|why| match commands.open_first.or(commands.open_in_older) {
+                Some(first) => self.run(first, "", Some(run)),
+                None => Err(why),
+            })?;
         let id = opened.split_whitespace().last().map(str::to_owned);
         let id = id.ok_or_else(|| format!("{} printed no id for the tab of {}", self.name(), run.name))?;
         rest.iter().try_for_each(|command| self.run(command, &id, Some(run)).map(drop))?;
@@ -158,6 +159,9 @@ impl Terminal {
     fn words(&self, command: &str, id: &str, run: Option<&Run>) -> Vec<String> {
         let name = run.map_or("", |run| &run.name);
         let dir = run.map_or_else(String::new, |run| run.dir.display().to_string());
+        // tmux expands formats in a directory.
+        let is_tmux = self.kind.program.starts_with("tmux");
+        let dir = if is_tmux { dir.replace('#', "##") } else { dir };
         let places = [("{name}", name), ("{dir}", &dir), ("{at}", &self.address), ("{id}", id)];
         let mut words = Vec::new();
         for word in self.kind.program.split(' ').chain(command.split(' ')) {
@@ -169,6 +173,10 @@ impl Terminal {
                     None => word.to_owned(),
                 }),
             }
+        }
+        // To tmux, a word that ends with a semicolon ends a command.
+        for word in words.iter_mut().filter(|word| is_tmux && word.ends_with(';')) {
+            word.insert(word.len() - 1, '\\');
         }
         words
     }

@@ -41,7 +41,7 @@ impl Drop for Temporary {
         // The cluster file on disk also has the nodes that were added since.
         let folder = Folder::open(&self.folder.dir).unwrap_or_else(|_| self.folder.clone());
         let all: Vec<_> = folder.file.nodes.iter().collect();
-        let _ = folder.stop(&all);
+        let _ = folder.stop_now(&all);
     }
 }
 

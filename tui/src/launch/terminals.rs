@@ -42,6 +42,8 @@ pub struct Commands {
     pub open: &'static [&'static str],
     /// Replaces the first command of `open` if that fails because there is no session yet.
     pub open_first: Option<&'static str>,
+    /// Replaces it if it fails in an older version of the terminal. It may take the focus.
+    pub open_in_older: Option<&'static str>,
     /// Starts the command again in the same place. `None`: the tab is closed and another one is opened.
     pub restart: Option<&'static str>,
     pub focus: &'static [&'static str],
@@ -51,6 +53,7 @@ pub struct Commands {
 const TMUX: Commands = Commands {
     open: &["new-window -n {name} -d -P -F #{pane_id} -c {dir} -- {command}"],
     open_first: None,
+    open_in_older: None,
     restart: Some("respawn-pane -k -t {id} -c {dir} -- {command}"),
     focus: &["select-window -t {id}", "select-pane -t {id}"],
     close: "kill-pane -t {id}",
@@ -62,10 +65,11 @@ const OWN_TMUX: Commands = Commands {
     ..TMUX
 };
 
-/// Needs zellij 0.44 or newer: older ones have no ids for tabs, and fail the probe.
+/// Needs zellij 0.44 or newer: older ones have no ids for tabs, and fail the probe. `--no-focus` needs 0.45.
 const ZELLIJ: Commands = Commands {
     open: &["new-tab --name {name} --cwd {dir} --no-focus -- {command}"],
     open_first: None,
+    open_in_older: Some("new-tab --name {name} --cwd {dir} -- {command}"),
     restart: None,
     focus: &["go-to-tab-by-id {id}"],
     close: "close-tab-by-id {id}",
@@ -74,6 +78,7 @@ const ZELLIJ: Commands = Commands {
 const KITTY: Commands = Commands {
     open: &["launch --type=tab --tab-title {name} --cwd {dir} --keep-focus --hold {command}"],
     open_first: None,
+    open_in_older: None,
     restart: None,
     focus: &["focus-window --match id:{id}"],
     close: "close-window --match id:{id}",
@@ -108,6 +113,7 @@ pub const KINDS: [Kind; 4] = [
         tab: ZELLIJ,
         pane: Commands {
             open: &["new-pane --name {name} --cwd {dir} -- {command}"],
+            open_in_older: None,
             focus: &["focus-pane-id {id}"],
             close: "close-pane --pane-id {id}",
             ..ZELLIJ
@@ -148,6 +154,7 @@ pub const KINDS: [Kind; 4] = [
 const WEZTERM_TAB: Commands = Commands {
     open: &["spawn --cwd {dir} -- {command}", "set-tab-title --pane-id {id} {name}"],
     open_first: None,
+    open_in_older: None,
     restart: None,
     focus: &["activate-pane --pane-id {id}"],
     close: "kill-pane --pane-id {id}",

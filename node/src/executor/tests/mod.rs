@@ -31,7 +31,7 @@ fn family(script: &str, processes: &Watched) -> Handler {
 }
 
 fn settings(concurrency: u32, lease_ms: u64) -> ExecutorSettings {
-    ExecutorSettings { concurrency, lease_ms, ..ExecutorSettings::default() }
+    ExecutorSettings { concurrency, lease_ms, drain_ms: 0, ..ExecutorSettings::default() }
 }
 
 fn result(request: Request) -> String {

@@ -5,6 +5,7 @@
 //! `headless` is a console without a terminal; `screenshot` and `svg` write its screen to files.
 
 pub(crate) mod event_loop;
+mod frame;
 pub(crate) mod headless;
 mod keys;
 pub(crate) mod lesson;

@@ -7,7 +7,7 @@
 //! - a frame is one write, between the marks of a synchronized update, so that no partial frame is visible.
 
 use std::{
-    io::{self, BufWriter, Stdout},
+    io::{self, Stdout},
     panic,
     sync::{
         Once,
@@ -32,20 +32,17 @@ use ratatui::{
 };
 use rustix::process::{Signal, getpid, kill_process};
 
-use crate::console::io::simulator;
+use super::{frame::FrameWriter, simulator};
 
 /// Terminals drop a longer text: 100,000 bytes of base64.
 const COPY_BYTES_MAX: usize = 74_994;
-
-/// No frame is larger: a screen of 500x100 with a colour in each cell.
-const FRAME_BYTES_MAX: usize = 1 << 20;
 
 static ENTERED: AtomicBool = AtomicBool::new(false);
 static HOOK: Once = Once::new();
 
 /// The terminal while the console uses it. Restored on drop.
 pub(crate) struct Screen {
-    terminal: Terminal<CrosstermBackend<BufWriter<Stdout>>>,
+    terminal: Terminal<CrosstermBackend<FrameWriter<Stdout>>>,
     mouse: bool,
 }
 
@@ -64,7 +61,7 @@ impl Screen {
         // The theme handles NO_COLOR; the library would remove bold and reverse as well.
         Colored::set_ansi_color_disabled(false);
         take()?;
-        let out = BufWriter::with_capacity(FRAME_BYTES_MAX, io::stdout());
+        let out = FrameWriter::new(io::stdout());
         let terminal = Terminal::new(CrosstermBackend::new(out));
         terminal.map(|terminal| Screen { terminal, mouse: false }).inspect_err(|_| leave())
     }

@@ -84,8 +84,11 @@ impl Theme {
     /// Returns the mono theme if `NO_COLOR` is set or the terminal has no colours.
     pub fn detect() -> Theme {
         let no_color = env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
-        let dumb = env::var_os("TERM").is_some_and(|v| v == "dumb");
-        if no_color || dumb { Theme::Mono } else { Theme::Dark }
+        if no_color || env::var("TERM").is_ok_and(|terminal| lacks_colours(&terminal)) {
+            Theme::Mono
+        } else {
+            Theme::Dark
+        }
     }
 
     fn palette(self) -> &'static Palette {
@@ -199,11 +202,16 @@ impl Glyphs {
     }
 }
 
+fn lacks_colours(terminal: &str) -> bool {
+    let is_dec = terminal.strip_prefix("vt").is_some_and(|model| model.starts_with(|c: char| c.is_ascii_digit()));
+    terminal == "dumb" || is_dec || terminal.ends_with("-mono") || terminal.ends_with("-m")
+}
+
 fn locale_needs_ascii(locale: &str) -> bool {
     let lower = locale.to_ascii_lowercase();
     let wide = ["zh", "ja", "ko"].iter().any(|l| lower.starts_with(l));
     let utf8 = lower.contains("utf-8") || lower.contains("utf8");
-    wide || !(utf8 || lower == "c" || lower == "posix")
+    wide || !utf8
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -261,10 +269,16 @@ mod tests {
     #[test]
     fn the_locale_decides_whether_ascii_is_needed() {
         for (locale, ascii) in
-            [("en_US.UTF-8", false), ("C.utf8", false), ("C", false), ("ja_JP.UTF-8", true), ("de_DE.ISO-8859-1", true)]
+            [("en_US.UTF-8", false), ("C.utf8", false), ("C", true), ("ja_JP.UTF-8", true), ("de_DE.ISO-8859-1", true)]
         {
             assert_eq!(locale_needs_ascii(locale), ascii, "{locale}");
         }
+    }
+
+    #[test]
+    fn old_terminals_get_no_colours() {
+        assert!(["vt100", "vt220", "xterm-mono"].into_iter().all(lacks_colours));
+        assert!(!["xterm", "xterm-16color", "vte-256color", "linux"].into_iter().any(lacks_colours));
     }
 
     #[test]

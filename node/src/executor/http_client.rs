@@ -1,0 +1,185 @@
+//! The HTTP client of one handler: its pool of connections, its proxy, and the authorities that it trusts.
+
+use std::{
+    error::Error,
+    io,
+    net::IpAddr,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, poll_fn};
+use http_body_util::Full;
+use hyper::{
+    Request, Response, Uri,
+    body::Incoming,
+    header::PROXY_AUTHORIZATION,
+    rt::{Read, ReadBufCursor, Write},
+};
+use hyper_rustls::HttpsConnector;
+use hyper_util::{
+    client::{
+        legacy::{
+            Client,
+            connect::{Connected, Connection, HttpConnector, proxy::Tunnel},
+        },
+        proxy::matcher::{Intercept, Matcher},
+    },
+    rt::{TokioExecutor, TokioIo, TokioTimer},
+};
+use raftdeck_shared::certificate::provider;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::{net::TcpStream, task::spawn_blocking};
+use tonic::codegen::Service;
+
+/// Shared by all addresses of a name, so that a silent one does not take the whole time of an attempt.
+const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+
+/// Shorter than the five seconds after which many servers close a connection: a request that meets that costs an attempt.
+const IDLE_MAX: Duration = Duration::from_secs(4);
+
+type BoxError = Box<dyn Error + Send + Sync>;
+
+#[derive(Debug)]
+pub(super) struct HttpClient {
+    client: Client<HttpsConnector<Connector>, Full<Bytes>>,
+    /// A proxy that gets the requests themselves, not a tunnel.
+    plain_proxy: Option<Intercept>,
+}
+
+impl HttpClient {
+    pub(super) async fn new(url: &Uri, proxy: Option<&str>) -> Result<HttpClient, String> {
+        let (proxy, is_tls) = (find_proxy(url, proxy)?, url.scheme_str() == Some("https"));
+        let roots = match is_tls {
+            true => spawn_blocking(authorities).await.map_err(|ended| ended.to_string())??,
+            false => RootCertStore::empty(),
+        };
+        let config = ClientConfig::builder_with_provider(provider());
+        let config = config.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
+        let config = config.with_root_certificates(roots).with_no_client_auth();
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_WITHIN));
+        let connector = HttpsConnector::from((Connector { tcp, proxy: proxy.clone() }, config));
+        let mut client = Client::builder(TokioExecutor::new());
+        let client = client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector);
+        Ok(HttpClient { client, plain_proxy: proxy.filter(|_| !is_tls) })
+    }
+
+    pub(super) async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Incoming>, String> {
+        if let Some(password) = self.plain_proxy.as_ref().and_then(Intercept::basic_auth) {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, password.clone());
+        }
+        let place = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+        self.client.request(request).await.map_err(|error| {
+            let causes = Vec::from_iter(
+                std::iter::successors(error.source(), |error| (*error).source()).map(ToString::to_string),
+            );
+            let what = if error.is_connect() { "cannot connect to" } else { "no reply from" };
+            format!("{what} {place}: {}", causes.join(": "))
+        })
+    }
+}
+
+/// The proxy of the handler, else that of `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`. These do not count for this machine and for
+/// `NO_PROXY`.
+fn find_proxy(url: &Uri, own: Option<&str>) -> Result<Option<Intercept>, String> {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let is_local = host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let proxy = match own {
+        Some(own) => Matcher::builder().all(own.to_owned()).build().intercept(url),
+        None if is_local => None,
+        None => Matcher::from_env().intercept(url),
+    };
+    match proxy.as_ref().and_then(|proxy| proxy.uri().scheme_str()).filter(|scheme| *scheme != "http") {
+        Some(scheme) => {
+            Err(format!("expected a proxy with the scheme http in the environment of the node, got {scheme}"))
+        }
+        None => Ok(proxy),
+    }
+}
+
+/// Those of the system, unless `SSL_CERT_FILE` or `SSL_CERT_DIR` names others.
+pub(super) fn authorities() -> Result<RootCertStore, String> {
+    let (found, mut roots) = (rustls_native_certs::load_native_certs(), RootCertStore::empty());
+    roots.add_parsable_certificates(found.certs);
+    let why = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
+    match roots.is_empty() {
+        true => Err(format!(
+            "https needs the authorities of the system{why}: install ca-certificates, or set SSL_CERT_FILE"
+        )),
+        false => Ok(roots),
+    }
+}
+
+/// Makes the connection below TLS: to the server, to a proxy, or through its tunnel.
+#[derive(Clone, Debug)]
+struct Connector {
+    tcp: HttpConnector,
+    proxy: Option<Intercept>,
+}
+
+impl Service<Uri> for Connector {
+    type Response = Stream;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Stream, BoxError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, url: Uri) -> Self::Future {
+        let Connector { mut tcp, proxy } = self.clone();
+        Box::pin(async move {
+            poll_fn(|cx| tcp.poll_ready(cx)).await?;
+            let Some(proxy) = proxy else { return Ok(Stream { io: tcp.call(url).await?, is_to_proxy: false }) };
+            let place = proxy.uri().authority().map(ToString::to_string).unwrap_or_default();
+            let failed = |error: &dyn Error| {
+                format!("proxy {place}: {error}{}", error.source().map(|why| format!(": {why}")).unwrap_or_default())
+            };
+            if url.scheme_str() != Some("https") {
+                let io = tcp.call(proxy.uri().clone()).await.map_err(|error| failed(&error))?;
+                return Ok(Stream { io, is_to_proxy: true });
+            }
+            let tunnel = Tunnel::new(proxy.uri().clone(), tcp);
+            let mut tunnel = proxy.basic_auth().into_iter().cloned().fold(tunnel, Tunnel::with_auth);
+            Ok(Stream { io: tunnel.call(url).await.map_err(|error| failed(&error))?, is_to_proxy: false })
+        })
+    }
+}
+
+/// Tells the client whether a request must have the whole URL.
+#[derive(Debug)]
+struct Stream {
+    io: TokioIo<TcpStream>,
+    is_to_proxy: bool,
+}
+
+impl Connection for Stream {
+    fn connected(&self) -> Connected {
+        self.io.connected().proxy(self.is_to_proxy)
+    }
+}
+
+impl Read for Stream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_read(cx, into)
+    }
+}
+
+impl Write for Stream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}

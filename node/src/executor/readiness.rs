@@ -1,0 +1,50 @@
+//! Finds what a handler lacks on this machine, before a job does.
+
+use std::{env, os::unix::fs::PermissionsExt as _, path::Path};
+
+use raftdeck_shared::cluster::Handler;
+
+use super::{http, http_client, process, sandbox};
+
+/// Says why every job of a handler would fail here.
+pub(crate) fn lack(handler: &Handler) -> Option<String> {
+    check_program(handler).and_then(|()| check_url(handler)).err()
+}
+
+fn check_program(handler: &Handler) -> Result<(), String> {
+    let Some(program) = handler.command.first() else { return Ok(()) };
+    let folder = handler.working_directory.as_deref();
+    if let Some(folder) = folder.filter(|folder| !folder.is_dir()) {
+        return Err(format!("working_directory {} is no directory", folder.display()));
+    }
+    handler.user.as_deref().map(sandbox::Account::find).transpose()?;
+    let variables = process::handler_environment(handler)?;
+    // With limits, the first word is the program that sets them.
+    [program, &sandbox::command_line(handler)[0]]
+        .into_iter()
+        .try_for_each(|name| find(name, &variables["PATH"], folder))
+}
+
+fn find(program: &str, search_path: &str, folder: Option<&Path>) -> Result<(), String> {
+    let can_run =
+        |path: &Path| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
+    let whole = |path: &Path| if path.is_absolute() { Some(path.to_owned()) } else { Some(folder?.join(path)) };
+    if !program.contains('/') {
+        let found =
+            env::split_paths(search_path).filter_map(|bin| whole(&bin.join(program))).any(|path| can_run(&path));
+        return if found { Ok(()) } else { Err(format!("program {program:?} is not in PATH ({search_path})")) };
+    }
+    match whole(Path::new(program)) {
+        None => Err(format!("program {program:?} needs an absolute path or a working_directory")),
+        Some(path) if !path.exists() => Err(format!("program {} does not exist", path.display())),
+        Some(path) if !can_run(&path) => Err(format!("program {} is not executable", path.display())),
+        Some(_) => Ok(()),
+    }
+}
+
+fn check_url(handler: &Handler) -> Result<(), String> {
+    handler.secret_file.as_deref().map(http::read_key).transpose()?;
+    http::own_headers(handler)?;
+    let is_tls = handler.url.as_ref().is_some_and(|url| url.to_lowercase().starts_with("https:"));
+    is_tls.then(http_client::authorities).transpose().map(drop)
+}

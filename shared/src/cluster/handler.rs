@@ -1,0 +1,246 @@
+//! A handler of the cluster file: a program, a URL, or the name of what other workers run.
+
+use std::{collections::BTreeMap, fs, path::PathBuf};
+
+use serde::{Deserialize, Serialize};
+use tonic::codegen::http::{HeaderName, HeaderValue, Uri};
+
+use super::{HandlerLimits, is_default};
+
+/// The variables that describe the job to a program, beside those that begin with `STEP_`.
+pub const JOB_VARIABLES: [&str; 5] = ["JOB_ID", "ATTEMPT", "QUEUE", "FENCE_TOKEN", "DEADLINE"];
+
+/// The headers that the node sets, beside those that begin with `webhook-` or `raftdeck-`.
+const OWN_HEADERS: [&str; 3] = ["content-length", "transfer-encoding", "connection"];
+
+/// A handler of the cluster file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self", deny_unknown_fields, default)]
+pub struct Handler {
+    /// Program and arguments. Empty for the other kinds of handler.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub command: Vec<String>,
+    /// The payload is posted to this URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// The file with the secret that signs these requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_file: Option<PathBuf>,
+    /// The proxy for these requests; none if empty. By default, the environment of the node names it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
+    /// Run by workers outside the nodes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub external: bool,
+    /// Time limit of one execution; a job may set a shorter one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+    /// The user that runs the program: a name of `/etc/passwd`, or `UID:GID`. By default, the user of the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// By default, each attempt has an empty directory of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub working_directory: Option<PathBuf>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub limits: HandlerLimits,
+    /// More variables for the program.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub env: BTreeMap<String, Text>,
+    /// More headers for the requests.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, Text>,
+}
+
+/// The value of a variable or a header. A secret belongs in a file, because clients and backups have the cluster file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged, deny_unknown_fields, expecting = "expected a text in quotes, or { file = \"/PATH\" }")]
+pub enum Text {
+    Given(String),
+    InFile { file: PathBuf },
+}
+
+impl Text {
+    /// Reads a file anew each time, without a byte order mark and the end of its line.
+    ///
+    /// # Errors
+    /// Names the file.
+    pub fn read(&self) -> Result<String, String> {
+        match self {
+            Text::Given(text) => Ok(text.clone()),
+            Text::InFile { file } => match fs::read_to_string(file) {
+                Ok(text) => Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned()),
+                Err(error) => Err(format!("{}: {error}", file.display())),
+            },
+        }
+    }
+}
+
+impl Serialize for Handler {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Handler::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Handler {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Handler, D::Error> {
+        let handler = Handler::deserialize(deserializer)?;
+        handler.check().map(|()| handler).map_err(serde::de::Error::custom)
+    }
+}
+
+impl Handler {
+    fn check(&self) -> Result<(), String> {
+        let Handler {
+            command,
+            url,
+            secret_file,
+            proxy,
+            external,
+            timeout_ms,
+            user,
+            working_directory,
+            limits,
+            env,
+            headers,
+        } = self;
+        let is_in_relative_file = |text: &Text| matches!(text, Text::InFile { file } if file.is_relative());
+        match [!command.is_empty(), url.is_some(), *external].into_iter().filter(|is| *is).count() {
+            0 => Err("a handler needs command = [\"PROGRAM\", \"ARG\", ..], a url or external = true"),
+            2.. => Err("a handler has only one of command, url and external = true"),
+            _ if command.first().is_some_and(String::is_empty) => Err("the command's program is empty"),
+            _ if *timeout_ms == Some(0) => Err("timeout_ms = 0 would kill at once"),
+            _ if command.is_empty() && (user.is_some() || !is_default(limits)) => {
+                Err("user and limits need a handler with a command")
+            }
+            _ if command.is_empty() && (working_directory.is_some() || !env.is_empty()) => {
+                Err("env and working_directory need a handler with a command")
+            }
+            _ if url.is_none() && (proxy.is_some() || !headers.is_empty()) => {
+                Err("headers and proxy need a handler with a url")
+            }
+            _ if secret_file.as_ref().is_some_and(|file| url.is_none() || file.is_relative()) => {
+                Err("secret_file needs a handler with a url, and an absolute path")
+            }
+            _ if working_directory.as_ref().is_some_and(|folder| folder.is_relative()) => {
+                Err("working_directory needs an absolute path")
+            }
+            _ if env.values().chain(headers.values()).any(is_in_relative_file) => Err("file needs an absolute path"),
+            _ => Ok(()),
+        }?;
+        if let Some(why) = url.as_deref().and_then(|url| url_mistake(url, &["http", "https"], false)) {
+            return Err(format!("expected a url such as https://example.com/jobs, without a user: {why}"));
+        }
+        let proxy = proxy.as_deref().filter(|proxy| !proxy.is_empty());
+        if let Some(why) = proxy.and_then(|proxy| url_mistake(proxy, &["http"], true)) {
+            return Err(format!("expected a proxy such as http://proxy.example.com:3128: {why}"));
+        }
+        env.iter().try_for_each(|(name, value)| check_variable(name, value))?;
+        headers.iter().try_for_each(|(name, value)| check_header(name, value))
+    }
+}
+
+/// The result has no part of the URL that may be secret.
+fn url_mistake(text: &str, schemes: &[&str], may_have_user: bool) -> Option<String> {
+    let url: Uri = match text.parse() {
+        Ok(url) => url,
+        Err(error) => return Some(error.to_string()),
+    };
+    let (Some(scheme), Some(authority)) = (url.scheme_str(), url.authority()) else {
+        return Some("it has no scheme or no host".into());
+    };
+    let (user, place) =
+        authority.as_str().rsplit_once('@').map_or((None, authority.as_str()), |(user, at)| (Some(user), at));
+    let (host, port) = (authority.host(), place.strip_prefix(authority.host()).unwrap_or(place));
+    let is_address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')?.parse::<std::net::Ipv6Addr>().ok());
+    let is_label =
+        |label: &str| !label.is_empty() && label.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_".contains(&c));
+    let is_port = |port: &str| port.bytes().all(|c| c.is_ascii_digit()) && matches!(port.parse::<u16>(), Ok(1..));
+    Some(match () {
+        () if !schemes.contains(&scheme) => format!("its scheme is {scheme}"),
+        () if user.is_some() && !may_have_user => "send a password in `headers`".into(),
+        () if is_address.is_none() && !host.strip_suffix('.').unwrap_or(host).split('.').all(is_label) => {
+            format!("its host is {host:?}")
+        }
+        () if !port.is_empty() && !port.strip_prefix(':').is_some_and(is_port) => {
+            format!("its port is {:?}, not 1 to 65535", port.trim_start_matches(':'))
+        }
+        () => return None,
+    })
+}
+
+fn check_variable(name: &str, value: &Text) -> Result<(), String> {
+    match value {
+        _ if name.is_empty() || name.contains(['=', '\0']) => {
+            Err(format!("env: expected the name of a variable, got {name:?}"))
+        }
+        _ if JOB_VARIABLES.contains(&name) || name.starts_with("STEP_") => {
+            Err(format!("env: the node sets {name} for each job"))
+        }
+        Text::Given(text) if text.contains('\0') => Err(format!("env: the value of {name} has a NUL")),
+        _ => Ok(()),
+    }
+}
+
+fn check_header(name: &str, value: &Text) -> Result<(), String> {
+    let header =
+        HeaderName::try_from(name).map_err(|_| format!("headers: expected the name of a header, got {name:?}"))?;
+    let is_own = OWN_HEADERS.contains(&header.as_str())
+        || ["webhook-", "raftdeck-"].iter().any(|prefix| header.as_str().starts_with(prefix));
+    match value {
+        _ if is_own => Err(format!("headers: the node sets {name} for each job")),
+        Text::Given(text) if HeaderValue::try_from(text).is_err() => {
+            Err(format!("headers: expected one line without control characters for {name}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<Handler, String> {
+        toml::from_str(text).map_err(|error: toml::de::Error| error.message().to_owned())
+    }
+
+    #[test]
+    fn a_malformed_url_is_refused() {
+        for url in ["http://h:25080?a=1", "https://example.com", "http://[::1]:80/x", "HTTP://a_b.example./x#y"] {
+            assert_eq!(read(&format!("url = '{url}'")).map(|handler| handler.url), Ok(Some(url.into())));
+        }
+        for (url, why) in [
+            ("http://h:250800/x", "its port is \"250800\""),
+            ("http://h:0/", "its port is \"0\""),
+            ("http://h:80x/", "its port is \"80x\""),
+            ("http://h:/", "its port is \"\""),
+            ("http://:80/", "its host is \"\""),
+            ("http://a..b/", "its host is"),
+            ("http://u:secret@h/", "headers"),
+            ("ftp://h/", "its scheme is ftp"),
+            ("example.com", "no scheme"),
+            ("http://h/a b", "invalid"),
+        ] {
+            let error = read(&format!("url = '{url}'")).unwrap_err();
+            assert!(error.contains(why) && !error.contains("secret"), "{url}: {error}");
+        }
+    }
+
+    #[test]
+    fn variables_and_headers_are_checked() {
+        let good =
+            read("command = ['x']\nworking_directory = '/srv'\nenv = { A = 'b', KEY = { file = '/k' } }").unwrap();
+        assert_eq!(read(&toml::to_string(&good).unwrap()), Ok(good));
+        for (text, why) in [
+            ("command = ['x']\nenv = { JOB_ID = '1' }", "the node sets JOB_ID"),
+            ("command = ['x']\nenv = { N = 1 }", "expected a text in quotes"),
+            ("command = ['x']\nenv = { N = { file = 'k' } }", "absolute path"),
+            ("command = ['x']\nworking_directory = 'srv'", "absolute path"),
+            ("command = ['x']\nheaders = { a = 'b' }", "need a handler with a url"),
+            ("url = 'http://h'\nheaders = { Webhook-Id = 'b' }", "the node sets Webhook-Id"),
+            ("url = 'http://h'\nheaders = { a = \"b\\r\\nc: d\" }", "expected one line"),
+            ("url = 'http://h'\nproxy = 'socks5://p:1'", "its scheme is socks5"),
+        ] {
+            assert!(read(text).unwrap_err().contains(why), "{text}: {:?}", read(text));
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Collects the bytes of a frame, and writes them at once.
+//!
+//! The terminal library writes every colour as one of 256. Terminals with 16 colours do not know that form, so those 16 are
+//! rewritten in the form that all know.
+
+use std::io::{self, Write};
+
+#[derive(Debug)]
+pub(super) struct FrameWriter<W> {
+    out: W,
+    frame: Vec<u8>,
+}
+
+impl<W> FrameWriter<W> {
+    pub(super) fn new(out: W) -> Self {
+        FrameWriter { out, frame: Vec::new() }
+    }
+}
+
+impl<W: Write> Write for FrameWriter<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.frame.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let frame = with_basic_colours(&String::from_utf8_lossy(&self.frame));
+        self.frame.clear();
+        self.out.write_all(frame.as_bytes()).and_then(|()| self.out.flush())
+    }
+}
+
+fn with_basic_colours(frame: &str) -> String {
+    let mut parts = frame.split("\x1b[");
+    let mut text = String::with_capacity(frame.len()) + parts.next().unwrap_or_default();
+    for part in parts {
+        text += "\x1b[";
+        let (parameters, rest) = part.split_at(part.find(|c: char| !c.is_ascii_digit() && c != ';').unwrap_or(0));
+        if rest.starts_with('m') && parameters.contains("8;5;") {
+            text += &rewritten(&Vec::from_iter(parameters.split(';'))).join(";");
+            text += rest;
+        } else {
+            text += part;
+        }
+    }
+    text
+}
+
+fn rewritten(mut parameters: &[&str]) -> Vec<String> {
+    let mut all = Vec::new();
+    while !parameters.is_empty() {
+        let count = match parameters {
+            ["38" | "48", "5", _, ..] => 3,
+            ["38" | "48", "2", _, _, _, ..] => 5,
+            _ => 1,
+        };
+        let (one, rest) = parameters.split_at(count);
+        let base = if one[0] == "38" { 30 } else { 40 };
+        all.push(match one[count - 1].parse::<u8>() {
+            Ok(colour @ 0..8) if count == 3 => (base + colour).to_string(),
+            Ok(colour @ 8..16) if count == 3 => (base + 52 + colour).to_string(),
+            _ => one.join(";"),
+        });
+        parameters = rest;
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_sixteen_colours_get_the_codes_that_every_terminal_knows() {
+        for (written, sent) in [
+            ("\x1b[38;5;2;48;5;15ma 38;5;2m", "\x1b[32;107ma 38;5;2m"),
+            ("x\x1b[38;5;8;49m\x1b[38;5H", "x\x1b[90;49m\x1b[38;5H"),
+            ("\x1b[38;5;153;48;5;0m", "\x1b[38;5;153;40m"),
+            ("\x1b[38;2;38;5;1m", "\x1b[38;2;38;5;1m"),
+        ] {
+            assert_eq!(with_basic_colours(written), sent);
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The folders that are copied to the machines of a cluster: `machines/NODE` beside the cluster file.
+//!
+//! Law: such a folder has no private key but that of its node.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use raftdeck_shared::{certificate::Files, cluster::ClusterFile};
+
+use super::{
+    certificates::{create_folder, write},
+    folder::CLUSTER_FILE,
+};
+
+pub fn folder(cluster_file: &Path) -> PathBuf {
+    cluster_file.with_file_name("machines")
+}
+
+/// Copies the cluster file and the certificates that exist into the folder of each node.
+pub fn fill(path: &Path, file: &ClusterFile) -> Result<(), String> {
+    let Some(tls) = &file.tls else { return Ok(()) };
+    if !tls.certificates.components().all(|part| matches!(part, std::path::Component::Normal(_))) {
+        return Err(format!(
+            "the folders of the machines need a folder of certificates beside the cluster file, not {}",
+            tls.certificates.display()
+        ));
+    }
+    create_folder(&folder(path))?;
+    for node in &file.nodes {
+        let copy = folder(path).join(&node.name).join(CLUSTER_FILE);
+        let (from, to) =
+            (Files::of_node(&tls.folder(path), &node.name), Files::of_node(&tls.folder(&copy), &node.name));
+        create_folder(&tls.folder(&copy))?;
+        let files = [
+            (path, &copy, 0o644),
+            (&from.authorities, &to.authorities, 0o644),
+            (&from.key, &to.key, 0o600),
+            (&from.certificate, &to.certificate, 0o644),
+        ];
+        for (from, to, mode) in files.into_iter().filter(|(from, ..)| from.exists()) {
+            write(to, &fs::read_to_string(from).map_err(|e| format!("{}: {e}", from.display()))?, mode)?;
+        }
+    }
+    Ok(())
+}
