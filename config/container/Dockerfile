@@ -1,12 +1,15 @@
-# An image with Raftdeck, the libraries that it needs, and nothing else. Build it in the root of the repository:
+# An image with Raftdeck, the libraries that it needs, the public certificate authorities, and nothing else. Build it in the root of the repository:
 #   cargo build --profile dist -p raftdeck -p raftdeck-node
 #   docker build --build-arg PROFILE=dist --tag raftdeck --file config/container/Dockerfile .
 # PROFILE is the folder of the binaries in target/. BASE must be as new as the system on which they were built.
 ARG BASE=debian:stable-slim
 FROM ${BASE} AS files
+ARG AUTHORITIES=/etc/ssl/certs/ca-certificates.crt
+RUN [ -e $AUTHORITIES ] || { apt-get update && apt-get install --yes --no-install-recommends ca-certificates; }
 ARG PROFILE=release
 COPY target/${PROFILE}/raftdeck target/${PROFILE}/raftdeck-node /usr/local/bin/
 RUN mkdir -p /image/data /image/etc/raftdeck/certs /image/tmp && \
+    cp --dereference --parents $AUTHORITIES /image && \
     ! ldd /usr/local/bin/raftdeck* | grep "not found" && \
     ldd /usr/local/bin/raftdeck* | grep -o '/[^ :]*' | sort -u | xargs cp --dereference --parents --target-directory /image
 

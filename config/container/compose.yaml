@@ -1,11 +1,13 @@
-# Five nodes on a private network, with TLS. ../README.md#containers says how to start and reach them.
+# Five nodes on a private network, with TLS. ../README.md#in-containers says how to start and reach them.
 name: raftdeck
 
 x-node: &node
   build: { context: ../.., dockerfile: config/container/Dockerfile, args: { PROFILE: "${RAFTDECK_PROFILE:-release}" } }
   image: raftdeck
   restart: unless-stopped
-  stop_grace_period: 15s
+  # Running jobs have 10 s to finish, and the node needs a few more to give the others back.
+  stop_grace_period: 20s
+  mem_limit: ${RAFTDECK_MEMORY:-2g}
   cap_drop: [ALL]
   read_only: true
   depends_on:

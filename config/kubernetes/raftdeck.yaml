@@ -1,6 +1,6 @@
 # Three nodes with TLS. ../README.md#on-kubernetes says how to start them.
 
-# One name for all nodes: clients in the cluster need only `--connect raftdeck:7101`.
+# One name for all nodes: clients need only `--connect raftdeck.default.svc:7101`.
 apiVersion: v1
 kind: Service
 metadata:
@@ -43,6 +43,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7301"
     spec:
+      # At least drain_ms of the cluster file, and 10 s more.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       securityContext:
@@ -81,8 +82,9 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 2
+          # The limit is the node's memory budget. With a smaller request, a pod that uses it is the first to be evicted.
           resources:
-            requests: { cpu: 250m, memory: 512Mi }
+            requests: { cpu: 250m, memory: 2Gi }
             limits: { memory: 2Gi }
           securityContext:
             allowPrivilegeEscalation: false
@@ -91,7 +93,10 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: cluster, mountPath: /etc/raftdeck/cluster.toml, subPath: cluster.toml }
-            - { name: certificates, mountPath: /etc/raftdeck/certs }
+            # Of the keys in the secret, a node sees only its own.
+            - { name: certificates, mountPath: /etc/raftdeck/certs/ca.crt, subPath: ca.crt }
+            - { name: certificates, mountPath: /etc/raftdeck/certs/tls.crt, subPathExpr: node.$(RAFTDECK_NODE).crt }
+            - { name: certificates, mountPath: /etc/raftdeck/certs/tls.key, subPathExpr: node.$(RAFTDECK_NODE).key }
       volumes:
         - name: cluster
           configMap: { name: raftdeck-cluster }

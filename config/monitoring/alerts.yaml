@@ -1,7 +1,19 @@
-# Alert rules for Prometheus. `promtool check rules config/monitoring/alerts.yaml` checks them.
+# Alert rules for Prometheus. `promtool check rules config/monitoring/alerts.yaml` checks them, and
+# `promtool test rules config/monitoring/alerts.test.yaml` tests some.
 groups:
   - name: raftdeck
     rules:
+      # All other rules need a metric of a node that runs. The first half knows each cluster for a day; the second never forgets.
+      - alert: RaftdeckAllNodesAreDown
+        expr: >-
+          (group by (job) (last_over_time(raftdeck_server_has_leader[1d])) unless group by (job) (raftdeck_server_has_leader))
+          or on () absent(raftdeck_server_has_leader)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: No node answers Prometheus
+          description: All nodes are down, or their port for metrics cannot be reached. `raftdeck status` says which.
+
       - alert: RaftdeckHasNoLeader
         expr: max by (job) (raftdeck_server_has_leader) == 0
         for: 30s
@@ -83,6 +95,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is low on disk space"
           description: If a majority of the nodes is, submits are refused. `raftdeck purge` deletes finished jobs.
+
+      - alert: RaftdeckMemoryIsFilling
+        expr: raftdeck_memory_used_bytes > 0.8 * raftdeck_memory_limit_bytes
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Jobs and keys take most of their memory
+          description: At the limit, new ones are refused. Run or cancel jobs, delete keys, or give the nodes more memory.
 
       - alert: RaftdeckDiskLostData
         expr: raftdeck_server_damaged == 1

@@ -23,7 +23,7 @@ from . import jobs_pb2 as wire
 
 # All times are in seconds.
 TIMEOUT = 10.0
-ATTEMPT_MAX = 2.0  # before another node is asked
+ATTEMPT_MAX = 2.0  # before another node is asked; it doubles for a node that has missed it
 PAUSE = 0.04  # between attempts
 PAUSE_FULL = 0.2  # between attempts at a cluster that is full
 
@@ -187,6 +187,7 @@ class Client:
     def _attempts(self, request: Any, session: wire.SessionCall | None, deadline: float) -> Any:
         """Asks one node after the other, until one decides the request or the time is up."""
         maybe_done = False
+        patience: dict[str, float] = {}
         failure: Error = NotDone("no time to ask a node")
         while _left(deadline):
             if session is not None:
@@ -194,9 +195,11 @@ class Client:
                 request.session.CopyFrom(session)
             address, pause = self._leader, PAUSE
             try:
-                return self._send(address, request, deadline)
+                return self._send(address, request, deadline, patience.setdefault(address, ATTEMPT_MAX))
             except grpc.RpcError as error:
                 code, text, headers = _status(error)
+            if code == Code.DEADLINE_EXCEEDED:
+                patience[address] *= 2
             self._count = self._count or int(headers.get("raftdeck-groups", 0))
             failure = NotDone(f"no leader replied in time; last attempt at {address}: {text}")
             if session is not None and headers.get("raftdeck-session") == "expired" and not maybe_done:
@@ -220,12 +223,12 @@ class Client:
             time.sleep(pause)
         raise Unknown(f"the outcome is unknown: {failure}") if maybe_done else failure
 
-    def _send(self, address: str, request: Message, deadline: float) -> Any:
+    def _send(self, address: str, request: Message, deadline: float, patience: float) -> Any:
         method = METHODS[request.DESCRIPTOR.name]
         reply = getattr(wire, method.output_type.name)
         path = f"/{method.containing_service.full_name}/{method.name}"
         rpc = self._channel(address).unary_unary(path, type(request).SerializeToString, reply.FromString)
-        limit = ATTEMPT_MAX + getattr(getattr(request, "claim", request), "wait_ms", 0) / 1000
+        limit = patience + getattr(getattr(request, "claim", request), "wait_ms", 0) / 1000
         return rpc(request, timeout=min(limit, _left(deadline)), metadata=tuple(self._headers))
 
     def _channel(self, address: str) -> grpc.Channel:

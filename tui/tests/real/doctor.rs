@@ -7,7 +7,8 @@ use raftdeck_test_support::cluster::Cluster;
 #[test]
 fn a_report_has_the_state_and_the_logs_but_no_secrets() {
     let settings = "[tls]\ncertificates = \"certs\"\n[handlers.mail]\ncommand = [\"true\", \"--password=hunter2\"]\n";
-    let cluster = Cluster::start(1, settings);
+    let more = "env = { KEY = 'hunter2' }\n[handlers.hook]\nurl = 'http://localhost:1/hunter2'\nheaders = { key = 'hunter2' }\n";
+    let cluster = Cluster::start(1, &format!("{settings}{more}"));
     for handler in ["mail", "echo"] {
         assert_eq!(cluster.call(&["submit", handler, "hunter2", "--wait"]).code, 0);
     }

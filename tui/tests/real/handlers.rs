@@ -4,10 +4,12 @@ use std::{
     fs,
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{TcpListener, TcpStream},
+    process::Command,
 };
 
+use raftdeck_shared::ids::JobId;
 use raftdeck_test_support::{
-    cluster::{Cluster, kill_9},
+    cluster::{CallOutput, Cluster, kill_9, node_program},
     wait::{wait_for, wanted},
 };
 
@@ -67,10 +69,10 @@ async fn an_http_handler_posts_the_payload_and_maps_the_status_to_an_outcome() {
     );
     let answer = |status: &str| {
         let (head, mut stream) = accept(&server);
-        write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 4\r\n\r\npong").unwrap();
+        write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: 4\r\n\r\npong").unwrap();
         head
     };
-    cluster.run("submit hook ping --retry-delay 1h");
+    cluster.run("submit hook ping --retry-delay 1ms");
     answer("429 Busy\r\nretry-after: 0");
     assert!(!cluster.until("job 1", "failed: HTTP 429").await.contains("discarded"));
     cluster.until("job 1", "attempt 2  claimed").await;
@@ -84,4 +86,139 @@ async fn an_http_handler_posts_the_payload_and_maps_the_status_to_an_outcome() {
     cluster.until("job 2", "discarded: non_retryable").await;
     cluster.run("submit hook ping --timeout 100ms");
     cluster.until("job 3", "timed out").await;
+}
+
+/// A server, and a node with the handler `hook`. `settings` are the lines of the handler, with `ADDRESS` for the server.
+fn with_hook(settings: &str) -> (TcpListener, Cluster) {
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let settings = settings.replace("ADDRESS", &server.local_addr().unwrap().to_string());
+    (server, Cluster::start(1, &format!("[handlers.hook]\n{settings}\n{LONG_LEASES}")))
+}
+
+fn read_head(stream: &TcpStream) -> String {
+    stream.set_read_timeout(Some(WITHIN)).unwrap();
+    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    while stream.read_line(&mut head).unwrap() > 2 {}
+    head
+}
+
+#[tokio::test]
+async fn requests_share_a_connection_and_have_the_headers_that_servers_expect() {
+    let token = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&token, "Bearer t\r\n").unwrap();
+    let headers =
+        format!("headers = {{ Authorization = {{ file = '{}' }}, Content-Type = 'text/csv' }}", token.path().display());
+    let (server, cluster) = with_hook(&format!("url = 'http://ADDRESS?a=1'\n{headers}"));
+    fs::write(cluster.path("empty"), "").unwrap();
+    cluster.run(&format!("submit hook --file {}", cluster.path("empty").display()));
+    let mut stream = server.accept().unwrap().0;
+    cluster.run(&format!("submit hook --file {} --after 1", cluster.path("empty").display()));
+    for _ in 0..2 {
+        let head = read_head(&stream);
+        for part in [
+            "POST /?a=1 ",
+            "user-agent: raftdeck/",
+            "content-length: 0\r",
+            "authorization: Bearer t\r",
+            "content-type: text/csv\r",
+        ] {
+            assert_eq!(head.matches(part).count(), 1, "{part}: {head}");
+        }
+        write!(stream, "HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+    }
+    cluster.until("job 2 --json", "\"state\":\"completed\"").await;
+}
+
+#[tokio::test]
+async fn a_retry_waits_for_the_longer_of_retry_after_and_the_backoff() {
+    let (server, cluster) = with_hook("url = 'http://ADDRESS/'");
+    let dated = "Sun, 06 Nov 2044 10:00:00 GMT\r\ndate: Sun, 06 Nov 2044 08:00:00 GMT";
+    for (id, backoff, retry_after, hours) in [(1, "1h", "0", 1), (2, "1h", "10800", 3), (3, "1ms", dated, 2)] {
+        cluster.run(&format!("submit hook ping --retry-delay {backoff}"));
+        write!(accept(&server).1, "HTTP/1.1 503 Busy\r\nconnection: close\r\nretry-after: {retry_after}\r\n\r\n")
+            .unwrap();
+        cluster.until(&format!("job {id}"), "failed: HTTP 503").await;
+        let job = cluster.client(None).get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap();
+        assert_eq!(job.run_at_ms - job.history.last().unwrap().at_ms, hours * 3_600_000, "{job:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_status_decides_if_the_body_breaks_off_or_hangs_and_the_log_says_so() {
+    let (server, cluster) = with_hook("url = 'http://ADDRESS/'\ntimeout_ms = 1500");
+    for id in [1, 2] {
+        cluster.run("submit hook ping");
+        let mut stream = accept(&server).1;
+        write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\npartial").unwrap();
+        let _open = Some(stream).filter(|_| id == 2);
+        let job = cluster.until(&format!("job {id}"), "output   partial").await;
+        assert!(job.contains("it has not ended after 7 bytes"), "{job}");
+    }
+}
+
+#[test]
+fn a_proxy_gets_the_whole_url_or_is_asked_for_a_tunnel() {
+    for (url, line) in [
+        ("http://jobs.test/a", "POST http://jobs.test/a HTTP/1.1"),
+        ("https://jobs.test/a", "CONNECT jobs.test:443 HTTP/1.1"),
+    ] {
+        let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut cluster = Cluster::of_file(|ports| {
+            let node = format!("[[nodes]]\nid = 1\napi = '{}'\npeer = '{}'\n", ports.api(1), ports.peer(1));
+            format!("cluster_id = 'test'\n{node}[handlers.hook]\nurl = '{url}'\n")
+        });
+        cluster.run("cert ca");
+        let (mut node, address) = (cluster.node_command(0), format!("http://u:p@{}", proxy.local_addr().unwrap()));
+        node.env_clear()
+            .env("HTTP_PROXY", &address)
+            .env("https_proxy", &address)
+            .env("SSL_CERT_FILE", cluster.path("certs/ca.crt"));
+        cluster.spawn_as(0, &mut node);
+        cluster.up();
+        cluster.run("submit hook");
+        let head = read_head(&proxy.accept().unwrap().0);
+        assert!(head.starts_with(line) && head.to_lowercase().contains("proxy-authorization: basic dtpw"), "{head}");
+    }
+}
+
+#[test]
+fn a_program_gets_the_variables_and_the_directory_of_its_handler() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("secret"), "s3\n").unwrap();
+    let folder = folder.path().canonicalize().unwrap().display().to_string();
+    let command = r#"command = ['sh', '-c', 'touch "$TMPDIR/a" "$HOME/b" && printf "$MODE $KEY $PWD"']"#;
+    let handler = format!(
+        "{command}\nworking_directory = '{folder}'\nenv = {{ MODE = 'fast', KEY = {{ file = '{folder}/secret' }} }}"
+    );
+    let cluster = Cluster::start(1, &format!("[handlers.it]\n{handler}\n{LONG_LEASES}"));
+    assert_eq!(cluster.run("submit it --wait"), format!("1 completed in attempt 1: fast s3 {folder}\n"));
+}
+
+#[test]
+fn check_notices_what_a_handler_lacks_on_this_machine() {
+    let cluster = Cluster::of_file(|_| {
+        "cluster_id = 'x'\n[[nodes]]\nid = 1\napi = '127.0.0.1:1'\npeer = '127.0.0.1:2'\n\
+         [handlers.a]\ncommand = ['no-such-program']\n[handlers.b]\ncommand = ['./run']\n\
+         [handlers.c]\ncommand = ['sh']\nworking_directory = '/no/such'\n\
+         [handlers.d]\nurl = 'http://h'\nsecret_file = '/no/such'\n[handlers.e]\ncommand = ['sh']\n"
+            .into()
+    });
+    let check = |more: &[&str]| {
+        CallOutput::of(
+            &Command::new(node_program()).arg("check").arg(cluster.path("cluster.toml")).args(more).output().unwrap(),
+        )
+    };
+    let found = check(&[]);
+    let lines = Vec::from_iter(found.err.lines());
+    let wanted = [
+        ":6: handler a: program \"no-such-program\" is not in PATH",
+        ":8: handler b: program \"./run\" needs an absolute path",
+        ":10: handler c: working_directory /no/such is no directory",
+        ":13: handler d: secret_file /no/such: No such file",
+    ];
+    assert!(
+        found.code == 1 && lines.len() == 4 && lines.iter().zip(wanted).all(|(line, part)| line.contains(part)),
+        "{found:?}"
+    );
+    assert_eq!(check(&["--file-only"]).code, 0);
 }

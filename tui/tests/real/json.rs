@@ -172,6 +172,8 @@ async fn the_documented_fields_are_those_that_are_printed() {
     run("remove n4");
     run("audit");
     run("cert all");
+    run("cert check");
+    run(&format!("init a b c --output {}", path("machines")));
     run("cert client alice --role viewer");
     run(&format!("doctor --output {}", path("doctor")));
     run(&format!("backup {}", path("backup")));

@@ -1,0 +1,34 @@
+# A pod with the console and the command line, for any namespace that has the secret raftdeck-admin.
+#   kubectl attach -it raftdeck-console
+#   kubectl exec raftdeck-console -- raftdeck status
+apiVersion: v1
+kind: Pod
+metadata:
+  name: raftdeck-console
+spec:
+  automountServiceAccountToken: false
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 65532
+    runAsGroup: 65532
+    fsGroup: 65532
+    seccompProfile: { type: RuntimeDefault }
+  containers:
+    - name: console
+      image: raftdeck
+      command: [raftdeck]
+      stdin: true
+      tty: true
+      env:
+        - { name: RAFTDECK_CLUSTER, value: "" }
+        - { name: RAFTDECK_CONNECT, value: "raftdeck.default.svc:7101" }
+        - { name: RAFTDECK_CERT, value: /etc/raftdeck/certs/client.admin.crt }
+      securityContext:
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities: { drop: [ALL] }
+      volumeMounts:
+        - { name: admin, mountPath: /etc/raftdeck/certs }
+  volumes:
+    - name: admin
+      secret: { secretName: raftdeck-admin, defaultMode: 0440 }

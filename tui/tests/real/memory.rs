@@ -1,0 +1,120 @@
+//! The memory budget of a node.
+
+use std::{fs, time::Duration};
+
+use raftdeck_shared::{
+    client::{Client, ClientError, channel},
+    etcd::etcdserverpb::{DeleteRangeRequest, PutRequest, kv_client::KvClient},
+    wire::NewJob,
+};
+use raftdeck_test_support::{cluster::Cluster, wait::wait_for};
+use tonic::Code;
+
+use super::WITHIN;
+
+/// Nodes with these budgets, of which the first serves keys. A budget of 64 MB leaves 17.5 MB for jobs and keys.
+async fn with_budgets(budgets: &[u32]) -> (Cluster, KvClient<raftdeck_shared::client::Channel>) {
+    let mut cluster = Cluster::of_file(|ports| {
+        let node = |id| format!("[[nodes]]\nid = {id}\napi = '{}'\npeer = '{}'\n", ports.api(id), ports.peer(id));
+        let others: String = (2..=budgets.len() as u16).map(node).collect();
+        let timing = "[timing]\nelection_min_ms = 1000\nelection_max_ms = 2000";
+        format!("cluster_id = 'test'\n{timing}\n{}etcd = '127.0.0.1:{}'\n{others}", node(1), ports.etcd())
+    });
+    for (place, budget) in budgets.iter().enumerate() {
+        let mut command = cluster.node_command(place);
+        cluster.spawn_as(place, command.env("RAFTDECK_MEMORY_BUDGET_MB", budget.to_string()));
+    }
+    cluster.wait_for_leader().await;
+    let keys = KvClient::new(channel(&format!("127.0.0.1:{}", cluster.ports.etcd())).unwrap());
+    (cluster, keys)
+}
+
+fn put(key: impl ToString, bytes: usize) -> PutRequest {
+    PutRequest { key: key.to_string().into(), value: vec![7; bytes].into(), ..PutRequest::default() }
+}
+
+async fn submit(client: &Client, within: Duration) -> Result<u64, ClientError> {
+    let job = NewJob { handler: "bench".into(), payload: vec![7; 1_000_000].into(), ..NewJob::default() };
+    client.submit(job, within).await.map(|job| job.id)
+}
+
+#[tokio::test]
+async fn jobs_and_keys_share_the_budget_of_the_smallest_member() {
+    let (cluster, mut keys) = with_budgets(&[4000, 4000, 64]).await;
+    cluster.run("transfer n1");
+    for key in 0..10 {
+        keys.put(put(key, 1_000_000)).await.unwrap();
+    }
+    let (client, mut accepted) = (cluster.client(None), Vec::new());
+    let refusal = loop {
+        match submit(&client, Duration::from_secs(3)).await {
+            Ok(id) if accepted.len() < 20 => accepted.push(id),
+            other => break other.unwrap_err(),
+        }
+    };
+    assert_eq!(accepted.len(), 8, "{refusal}");
+    assert!(matches!(refusal, ClientError::Refused { code: Code::ResourceExhausted, .. }), "{refusal:?}");
+    assert!(refusal.to_string().ends_with("the limit by the memory budget of n3 is 17.5 MB"), "{refusal}");
+    assert_eq!(keys.put(put("more", 1)).await.unwrap_err().code(), Code::ResourceExhausted);
+    cluster.until("status", "n3: jobs and keys take 18.0 MB of memory").await;
+    cluster.run(&format!("cancel {}", accepted[0]));
+    submit(&client, WITHIN).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_full_queue_stops_no_lock() {
+    let (cluster, _) = with_budgets(&[64]).await;
+    let client = cluster.client(None);
+    for _ in 0..18 {
+        submit(&client, WITHIN).await.unwrap();
+    }
+    submit(&client, Duration::from_millis(500)).await.unwrap_err();
+    let locked =
+        Cluster::call_elsewhere(&["--connect", &cluster.file.nodes[0].api.to_string(), "lock", "l", "--", "true"]);
+    assert_eq!(locked.code, 0, "{locked:?}");
+}
+
+#[tokio::test]
+async fn overwritten_and_deleted_keys_make_room_by_themselves() {
+    let (_cluster, keys) = with_budgets(&[64]).await;
+    let put_when_there_is_room = async |key: &str| {
+        wait_for("room for a key", WITHIN, async || Ok(keys.clone().put(put(key, 1_000_000)).await?)).await;
+    };
+    for _ in 0..25 {
+        put_when_there_is_room("same").await;
+    }
+    for key in 0..16 {
+        put_when_there_is_room(&format!("k{key}")).await;
+    }
+    let mut count = 0;
+    while keys.clone().put(put(format!("k-more{count}"), 1_000_000)).await.is_ok() {
+        count += 1;
+        assert!(count < 5, "the store has no limit");
+    }
+    let all = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), ..DeleteRangeRequest::default() };
+    keys.clone().delete_range(all).await.unwrap();
+    for key in 0..10 {
+        put_when_there_is_room(&format!("new{key}")).await;
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_backup_holds_no_second_copy_of_the_state() {
+    let (cluster, mut keys) = with_budgets(&[400]).await;
+    let leader = cluster.wait_for_leader().await;
+    for key in 0..80 {
+        keys.put(put(key, 1_000_000)).await.unwrap();
+        if key % 10 == 9 {
+            cluster.node_until(1, "a written state", |status| status.remembered == status.applied).await;
+        }
+    }
+    let peak_mb = || {
+        let status = fs::read_to_string(format!("/proc/{}/status", leader.pid)).unwrap();
+        let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
+        line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() / 1000
+    };
+    let before = peak_mb();
+    cluster.run(&format!("backup {}", cluster.path("backup").display()));
+    assert!(peak_mb() < before + 40, "{before} MB before the backup, {} MB during it", peak_mb());
+}
