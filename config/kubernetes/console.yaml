@@ -1,6 +1,5 @@
 # A pod with the console and the command line, for any namespace that has the secret raftdeck-admin.
-#   kubectl attach -it raftdeck-console
-#   kubectl exec raftdeck-console -- raftdeck status
+#   kubectl exec -it raftdeck-console -- raftdeck
 apiVersion: v1
 kind: Pod
 metadata:
@@ -16,9 +15,8 @@ spec:
   containers:
     - name: console
       image: raftdeck
-      command: [raftdeck]
-      stdin: true
-      tty: true
+      # The image has no `sleep`. This waits for a key that no one writes.
+      command: [raftdeck, keys, watch, raftdeck-console]
       env:
         - { name: RAFTDECK_CLUSTER, value: "" }
         - { name: RAFTDECK_CONNECT, value: "raftdeck.default.svc:7101" }

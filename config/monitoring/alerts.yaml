@@ -3,7 +3,8 @@
 groups:
   - name: raftdeck
     rules:
-      # All other rules need a metric of a node that runs. The first half knows each cluster for a day; the second never forgets.
+      # All other rules need a metric of a node that runs. The first half knows each cluster for a day. The second lasts
+      # longer, but only if no other cluster has nodes that answer.
       - alert: RaftdeckAllNodesAreDown
         expr: >-
           (group by (job) (last_over_time(raftdeck_server_has_leader[1d])) unless group by (job) (raftdeck_server_has_leader))

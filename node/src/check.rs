@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use raftdeck_shared::{
-    certificate::{Certificate, Files},
+    certificate::{AUTHORITIES, Certificate, Files, read_authorities},
     cluster::{ClusterFile, ClusterFileError},
 };
 
@@ -40,9 +40,17 @@ fn of_certificates(path: &Path, file: &ClusterFile, name: Option<&str>) -> Vec<S
         return vec![format!("{}: there is no node {name:?}", path.display())];
     }
     let Some(folder) = file.tls.as_ref().map(|tls| tls.folder(path)) else { return Vec::new() };
+    if let Err(why) = read_authorities(&folder.join(AUTHORITIES)) {
+        return vec![why];
+    }
+    let common = Some(Files::of_running_node(&folder, "")).filter(|files| own.is_none() && files.certificate.exists());
+    let common = common.and_then(|files| Certificate::load(&files).err());
     let files = file.nodes.iter().filter_map(|node| match own {
         Some(own) => (own == node).then(|| (node, Files::of_running_node(&folder, &node.name))),
         None => Some((node, Files::of_node(&folder, &node.name))).filter(|(_, files)| files.certificate.exists()),
     });
-    files.filter_map(|(node, files)| Certificate::load_node(&files, &file.cluster_id, node.id).err()).collect()
+    files
+        .filter_map(|(node, files)| Certificate::load_node(&files, &file.cluster_id, node.id).err())
+        .chain(common)
+        .collect()
 }

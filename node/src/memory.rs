@@ -53,13 +53,14 @@ impl Budget {
         }
     }
 
-    /// The part of a group in the `state_bytes` of any node. Every node has group 1 with the keys, beside its share of the others.
-    pub(crate) fn share(&self, group: GroupId, state_bytes: u64) -> u64 {
+    /// The part of a group in the `state_bytes` of any node. Every node has group 1 with the keys, beside its share of the others,
+    /// or the `held` ones if those are more.
+    pub(crate) fn share(&self, group: GroupId, state_bytes: u64, held: usize) -> u64 {
         let keys = (state_bytes / 4).min(raftdeck_keys::limits::BYTES_MAX * 2);
         match self.groups {
             1 => state_bytes,
             _ if group == GroupId::FIRST => keys,
-            groups => (state_bytes - keys) / self.replicas.min(groups - 1),
+            groups => (state_bytes - keys) / self.replicas.min(groups - 1).max(held as u64),
         }
     }
 
@@ -94,7 +95,7 @@ mod tests {
         for bytes in [128 << 20, 512 << 20, 2 << 30, 1 << 40] {
             for (groups, nodes) in [(1, 1), (1, 5), (2, 3), (16, 3), (16, 8), (64, 63)] {
                 let budget = budget(bytes, groups, nodes);
-                let share = |group| budget.share(GroupId(group), budget.state_bytes);
+                let share = |group| budget.share(GroupId(group), budget.state_bytes, 0);
                 let states = share(1) + share(2) * budget.replicas.min(budget.groups - 1);
                 let others = budget.replicas * (3 * budget.log_bytes() as u64 + budget.cache_bytes());
                 assert!(2 * (states + states / 16) + others + PROGRAM_BYTES.min(bytes / 4) <= bytes, "{budget:?}");

@@ -218,7 +218,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         node.clone(),
         Arc::new(own_client(&cluster, node.id, own_api, credentials)?),
         cluster.handlers.clone(),
-        cluster.executor,
+        (cluster.executor, cluster.timing),
         std::path::absolute(&data).unwrap_or_else(|_| data.clone()).join("work"),
         executing,
         stop.clone(),
@@ -256,11 +256,14 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     info!("{} stops", node.name);
     // Nothing that a fault holds up may hold up the end.
     faults.heal(&HealFaultsRequest::default());
-    if !executor.is_finished() {
-        tokio::select! {
-            () = planned_stop::finish_jobs(&view, executor, stop) => {}
-            ended = &mut driver => return joined(ended).map_err(|source| NodeError::Storage { data, source }),
+    let executed = async {
+        if !executor.is_finished() {
+            let _ = executor.await; // The node ends anyway.
         }
+    };
+    tokio::select! {
+        () = planned_stop::finish_jobs(&view, executed, stop) => {}
+        ended = &mut driver => return joined(ended).map_err(|source| NodeError::Storage { data, source }),
     }
     join_all(handles.iter().map(|handle| planned_stop::hand_over(&view, handle))).await;
     stop_api.send_replace(true);

@@ -38,7 +38,7 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_millis(10);
 /// jobs. A change of `stop` cuts that short.
 pub(crate) async fn finish_jobs(view: &NodeView, executor: impl Future, mut stop: watch::Receiver<bool>) {
     let drain = Duration::from_millis(view.cluster.executor.drain_ms);
-    let within = drain + GIVE_BACK_MAX;
+    let within = drain + view.limit(GIVE_BACK_MAX);
     service_manager::notify(&format!(
         "STOPPING=1\nEXTEND_TIMEOUT_USEC={}",
         (within + view.limit(REST_MAX)).as_micros()
@@ -67,7 +67,7 @@ pub(crate) async fn finish_jobs(view: &NodeView, executor: impl Future, mut stop
     };
     let hurried = async {
         let _ = stop.changed().await;
-        sleep(GIVE_BACK_MAX).await;
+        sleep(view.limit(GIVE_BACK_MAX)).await;
     };
     tokio::select! {
         _ = timeout(within, all_finished) => {}

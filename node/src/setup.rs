@@ -40,7 +40,7 @@ impl Setup {
         config.uncommitted_bytes_max = config.uncommitted_bytes_max.min(budget.uncommitted_bytes());
         let mut replica =
             Replica::new(group, config, found, machine, Retention::new(log.keep_entries, budget.log_bytes()));
-        replica.set_memory_limit(self.node, budget.share(group, budget.state_bytes));
+        replica.set_memory_limit(self.node, budget.share(group, budget.state_bytes, 0));
         replica
     }
 

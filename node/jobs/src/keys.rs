@@ -14,6 +14,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{JobId, JobState, Jobs, Name, limits::Bounds};
 
+/// So many keys take a part of a small memory budget. They are dropped soon after they expire, also without a submit.
+const MANY_KEYS: usize = 500;
+const DROPPED_WITHIN_MS: u64 = 60_000;
+
 /// The request that was submitted under a key, as a digest, and its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyEntry {
@@ -117,12 +121,12 @@ impl Keys {
         is_refused.then(|| format!("{kept} idempotency keys{whose} are kept for 24 h each, the limit is {limit}"))
     }
 
-    /// When a tick makes room for new keys, if there is none. Otherwise the next submits drop expired keys.
+    /// When a tick should drop expired keys. Submits do that, too, but are refused while the keys take all room or memory.
     pub(crate) fn due_ms(&self, bounds: &Bounds) -> Option<u64> {
         let is_full =
             self.table.len() >= bounds.keys_max || self.by_user.values().any(|kept| *kept >= user_max(bounds));
-        let (_, _, oldest) = self.by_age.first().filter(|_| is_full)?;
-        self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds))
+        let (_, _, oldest) = self.by_age.first().filter(|_| is_full || self.table.len() >= MANY_KEYS)?;
+        self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds) + if is_full { 0 } else { DROPPED_WITHIN_MS })
     }
 
     /// Drops expired keys, the oldest first. A limited number, because a day may end with millions.

@@ -457,6 +457,12 @@ impl Keys {
         compacted == revision && self.history.changes.get(&places).is_some_and(KeyValue::is_deleted)
     }
 
+    /// [`Keys::bytes`] with the leases.
+    pub fn memory_bytes(&self) -> u64 {
+        const LEASE_BYTES: u64 = 200;
+        self.bytes() + self.leases.table.len() as u64 * LEASE_BYTES
+    }
+
     /// The memory that keys and their history take, roughly.
     pub fn bytes(&self) -> u64 {
         self.history.bytes

@@ -124,7 +124,7 @@ impl Tls {
             if left < EXPIRES_SOON && is_due {
                 warned = Some(SystemTime::now());
                 let (hours, file) = (left.as_secs() / 3600, self.files.certificate.display());
-                warn!("{file} expires in {hours} hours; `raftdeck cert renew` makes a new one");
+                warn!("{file} expires in {hours} hours; `raftdeck cert renew` or its authority makes a new one");
             }
         }
     }

@@ -51,7 +51,12 @@ pub(super) async fn run(
     let url: Uri = url.parse()?;
     let post = async {
         let client = client.get_or_try_init(|| HttpClient::new(&url, handler.proxy.as_deref())).await?;
-        client.send(request(handler, &url, job)?).await
+        let mut keys = handler.secret_file.as_deref().map(read_keys).transpose()?.unwrap_or_default().into_iter();
+        let response = client.send(request(handler, &url, keys.next(), job)?).await?;
+        match keys.next().filter(|_| matches!(response.status().as_u16(), 400 | 401 | 403)) {
+            Some(other) => client.send(request(handler, &url, Some(other), job)?).await,
+            None => Ok(response),
+        }
     };
     let mut response = tokio::select! {
         response = post => response?,
@@ -84,7 +89,7 @@ pub(super) async fn run(
     }
 }
 
-fn request(handler: &Handler, url: &Uri, job: &Job) -> Result<Request<Full<Bytes>>, String> {
+fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Result<Request<Full<Bytes>>, String> {
     let (id, timestamp) = (format!("job-{}", job.id), wall_ms() / 1000);
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&job.payload).is_ok();
     let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
@@ -102,8 +107,8 @@ fn request(handler: &Handler, url: &Uri, job: &Job) -> Result<Request<Full<Bytes
         .header("raftdeck-queue", &job.queue)
         .header("raftdeck-attempt", job.attempt)
         .header("raftdeck-fence-token", job.token);
-    if let Some(file) = &handler.secret_file {
-        request = request.header("webhook-signature", sign(&read_key(file)?, &id, timestamp, &job.payload));
+    if let Some(key) = key {
+        request = request.header("webhook-signature", sign(&key, &id, timestamp, &job.payload));
     }
     let mut request = request.body(Full::new(job.payload.clone())).map_err(|error| error.to_string())?;
     for (name, value) in own_headers(handler)? {
@@ -133,25 +138,24 @@ fn retry_after(headers: &header::HeaderMap, now: SystemTime) -> Option<Duration>
     }
 }
 
-pub(super) fn read_key(file: &Path) -> Result<Vec<u8>, String> {
+pub(super) fn read_keys(file: &Path) -> Result<Vec<Vec<u8>>, String> {
     let failed = |why: &dyn std::fmt::Display| format!("secret_file {}: {why}", file.display());
-    let secret = fs::read(file).map_err(|error| failed(&error))?;
-    key_of(&secret).ok_or_else(|| failed(&"the secret is empty, or is not base64 after whsec_"))
+    let keys = keys_of(&fs::read(file).map_err(|error| failed(&error))?);
+    if keys.is_empty() { Err(failed(&"the secret is empty, or is not base64 after whsec_")) } else { Ok(keys) }
 }
 
-/// A secret is base64, with or without `whsec_`. Any other text, such as a word or hexadecimal digits, is the key itself.
-fn key_of(secret: &[u8]) -> Option<Vec<u8>> {
+/// The keys that a secret may mean, the more probable first. It is base64 after `whsec_`. Without that, the libraries of Standard
+/// Webhooks decode it, too, and other servers take the text itself.
+fn keys_of(secret: &[u8]) -> Vec<Vec<u8>> {
     let secret = secret.strip_prefix("\u{feff}".as_bytes()).unwrap_or(secret).trim_ascii();
     let has_both_cases = secret.iter().any(u8::is_ascii_lowercase) && secret.iter().any(u8::is_ascii_uppercase);
-    let key = match secret.strip_prefix(b"whsec_") {
-        Some(encoded) => BASE64_STANDARD.decode(encoded).ok()?,
-        None => BASE64_STANDARD
-            .decode(secret)
-            .ok()
-            .filter(|key| has_both_cases && key.len() >= 16)
-            .unwrap_or_else(|| secret.to_vec()),
+    let keys = match secret.strip_prefix(b"whsec_") {
+        Some(encoded) => [BASE64_STANDARD.decode(encoded).ok(), None],
+        None => {
+            [BASE64_STANDARD.decode(secret).ok().filter(|key| has_both_cases && key.len() >= 16), Some(secret.to_vec())]
+        }
     };
-    Some(key).filter(|key| !key.is_empty())
+    keys.into_iter().flatten().filter(|key| !key.is_empty()).collect()
 }
 
 fn sign(key: &[u8], id: &str, timestamp: u64, body: &[u8]) -> String {
@@ -167,17 +171,17 @@ mod tests {
     #[test]
     fn the_signature_covers_id_time_and_body() {
         for secret in ["secret", "whsec_c2VjcmV0", "\u{feff}secret\r\n"] {
-            let signature = sign(&key_of(secret.as_bytes()).unwrap(), "job-1", 1_700_000_000, b"ping");
+            let signature = sign(&keys_of(secret.as_bytes())[0], "job-1", 1_700_000_000, b"ping");
             assert_eq!(signature, "v1,SuTKqnwe0Li4mf2sMTj0nEUS1KR7gS6bgfH6dzO7lfE=");
         }
     }
 
     #[test]
     fn base64_is_decoded_without_its_prefix_and_hexadecimal_digits_are_not() {
-        assert_eq!(key_of(b"YSBrZXkgb2YgdHdlbnR5LWZvdXIgbGV0").unwrap(), b"a key of twenty-four let");
-        let digits = b"00112233445566778899aabbccddeeff";
-        assert_eq!(key_of(digits).unwrap(), digits);
-        assert_eq!([key_of(b"\n"), key_of(b"whsec_"), key_of(b"whsec_?")], [None, None, None]);
+        let (encoded, digits) = (b"YSBrZXkgb2YgdHdlbnR5LWZvdXIgbGV0", b"00112233445566778899aabbccddeeff");
+        assert_eq!(keys_of(encoded), [&b"a key of twenty-four let"[..], encoded]);
+        assert_eq!(keys_of(digits), [digits]);
+        assert!(["\n", "whsec_", "whsec_?"].iter().all(|secret| keys_of(secret.as_bytes()).is_empty()));
     }
 
     #[test]

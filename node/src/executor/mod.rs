@@ -37,7 +37,7 @@ use std::{
 
 use raftdeck_shared::{
     client::Client,
-    cluster::{ExecutorSettings, Handler, NodeEntry},
+    cluster::{ExecutorSettings, Handler, NodeEntry, Timing},
     worker::{Job, Options, Worker},
 };
 use tokio::sync::{OnceCell, watch};
@@ -47,7 +47,7 @@ use self::{output::Tail, process::Host};
 pub(crate) use self::{readiness::lack, sandbox::unenforceable};
 
 /// Claims and runs jobs until `shutdown` turns true or its sender is dropped. Running jobs then have `drain_ms` to finish, or
-/// until `shutdown` is set once more. The others are ended and given back, which takes at most three seconds.
+/// until `shutdown` is set once more. The others are ended and given back, within a few seconds whether the cluster answers or not.
 ///
 /// External `handlers` are left to other workers. `running` is kept at the number of running jobs. Programs work in folders
 /// below `scratch`; what an earlier run of this node left there is removed.
@@ -55,7 +55,7 @@ pub async fn run(
     node: NodeEntry,
     client: Arc<Client>,
     handlers: BTreeMap<String, Handler>,
-    settings: ExecutorSettings,
+    (settings, timing): (ExecutorSettings, Timing),
     scratch: PathBuf,
     running: Arc<AtomicU64>,
     mut shutdown: watch::Receiver<bool>,
@@ -77,6 +77,7 @@ pub async fn run(
         running,
     };
     let mut worker = Worker::new(node.name, client, options)
+        .for_timing(&timing)
         .handle("echo", move |job: Job| async move { Ok(Tail::of(&job.payload, output_bytes_max)) })
         .handle("fail", builtin::fail)
         .handle("sleep", builtin::sleep);
@@ -100,10 +101,11 @@ pub async fn run(
         });
     }
     let mut again = shutdown.clone();
-    let hurry = async move {
-        again.mark_unchanged();
+    // A task, so that it sees the first change as soon as the worker does.
+    let hurry = tokio::spawn(async move {
+        drop(again.wait_for(|stop| *stop).await);
         let _ = again.changed().await;
-    };
+    });
     if let Err(error) = worker.run_until(async { drop(shutdown.wait_for(|stop| *stop).await) }, hurry).await {
         warn!("this node runs no jobs: {error}");
         let _ = shutdown.wait_for(|stop| *stop).await; // The node ends when its executor does.

@@ -43,7 +43,7 @@ fn find(program: &str, search_path: &str, folder: Option<&Path>) -> Result<(), S
 }
 
 fn check_url(handler: &Handler) -> Result<(), String> {
-    handler.secret_file.as_deref().map(http::read_key).transpose()?;
+    handler.secret_file.as_deref().map(http::read_keys).transpose()?;
     http::own_headers(handler)?;
     let is_tls = handler.url.as_ref().is_some_and(|url| url.to_lowercase().starts_with("https:"));
     is_tls.then(http_client::authorities).transpose().map(drop)

@@ -107,6 +107,11 @@ impl<S: Service> LongPolls<S> {
         self.take(ticket).map(|_| ticket)
     }
 
+    /// Lets a proposed long poll that is this call of a session end with its entry. If it waited on, it might get what no one takes.
+    pub(super) fn end_proposed(&mut self, call: SessionCall) {
+        self.proposed.values_mut().filter(|poll| poll.call.session == Some(call)).for_each(|poll| poll.until_tick = 0);
+    }
+
     /// The calls that are proposed and not applied.
     pub(super) fn under_way(&self) -> impl Iterator<Item = &Call<S::Op>> + Clone {
         self.under_way.values().flatten()

@@ -252,6 +252,10 @@ impl<S: Founded> Replica<S> {
                     if let Some(first) = call.and_then(|call| self.long_polls.remove(call)) {
                         effects.replies.push((first, Err(Refused::Unknown)));
                     }
+                    // A client that stops repeats its call with the shortest wait.
+                    if let Some(call) = call.filter(|_| ticks <= 1) {
+                        self.long_polls.end_proposed(call);
+                    }
                     let until_tick = self.ticks + ticks;
                     match self.answer_without_log(&op, call, &proposals) {
                         Some(Ok(_)) if ticks > 0 => {

@@ -6,7 +6,9 @@
 use std::fmt;
 
 use raftdeck_access::Users;
-use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, SubmitChecked, SubmitRefusal, WaitingClaims};
+use raftdeck_jobs::{
+    JobEvent, JobRecords, Jobs, Meta, RestoreError, ScheduleChange, SubmitChecked, SubmitRefusal, WaitingClaims,
+};
 use raftdeck_keys::Keys;
 use raftdeck_machine::{
     Admission, At, DecodeError, Operation, Persisted, Service, SessionId, SessionOwner, SessionReply, Skipped,
@@ -330,11 +332,11 @@ impl Service for State {
     }
 
     fn memory_bytes(&self) -> u64 {
-        self.jobs.live_bytes() + self.keys.bytes()
+        self.jobs.live_bytes() + self.keys.memory_bytes()
     }
 
     fn memory_before(&self, op: &Op, limit: u64) -> Option<u64> {
-        let (jobs, keys) = (self.jobs.live_bytes(), self.keys.bytes());
+        let (jobs, keys) = (self.jobs.live_bytes(), self.keys.memory_bytes());
         let reserve = limit / RESERVE_SHARE;
         let with = |own: u64, other: u64| own + other.min(limit - reserve);
         match op {
@@ -343,6 +345,9 @@ impl Service for State {
                 Some(with(jobs, keys).saturating_sub(reserve))
             }
             Op::Jobs(op) if op.free_space_percent() == 100 => Some(with(jobs, keys)),
+            Op::Jobs(raftdeck_jobs::Op::ChangeSchedule(change)) => {
+                matches!(change.change, ScheduleChange::Backfill { .. }).then(|| with(jobs, keys))
+            }
             Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => Some(with(keys, jobs)),
             _ => None,
         }

@@ -10,10 +10,16 @@
 
 mod renewal;
 
-use std::{collections::HashMap, future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    future::Future,
+    pin::Pin,
+    sync::Arc,
+    time::Duration,
+};
 
-use raftdeck_placement::{Steward, Table};
-use raftdeck_raft::{GroupId, Index, RoleKind, Term, Write};
+use raftdeck_placement::{Epoch, Steward, Table};
+use raftdeck_raft::{GroupId, Index, NodeId, RoleKind, Term, Write};
 use raftdeck_shared::wire::{ClockCompared, observation::What};
 use tokio::{
     sync::{oneshot, watch},
@@ -106,6 +112,10 @@ pub struct Driver {
     /// An operator's order that waits until the disk is idle.
     recovery: Option<(Order, oneshot::Sender<Result<Index, Refused>>)>,
     known_second_copy: bool,
+    /// The memory that each node has for the jobs and keys of all its replicas.
+    state_bytes: BTreeMap<NodeId, u64>,
+    /// That of the table by which it was last divided.
+    shared_in: Option<Epoch>,
 }
 
 impl Driver {
@@ -126,6 +136,8 @@ impl Driver {
         inbox.key_auth.send_replace(replica.machine().service().keys.auth().clone());
         Driver {
             steward: setup.steward(disk.group),
+            state_bytes: [(setup.node, setup.budget.state_bytes)].into(),
+            shared_in: None,
             placed_at: Instant::now(),
             setup,
             table,
@@ -441,7 +453,8 @@ impl Driver {
             FromPeer::Hello(peer, format, state_bytes) => {
                 self.replica.peer_reads(peer, format);
                 if state_bytes > 0 {
-                    self.replica.set_memory_limit(peer, self.setup.budget.share(self.disk.group, state_bytes));
+                    self.state_bytes.insert(peer, state_bytes);
+                    self.share_memory();
                 }
             }
             FromPeer::DiskSpace(peer, low) => inputs.push(Input::DiskSpace(peer, low)),

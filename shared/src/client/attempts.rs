@@ -114,6 +114,11 @@ impl Verdict {
     }
 }
 
+/// Whether an attempt that has failed may have been done.
+pub(super) fn is_undecided(status: &Status) -> bool {
+    matches!(Verdict::of(status, Repeat::Allowed), Verdict::Unknown)
+}
+
 /// Sends requests to the nodes of a cluster.
 #[derive(Debug)]
 pub(super) struct Requester {

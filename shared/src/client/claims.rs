@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::sync::watch;
-use tonic::Response;
+use tonic::{Response, Status};
 
 use super::{
     CLAIM_WAIT_MAX, Client, ClientError,
-    attempts::{ATTEMPT_MAX, Deadline, Repeat},
+    attempts::{ATTEMPT_MAX, Deadline, Repeat, is_undecided},
     jobs,
     routes::Route,
 };
@@ -47,7 +47,7 @@ impl Client {
         let attempt = |route: Route, session| {
             let (is_sent, stopped) = (&is_sent, &stopped);
             async move {
-                is_sent.send_replace(true);
+                let was_sent = is_sent.send_replace(true);
                 let reply = tokio::select! {
                     biased;
                     reply = self.send(route.clone(), request.clone(), session) => reply,
@@ -56,7 +56,9 @@ impl Client {
                         self.send(route, ClaimRequest { wait_ms: 1, ..request.clone() }, session).await
                     }
                 };
-                is_sent.send_replace(false);
+                // After an attempt with an unknown outcome, only a reply shows whether it has leased jobs.
+                let is_decided = |status: &Status| !is_undecided(status);
+                is_sent.send_replace(was_sent || !reply.as_ref().is_err_and(is_decided));
                 reply
             }
         };

@@ -52,7 +52,7 @@ use tracing::{debug, warn};
 use self::{
     backoff::Backoff,
     lease::{GRACE, Lease, Leases, Renewal},
-    settle::{SETTLE_AT_STOP_MAX, settle},
+    settle::settle,
     slots::{Slot, Slots},
 };
 pub use self::{
@@ -62,6 +62,7 @@ pub use self::{
 };
 use crate::{
     client::{CLAIM_WAIT_MAX as AWAIT_MAX, Client, ClientError},
+    cluster::Timing,
     groups::GroupSet,
     wire,
 };
@@ -71,6 +72,9 @@ const CLAIM_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Pause after a claim that returned no jobs before its wait was over.
 const CLAIM_PAUSE: Duration = Duration::from_millis(100);
+
+/// Time for settling jobs when the worker stops and their programs have ended.
+const SETTLE_AT_STOP_MAX: Duration = Duration::from_secs(2);
 
 /// Interval at which a worker registers again.
 const REGISTER_EVERY: Duration = Duration::from_secs(30);
@@ -120,12 +124,20 @@ pub struct Worker {
     client: Arc<Client>,
     options: Options,
     handlers: BTreeMap<String, Handler>,
+    settle_at_stop_max: Duration,
 }
 
 impl Worker {
     /// Creates a worker without handlers. Each worker of a cluster needs a name of its own.
     pub fn new(name: impl Into<String>, client: impl Into<Arc<Client>>, options: Options) -> Worker {
-        Worker { name: name.into(), client: client.into(), options, handlers: BTreeMap::new() }
+        let (name, client) = (name.into(), client.into());
+        Worker { name, client, options, handlers: BTreeMap::new(), settle_at_stop_max: SETTLE_AT_STOP_MAX }
+    }
+
+    /// Lets the time for giving jobs back at a shutdown follow the timing of a cluster.
+    #[must_use]
+    pub fn for_timing(self, timing: &Timing) -> Worker {
+        Worker { settle_at_stop_max: timing.stretch(SETTLE_AT_STOP_MAX), ..self }
     }
 
     /// Adds a handler. Its future is dropped when the job is cancelled, times out or loses its lease.
@@ -200,7 +212,7 @@ impl Worker {
             };
             stop.send_replace(true);
             let stopped_at = Instant::now();
-            let _ = join(timeout(SETTLE_AT_STOP_MAX, claims.count()), self.register_as_stopping()).await;
+            let _ = join(timeout(self.settle_at_stop_max, claims.count()), self.register_as_stopping()).await;
             let has_drained = tokio::select! {
                 has_drained = finish(&mut jobs, self.options.drain.saturating_sub(stopped_at.elapsed())) => has_drained,
                 () = hurry.map(drop) => false,
@@ -208,7 +220,7 @@ impl Worker {
             if !has_drained {
                 leases.iter().for_each(|(_, leases)| leases.stop_all(Stop::Shutdown));
             }
-            if !finish(&mut jobs, GRACE + SETTLE_AT_STOP_MAX).await {
+            if !finish(&mut jobs, GRACE + self.settle_at_stop_max).await {
                 let left: usize = jobs.iter().map(JoinSet::len).sum();
                 warn!(jobs = left, "jobs not returned: they wait until their leases end");
                 for jobs in &mut jobs {

@@ -23,9 +23,6 @@ use super::{
     outcome::{JobError, Outcome},
 };
 
-/// Time for settling jobs when the worker stops and their programs have ended.
-pub(super) const SETTLE_AT_STOP_MAX: Duration = Duration::from_secs(2);
-
 enum Report {
     Ack(Bytes),
     Fail(wire::Failure),
@@ -36,7 +33,7 @@ enum Report {
 }
 
 /// Acks or fails a job under its token, unless its lease was lost.
-pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Outcome, mut until: Instant) {
+pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Outcome, until: Instant) {
     let lease = wire::LeaseRef { job: job.id, token: job.token };
     let failure = |error: String| wire::Failure {
         lease: Some(lease),
@@ -58,10 +55,7 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
         Err(JobError::Stopped(Stop::Cancelled)) => {
             Report::Fail(wire::Failure { non_retryable: true, ..failure("cancelled".into()) })
         }
-        Err(JobError::Stopped(Stop::Shutdown)) => {
-            until = until.min(Instant::now() + SETTLE_AT_STOP_MAX);
-            Report::Release { delay_ms: 0 }
-        }
+        Err(JobError::Stopped(Stop::Shutdown)) => Report::Release { delay_ms: 0 },
         Err(JobError::Stopped(stop @ (Stop::Lost | Stop::Unrenewed))) => {
             return warn!(
                 job = job.id,

@@ -1,6 +1,7 @@
 //! `cert`: the certificates of a cluster with TLS.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -22,7 +23,7 @@ use crate::{
         certificates::{self, AUTHORITY_LASTS, Authority, CERTIFICATE_LASTS, DAY},
         machines,
     },
-    text::{Table, count, day, ms},
+    text::{Table, count, day, host, ms},
 };
 
 /// The folder of a cluster file that does not name one.
@@ -53,7 +54,7 @@ enum What {
         /// Name of the node
         node: Option<String>,
         /// More names and IP addresses of its machine, for clients that check them [default: those of its last certificate]
-        #[arg(requires = "node")]
+        #[arg(requires = "node", value_parser = host_or_wildcard)]
         hosts: Vec<String>,
         /// Days until it expires
         #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS))]
@@ -84,6 +85,10 @@ enum What {
     List,
 }
 
+fn host_or_wildcard(text: &str) -> Result<String, String> {
+    text.strip_prefix("*.").map_or_else(|| host(text), |domain| Ok(format!("*.{}", host(domain)?)))
+}
+
 fn days(time: Duration) -> u32 {
     u32::try_from(time.as_secs() / DAY.as_secs()).unwrap_or(u32::MAX)
 }
@@ -100,8 +105,8 @@ pub fn run(cluster_args: &ClusterArgs, args: &Cert, out: Out) -> Result<(), Fail
         What::Renew { days } => renew(&folder, &file, DAY * *days)?,
         What::All => {
             certificates::complete(&folder, &file)?;
-            refresh_machines(&path, &file)?;
-            return list(&folder, out);
+            list(&folder, out)?;
+            return refresh_machines(&path, &file, out);
         }
         What::Ca { forget_old: true, .. } => {
             Authority::forget_others(&folder)?;
@@ -138,18 +143,23 @@ pub fn run(cluster_args: &ClusterArgs, args: &Cert, out: Out) -> Result<(), Fail
     if matches!(args.what, What::Ca { forget_old: true, .. }) {
         problems(&folder, &file)?.iter().filter_map(|(_, why)| why.as_ref()).try_for_each(|why| out.note(why))?;
     }
-    if refresh_machines(&path, &file)? {
-        out.note(&format!("copy the folders in {} to their machines again", machines::folder(&path).display()))?;
-    }
+    refresh_machines(&path, &file, out)?;
     if has_tls {
         return Ok(());
     }
     out.note(&format!("to use them, add to {}:\n[tls]\ncertificates = \"{FOLDER}\"", path.display()))
 }
 
-/// Returns whether there are folders for machines, as `init` makes them.
-fn refresh_machines(path: &Path, file: &ClusterFile) -> Result<bool, String> {
-    if machines::folder(path).is_dir() { machines::fill(path, file).map(|()| true) } else { Ok(false) }
+/// Updates the folders for machines, if `init` has made them.
+fn refresh_machines(path: &Path, file: &ClusterFile, out: Out) -> Result<(), Failure> {
+    let folder = machines::folder(path);
+    if !folder.is_dir() {
+        return Ok(());
+    }
+    machines::fill(path, file)?;
+    let how =
+        "and from there to /etc/raftdeck for a service; after a change of the cluster file, restart the nodes in turn";
+    out.note(&format!("copy the folders in {} to their machines, {how}", folder.display()))
 }
 
 /// The files of certificates in a folder, by name.
@@ -208,15 +218,27 @@ fn problems(folder: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<Str
             }
         }
     };
-    let paths = paths(folder)?.into_iter().filter(|path| !path.ends_with(AUTHORITIES));
+    let test_authorities = |path: &Path| {
+        let ends: Result<Vec<_>, _> = read_certificates(path)?.iter().map(expires).collect();
+        let has_expired = ends?.iter().all(|end| *end <= SystemTime::now());
+        if has_expired { Err(format!("{}: the authority has expired", path.display())) } else { Ok(()) }
+    };
+    let mut paths = BTreeSet::from_iter(paths(folder)?);
+    // The folder of one machine has only the certificate of its node.
+    let nodes = Vec::from_iter(file.nodes.iter().map(|node| Files::of_running_node(folder, &node.name).certificate));
+    if folder.join(AUTHORITY_KEY).exists() || nodes.iter().filter(|path| path.exists()).count() > 1 {
+        paths.extend(nodes);
+    }
+    let problem = |path: &Path| if path.ends_with(AUTHORITIES) { test_authorities(path) } else { test(path) }.err();
     Ok(paths
-        .map(|path| (path.file_name().unwrap_or_default().to_string_lossy().into_owned(), test(&path).err()))
+        .iter()
+        .map(|path| (path.file_name().unwrap_or_default().to_string_lossy().into_owned(), problem(path)))
         .collect())
 }
 
 fn check(folder: &Path, file: &ClusterFile, out: Out) -> Result<(), Failure> {
     let all = problems(folder, file)?;
-    if all.is_empty() {
+    if all.iter().all(|(name, _)| name == AUTHORITIES) {
         return Err(format!("{} has no certificate of a node or a client", folder.display()).into());
     }
     let json = Vec::from_iter(all.iter().map(|(file, problem)| json!({ "file": file, "problem": problem })));

@@ -9,7 +9,9 @@ use std::{
 
 use clap::Args;
 use raftdeck_shared::{
-    cluster::{Address, ClusterFile, GroupSettings, NODES_MAX, NodeEntry, Timing, TlsSettings, check_name},
+    cluster::{
+        Address, ClusterFile, ExecutorSettings, GroupSettings, NODES_MAX, NodeEntry, Timing, TlsSettings, check_name,
+    },
     groups::GROUPS_MAX,
 };
 use serde_json::json;
@@ -23,7 +25,7 @@ use crate::{
         folder::new_cluster_id,
         machines,
     },
-    text::{count, duration, ms, shell_line, shell_path},
+    text::{count, duration, host, ms, shell_line, shell_path},
 };
 
 /// The peer port and the port for metrics are so much higher than the api port.
@@ -59,21 +61,6 @@ pub struct Init {
     /// TOML file with a `[handlers.NAME]` table for each handler
     #[arg(long, value_name = "FILE")]
     handlers: Option<PathBuf>,
-}
-
-fn host(text: &str) -> Result<String, String> {
-    let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && !label.starts_with('-')
-            && label.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_".contains(&c))
-    };
-    let is_number = text.rsplit('.').next().is_some_and(|last| last.bytes().all(|c| c.is_ascii_digit()));
-    match text.trim_matches(['[', ']']).parse::<IpAddr>() {
-        Ok(address) if address.is_unspecified() => Err("expected the address by which a machine is reached".into()),
-        Ok(address) => Ok(address.to_string()),
-        Err(_) if text.len() <= 253 && text.split('.').all(is_label) && !is_number => Ok(text.to_lowercase()),
-        Err(_) => Err("expected a name or an IP address, without a user or a port (see --base-port)".into()),
-    }
 }
 
 fn round_trip(text: &str) -> Result<Duration, String> {
@@ -133,7 +120,7 @@ impl Init {
         let (default, election_min_ms) = (Timing::default(), 4 * ms(self.round_trip));
         let election_min_ms = election_min_ms.max(default.election_min_ms);
         let heartbeat_ms = (election_min_ms / 12).max(default.heartbeat_ms);
-        let groups = GroupSettings::default();
+        let (groups, executor) = (GroupSettings::default(), ExecutorSettings::default());
         Ok(ClusterFile {
             cluster_id,
             tls: Some(TlsSettings { certificates: cert::FOLDER.into() }),
@@ -144,6 +131,8 @@ impl Init {
             },
             nodes: (0..count).map(|place| self.node(place)).collect::<Result<_, _>>().map_err(Failure::Usage)?,
             handlers: self.handlers.as_deref().map(ClusterFile::load_handlers).transpose()?.unwrap_or_default(),
+            // A lease must outlast an election.
+            executor: ExecutorSettings { lease_ms: executor.lease_ms.max(8 * election_min_ms), ..executor },
             ..ClusterFile::default()
         })
     }
@@ -192,7 +181,9 @@ fn steps(path: &Path, file: &ClusterFile) -> String {
         )
     });
     let service = each(&|node, name| {
-        let install = format!("sudo cp -r {name}/. /etc/raftdeck && sudo chown -R raftdeck: /etc/raftdeck");
+        let install = format!(
+            "id raftdeck || sudo useradd --system --user-group raftdeck; sudo cp -r {name}/. /etc/raftdeck && sudo chown -R raftdeck: /etc/raftdeck"
+        );
         format!("{install} && sudo systemctl enable --now raftdeck@{name}    # on {}", node.api.host())
     });
     let (peer, api) = (

@@ -6,7 +6,6 @@
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use clap::Args;
@@ -18,16 +17,13 @@ use serde_json::{Value, json};
 use super::{Out, cert, status};
 use crate::{
     cluster::{ClusterArgs, View, target::DEFAULT_DIR},
-    failure::{Failure, print_to_stderr},
+    failure::Failure,
     launch::{
         CLUSTER_FILE, Folder, Shape, Stopped, Terminal, new_file, ports,
         ready::{self, Answer},
     },
     text::{count, duration, shell_line, shell_path},
 };
-
-/// `down` says why it takes longer.
-const SILENT_WAIT_MAX: Duration = Duration::from_millis(1500);
 
 /// With five nodes, two may fail.
 const NODES_DEFAULT: u8 = 5;
@@ -326,17 +322,9 @@ pub async fn down(cluster_args: &ClusterArgs, is_now: bool, out: Out) -> Result<
     let folder = Folder::open(&cluster_args.local_dir("down")?)?;
     let nodes: Vec<&NodeEntry> = folder.file.nodes.iter().collect();
     join_all(nodes.iter().map(|node| ready::adopt(&folder, node))).await;
-    let drain_s = folder.file.executor.drain_ms.div_ceil(1000);
-    let waiting = (!is_now).then(|| {
-        tokio::spawn(async move {
-            tokio::time::sleep(SILENT_WAIT_MAX).await;
-            print_to_stderr(&format!(
-                "waiting, up to {drain_s} s for running jobs to finish; `down --now` gives them back at once"
-            ));
-        })
-    });
+    let notice = (!is_now).then(|| folder.tell_if_jobs_take_long());
     let stopped = if is_now { folder.stop_now(&nodes) } else { folder.stop(&nodes) };
-    waiting.inspect(tokio::task::JoinHandle::abort);
+    drop(notice);
     nodes.iter().for_each(|node| folder.close_tab(node));
     let (mut json, mut lines) = (Vec::new(), Vec::new());
     for (stopped, NodeEntry { name, .. }) in stopped.into_iter().zip(nodes) {

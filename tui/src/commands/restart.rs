@@ -19,6 +19,7 @@ use crate::{
         View,
         groups::Group,
         quorum::{Nodes, is_frozen},
+        target::Caller,
         wait::{self, Seen},
     },
     launch::{Folder, binary, ready},
@@ -60,7 +61,7 @@ impl Execute for Restart {
         let Some(name) = &self.node else { return rolling(target, folder, self.within).await };
         let node = folder.node(name)?;
         let needing = groups_that_need(target, folder, node).await;
-        let (name, pid) = (&node.name, restart(folder, node).await?);
+        let (name, pid) = (&node.name, restart(target, folder, node).await?);
         let mut text = format!("{name} restarted (pid {pid})");
         if needing > 0 {
             text += &format!("\n{} had no quorum while {name} was down", count(needing, "group"));
@@ -70,8 +71,9 @@ impl Execute for Restart {
 }
 
 /// Returns the new pid.
-async fn restart(folder: &Folder, node: &NodeEntry) -> Result<u32, Failure> {
+async fn restart(target: &Target, folder: &Folder, node: &NodeEntry) -> Result<u32, Failure> {
     ready::adopt(folder, node).await;
+    let _notice = (target.caller == Caller::CommandLine).then(|| folder.tell_if_jobs_take_long());
     let started = folder.restart_node(&node.name)?;
     ready::one(folder, node, &started).await?;
     Ok(started.process.pid)
@@ -92,7 +94,7 @@ async fn rolling(target: &Target, folder: &Folder, within: Duration) -> Result<O
     let (mut restarted, mut nodes, mut lines) = (Nodes::new(), Vec::new(), Vec::new());
     let failed = loop {
         let done = match next(target, folder, &restarted, within).await {
-            Ok(Some(node)) => restart(folder, node).await.map(|pid| (node, pid)),
+            Ok(Some(node)) => restart(target, folder, node).await.map(|pid| (node, pid)),
             Ok(None) => break None,
             Err(why) => Err(why),
         };

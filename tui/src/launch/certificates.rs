@@ -15,8 +15,8 @@ use std::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use raftdeck_shared::{
     certificate::{
-        AUTHORITIES, AUTHORITY_KEY, Certificate, Files, KEY_KINDS, read_authorities, read_certificates, read_key,
-        verify,
+        AUTHORITIES, AUTHORITY_KEY, Certificate, Files, KEY_KINDS, expires, read_authorities, read_certificates,
+        read_key, verify,
     },
     cluster::{ClusterFile, NodeEntry},
     identity::{Identity, Owner, Role},
@@ -49,24 +49,36 @@ const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 pub struct Authority {
     folder: PathBuf,
     issuer: Issuer<'static, KeyPair>,
-    /// Its own certificate in PEM, if it is an intermediate authority. It follows each certificate that it signs.
-    chain: String,
+    /// Its own certificate in PEM.
+    own: String,
+    /// Then its certificate follows each that it signs.
+    is_intermediate: bool,
+    /// No certificate outlasts it.
+    expires: SystemTime,
 }
 
 impl Authority {
-    /// Creates a new authority. Those that are trusted already stay so, until [`Authority::forget_others`].
+    /// Creates a new authority. Those that are trusted already stay so, until [`Authority::forget_others`]. The key of the
+    /// one before is kept under another name.
     pub fn create(folder: &Path, lasts: Duration) -> Result<Authority, String> {
         create_folder(folder)?;
+        let (path, key_path) = (folder.join(AUTHORITIES), folder.join(AUTHORITY_KEY));
+        if key_path.exists() && !path.exists() {
+            return Err(format!("{} exists; put its certificate into {}", key_path.display(), path.display()));
+        }
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
         let mut certificate = params("Raftdeck CA", lasts)?;
         certificate.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         certificate.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let signed = certificate.self_signed(&key).map_err(|error| error.to_string())?;
-        let path = folder.join(AUTHORITIES);
+        if let Ok(old) = fs::read_to_string(&key_path) {
+            let mut names = (1..).map(|number| folder.join(format!("ca.old-{number}.key")));
+            write_private(&names.find(|name| !name.exists()).expect("the numbers do not end"), &old)?;
+        }
         let others = if path.exists() { fs::read_to_string(&path).map_err(|e| at(&path, &e))? } else { String::new() };
-        write_private(&folder.join(AUTHORITY_KEY), &pem("PRIVATE KEY", key.serialized_der()))?;
+        write_private(&key_path, &pem("PRIVATE KEY", key.serialized_der()))?;
         write_public(&path, &(pem("CERTIFICATE", signed.der()) + &others))?;
-        Ok(Authority { folder: folder.to_owned(), issuer: Issuer::new(certificate, key), chain: String::new() })
+        Authority::open(folder)
     }
 
     pub fn open(folder: &Path) -> Result<Authority, String> {
@@ -81,19 +93,23 @@ impl Authority {
         for certificate in read_certificates(&authorities)? {
             let (_, read) = parse_x509_certificate(&certificate).map_err(|e| at(&authorities, &e))?;
             if *read.public_key().subject_public_key.data == *key.public_key_raw() {
-                let chain =
-                    if read.subject() == read.issuer() { String::new() } else { pem("CERTIFICATE", &certificate) };
+                let (own, is_intermediate) = (pem("CERTIFICATE", &certificate), read.subject() != read.issuer());
+                let expires = expires(&certificate).map_err(|e| at(&authorities, &e))?;
                 let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(|e| at(&authorities, &e))?;
-                return Ok(Authority { folder: folder.to_owned(), issuer, chain });
+                return Ok(Authority { folder: folder.to_owned(), issuer, own, is_intermediate, expires });
             }
         }
         Err(at(&path, &format!("it is the key of no certificate in {}", authorities.display())))
     }
 
-    /// Trusts the newest authority only.
+    /// Trusts only the authority that signs, or without its key, the first one.
     pub fn forget_others(folder: &Path) -> Result<(), String> {
         let path = folder.join(AUTHORITIES);
-        write_public(&path, &pem("CERTIFICATE", &read_certificates(&path)?[0]))
+        let kept = match folder.join(AUTHORITY_KEY).exists() {
+            true => Authority::open(folder)?.own,
+            false => pem("CERTIFICATE", &read_certificates(&path)?[0]),
+        };
+        write_public(&path, &kept)
     }
 
     /// Makes the certificate of a node, which also names its hosts. Without further `hosts`, it keeps those of the one before.
@@ -130,18 +146,26 @@ impl Authority {
         if matches!(identity.owner, Owner::Node(_)) {
             usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
-        let mut certificate = params(name, lasts)?;
+        let left = self.expires.duration_since(SystemTime::now());
+        let left = left.map_err(|_| {
+            at(&files.authorities, &"the authority has expired; `raftdeck cert ca --replace` makes a new one")
+        })?;
+        let mut certificate = params(name, lasts.min(left))?;
         certificate.subject_alt_names = names;
         certificate.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         certificate.extended_key_usages = usages;
         certificate.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
         let signed = certificate.signed_by(&key, &self.issuer).map_err(|error| error.to_string())?;
-        verify(&[signed.der().clone()], &*read_authorities(&files.authorities)?, &files.authorities).map_err(|why| {
-            format!("the certificate for {identity} would not be valid ({why}); sign it with the tools of this authority")
+        verify(&[signed.der().clone()], &*read_authorities(&files.authorities)?, &files.authorities).map_err(|_| {
+            let why = "`cert` cannot sign with this authority, as with one whose name repeats a part such as DC";
+            at(&files.authorities, &format!("{why}; use its own tools"))
         })?;
         write_private(&files.key, &pem("PRIVATE KEY", key.serialized_der()))?;
-        write_public(&files.certificate, &(pem("CERTIFICATE", signed.der()) + &self.chain))
+        write_public(
+            &files.certificate,
+            &(pem("CERTIFICATE", signed.der()) + if self.is_intermediate { &self.own } else { "" }),
+        )
     }
 }
 

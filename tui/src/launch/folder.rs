@@ -22,6 +22,8 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    sync::mpsc,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -39,7 +41,7 @@ use super::{
     process::{self, Process},
     tab::{Run, Shape, Tab, Terminal},
 };
-use crate::cluster::find::find_node;
+use crate::{cluster::find::find_node, failure::print_to_stderr};
 
 pub const CLUSTER_FILE: &str = "cluster.toml";
 
@@ -48,6 +50,8 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
 
 /// A node that was asked to stop is killed when its jobs have had their time, and this one has passed, too.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
+
+const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A killed process has ended within this time.
 const KILL_WITHIN: Duration = Duration::from_secs(2);
@@ -294,6 +298,17 @@ impl Folder {
     /// Stops nodes, all at the same time, and lets their running jobs finish. A node that does not end is killed.
     pub fn stop(&self, nodes: &[&NodeEntry]) -> Vec<Stopped> {
         self.stop_with(nodes, Duration::from_millis(self.file.executor.drain_ms))
+    }
+
+    /// Prints why a stop takes long, unless the result is dropped first.
+    pub fn tell_if_jobs_take_long(&self) -> mpsc::Sender<()> {
+        let ((notice, ended), seconds) = (mpsc::channel(), self.file.executor.drain_ms.div_ceil(1000));
+        thread::spawn(move || {
+            if ended.recv_timeout(SILENT_WAIT_MAX) == Err(mpsc::RecvTimeoutError::Timeout) {
+                print_to_stderr(&format!("waiting, up to {seconds} s for running jobs to finish"));
+            }
+        });
+        notice
     }
 
     /// As [`Folder::stop`], but running jobs are given back at once.

@@ -12,7 +12,7 @@ pub use self::{
     job::{count_jobs, job_details, job_error, job_output, job_state, progress_bar},
     table::Table,
     values::{
-        clock, count, day, duration, format_duration, ms, now_ms, offset_ms, percent_ppm, shell_line, shell_path,
+        clock, count, day, duration, format_duration, host, ms, now_ms, offset_ms, percent_ppm, shell_line, shell_path,
         short_ms, span_ms,
     },
 };

@@ -92,6 +92,25 @@ pub fn shell_line(words: &[String]) -> String {
     quoted.collect::<Vec<_>>().join(" ")
 }
 
+/// Parses a name or an IP address.
+///
+/// # Errors
+/// Says what was expected.
+pub fn host(text: &str) -> Result<String, String> {
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && !label.starts_with('-')
+            && label.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_".contains(&c))
+    };
+    let is_number = text.rsplit('.').next().is_some_and(|last| last.bytes().all(|c| c.is_ascii_digit()));
+    match text.trim_matches(['[', ']']).parse::<std::net::IpAddr>() {
+        Ok(address) if address.is_unspecified() => Err("expected the address by which a machine is reached".into()),
+        Ok(address) => Ok(address.to_string()),
+        Err(_) if text.len() <= 253 && text.split('.').all(is_label) && !is_number => Ok(text.to_lowercase()),
+        Err(_) => Err("expected a name or an IP address, without a user or a port".into()),
+    }
+}
+
 /// Writes a path as one word of a shell.
 #[must_use]
 pub fn shell_path(path: &std::path::Path) -> String {

@@ -223,7 +223,54 @@ fn fake_terminals(dir: &Path) -> std::path::PathBuf {
              close-window) rm $log.open;; esac"
         ),
     );
+    // Version 0.44 has no `--no-focus`.
+    fake(
+        "zellij",
+        &format!(
+            "case \"$*\" in\n\
+             *--no-focus*) echo 'unexpected argument --no-focus' >&2; exit 2;;\n\
+             *new-tab*) while [ $1 != -- ]; do shift; done; shift; {run}; echo 7;; esac"
+        ),
+    );
     bin
+}
+
+#[test]
+fn a_node_runs_in_a_tab_of_a_zellij_that_cannot_keep_the_focus() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = format!("{}:{}", fake_terminals(dir.path()).display(), std::env::var("PATH").unwrap());
+    let node = program(dir.path(), "exec sleep 600");
+    let call = |arguments: &[&str]| {
+        let mut call = raftdeck(arguments);
+        call.current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env("PATH", &path).env("ZELLIJ", "0");
+        call
+    };
+    let home = dir.path().join(".raftdeck/n1");
+    pid_after(call(&["up", "--nodes", "1", "--tabs"]), &home, "");
+    let tab = fs::read_to_string(home.join("tab"));
+    assert!(call(&["down"]).output().unwrap().status.success());
+    assert!(tab.unwrap().starts_with("zellij tab"));
+}
+
+#[test]
+fn tmux_takes_a_directory_with_its_own_special_characters_literally() {
+    let tmux = Server(format!("raftdeck-test-literal-{}", std::process::id()));
+    let Ok(made) = tmux.run(&["-f", "/dev/null", "new", "-d", "-P", "-F", "#{socket_path}", "cat"]) else {
+        eprintln!("tmux is not installed: its tabs are not tested");
+        return;
+    };
+    let variable = format!("{},1,0", String::from_utf8(made.stdout).unwrap().trim());
+    let dir = tempfile::tempdir().unwrap();
+    let node = program(dir.path(), "exec sleep 600");
+    let call = |arguments: &[&str]| {
+        let mut call = raftdeck(&[&["--dir", "c#S;"], arguments].concat());
+        call.current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env("TMUX", &variable);
+        call
+    };
+    let home = dir.path().join("c#S;/n1");
+    pid_after(call(&["up", "--nodes", "1"]), &home, "");
+    assert!(home.join("tab").exists());
+    assert!(call(&["down"]).output().unwrap().status.success());
 }
 
 #[test]

@@ -158,3 +158,35 @@ fn init_refuses_hosts_that_cannot_work() {
         assert!(refused.err.contains(why) && !output.exists(), "{hosts}: {refused:?}");
     }
 }
+
+#[test]
+fn cert_loses_no_key_of_an_authority_and_signs_nothing_that_outlasts_it() {
+    let cluster = one_node();
+    let read = |name: &str| fs::read_to_string(cluster.path("certs").join(name)).unwrap();
+    fs::write(cluster.path("certs/ca.key"), "precious").unwrap();
+    assert!(cluster.call(&["cert", "all"]).err.contains("ca.key exists") && read("ca.key") == "precious");
+    fs::remove_file(cluster.path("certs/ca.key")).unwrap();
+    cluster.run("cert ca");
+    let (old, old_key) = (read("ca.crt"), read("ca.key"));
+    cluster.run("cert ca --replace --days 50");
+    assert_eq!(read("ca.old-1.key"), old_key);
+    let new = read("ca.crt").replace(&old, "");
+    fs::write(cluster.path("certs/ca.crt"), old + &new).unwrap();
+    cluster.run("cert client alice --role viewer");
+    assert!(cluster.call(&["cert", "check"]).out.contains("node.n1.crt: No such file"));
+    for line in ["cert renew", "cert ca --forget-old", "cert check"] {
+        cluster.run(line);
+    }
+    assert_eq!(read("ca.crt"), new);
+    assert_eq!(cluster.call(&["cert", "list", "--json"]).json()["certificates"][2]["days"], 49);
+    assert_eq!(cluster.call(&["cert", "node", "n1", "lb.example:7101"]).code, 2);
+}
+
+#[test]
+fn a_pod_mounts_only_its_own_key() {
+    let mounts = include_str!("../../../config/kubernetes/raftdeck.yaml")
+        .lines()
+        .filter(|line| line.contains("name: certificates, mountPath"));
+    let files = Vec::from_iter(mounts.map(|line| line.trim_end_matches(" }").rsplit(' ').next().unwrap()));
+    assert_eq!(files, ["ca.crt", "node.$(RAFTDECK_NODE).crt", "node.$(RAFTDECK_NODE).key"]);
+}

@@ -124,6 +124,14 @@ impl Terminal {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dumb_terminal_gets_one_line_instead_of_the_console() {
+    let cluster = Cluster::start(1, "");
+    let Some(terminal) = Terminal::open("dumb", (160, 30)) else { return };
+    terminal.run(&console(&cluster, "").replace("clear; ", "TERM=dumb "));
+    terminal.until("the refusal", |screen| screen.contains("and TERM is dumb; use: raftdeck watch --plain"));
+}
+
 /// The console is quit, ended by a signal, suspended, resized, or panics.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_terminal_is_restored_however_the_console_ends() {

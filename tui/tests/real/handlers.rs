@@ -222,3 +222,18 @@ fn check_notices_what_a_handler_lacks_on_this_machine() {
     );
     assert_eq!(check(&["--file-only"]).code, 0);
 }
+
+#[tokio::test]
+async fn a_server_that_takes_the_text_of_a_secret_as_its_key_gets_a_second_request() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&secret, "YSBrZXkgb2YgdHdlbnR5LWZvdXIgbGV0").unwrap();
+    let (server, cluster) = with_hook(&format!("url = 'http://ADDRESS/'\nsecret_file = '{}'", secret.path().display()));
+    cluster.run("submit hook ping");
+    let signatures = ["401 No", "204 Yes"].map(|status| {
+        let (head, mut stream) = accept(&server);
+        write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").unwrap();
+        head.lines().find(|line| line.starts_with("webhook-signature")).unwrap().to_owned()
+    });
+    assert_ne!(signatures[0], signatures[1]);
+    cluster.until("job 1", "attempt 1  completed").await;
+}

@@ -29,7 +29,7 @@ async fn with_budgets(budgets: &[u32]) -> (Cluster, KvClient<raftdeck_shared::cl
     (cluster, keys)
 }
 
-fn put(key: impl ToString, bytes: usize) -> PutRequest {
+fn put(key: impl std::fmt::Display, bytes: usize) -> PutRequest {
     PutRequest { key: key.to_string().into(), value: vec![7; bytes].into(), ..PutRequest::default() }
 }
 
@@ -41,7 +41,9 @@ async fn submit(client: &Client, within: Duration) -> Result<u64, ClientError> {
 #[tokio::test]
 async fn jobs_and_keys_share_the_budget_of_the_smallest_member() {
     let (cluster, mut keys) = with_budgets(&[4000, 4000, 64]).await;
-    cluster.run("transfer n1");
+    if cluster.wait_for_leader().await.node != 1 {
+        cluster.run("transfer n1");
+    }
     for key in 0..10 {
         keys.put(put(key, 1_000_000)).await.unwrap();
     }

@@ -15,21 +15,22 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::WITHIN;
 
 /// The program of `gated` logs its pid, and ends when the file in its payload exists.
-fn with_drain(nodes: u16, drain_ms: u64) -> Cluster {
+fn with_drain(nodes: u16, drain_ms: u64, settings: &str) -> Cluster {
     let script = r#"echo $$ >&2; read -r gate; until [ -e "$gate" ]; do sleep 0.05; done"#;
     let executor = format!("[executor]\nlease_ms = 30000\nconcurrency = 1\ndrain_ms = {drain_ms}");
-    Cluster::start(nodes, &format!("[handlers.gated]\ncommand = ['sh', '-c', '{script}']\n{executor}\n"))
+    Cluster::start(nodes, &format!("[handlers.gated]\ncommand = ['sh', '-c', '{script}']\n{executor}\n{settings}"))
 }
 
 async fn job(cluster: &Cluster, id: u64) -> wire::Job {
     cluster.client(None).get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap()
 }
 
-/// Submits a job with one attempt, and returns the pid of its program.
-async fn begin_job(cluster: &Cluster) -> u32 {
-    cluster.run(&format!("submit gated {} --max-attempts 1", cluster.path("gate").display()));
-    let pid = async || Ok(job(cluster, 1).await.progress.ok_or("no log")?.log[0].parse::<u32>()?);
-    wait_for("the program", WITHIN, pid).await
+/// Submits a job with one attempt, and returns its id and the pid of its program.
+async fn begin_job(cluster: &Cluster) -> (u64, u32) {
+    let id = cluster.run(&format!("submit gated {} --max-attempts 1", cluster.path("gate").display()));
+    let id = id.trim().parse().unwrap();
+    let pid = async || Ok(job(cluster, id).await.progress.ok_or("no log")?.log[0].parse::<u32>()?);
+    (id, wait_for("the program", WITHIN, pid).await)
 }
 
 fn terminate(pid: u32) {
@@ -42,8 +43,13 @@ fn history(job: &wire::Job) -> Vec<&str> {
 
 #[tokio::test]
 async fn nodes_that_stop_together_keep_their_quorum_until_the_last_job_has_finished() {
-    let cluster = with_drain(3, 60_000);
-    begin_job(&cluster).await;
+    for settings in ["", "[groups]\ncount = 3\n"] {
+        stop_together(with_drain(3, 60_000, settings)).await;
+    }
+}
+
+async fn stop_together(cluster: Cluster) {
+    let (id, _) = begin_job(&cluster).await;
     let mut down = cluster.command(&["down"]).stdout(std::process::Stdio::null()).spawn().unwrap();
     cluster
         .statuses_until("one node that finishes its job", |all| {
@@ -53,13 +59,13 @@ async fn nodes_that_stop_together_keep_their_quorum_until_the_last_job_has_finis
     fs::write(cluster.path("gate"), "").unwrap();
     assert!(down.wait().unwrap().success());
     cluster.up();
-    assert_eq!(history(&job(&cluster, 1).await), ["submitted", "claimed", "completed"]);
+    assert_eq!(history(&job(&cluster, id).await), ["submitted", "claimed", "completed"]);
 }
 
 #[tokio::test]
 async fn a_job_that_takes_too_long_is_given_back_without_an_attempt() {
     for (drain_ms, stop) in [(200, "restart n1"), (60_000, "down --now")] {
-        let cluster = with_drain(1, drain_ms);
+        let cluster = with_drain(1, drain_ms, "");
         begin_job(&cluster).await;
         assert!(!cluster.run(stop).contains("killed"));
         fs::write(cluster.path("gate"), "").unwrap();
@@ -72,8 +78,8 @@ async fn a_job_that_takes_too_long_is_given_back_without_an_attempt() {
 /// systemd does that with its default `KillMode`.
 #[tokio::test]
 async fn a_program_that_is_signalled_together_with_its_node_does_not_fail() {
-    let cluster = with_drain(1, 60_000);
-    let (node, program) = (cluster.wait_for_leader().await.pid, begin_job(&cluster).await);
+    let cluster = with_drain(1, 60_000, "");
+    let (node, program) = (cluster.wait_for_leader().await.pid, begin_job(&cluster).await.1);
     [program, node].into_iter().for_each(terminate);
     cluster.run("down");
     cluster.up();

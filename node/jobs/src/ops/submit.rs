@@ -461,6 +461,19 @@ mod tests {
     }
 
     #[test]
+    fn many_idempotency_keys_give_their_memory_back_without_another_submit() {
+        let mut log = TestLog::new();
+        for number in 0..500 {
+            let lease = log.running(NewJob { idempotency_key: Some(format!("k{number}")), ..job() });
+            log.ack(lease, "").unwrap();
+        }
+        assert_eq!(log.jobs().live_bytes(), 125_000);
+        log.stamp_ms = log.jobs().next_due_ms().unwrap();
+        log.tick();
+        assert_eq!((log.jobs().live_bytes(), log.jobs().next_due_ms()), (0, None));
+    }
+
+    #[test]
     fn live_jobs_take_memory_until_they_finish() {
         let mut log = TestLog::new();
         let lease = log.running(NewJob { payload: vec![0; 1990].into(), ..job() });

@@ -183,7 +183,7 @@ impl Fixture {
             NodeEntry::new(1, UNUSED, UNUSED),
             client,
             handlers,
-            settings,
+            (settings, raftdeck_shared::cluster::Timing::default()),
             scratch,
             Arc::clone(&executing),
             asked,

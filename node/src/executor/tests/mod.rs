@@ -83,14 +83,14 @@ async fn a_claim_names_only_the_handlers_of_this_node() {
 
 #[tokio::test]
 async fn a_program_gets_its_payload_and_a_clean_environment() {
-    let script = r#"env | cut -d= -f1 | grep -vx -e PWD -e SHLVL -e _ -e OLDPWD | sort | tr '\n' ' '
+    let script = r#"env | cut -d= -f1 | grep -vx -e PWD -e SHLVL -e _ -e OLDPWD -e TZ | sort | tr '\n' ' '
         echo "$JOB_ID $ATTEMPT $QUEUE $FENCE_TOKEN $DEADLINE"; ls | wc -l; cat; : > litter; pwd"#;
     let mut cluster = Fixture::start([("it", shell(script))], settings(1, 10_000)).await;
     let job = cluster.give("it", b"the payload\n", |job| job.queue = "mail".into());
     let text = result(cluster.settled().await);
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let values = format!("{} 1 mail {} {}", job.id, job.token, job.deadline_ms);
-    assert_eq!(lines[0], format!("ATTEMPT DEADLINE FENCE_TOKEN JOB_ID LANG PATH QUEUE {values}"));
+    assert_eq!(lines[0], format!("ATTEMPT DEADLINE FENCE_TOKEN HOME JOB_ID LANG PATH QUEUE TMPDIR {values}"));
     assert_eq!(lines[1..3], ["0", "the payload"], "{text}");
     assert!(lines[3].contains(&format!("/work/job-{}-", job.id)), "{text}");
     // Removed before the job was settled.

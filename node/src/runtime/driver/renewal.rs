@@ -19,6 +19,9 @@ impl Driver {
     /// Takes a step towards the placement table, or deletes the data of a replica that has moved away.
     pub(super) async fn follow_table(&mut self, is_disk_idle: bool) -> Result<(), StorageError> {
         self.placed_at = self.ticked_at;
+        if self.table.borrow().as_ref().map(|table| table.epoch()) != self.shared_in {
+            self.share_memory();
+        }
         let (now_ms, ticket) = (self.now_ms(), self.next_ticket());
         let (input, has_moved) = match &*self.table.borrow() {
             Some(table) => {
@@ -40,6 +43,17 @@ impl Driver {
             self.handle_alone(input);
         }
         Ok(())
+    }
+
+    /// Tells the replica its part in the memory of each node, which is smaller while that node holds more replicas.
+    pub(super) fn share_memory(&mut self) {
+        let table = self.table.borrow();
+        self.shared_in = table.as_ref().map(|table| table.epoch());
+        for (&node, &bytes) in &self.state_bytes {
+            let held =
+                table.iter().flat_map(|table| table.groups().values().skip(1)).filter(|row| row.uses(node)).count();
+            self.replica.set_memory_limit(node, self.setup.budget.share(self.disk.group, bytes, held));
+        }
     }
 
     fn handle_alone(&mut self, input: Input) {
