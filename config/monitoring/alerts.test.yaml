@@ -1,6 +1,7 @@
 rule_files: [alerts.yaml]
 tests:
   - name: all nodes of one of two clusters go down
+    interval: 1m
     input_series:
       - { series: 'raftdeck_server_has_leader{job="a",instance="n1"}', values: 1x5 stale }
       - { series: 'raftdeck_server_has_leader{job="a",instance="n2"}', values: 1x10 stale }
@@ -16,6 +17,7 @@ tests:
               description: All nodes are down, or their port for metrics cannot be reached. `raftdeck status` says which.
 
   - name: no node has ever answered
+    interval: 1m
     alert_rule_test:
       - eval_time: 5m
         alertname: RaftdeckAllNodesAreDown

@@ -135,7 +135,14 @@ class Networks(unittest.TestCase):
         self.run_ok("cert", "all")
 
     def start(self, name, before=(), words=None, cwd=None):
-        words = words or ["--cluster", self.folder / "cluster.toml", "--node", name, "--data", self.folder / "data" / name]
+        words = words or [
+            "--cluster",
+            self.folder / "cluster.toml",
+            "--node",
+            name,
+            "--data",
+            self.folder / "data" / name,
+        ]
         with open(self.folder / f"{name}.log", "a") as log:
             node = subprocess.Popen([*before, PROGRAMS / "raftdeck-node", *words], stderr=log, cwd=cwd)
         self.addCleanup(node.wait)
@@ -194,7 +201,9 @@ class Networks(unittest.TestCase):
         steps = [line.split() for line in self.run_ok("init", *HOSTS, "--groups", "3").splitlines()]
         for *_, source, host in (words for words in steps if words[:1] == ["scp"]):
             shutil.copytree(source, Path(host.rstrip(":"), Path(source).name))
-        starts = {words[4]: (words[-1], words[1 : words.index("#")]) for words in steps if words[:1] == ["raftdeck-node"]}
+        starts = {
+            words[4]: (words[-1], words[1 : words.index("#")]) for words in steps if words[:1] == ["raftdeck-node"]
+        }
 
         def start(name):
             host, words = starts[name]
@@ -242,7 +251,12 @@ class Networks(unittest.TestCase):
         self.nodes[frozen].send_signal(signal.SIGSTOP)
         self.until("the link stays", lambda: f"disconnected from {frozen}" in Path(f"{leader}.log").read_text())
         self.nodes[frozen].send_signal(signal.SIGCONT)
-        self.target = ["--connect", "127.0.0.11:7101,127.0.0.12:7101,127.0.0.13:7101", "--cert", "certs/client.admin.crt"]
+        self.target = [
+            "--connect",
+            "127.0.0.11:7101,127.0.0.12:7101,127.0.0.13:7101",
+            "--cert",
+            "certs/client.admin.crt",
+        ]
         self.until("no new link", lambda: Path(f"{leader}.log").read_text().count(f"connected to {frozen}") > 1)
         self.leader()
 
@@ -289,7 +303,7 @@ class Networks(unittest.TestCase):
         data = self.folder / "volume"
         data.mkdir()
         lock = "for at in /tmp /var/tmp /usr/tmp $1; do [ ! -d $at ] || mount -o rbind,ro $at $at || exit; done"
-        script = f"mount --bind $0 $0 && {lock} && cd /tmp && shift && exec env -u TMPDIR \"$@\""
+        script = f'mount --bind $0 $0 && {lock} && cd /tmp && shift && exec env -u TMPDIR "$@"'
         words = ["--cluster", self.folder / "cluster.toml", "--node", "n1", "--data", data]
         for _ in range(2):
             self.start("n1", ["unshare", "--mount", "sh", "-c", script, data, self.folder], words)
