@@ -8,6 +8,7 @@ It runs in namespaces of its own, so it needs root, `unshare` and `ip`. Without 
 
 import collections
 import fcntl
+import contextlib
 import itertools
 import json
 import os
@@ -59,7 +60,8 @@ class NameServer(socketserver.ThreadingUDPServer):
         if delay is not None:
             time.sleep(delay)
             head = query[:2] + struct.pack("!5H", 0x8180, 1, len(addresses), 0, 0)
-            self.socket.sendto(head + query[12 : at + 5] + records, asker)
+            with contextlib.suppress(OSError):  # The test has ended meanwhile.
+                self.socket.sendto(head + query[12 : at + 5] + records, asker)
 
 
 class Balancer(socketserver.ThreadingTCPServer):
@@ -264,7 +266,8 @@ class Networks(unittest.TestCase):
         sh("ip link add silent type veth peer name void && ip link set silent up && ip link set void up")
         self.addCleanup(sh, "ip link delete silent")
         sh("ip address add 10.8.0.1/24 dev silent && ip neighbour add 10.8.0.2 lladdr 02:00:00:00:00:02 dev silent")
-        sh("ip address add 10.7.0.1/32 dev silent")
+        # Not an address of an interface, which the resolver would put first.
+        sh("ip route add local 10.7.0.1 dev lo src 10.8.0.1")
         self.start_named().names["all"] = ["10.8.0.2", "10.7.0.1"]
         self.serve(Balancer(("10.7.0.1", 7101), [("127.0.0.11", 7101)]))
         self.assertEqual(socket.getaddrinfo("all", 1)[0][4][0], "10.8.0.2")
