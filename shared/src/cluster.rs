@@ -69,12 +69,14 @@ mod handler;
 mod mistakes;
 mod settings;
 
-pub use address::{Address, check_address};
-pub use given::{Given, SETTINGS, SWITCH};
-pub use handler::{Handler, JOB_VARIABLES, Text};
-pub use settings::{
-    DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings, LogSettings,
-    MemorySettings, QueueSettings, Timing, TlsSettings,
+pub use self::{
+    address::{Address, check_address},
+    given::{Given, SETTINGS, SWITCH},
+    handler::{Handler, JOB_VARIABLES, Text},
+    settings::{
+        DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings, LogSettings,
+        MemorySettings, QueueSettings, Timing, TlsSettings,
+    },
 };
 
 /// The handlers that every node runs without a line in the cluster file.
@@ -447,7 +449,7 @@ impl ClusterFile {
         }
         for (name, queue) in &self.jobs.queues {
             let header = format!("queues.{name}");
-            if let Err(invalid) = raftdeck_jobs::check_queue_name(name) {
+            if let Err(invalid) = raftdeck_types::check_queue_name(name) {
                 at(name, invalid.to_string());
             } else if queue.keep_finished == Some(0) || queue.keep_finished_days == Some(0) {
                 at(&header, format!("queue {name}: expected keep_finished and keep_finished_days of 1 or more, got 0"));
@@ -475,8 +477,8 @@ impl ClusterFile {
         if self.executor.drain_ms > DRAIN_MS_MAX {
             at("drain_ms", format!("drain_ms is {}, the limit is {DRAIN_MS_MAX}", self.executor.drain_ms));
         }
-        if self.executor.output_bytes_max > raftdeck_jobs::limits::RESULT_BYTES_MAX {
-            let limit = raftdeck_jobs::limits::RESULT_BYTES_MAX;
+        if self.executor.output_bytes_max > raftdeck_types::limits::RESULT_BYTES_MAX {
+            let limit = raftdeck_types::limits::RESULT_BYTES_MAX;
             at("output_bytes_max", format!("output_bytes_max: the limit is {limit}"));
         }
         for name in self.handlers.keys() {

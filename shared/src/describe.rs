@@ -2,7 +2,7 @@
 //!
 //! `tests/describe.rs` lists one example of each observation with its text.
 
-use raftdeck_jobs::JobState;
+use raftdeck_types::JobState;
 
 use crate::{
     faults,

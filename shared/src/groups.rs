@@ -48,15 +48,13 @@ fn group_of_partition(queue: &str, partition: usize, count: usize) -> GroupId {
     if count <= 1 {
         return GroupId::FIRST;
     }
-    let base = if queue.is_empty() { "default" } else { raftdeck_jobs::partitions(queue).0 };
+    let base = if queue.is_empty() { "default" } else { raftdeck_types::partitions(queue).0 };
     GroupId(2 + ((slot(base) + partition) % (count - 1)) as u64)
 }
 
 /// Hashes the tag of a name with the CRC-32 of zlib, which every language has.
 fn slot(name: &str) -> usize {
-    let shift = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0xEDB8_8320);
-    let crc = !raftdeck_jobs::tag(name).bytes().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(byte), shift));
-    (crc % SLOTS) as usize
+    (crc32fast::hash(raftdeck_types::tag(name).as_bytes()) % SLOTS) as usize
 }
 
 #[cfg(test)]

@@ -5,11 +5,12 @@
 
 use std::{fmt, str::FromStr};
 
-pub use raftdeck_access::Role;
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
 use crate::{cluster::check_name, ids::NodeId};
+
+pub use raftdeck_types::Role;
 
 const FORMS: &str = "spiffe://CLUSTER_ID/node/NUMBER or spiffe://CLUSTER_ID/client/NAME/role/ROLE";
 

@@ -38,7 +38,7 @@ fn hostile(c: char) -> bool {
 /// Returns a name that was not checked, for an error message: its beginning, with control characters escaped.
 #[must_use]
 pub fn shown(name: &str) -> String {
-    escaped(&name.as_bytes()[..name.floor_char_boundary(raftdeck_jobs::limits::NAME_BYTES_MAX)])
+    escaped(&name.as_bytes()[..name.floor_char_boundary(raftdeck_types::limits::NAME_BYTES_MAX)])
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Job states on the wire. They follow from the table of states in `raftdeck_jobs`.
+//! Job states on the wire. They follow from the table of states in `raftdeck_types`.
 
-use raftdeck_jobs::JobState;
+use raftdeck_types::JobState;
 
 use crate::wire::{HandlerFigures, QueueStatus};
 

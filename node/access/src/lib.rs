@@ -4,8 +4,7 @@
 //!
 //! Law: neither the log nor the state contains a token, only its hash. So a backup reveals no tokens.
 
-mod role;
 mod users;
 
-pub use role::Role;
-pub use users::{Change, Op, Refusal, Reply, Token, User, Users};
+pub use self::users::{Change, Op, Refusal, Reply, Token, User, Users};
+pub use raftdeck_types::Role;

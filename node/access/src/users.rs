@@ -4,9 +4,8 @@ use std::{collections::BTreeSet, fmt};
 
 use compact_str::CompactString;
 use raftdeck_machine::{At, Persisted, Table, Tracked};
+use raftdeck_types::Role;
 use serde::{Deserialize, Serialize};
-
-use crate::role::Role;
 
 const USERS_MAX: usize = 1_000;
 

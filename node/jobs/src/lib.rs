@@ -49,46 +49,16 @@
 //! Live jobs are in memory, finished ones only until the state database has them. No reply depends on whether a
 //! finished job has left memory (`recent.rs`).
 
-mod backoff;
-mod batches;
-mod blocked;
 mod choice;
-mod counts;
-mod courier;
-mod due;
-mod end;
-mod event;
-mod fairness;
-mod figures;
-mod ids;
+mod index;
 mod job;
-mod jobs;
-mod keys;
-mod lease;
+mod leader;
 pub mod limits;
-mod lines;
-mod lookup;
 mod ops;
-mod options;
-mod outbox;
-mod owner;
-mod paused;
 mod persist;
-mod progress;
-mod queue_limits;
-mod queue_name;
-mod ready;
-mod recent;
 mod schedule;
 mod service;
 mod state;
-mod transition;
-mod unique;
-mod validation;
-mod waiting;
-mod withdrawn;
-mod workers;
-
 #[cfg(test)]
 mod tests;
 
@@ -101,33 +71,42 @@ pub type Call = raftdeck_machine::Call<Op>;
 /// What must be written to the state database.
 pub type Changes = raftdeck_machine::Changes<Jobs>;
 
-pub use backoff::Backoff;
-pub use batches::Batch;
-pub use counts::QueueCounts;
-pub use courier::{Arrival, Courier, Parcel, REMIND_EVERY_MS};
-pub use end::{End, LazyEnd, Outcome, Settlement};
-pub use event::{JobEvent, JobSpan};
-pub use figures::HandlerFigures;
-pub use ids::{JobId, LeaseToken, Name};
-pub use job::{ActiveLease, DiscardReason, FinishedJobs, HistoryEvent, HistoryKind, Job};
-pub use jobs::Jobs;
-pub use keys::KeyEntry;
-pub use lease::{Lease, LeaseRefusal, Settled, Standing};
-pub use lines::Line;
-pub use lookup::{Lookup, Parent};
-pub use ops::*;
-pub use options::{Condition, IfFailed, JobOption, JobOptions};
-pub use outbox::{Message, MessageKind};
-pub use persist::{JobRecords, LiveSummary, Meta, RestoreError};
-pub use progress::Progress;
-pub use queue_limits::{QueueLimits, Rate};
-pub use queue_name::{check_queue_name, partitions, tag};
+pub use self::{
+    index::{
+        counts::QueueCounts,
+        ordering::Line,
+        recent::{MissingRecent, Recent},
+    },
+    job::{
+        ActiveLease, DiscardReason, FinishedJobs, HistoryEvent, HistoryKind, Job,
+        backoff::Backoff,
+        end::{End, Failure, LazyEnd, Outcome, Settlement},
+        event::{JobEvent, JobSpan},
+        new_job::{NewJob, Submitted},
+        options::{Condition, IfFailed, JobOption, JobOptions},
+        unique::{IfExists, Unique, Until},
+    },
+    leader::{
+        courier::{Arrival, Courier, Parcel, REMIND_EVERY_MS},
+        lookup::{Lookup, Parent},
+        waiting::WaitingClaims,
+    },
+    ops::*,
+    persist::{JobRecords, LiveSummary, Meta, RestoreError},
+    schedule::{CatchUp, ClockChange, Cron, Fire, Overlap, Schedule, ScheduleState, Zone},
+    state::{
+        Jobs,
+        batches::Batch,
+        idempotency::KeyEntry,
+        lease::{Lease, LeaseRefusal, Settled, Standing},
+        outbox::{Message, MessageKind},
+        queue_limits::{QueueLimits, Rate},
+        statistics::HandlerFigures,
+        withdrawn::Withdrawn,
+        workers::Worker,
+    },
+};
 pub use raftdeck_machine::{Answer, DecodeError, SessionCall, SessionEntry, SessionId, SessionRefusal};
-pub use recent::{MissingRecent, Recent};
-pub use schedule::{CatchUp, ClockChange, Cron, Fire, Overlap, Schedule, ScheduleState, Zone};
-pub use state::{JobState, UnknownState};
-pub use unique::{IfExists, Unique, Until};
-pub use validation::Invalid;
-pub use waiting::WaitingClaims;
-pub use withdrawn::Withdrawn;
-pub use workers::Worker;
+pub use raftdeck_types::{
+    JobId, JobState, LeaseToken, Name, Progress, UnknownState, check_queue_name, partitions, tag, validation::Invalid,
+};

@@ -7,10 +7,16 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use raftdeck_machine::{At, Persisted, digest};
+use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    FinishedJobs, Job, JobId, JobState, Jobs, MissingRecent, Name, QueueCounts, Withdrawn, withdrawn::FinishedNumbers,
+    index::{counts::QueueCounts, recent::MissingRecent},
+    job::{FinishedJobs, Job},
+    state::{
+        Jobs,
+        withdrawn::{FinishedNumbers, Withdrawn},
+    },
 };
 
 /// What changed in the tables of jobs.

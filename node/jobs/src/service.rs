@@ -3,11 +3,15 @@
 use raftdeck_machine::{
     Admission, At, DecodeError, Persisted, Service, SessionRefusal, SessionReply, Skipped, decode, encode,
 };
+use raftdeck_types::{JobId, LeaseToken};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    JobEvent, JobId, JobOption, JobRecords, Jobs, LeaseToken, Meta, Op, Reply, RestoreError, SubmitRefusal,
-    WaitingClaims, waiting,
+    job::{event::JobEvent, options::JobOption},
+    leader::waiting::{self, WaitingClaims},
+    ops::{Op, Reply, SubmitRefusal},
+    persist::{JobRecords, Meta, RestoreError},
+    state::Jobs,
 };
 
 /// What a session keeps of a reply.

@@ -1,72 +1,15 @@
-//! The numbers of Raft as types, so that a term is never taken for an index.
+//! The numbers that only the core and its host use. Those of nodes, groups, terms and entries are in `raftdeck_types`.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A member of the cluster. An id is never reused for another machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct NodeId(pub u64);
-
-/// A Raft group. The groups of a cluster are numbered from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct GroupId(pub u64);
-
-impl GroupId {
-    /// The group that holds what concerns the whole cluster.
-    pub const FIRST: GroupId = GroupId(1);
-
-    /// The groups of a cluster that has `count` of them.
-    pub fn all(count: usize) -> impl Iterator<Item = GroupId> + Clone {
-        (1..=count as u64).map(GroupId)
-    }
-
-    /// The position in a list of all groups. The invalid id 0 is beyond the end of any list.
-    #[must_use]
-    pub fn position(self) -> usize {
-        usize::try_from(self.0.wrapping_sub(1)).unwrap_or(usize::MAX)
-    }
-}
 
 /// A data directory. A new one is drawn at random whenever a node starts on an empty disk, so that a node which lost
 /// its disk is not taken for the one that voted and acknowledged (KIP-853 has the same idea).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct StorageId(pub u128);
-
-/// A term: a period with at most one leader (paper 5.1). Terms only grow; 0 is before the first election.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Term(pub u64);
-
-impl Term {
-    /// The term after this one.
-    #[must_use]
-    pub fn next(self) -> Term {
-        Term(self.0 + 1)
-    }
-}
-
-/// The index of a log entry. The first entry has index 1; 0 is before the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Index(pub u64);
-
-impl Index {
-    /// The index after this one.
-    #[must_use]
-    pub fn next(self) -> Index {
-        Index(self.0 + 1)
-    }
-
-    /// The index before this one; 0 stays 0.
-    #[must_use]
-    pub fn prev(self) -> Index {
-        Index(self.0.saturating_sub(1))
-    }
-}
 
 /// Names a write to this node's disk. Writes are numbered from 1 in each run of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,32 +23,8 @@ pub struct ReadToken(pub u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadRound(pub u64);
 
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "n{}", self.0)
-    }
-}
-
 impl fmt::Display for StorageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", self.0)
-    }
-}
-
-impl fmt::Display for GroupId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "g{}", self.0)
-    }
-}
-
-impl fmt::Display for Term {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "T{}", self.0)
-    }
-}
-
-impl fmt::Display for Index {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
     }
 }

@@ -103,19 +103,22 @@ mod thrift;
 mod timer;
 mod transfer;
 
-pub use config::{Config, Restart};
-pub use ids::{GroupId, Index, NodeId, ReadRound, ReadToken, StorageId, Term, WriteSeq};
-pub use log::{Entry, EntryKind, Log, LogStart};
-pub use membership::{Learner, Membership};
-pub use message::{Append, Body, Chunk, Envelope, Rejection, SnapshotId, SnapshotMeta, StateHash, VoteRefusal};
-pub use observation::{Cause, Observation, Observed, TransferOutcome};
-pub use origin::Origin;
-pub use output::{Damage, HardState, Output, ReadError, SnapshotTask, Write};
-pub use progress::Sending;
-pub use quorum::majority;
-pub use raft::{ProposeError, Raft};
-pub use reconfigure::ChangeError;
-pub use refusal::MessageRefusal;
-pub use role::RoleKind;
-pub use status::PeerView;
-pub use transfer::TransferError;
+pub use self::{
+    config::{Config, Restart},
+    ids::{ReadRound, ReadToken, StorageId, WriteSeq},
+    log::{Entry, EntryKind, Log, LogStart},
+    membership::{Learner, Membership},
+    message::{Append, Body, Chunk, Envelope, Rejection, SnapshotId, SnapshotMeta, StateHash, VoteRefusal},
+    observation::{Cause, Observation, Observed, TransferOutcome},
+    origin::Origin,
+    output::{Damage, HardState, Output, ReadError, SnapshotTask, Write},
+    progress::Sending,
+    quorum::majority,
+    raft::{ProposeError, Raft},
+    reconfigure::ChangeError,
+    refusal::MessageRefusal,
+    role::RoleKind,
+    status::PeerView,
+    transfer::TransferError,
+};
+pub use raftdeck_types::{GroupId, Index, NodeId, Term};

@@ -7,7 +7,7 @@ use raftdeck_raft::{
 };
 use raftdeck_shared::wire::{self, MessageError, Reason, observation::What};
 
-use super::{membership, message::refusal_to_wire};
+use super::{job_event, membership, message::refusal_to_wire};
 use crate::group::{Details, Event};
 
 /// Converts an event. The core counts in ticks of `tick`.
@@ -16,7 +16,7 @@ pub fn to_wire(group: GroupId, tick: Duration, event: Event) -> wire::Observatio
     let (term, message_id, what) = match event {
         Event::Core(Observed { term, what }, details) => (term, message_of(&what), core_to_wire(tick, &what, &details)),
         Event::Applied { term, index, what } => {
-            (term, 0, What::Job(wire::JobsChanged { index: index.0, event: Some(what.into()) }))
+            (term, 0, What::Job(wire::JobsChanged { index: index.0, event: Some(job_event::to_wire(what)) }))
         }
     };
     wire::Observation { group: group.0, term: term.0, message_id, what: Some(what), ..Default::default() }

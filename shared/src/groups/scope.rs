@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use raftdeck_jobs::{partitions, tag};
+use raftdeck_types::{partitions, tag};
 
 use super::{GROUPS_MAX, group_of_job, group_of_partition, group_of_queue, slot};
 use crate::{

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use raftdeck_jobs::{
+use raftdeck_types::{
     Progress,
     limits::{LOG_LINE_BYTES_MAX, STEPS_MAX},
 };

@@ -20,18 +20,18 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    client::{Client, ClientError},
-    ids::{JobId, LeaseToken},
-    wire,
-};
-use raftdeck_jobs::limits::LEASES_MAX;
+use raftdeck_types::limits::LEASES_MAX;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep_until},
 };
 
 use super::backoff::Backoff;
+use crate::{
+    client::{Client, ClientError},
+    ids::{JobId, LeaseToken},
+    wire,
+};
 
 /// Longest time between the signals TERM and KILL to a program that has to stop.
 pub(super) const GRACE: Duration = Duration::from_secs(1);

@@ -40,7 +40,7 @@ use futures_util::{
     future::{BoxFuture, join},
     stream::FuturesUnordered,
 };
-use raftdeck_jobs::limits::CLAIM_JOBS_MAX;
+use raftdeck_types::limits::CLAIM_JOBS_MAX;
 use tokio::{
     sync::watch,
     task::JoinSet,
@@ -55,16 +55,17 @@ use self::{
     settle::settle,
     slots::{Slot, Slots},
 };
-pub use self::{
-    job::Job,
-    lease::Stop,
-    outcome::{JobError, Outcome},
-};
 use crate::{
     client::{CLAIM_WAIT_MAX as AWAIT_MAX, Client, ClientError},
     cluster::Timing,
     groups::GroupSet,
     wire,
+};
+
+pub use self::{
+    job::Job,
+    lease::Stop,
+    outcome::{JobError, Outcome},
 };
 
 /// Longest wait of one claim for jobs.

@@ -6,13 +6,8 @@
 
 use std::time::Duration;
 
-use crate::{
-    client::{Client, ClientError},
-    ids::{JobId, LeaseToken},
-    wire,
-};
 use bytes::Bytes;
-use raftdeck_jobs::limits::{ERROR_BYTES_MAX, RETRY_MS_MAX};
+use raftdeck_types::limits::{ERROR_BYTES_MAX, RETRY_MS_MAX};
 use tokio::time::Instant;
 use tonic::Code;
 use tracing::{debug, info, warn};
@@ -21,6 +16,11 @@ use super::{
     backoff::Backoff,
     lease::Stop,
     outcome::{JobError, Outcome},
+};
+use crate::{
+    client::{Client, ClientError},
+    ids::{JobId, LeaseToken},
+    wire,
 };
 
 enum Report {

@@ -1,8 +1,8 @@
 //! The options of `raftdeck bench`.
 
 use clap::{Args as ClapArgs, ValueEnum};
-use raftdeck_jobs::limits::{BULK_JOBS_MAX, PAYLOAD_BYTES_MAX};
 use raftdeck_shared::{cluster::NODES_MAX, groups::GROUPS_MAX};
+use raftdeck_types::limits::{BULK_JOBS_MAX, PAYLOAD_BYTES_MAX};
 use serde::Serialize;
 
 /// The options of `raftdeck bench`. [`plan`](crate::plan) checks which of them go together.

@@ -11,11 +11,11 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
-use raftdeck_jobs::limits::{BULK_BYTES_MAX, BULK_JOBS_MAX};
 use raftdeck_shared::{
     client::Client,
     wire::{Ack, LeaseRef, NewJob},
 };
+use raftdeck_types::limits::{BULK_BYTES_MAX, BULK_JOBS_MAX};
 
 use crate::{
     CALL_WITHIN, Error,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use raftdeck_jobs::limits::BULK_BYTES_MAX;
 use raftdeck_shared::cluster::BENCH_HANDLER;
+use raftdeck_types::limits::BULK_BYTES_MAX;
 
 use crate::{
     args::{Args, Workload},

@@ -1,15 +1,24 @@
 //! Ack: jobs are done.
 
 use bytes::Bytes;
-use raftdeck_machine::{At, digest};
+use raftdeck_machine::At;
+use raftdeck_types::{
+    JobId, LeaseToken,
+    validation::{Invalid, at_most},
+};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    Invalid, JobEvent, JobId, Jobs, Lease, LeaseRefusal, LeaseToken, Outcome, Settled,
-    lease::{Check, settled_span},
+    job::{
+        end::{Outcome, ack_digest},
+        event::JobEvent,
+    },
     limits::{BULK_BYTES_MAX, LEASES_MAX, RESULT_BYTES_MAX},
-    validation::at_most,
+    state::{
+        Jobs,
+        lease::{Check, Lease, LeaseRefusal, Settled, settled_span},
+    },
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,11 +60,6 @@ impl JobOp for AckBatch {
         events.extend(completed.map(|jobs| JobEvent::Completed { jobs }));
         settled
     }
-}
-
-/// Hashes the result, to recognize a repeated ack of a lease.
-pub(crate) fn ack_digest(result: &Bytes) -> u64 {
-    digest(result)
 }
 
 impl Jobs {

@@ -1,10 +1,11 @@
 //! Cancel: a waiting job ends at once, a running one when its worker stops.
 
 use raftdeck_machine::At;
+use raftdeck_types::{JobId, JobState};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{JobEvent, JobId, JobState, Jobs};
+use crate::{job::event::JobEvent, state::Jobs};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cancel {

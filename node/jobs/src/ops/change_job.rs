@@ -1,10 +1,15 @@
 //! Suspend a job that waits, let it run again, or terminate a job without waiting for its worker.
 
 use raftdeck_machine::At;
+use raftdeck_types::{JobId, JobState};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{Job, JobEvent, JobId, JobState, Jobs, choice::choice};
+use crate::{
+    choice::choice,
+    job::{Job, event::JobEvent},
+    state::Jobs,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeJob {

@@ -1,13 +1,18 @@
 //! Pause, resume or remove a schedule, or run times that it missed.
 
 use raftdeck_machine::At;
+use raftdeck_types::{
+    Name,
+    validation::{Invalid, at_most, name},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{ScheduleOutcome, ScheduleRefusal, job_op::JobOp};
 use crate::{
-    Fire, Invalid, JobEvent, JobSpan, Jobs, Name,
+    job::event::{JobEvent, JobSpan},
     limits::{BACKFILL_MAX, ERROR_BYTES_MAX},
-    validation::{at_most, name},
+    schedule::Fire,
+    state::Jobs,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,7 +123,7 @@ impl Jobs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Op, tests::*};
+    use crate::{ops::Op, tests::*};
 
     fn change(log: &mut TestLog, change: ScheduleChange) -> Result<ScheduleOutcome, ScheduleRefusal> {
         match log.apply(Op::ChangeSchedule(ChangeSchedule { name: "s".into(), change })) {

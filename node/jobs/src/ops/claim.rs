@@ -7,14 +7,20 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raftdeck_machine::{Admission, At, Skipped};
+use raftdeck_types::{
+    JobId, LeaseToken, Name, Progress, queue_name,
+    validation::{Invalid, at_least_one, at_most, between, lease, name},
+};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    Invalid, Job, JobEvent, JobId, JobSpan, Jobs, LeaseToken, Name, Progress,
+    job::{
+        Job,
+        event::{JobEvent, JobSpan},
+    },
     limits::{CLAIM_JOBS_MAX, NAMES_MAX},
-    queue_name::queue_name,
-    validation::{at_least_one, at_most, between, lease, name},
+    state::Jobs,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,7 +170,7 @@ fn claimed(job: &Job, token: LeaseToken, skipped: Skipped) -> Option<ClaimedJob>
         payload: job.payload.clone(),
         steps: job.options.progress().map(|progress| progress.steps.clone()).unwrap_or_default(),
         needs: job.options.needs().cloned().collect(),
-        backoff_ms: crate::backoff::delay_ms(job.backoff, job.id, job.attempt),
+        backoff_ms: crate::job::backoff::delay_ms(job.backoff, job.id, job.attempt),
     })
 }
 

@@ -1,13 +1,17 @@
 //! Delete: removes finished jobs by id.
 
 use raftdeck_machine::At;
+use raftdeck_types::{
+    JobId,
+    validation::{Invalid, at_least_one, at_most},
+};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    Invalid, JobEvent, JobId, JobSpan, Jobs,
+    job::event::{JobEvent, JobSpan},
     limits::BULK_JOBS_MAX,
-    validation::{at_least_one, at_most},
+    state::Jobs,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +52,7 @@ impl JobOp for Delete {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Op, tests::*};
+    use crate::{ops::Op, tests::*};
 
     #[test]
     fn finished_jobs_are_deleted_and_live_ones_stay() {

@@ -1,10 +1,14 @@
 //! Deliver: a group carries out commands of another one. Delivered: that one removes them from its outbox (`outbox.rs`).
 
 use raftdeck_machine::At;
+use raftdeck_types::validation::{Invalid, at_most};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{Invalid, JobEvent, Jobs, Message, validation::at_most};
+use crate::{
+    job::event::JobEvent,
+    state::{Jobs, outbox::Message},
+};
 
 /// Most commands of one delivery.
 pub const MESSAGES_MAX: usize = 256;
@@ -58,7 +62,15 @@ impl JobOp for Delivered {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Cancel, Command, IfFailed, JobId, JobOption, JobState, Machine, NewJob, Op, SubmitWith};
+    use crate::{
+        Command, Machine,
+        job::{
+            new_job::NewJob,
+            options::{IfFailed, JobOption},
+        },
+        ops::{Op, cancel::Cancel, submit_with::SubmitWith},
+    };
+    use raftdeck_types::{JobId, JobState};
 
     fn apply(group: &mut Machine, op: Op) {
         group.apply(group.applied() + 1, &Command::of(1, op, None));

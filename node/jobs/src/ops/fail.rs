@@ -1,39 +1,25 @@
 //! Fail: attempts have failed. A job is retried after its backoff, or discarded.
 
-use raftdeck_machine::{At, digest};
+use raftdeck_machine::At;
+use raftdeck_types::validation::{Invalid, at_most};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    Invalid, JobEvent, JobId, Jobs, Lease, LeaseRefusal, LeaseToken, Outcome, Settled,
-    lease::{Check, settled_span},
+    job::{
+        end::{Failure, Outcome},
+        event::JobEvent,
+    },
     limits::{ERROR_BYTES_MAX, LEASES_MAX, RETRY_MS_MAX},
-    validation::at_most,
+    state::{
+        Jobs,
+        lease::{Check, Lease, LeaseRefusal, Settled, settled_span},
+    },
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailBatch {
     pub failures: Vec<Failure>,
-}
-
-/// An attempt has failed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failure {
-    pub job: JobId,
-    /// The token of the claim that leased the job.
-    pub token: LeaseToken,
-    pub error: String,
-    /// When to try again, in place of the job's backoff.
-    pub retry_after_ms: Option<u64>,
-    /// Another attempt is of no use.
-    pub non_retryable: bool,
-}
-
-impl Failure {
-    /// Hashes the failure, to recognize a repeated report for a lease.
-    pub(crate) fn digest(&self) -> u64 {
-        digest(&(&self.error, self.retry_after_ms, self.non_retryable))
-    }
 }
 
 impl JobOp for FailBatch {

@@ -1,14 +1,17 @@
 //! Heartbeat: a worker extends the leases of the jobs that it runs, and hears whether it should stop.
 
 use raftdeck_machine::At;
+use raftdeck_types::validation::{Invalid, at_most, lease};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    Invalid, JobEvent, Jobs, Lease, LeaseRefusal,
-    lease::Check,
+    job::event::JobEvent,
     limits::LEASES_MAX,
-    validation::{at_most, lease},
+    state::{
+        Jobs,
+        lease::{Check, Lease, LeaseRefusal},
+    },
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

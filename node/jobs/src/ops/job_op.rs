@@ -1,8 +1,9 @@
 //! The trait that every operation on jobs implements.
 
 use raftdeck_machine::At;
+use raftdeck_types::validation::Invalid;
 
-use crate::{Invalid, JobEvent, Jobs};
+use crate::{job::event::JobEvent, state::Jobs};
 
 /// The behaviour of an operation. Each operation implements this in its own file.
 pub(crate) trait JobOp {

@@ -7,12 +7,14 @@ mod cancel;
 mod change_job;
 mod change_schedule;
 mod claim;
+mod claim_order;
 mod delete;
 mod deliver;
+mod event;
 mod fail;
-mod happen;
 mod heartbeat;
 mod job_op;
+mod owner;
 mod pause;
 mod purge;
 mod quiet;
@@ -25,13 +27,13 @@ mod retry;
 mod set_limits;
 mod set_schedule;
 mod submit;
-mod submit_checked;
+pub(crate) mod submit_checked;
 mod submit_with;
 mod tick;
 mod trim;
 
 pub use self::{
-    ack::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, fail::*, happen::*,
+    ack::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, event::*, fail::*,
     heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*, requeue::*, retry::*,
     set_limits::*, set_schedule::*, submit::*, submit_checked::*, submit_with::*, trim::*,
 };
@@ -39,10 +41,20 @@ pub use self::{
 use std::fmt;
 
 use raftdeck_machine::{Admission, At, Operation, SessionId, SessionOwner, SessionRefusal, digest};
+use raftdeck_types::{JobId, JobState, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
 use self::{job_op::JobOp as _, tick::Tick};
-use crate::{Invalid, JobEvent, JobId, JobState, Jobs, LeaseRefusal, Settled};
+use crate::{
+    job::{
+        event::JobEvent,
+        new_job::{NewJob, Submitted},
+    },
+    state::{
+        Jobs,
+        lease::{LeaseRefusal, Settled},
+    },
+};
 
 /// Everything that can be done to jobs. New operations are added at the end: the place of an operation is its number in
 /// the log.
@@ -141,7 +153,7 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// Whether the leader must read again what it has proposed with the request, see [`Lookup`](crate::Lookup).
+    /// Whether the leader must read again what it has proposed with the request, see [`Lookup`](crate::leader::lookup::Lookup).
     pub fn is_outdated(&self) -> bool {
         matches!(
             self,
@@ -244,7 +256,7 @@ impl Op {
             | PauseQueue(_) => 0,
             Purge(_) | Release(_) | SetSchedule(_) | ChangeSchedule(_) | Requeue(_) | Delete(_) | Happen(_)
             | SetLimits(_) | OpenSessionFor(_) => 1,
-            SubmitWith(submit) => submit.options().map(crate::JobOption::format).max().unwrap_or(1),
+            SubmitWith(submit) => submit.options().map(crate::job::options::JobOption::format).max().unwrap_or(1),
             ChangeJob(_) | Snooze(_) | Report(_) | Register(_) | Quiet(_) => 2,
             Deliver(_) | Delivered(_) => 3,
             SubmitChecked(_) | JoinSession(_) | Relay(_) | Trim(_) => 4,

@@ -1,10 +1,11 @@
 //! Pause and resume a queue. What a pause means is in `paused.rs`.
 
 use raftdeck_machine::At;
+use raftdeck_types::{Name, queue_name, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{Invalid, JobEvent, Jobs, Name, queue_name::queue_name};
+use crate::{job::event::JobEvent, state::Jobs};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseQueue {

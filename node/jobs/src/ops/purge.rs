@@ -1,10 +1,14 @@
 //! Purge: deletes finished jobs.
 
 use raftdeck_machine::At;
+use raftdeck_types::{JobState, Name, queue_name, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{FinishedJobs, Invalid, JobEvent, JobState, Jobs, Name, queue_name::queue_name};
+use crate::{
+    job::{FinishedJobs, event::JobEvent},
+    state::Jobs,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Purge {
@@ -48,7 +52,7 @@ impl JobOp for Purge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Op, tests::*};
+    use crate::{ops::Op, tests::*};
 
     fn purge(state: Option<JobState>) -> Purge {
         Purge { queue: Some("mail".into()), state, older_than_ms: 60_000 }

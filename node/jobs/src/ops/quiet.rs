@@ -1,10 +1,14 @@
 //! Quiet: a worker finishes its running jobs and gets no new ones, for example before its machine is replaced.
 
 use raftdeck_machine::At;
+use raftdeck_types::{
+    Name,
+    validation::{Invalid, name},
+};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{Invalid, JobEvent, Jobs, Name, WorkerRefusal, validation::name};
+use crate::{WorkerRefusal, job::event::JobEvent, state::Jobs};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quiet {

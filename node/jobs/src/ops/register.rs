@@ -3,14 +3,20 @@
 use std::collections::BTreeMap;
 
 use raftdeck_machine::{At, Tracked};
+use raftdeck_types::{
+    Name,
+    validation::{Invalid, at_least_one, at_most, name},
+};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    Invalid, JobEvent, Jobs, Name, Worker,
+    job::event::JobEvent,
     limits::{HANDLER_TTL_MS, HANDLERS_MAX, LABELS_MAX, NAMES_MAX, WORKERS_MAX},
-    validation::{at_least_one, at_most, name},
-    workers::HandlerTable,
+    state::{
+        Jobs,
+        workers::{HandlerTable, Worker},
+    },
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,13 +3,17 @@
 //! Another group keeps the event in its outbox, with its log time. It reaches only the jobs that were submitted until then, so it
 //! may arrive late or twice.
 
-use raftdeck_machine::{Admission, At, Table};
+use raftdeck_machine::{Admission, At};
+use raftdeck_types::{
+    JobId, Name,
+    validation::{Invalid, at_most, name},
+};
 use serde::{Deserialize, Serialize};
 
-use super::job_op::JobOp;
+use super::{deliver::MESSAGES_MAX, job_op::JobOp};
 use crate::{
-    Condition, Invalid, JobEvent, JobId, Jobs, MESSAGES_MAX, Name,
-    validation::{at_most, name},
+    job::{event::JobEvent, options::Condition},
+    state::{Jobs, outbox::LateEvent},
 };
 
 /// Most events in an outbox.
@@ -23,30 +27,6 @@ pub enum Relay {
     Receive(Vec<LateEvent>),
     /// Removes events that were received from the outbox.
     Confirm(Vec<LateEvent>),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LateEvent {
-    pub to: u64,
-    pub event: Name,
-    /// When it happened last.
-    pub at_ms: u64,
-}
-
-impl LateEvent {
-    fn key(&self) -> Name {
-        format!("{} {}", self.to, self.event).into()
-    }
-}
-
-/// The events to send, by receiver and name.
-#[derive(Clone, Debug)]
-pub(crate) struct LateEventTable;
-
-impl Table for LateEventTable {
-    const NAME: &'static str = "late_events";
-    type Key = Name;
-    type Value = LateEvent;
 }
 
 impl JobOp for Relay {

@@ -1,14 +1,17 @@
 //! Release and snooze: a worker gives jobs back, because it stops or because they cannot run yet. The attempt does not count.
 
 use raftdeck_machine::At;
+use raftdeck_types::validation::{Invalid, at_most};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    Invalid, JobEvent, Jobs, Lease, LeaseRefusal, Settled,
-    lease::{Check, settled_span},
+    job::event::JobEvent,
     limits::{LEASES_MAX, RETRY_MS_MAX},
-    validation::at_most,
+    state::{
+        Jobs,
+        lease::{Check, Lease, LeaseRefusal, Settled, settled_span},
+    },
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,14 +1,20 @@
 //! Report: a worker records steps, progress and log lines under its lease.
 
 use raftdeck_machine::At;
+use raftdeck_types::{
+    Progress,
+    validation::{Invalid, at_most, name},
+};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    Invalid, JobEvent, JobOption, Jobs, Lease, LeaseRefusal, Progress,
-    lease::Check,
+    job::{event::JobEvent, options::JobOption},
     limits::{LOG_LINE_BYTES_MAX, LOG_LINES_MAX, STEP_BYTES_MAX, STEPS_MAX},
-    validation::{at_most, name},
+    state::{
+        Jobs,
+        lease::{Check, Lease, LeaseRefusal},
+    },
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,17 +4,22 @@
 //! and proposes it together with the moment as of which it was read. The machine accepts it if the job did not change since:
 //!
 //! - it is not live;
-//! - it did not finish again: the last finished jobs are known ([`Recents`](crate::recent)), so a reading that is older than
+//! - it did not finish again: the last finished jobs are known ([`Recents`](crate::index::recent)), so a reading that is older than
 //!   these is refused as well;
 //! - no finished jobs were deleted on request.
 //!
 //! Otherwise the record is outdated, and the leader reads again.
 
 use raftdeck_machine::{Admission, At};
+use raftdeck_types::JobState;
 use serde::{Deserialize, Serialize};
 
 use super::{job_op::JobOp, submit::room};
-use crate::{Job, JobEvent, JobState, Jobs, Retry, RetryOutcome, RetryRefusal};
+use crate::{
+    Retry, RetryOutcome, RetryRefusal,
+    job::{Job, event::JobEvent},
+    state::Jobs,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Requeue {
@@ -109,7 +114,7 @@ impl Jobs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Op, tests::*};
+    use crate::{ops::Op, tests::*};
 
     /// Reads a finished job as a leader does.
     fn read(log: &TestLog, id: JobId) -> Requeue {

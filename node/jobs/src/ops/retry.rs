@@ -2,10 +2,11 @@
 //! [`Requeue`](super::Requeue) instead.
 
 use raftdeck_machine::At;
+use raftdeck_types::{JobId, JobState, LeaseToken};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{JobEvent, JobId, JobState, Jobs, LeaseToken};
+use crate::{job::event::JobEvent, state::Jobs};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retry {

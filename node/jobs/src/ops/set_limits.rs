@@ -1,10 +1,14 @@
 //! Set the limits of a queue, see `queue_limits.rs`.
 
 use raftdeck_machine::At;
+use raftdeck_types::{Name, queue_name, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{Invalid, JobEvent, Jobs, Name, QueueLimits, queue_name::queue_name};
+use crate::{
+    job::event::JobEvent,
+    state::{Jobs, queue_limits::QueueLimits},
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetLimits {

@@ -1,10 +1,14 @@
 //! Set a schedule: adds it, or replaces the one of that name.
 
 use raftdeck_machine::At;
+use raftdeck_types::{
+    Name,
+    validation::{Invalid, name},
+};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{Invalid, JobEvent, Jobs, Name, Schedule, validation::name};
+use crate::{job::event::JobEvent, schedule::Schedule, state::Jobs};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetSchedule {

@@ -2,60 +2,32 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use bytes::Bytes;
-use raftdeck_machine::{Admission, At, digest};
+use raftdeck_machine::{Admission, At};
+use raftdeck_types::{
+    JobId, JobState, Name,
+    validation::{Invalid, at_least_one, at_most},
+};
 use serde::{Deserialize, Serialize};
 
-use super::{job_op::JobOp, submit_with::Read};
+use super::{Op, job_op::JobOp, submit_with::Read};
 use crate::{
-    Backoff, Invalid, Job, JobEvent, JobId, JobOption, JobOptions, JobSpan, JobState, Jobs, KeyEntry, Name, Op, Parent,
-    limits::{
-        ATTEMPTS_MAX, BULK_BYTES_MAX, BULK_JOBS_MAX, DELAY_MS_MAX, KEY_BYTES_MAX, LIVE_JOBS_MAX, PAYLOAD_BYTES_MAX,
-        PRIORITY_MAX, RETRY_MS_MAX, RUN_AT_MS_MAX, TIMEOUT_MS_MAX,
+    job::{
+        Job,
+        event::{JobEvent, JobSpan},
+        new_job::{NewJob, Submitted},
+        options::{JobOption, JobOptions},
     },
-    queue_name::queue_name,
-    validation::{at_least_one, at_most, between, name},
+    leader::lookup::Parent,
+    limits::{
+        BULK_BYTES_MAX, BULK_JOBS_MAX, LIVE_JOBS_MAX,
+    },
+    state::{Jobs, idempotency::KeyEntry},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Submit {
     /// They get ids in this order.
     pub jobs: Vec<NewJob>,
-}
-
-/// A job as it is submitted.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewJob {
-    pub queue: Name,
-    /// The handler that runs the job.
-    pub handler: Name,
-    /// 0 runs first, 9 last.
-    pub priority: u8,
-    /// The input of the handler.
-    pub payload: Bytes,
-    /// Not before this time, unix milliseconds.
-    pub run_at_ms: Option<u64>,
-    /// Not before this long after the submit.
-    pub delay_ms: u64,
-    /// Expired leases and timeouts count as attempts.
-    pub max_attempts: u32,
-    /// An attempt may take this long, with or without heartbeats.
-    pub timeout_ms: Option<u64>,
-    pub backoff: Backoff,
-    /// A second submit under the same key is answered with the first.
-    pub idempotency_key: Option<String>,
-}
-
-/// A job that was submitted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Submitted {
-    pub id: JobId,
-    /// Its first state.
-    pub state: JobState,
-    /// The log entry that made the job.
-    pub index: u64,
-    /// The job was made by an earlier submit under the same idempotency key, whose answer this is, or has the unique key.
-    pub duplicate: bool,
 }
 
 /// Why no job of a submit was accepted.
@@ -176,7 +148,10 @@ impl Jobs {
                 let known = self.known_key(key, at.now_ms).map(|entry| (entry.request_digest, entry.job));
                 match known.or_else(|| in_bulk.get(key).copied()) {
                     Some((other, job)) if other != digest => {
-                        return Err(SubmitRefusal::KeyConflict { key: crate::keys::without_user(key).into(), job });
+                        return Err(SubmitRefusal::KeyConflict {
+                            key: crate::state::idempotency::without_user(key).into(),
+                            job,
+                        });
                     }
                     Some(_) => continue,
                     None => drop(in_bulk.insert(key, (digest, next_id))),
@@ -250,76 +225,6 @@ pub(super) fn room(jobs: &Jobs) -> Option<Admission> {
         .then(|| Admission::Full(format!("{live} jobs are not finished, the limit is {LIVE_JOBS_MAX}")))
 }
 
-impl Default for NewJob {
-    fn default() -> Self {
-        Self {
-            queue: "default".into(),
-            handler: Name::default(),
-            priority: 5,
-            payload: Bytes::new(),
-            run_at_ms: None,
-            delay_ms: 0,
-            max_attempts: 25,
-            timeout_ms: None,
-            backoff: Backoff::default(),
-            idempotency_key: None,
-        }
-    }
-}
-
-impl NewJob {
-    /// Checks the job against the limits.
-    pub fn validate(&self) -> Result<(), Invalid> {
-        queue_name("queue name", &self.queue)?;
-        name("handler name", &self.handler)?;
-        at_most("priority", self.priority, PRIORITY_MAX, "")?;
-        at_most("payload", self.payload.len(), PAYLOAD_BYTES_MAX, " bytes")?;
-        at_most("delay", self.delay_ms, DELAY_MS_MAX, " ms")?;
-        at_most("run-at time", self.run_at_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
-        if self.run_at_ms.is_some() && self.delay_ms > 0 {
-            let value = format!("{} ms beside a run-at time", self.delay_ms);
-            return Err(Invalid { what: "delay", value, limit: "only one of the two may be given".into() });
-        }
-        between("number of attempts", self.max_attempts, 1, ATTEMPTS_MAX, "")?;
-        if let Some(timeout_ms) = self.timeout_ms {
-            between("execution timeout", timeout_ms, 1, TIMEOUT_MS_MAX, " ms")?;
-        }
-        match self.backoff {
-            Backoff::Polynomial => {}
-            Backoff::Fixed { delay_ms } => at_most("backoff", delay_ms, RETRY_MS_MAX, " ms")?,
-        }
-        self.idempotency_key.as_deref().map_or(Ok(()), validate_key)
-    }
-
-    /// The digest of the request, without its key.
-    fn digest(&self, options: &[JobOption]) -> u64 {
-        let NewJob {
-            queue,
-            handler,
-            priority,
-            payload,
-            run_at_ms,
-            delay_ms,
-            max_attempts,
-            timeout_ms,
-            backoff,
-            idempotency_key: _,
-        } = self;
-        let job = digest(&(queue, handler, priority, payload, run_at_ms, delay_ms, max_attempts, timeout_ms, backoff));
-        if options.is_empty() { job } else { digest(&(job, options)) }
-    }
-
-    /// Whether a worker can have it at once.
-    pub(crate) fn is_due(&self) -> bool {
-        self.delay_ms == 0 && self.run_at_ms.is_none()
-    }
-
-    pub(super) fn weight_bytes(&self) -> usize {
-        let names = self.queue.len() + self.handler.len() + self.idempotency_key.as_ref().map_or(0, String::len);
-        48 + names + self.payload.len()
-    }
-}
-
 /// Checks jobs that are submitted together; an error names the job by its place, from 1.
 pub fn validate_bulk<'a>(
     jobs: impl IntoIterator<Item = &'a NewJob, IntoIter: ExactSizeIterator>,
@@ -339,19 +244,6 @@ pub fn validate_bulk<'a>(
         })?;
     }
     at_most("sum of payloads", payload_bytes, BULK_BYTES_MAX, " bytes")
-}
-
-fn validate_key(value: &str) -> Result<(), Invalid> {
-    let what = "idempotency key";
-    if value.is_empty() {
-        return Err(Invalid { what, value: "empty".into(), limit: "at least one character is needed".into() });
-    }
-    at_most(what, value.len(), KEY_BYTES_MAX, " bytes")?;
-    if value.chars().any(char::is_control) {
-        let limit = "control characters are not allowed".into();
-        return Err(Invalid { what, value: format!("{value:?}"), limit });
-    }
-    Ok(())
 }
 
 #[cfg(test)]

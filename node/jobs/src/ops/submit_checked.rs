@@ -7,11 +7,16 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_machine::{At, Table};
+use raftdeck_machine::At;
+use raftdeck_types::{JobId, Name, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
-use super::{SubmitRefusal, SubmitWith, Submitted, job_op::JobOp};
-use crate::{Invalid, JobEvent, JobId, Jobs, Name, Parent};
+use super::{SubmitRefusal, SubmitWith, job_op::JobOp};
+use crate::{
+    job::{event::JobEvent, new_job::Submitted},
+    leader::lookup::Parent,
+    state::Jobs,
+};
 
 /// Most locks whose last reading is kept. A reading matters only while an earlier one is on its way to the log.
 const LOCKS_MAX: usize = 1024;
@@ -31,15 +36,6 @@ pub struct LockReading {
     pub oldest: i64,
     /// In a request, the last entry of this group that was applied before the reading. In the table, the entry that had it.
     pub index: u64,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct LockTable;
-
-impl Table for LockTable {
-    const NAME: &'static str = "lock_readings";
-    type Key = Name;
-    type Value = LockReading;
 }
 
 impl JobOp for SubmitChecked {

@@ -3,12 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_machine::{Admission, At};
+use raftdeck_types::{
+    JobId, Name, scoped,
+    validation::{Invalid, at_most},
+};
 use serde::{Deserialize, Serialize};
 
-use super::{NewJob, SubmitRefusal, Submitted, job_op::JobOp, validate_bulk};
+use super::{SubmitRefusal, job_op::JobOp, validate_bulk};
 use crate::{
-    IfExists, IfFailed, Invalid, JobEvent, JobId, JobOption, JobOptions, Jobs, Name, Parent, ids::scoped, options,
-    validation::at_most,
+    job::{
+        event::JobEvent,
+        new_job::{NewJob, Submitted},
+        options::{self, IfFailed, JobOption, JobOptions},
+        unique::IfExists,
+    },
+    leader::lookup::Parent,
+    state::Jobs,
 };
 
 /// The parents as the leader has read them, if it has.

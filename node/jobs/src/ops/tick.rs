@@ -2,9 +2,13 @@
 //! submit their jobs.
 
 use raftdeck_machine::At;
+use raftdeck_types::JobId;
 
 use super::job_op::JobOp;
-use crate::{JobEvent, JobId, JobSpan, Jobs};
+use crate::{
+    job::event::{JobEvent, JobSpan},
+    state::Jobs,
+};
 
 pub(crate) struct Tick;
 

@@ -1,10 +1,14 @@
 //! Trim: deletes the oldest finished jobs of a group, so that all groups together keep no more than the cluster file says.
 
 use raftdeck_machine::At;
+use raftdeck_types::Name;
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
-use crate::{FinishedJobs, JobEvent, Jobs, Name};
+use crate::{
+    job::{FinishedJobs, event::JobEvent},
+    state::Jobs,
+};
 
 /// Most jobs that one round deletes.
 pub const TRIM_MAX: u64 = 50_000;

@@ -4,9 +4,8 @@
 //! changes no schedule of an older one.
 
 use jiff::civil::Date;
+use raftdeck_types::validation::Invalid;
 use serde::{Deserialize, Serialize};
-
-use crate::Invalid;
 
 const DAY_S: i64 = 24 * 60 * 60;
 const ALL_HOURS: u32 = (1 << 24) - 1;

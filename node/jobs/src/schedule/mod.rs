@@ -11,20 +11,24 @@
 //! - The rules of time zones are part of the log (`zone.rs`), so the next time of a schedule is the same on every node.
 
 mod cron;
-mod fire;
 mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
 use raftdeck_machine::{Table, Tracked, digest};
+use raftdeck_types::{
+    JobId, Name,
+    validation::{Invalid, at_most},
+};
 use serde::{Deserialize, Serialize};
+
+use crate::{choice::choice, job::new_job::NewJob, limits::*};
 
 pub use self::{
     cron::Cron,
     zone::{ClockChange, Zone},
 };
-use crate::{Invalid, JobId, Name, NewJob, choice::choice, limits::*, validation::at_most};
 
 /// What a schedule does, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +83,7 @@ pub struct ScheduleState {
     pub paused: Option<String>,
     pub last_job: Option<JobId>,
     /// The length of its history.
-    fires: u32,
+    pub(crate) fires: u32,
 }
 
 /// What came of a time of a schedule.
@@ -154,7 +158,7 @@ pub(crate) struct Schedules {
     pub(crate) states: Tracked<StateTable>,
     pub(crate) fires: Tracked<FireTable>,
     /// By their next times.
-    due: BTreeSet<(u64, Name)>,
+    pub(crate) due: BTreeSet<(u64, Name)>,
     /// The rules of their time zones, ready for use.
     zones: BTreeMap<Name, TimeZone>,
     /// The memory that they take, roughly.
@@ -264,12 +268,12 @@ impl Schedules {
         self.fires.get(&fire_key(name, time_ms))
     }
 
-    fn next_after(&self, name: &Name, after_ms: u64) -> Option<u64> {
+    pub(crate) fn next_after(&self, name: &Name, after_ms: u64) -> Option<u64> {
         self.table.get(name)?.next_ms(self.zones.get(name)?, after_ms)
     }
 
     /// Sets the first time after a moment as the next one.
-    fn plan(&mut self, name: &Name, after_ms: u64) {
+    pub(crate) fn plan(&mut self, name: &Name, after_ms: u64) {
         let is_paused = self.states.get(name).is_none_or(|state| state.paused.is_some());
         let next_ms = if is_paused { None } else { self.next_after(name, after_ms) };
         self.set_next(name, next_ms);
@@ -285,7 +289,7 @@ impl Schedules {
 }
 
 /// Sorted by time: the year 9999 has 15 digits.
-fn fire_key(name: &str, time_ms: u64) -> Name {
+pub(crate) fn fire_key(name: &str, time_ms: u64) -> Name {
     format!("{name} {time_ms:015}").into()
 }
 

@@ -6,10 +6,14 @@
 
 use bytes::Bytes;
 use jiff::{Timestamp, tz::TimeZone};
+use raftdeck_types::{
+    Name,
+    validation::{Invalid, at_most},
+};
 use serde::{Deserialize, Serialize};
 
 use super::cron::Cron;
-use crate::{Invalid, Name, choice::choice, limits::ZONE_BYTES_MAX, validation::at_most};
+use crate::{choice::choice, limits::ZONE_BYTES_MAX};
 
 /// A time that does not come within these seconds never comes: 29 February falls on each weekday once in 40 years.
 const HORIZON_S: i64 = 50 * 366 * 24 * 60 * 60;

@@ -2,7 +2,7 @@
 //! counters or digests, and nothing is ever removed from memory.
 
 use super::{limits_model::LimitsModel, options_model::Options, schedule_model::Planned, *};
-use crate::{Name, Standing, backoff};
+use crate::{Name, Standing, job::backoff};
 
 pub(crate) struct Model {
     pub(super) bounds: Bounds,

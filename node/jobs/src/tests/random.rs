@@ -14,8 +14,8 @@ use super::{
     *,
 };
 use crate::{
-    Batch, Changes, KeyEntry, Meta, Name, QueueCounts, ScheduleState, SessionEntry, Worker, blocked::Signal,
-    queue_limits::Starts, unique::Period,
+    Batch, Changes, KeyEntry, Meta, Name, QueueCounts, ScheduleState, SessionEntry, Worker,
+    state::{dependencies::Signal, queue_limits::Starts, unique::Period},
 };
 
 /// Small limits, which are reached often.

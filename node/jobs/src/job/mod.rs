@@ -1,0 +1,309 @@
+//! The record of a job: everything that is known about it, in one value.
+//!
+//! # Laws
+//!
+//! - `lease` is there exactly while the state is running; `cancel_requested` is set only then.
+//! - `finished_at_ms` and `finish_seq` are there exactly in a final state. Then nothing in the record changes until the job is
+//!   retried.
+//! - The digest covers every field: two records with one digest are one record.
+
+pub(crate) mod backoff;
+pub(crate) mod end;
+pub(crate) mod event;
+pub(crate) mod new_job;
+pub(crate) mod options;
+mod transition;
+pub(crate) mod unique;
+
+use std::fmt;
+
+use bytes::Bytes;
+use raftdeck_machine::{DecodeError, decode, digest, encode};
+use raftdeck_types::{JobId, JobState, LeaseToken, Name};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use self::{
+    backoff::Backoff,
+    end::LazyEnd,
+    options::{Condition, JobOption, JobOptions},
+};
+
+/// The record of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    pub id: JobId,
+    pub queue: Name,
+    pub handler: Name,
+    /// 0 runs first, 9 last.
+    pub priority: u8,
+    /// The input of the handler.
+    pub payload: Bytes,
+    /// Computed once, so that a change of state need not read the payload again.
+    pub payload_digest: u64,
+    pub state: JobState,
+    /// Attempts that have begun.
+    pub attempt: u32,
+    pub max_attempts: u32,
+    /// Not before this time. Also its place among the jobs of one priority.
+    pub run_at_ms: u64,
+    pub submitted_at_ms: u64,
+    /// The log entry that submitted it.
+    pub submit_index: u64,
+    /// How long an attempt may take.
+    pub timeout_ms: Option<u64>,
+    pub backoff: Backoff,
+    /// Present while the job is running. Boxed, because most jobs in memory wait.
+    pub lease: Option<Box<ActiveLease>>,
+    /// The worker is asked to stop.
+    pub cancel_requested: bool,
+    /// Takes no memory before the first attempt has ended.
+    pub end: LazyEnd,
+    /// The oldest event first; heartbeats are left out.
+    pub history: Vec<HistoryEvent>,
+    /// Older events that were dropped from the history.
+    pub history_dropped: u32,
+    /// The last field: it takes no room in the record of a job without options, which is that of older releases.
+    #[serde(skip_serializing_if = "JobOptions::is_empty", deserialize_with = "JobOptions::read_last")]
+    pub options: JobOptions,
+}
+
+/// A record inside of another value: as bytes, because a record ends where its bytes end (see [`Job::options`]).
+pub(crate) mod as_bytes {
+    use bytes::Bytes;
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer, de::Error as _};
+
+    use super::Job;
+
+    pub(crate) fn serialize<S: Serializer>(job: &Job, serializer: S) -> Result<S::Ok, S::Error> {
+        Bytes::from(job.encode()).serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<Job>, D::Error> {
+        let record = Bytes::deserialize(deserializer)?;
+        Job::decode(&record).map(Box::new).map_err(D::Error::custom)
+    }
+}
+
+/// The lease of a running job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ActiveLease {
+    pub token: LeaseToken,
+    /// The lease expires here unless a heartbeat extends it. In steady time, see [`Jobs::shown`](crate::state::Jobs::shown).
+    pub deadline_ms: u64,
+    /// The attempt ends here, with or without heartbeats. In steady time.
+    pub timeout_at_ms: Option<u64>,
+    pub claimed_at_ms: u64,
+    pub worker: Name,
+}
+
+impl ActiveLease {
+    /// When the job is taken from its worker.
+    pub fn ends_at_ms(&self) -> u64 {
+        self.timeout_at_ms.map_or(self.deadline_ms, |timeout_at_ms| timeout_at_ms.min(self.deadline_ms))
+    }
+}
+
+/// An event in the history of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryEvent {
+    /// In log time.
+    pub at_ms: u64,
+    pub index: u64,
+    /// 0 before the first attempt.
+    pub attempt: u32,
+    pub what: HistoryKind,
+    /// The worker, the error or the reason.
+    pub note: Name,
+}
+
+/// What can happen to a job. New kinds are added at the end: the place of a kind is its number in records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HistoryKind {
+    Submitted,
+    /// Its run-at time came.
+    Available,
+    Claimed,
+    /// The worker reported a failure.
+    Failed,
+    /// The worker sent no heartbeat in time.
+    LeaseExpired,
+    TimedOut,
+    CancelRequested,
+    Completed,
+    Cancelled,
+    Discarded,
+    /// Made available before its time, on request.
+    Retried,
+    /// The worker gave it back.
+    Released,
+    /// What it waited for has happened.
+    Unblocked,
+    /// Another submit under its unique key gave it new work.
+    Replaced,
+    /// The worker gave it back for some time.
+    Snoozed,
+    Suspended,
+    Unsuspended,
+}
+
+impl HistoryKind {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Submitted => "submitted",
+            Self::Available => "available",
+            Self::Claimed => "claimed",
+            Self::Failed => "failed",
+            Self::LeaseExpired => "lease_expired",
+            Self::TimedOut => "timed_out",
+            Self::CancelRequested => "cancel_requested",
+            Self::Completed => "completed",
+            Self::Cancelled => "cancelled",
+            Self::Discarded => "discarded",
+            Self::Retried => "retried",
+            Self::Released => "released",
+            Self::Unblocked => "unblocked",
+            Self::Replaced => "replaced",
+            Self::Snoozed => "snoozed",
+            Self::Suspended => "suspended",
+            Self::Unsuspended => "unsuspended",
+        }
+    }
+}
+
+/// Why a job was discarded; the note of its last event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiscardReason {
+    /// No attempts are left.
+    Exhausted,
+    /// The worker said that another attempt is of no use.
+    NonRetryable,
+    /// The job did not start in time.
+    Expired,
+}
+
+impl DiscardReason {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Exhausted => "exhausted",
+            Self::NonRetryable => "non_retryable",
+            Self::Expired => "expired",
+        }
+    }
+}
+
+impl Job {
+    /// The token of the ack or fail that finished the job. `None` if it is live, or was finished by time or a cancel.
+    pub fn completed_token(&self) -> Option<LeaseToken> {
+        let settled = self.end.settled.filter(|settled| self.state.is_final() && settled.state.is_final())?;
+        Some(settled.token)
+    }
+
+    /// When the last attempt began, and when it ended.
+    pub fn last_attempt(&self) -> Option<(u64, Option<u64>)> {
+        let claim = self.history.iter().rposition(|event| event.what == HistoryKind::Claimed)?;
+        let mut later = self.history[claim + 1..].iter();
+        let end = later.find(|event| event.what != HistoryKind::CancelRequested);
+        Some((self.history[claim].at_ms, end.map(|event| event.at_ms)))
+    }
+
+    /// What the job waits for.
+    pub fn conditions(&self) -> impl Iterator<Item = Condition> {
+        self.options.iter().filter_map(|option| Some(option.condition(&self.queue)?.0))
+    }
+
+    /// When the job is discarded unless it has started.
+    pub fn expires_at_ms(&self) -> Option<u64> {
+        self.options.iter().find_map(|option| match option {
+            JobOption::Expires { after_ms } => Some(self.submitted_at_ms.saturating_add(*after_ms)),
+            _ => None,
+        })
+    }
+
+    /// When a tick would change it: in steady time if it runs, otherwise in log time.
+    pub fn due_ms(&self) -> Option<u64> {
+        match self.state {
+            JobState::Scheduled | JobState::Retryable => {
+                Some(self.run_at_ms.min(self.expires_at_ms().unwrap_or(u64::MAX)))
+            }
+            JobState::Running => self.lease.as_deref().map(ActiveLease::ends_at_ms),
+            JobState::Available | JobState::Blocked | JobState::Suspended => self.expires_at_ms(),
+            JobState::Completed | JobState::Cancelled | JobState::Discarded => None,
+        }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        encode(self, 512 + self.payload.len() + self.end.result.len())
+    }
+
+    /// Reads what [`Job::encode`] wrote. A payload that is not the submitted one is refused.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let job: Self = decode(bytes)?;
+        if xxh3_64(&job.payload) != job.payload_digest {
+            let id = job.id;
+            return Err(DecodeError::Altered(format!("the payload of job {id} does not match its digest")));
+        }
+        Ok(job)
+    }
+
+    /// A hash of the whole record; the payload enters by its own digest.
+    pub fn digest(&self) -> u64 {
+        // Taken apart without `..`: a new field that is forgotten here does not compile.
+        let Self {
+            id,
+            queue,
+            handler,
+            priority,
+            payload: _,
+            payload_digest,
+            state,
+            attempt,
+            max_attempts,
+            run_at_ms,
+            submitted_at_ms,
+            submit_index,
+            timeout_ms,
+            backoff,
+            lease,
+            cancel_requested,
+            end,
+            history,
+            history_dropped,
+            options,
+        } = self;
+        let options_digest = if options.is_empty() { 0 } else { digest(options) };
+        let record_digest = digest(&(
+            (id, queue, handler, priority, payload_digest, submitted_at_ms, submit_index, timeout_ms, backoff),
+            (state, attempt, max_attempts, run_at_ms, lease, cancel_requested),
+            (end, history, history_dropped),
+        ));
+        record_digest.wrapping_add(options_digest)
+    }
+}
+
+/// A set of finished jobs, given by conditions instead of ids.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinishedJobs {
+    /// `None` for every queue.
+    pub queue: Option<Name>,
+    /// `None` for every state.
+    pub state: Option<JobState>,
+    /// They finished before this log time.
+    pub before_ms: u64,
+}
+
+impl FinishedJobs {
+    #[must_use]
+    pub fn contains(&self, job: &Job) -> bool {
+        self.queue.as_ref().is_none_or(|queue| *queue == job.queue)
+            && self.state.is_none_or(|state| state == job.state)
+            && job.end.finished_at_ms.is_some_and(|finished_at_ms| finished_at_ms < self.before_ms)
+    }
+}
+
+impl fmt::Display for FinishedJobs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} jobs", self.state.map_or("finished", JobState::as_str))?;
+        self.queue.as_ref().map_or(Ok(()), |queue| write!(f, " of queue {queue}"))
+    }
+}

@@ -1,0 +1,256 @@
+//! Optional properties of a job, such as being unique, or waiting for other jobs and for events.
+//!
+//! A job keeps its options in its record, and a job without any pays nothing for them.
+
+use std::{fmt, mem::discriminant};
+
+use raftdeck_types::{
+    JobId, JobState, Name, Progress, scoped,
+    validation::{Invalid, at_least_one, at_most, between, name},
+};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::unique::Unique;
+use crate::{
+    choice::choice,
+    limits::{DELAY_MS_MAX, KEY_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, OPTIONS_MAX, WEIGHT_MAX},
+};
+
+/// One option. New options are added at the end: their place is their number in the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JobOption {
+    Unique(Unique),
+    /// Waits until another job has finished.
+    After {
+        job: JobId,
+        if_failed: IfFailed,
+    },
+    /// Waits until an event happens.
+    Event(Name),
+    /// Jobs of a queue with the same key run in their order, see `lines.rs`.
+    Key(Name),
+    /// Is discarded unless it starts within this time after its submit.
+    Expires {
+        after_ms: u64,
+    },
+    /// Runs only on a worker with this label, see `workers.rs`.
+    Needs(Name),
+    /// Its key takes turns with other keys, see `fairness.rs`. The machine sets `turn`.
+    Weight {
+        weight: u32,
+        turn: u64,
+    },
+    /// Belongs to a batch of its queue, see `batches.rs`.
+    Batch(Name),
+    /// Waits until all jobs of a batch of its queue have finished.
+    AfterBatch {
+        batch: Name,
+        if_failed: IfFailed,
+    },
+    /// Only in a request: the job begins as suspended.
+    Suspended,
+    /// Only in a request: the submit is refused unless this token holds the lock. The node checks that against its keys.
+    Fence {
+        lock: Name,
+        token: i64,
+    },
+    /// Only in a record: what workers have reported.
+    Progress(Box<Progress>),
+}
+
+choice! {
+    /// What becomes of a job when one that it waits for does not complete.
+    IfFailed, "if-failed" {
+        #[default]
+        Cancel = "cancel",
+        Run = "run",
+        /// Runs only then, and is cancelled if the other one completes.
+        Only = "only",
+    }
+}
+
+impl IfFailed {
+    /// Whether a job may run after another one that finished in this state.
+    pub(crate) fn allows(self, state: JobState) -> bool {
+        self == Self::Run || (self == Self::Cancel) == (state == JobState::Completed)
+    }
+}
+
+/// The options of a job. Those that waited for something are removed when it has happened.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(clippy::box_collection, reason = "every job has this field, which takes 8 bytes instead of 24")]
+pub struct JobOptions(Option<Box<Vec<JobOption>>>);
+
+/// Something that a job can wait for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    Finished(JobId),
+    Event(Name),
+    /// All jobs of a batch have finished. The name includes the queue.
+    Batch(Name),
+}
+
+impl JobOption {
+    /// What this makes a job of `queue` wait for, and what the job does if that fails.
+    pub(crate) fn condition(&self, queue: &str) -> Option<(Condition, IfFailed)> {
+        match self {
+            Self::After { job, if_failed } => Some((Condition::Finished(*job), *if_failed)),
+            Self::AfterBatch { batch, if_failed } => Some((Condition::Batch(scoped(queue, batch)), *if_failed)),
+            Self::Event(event) => Some((Condition::Event(event.clone()), IfFailed::Run)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_condition(&self) -> bool {
+        matches!(self, Self::After { .. } | Self::AfterBatch { .. } | Self::Event(_))
+    }
+
+    /// The first format of the log that has this option, see [`Op::format`](crate::ops::Op::format).
+    pub(crate) fn format(&self) -> u32 {
+        match self {
+            Self::After { if_failed: IfFailed::Only, .. } => 2,
+            Self::Unique(_) | Self::After { .. } | Self::Event(_) | Self::Key(_) => 1,
+            _ => 2,
+        }
+    }
+
+    pub(crate) fn weight_bytes(&self) -> usize {
+        match self {
+            Self::Unique(Unique { key: name, .. })
+            | Self::Event(name)
+            | Self::Key(name)
+            | Self::Needs(name)
+            | Self::Batch(name)
+            | Self::AfterBatch { batch: name, .. }
+            | Self::Fence { lock: name, .. } => 16 + name.len(),
+            Self::After { .. } | Self::Expires { .. } | Self::Weight { .. } | Self::Suspended => 16,
+            Self::Progress(progress) => progress.bytes(),
+        }
+    }
+}
+
+/// Checks the options of one job.
+pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
+    let count = |is: fn(&JobOption) -> bool| options.iter().filter(|option| is(option)).count();
+    let conditions = count(JobOption::is_condition);
+    at_most("number of conditions of a job", conditions, OPTIONS_MAX, "")?;
+    at_most("list of labels", count(|option| matches!(option, JobOption::Needs(_))), LABELS_MAX, " labels")?;
+    let refuse = |what, value: String, limit: &str| Err(Invalid { what, value, limit: limit.into() });
+    options.iter().try_for_each(|option| match option {
+        JobOption::Unique(unique) => unique.validate(),
+        JobOption::Event(event) => name("event name", event),
+        JobOption::Key(key) => {
+            at_least_one("key", key.len())?;
+            at_most("key", key.len(), NAME_BYTES_MAX, " bytes")
+        }
+        JobOption::Expires { after_ms } => between("expiry", *after_ms, 1, DELAY_MS_MAX, " ms"),
+        JobOption::Needs(label) => name("label", label),
+        JobOption::Weight { weight, .. } if count(|option| matches!(option, JobOption::Key(_))) == 0 => {
+            refuse("weight", weight.to_string(), "only a job with a key can have one")
+        }
+        JobOption::Weight { weight, .. } => between("weight", *weight, 1, WEIGHT_MAX, ""),
+        JobOption::AfterBatch { batch, .. } if options.contains(&JobOption::Batch(batch.clone())) => {
+            name("batch name", batch)?;
+            refuse("batch to wait for", format!("{batch:?}"), "a job cannot wait for its own batch")
+        }
+        JobOption::Batch(batch) | JobOption::AfterBatch { batch, .. } => name("batch name", batch),
+        JobOption::Suspended => at_most("number of conditions of a suspended job", conditions, 0, ""),
+        JobOption::Fence { lock, .. } => between("lock name", lock.len(), 1, KEY_BYTES_MAX, " bytes"),
+        JobOption::After { .. } | JobOption::Progress(_) => Ok(()),
+    })
+}
+
+impl JobOptions {
+    pub(crate) fn new(options: Vec<JobOption>) -> Self {
+        Self((!options.is_empty()).then(|| Box::new(options)))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &JobOption> {
+        self.0.iter().flat_map(|options| options.iter())
+    }
+
+    pub fn unique(&self) -> Option<&Unique> {
+        self.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None })
+    }
+
+    pub fn key(&self) -> Option<&Name> {
+        self.iter().find_map(|option| if let JobOption::Key(key) = option { Some(key) } else { None })
+    }
+
+    pub fn batch(&self) -> Option<&Name> {
+        self.iter().find_map(|option| if let JobOption::Batch(batch) = option { Some(batch) } else { None })
+    }
+
+    /// The labels that the worker must have.
+    pub fn needs(&self) -> impl Iterator<Item = &Name> {
+        self.iter().filter_map(|option| if let JobOption::Needs(label) = option { Some(label) } else { None })
+    }
+
+    /// The weight of the job's key, and the turn of the job.
+    pub fn weight(&self) -> Option<(u32, u64)> {
+        self.iter().find_map(|option| match option {
+            JobOption::Weight { weight, turn } => Some((*weight, *turn)),
+            _ => None,
+        })
+    }
+
+    pub fn progress(&self) -> Option<&Progress> {
+        self.iter().find_map(|option| if let JobOption::Progress(progress) = option { Some(&**progress) } else { None })
+    }
+
+    /// Adds an option, or replaces the one of its kind.
+    pub(crate) fn set(&mut self, new: JobOption) {
+        let options = self.0.get_or_insert_default();
+        match options.iter_mut().find(|option| discriminant(&**option) == discriminant(&new)) {
+            Some(option) => *option = new,
+            None => options.push(new),
+        }
+    }
+
+    pub(crate) fn remove(&mut self, is_removed: impl Fn(&JobOption) -> bool) {
+        self.0.take_if(|options| {
+            options.retain(|option| !is_removed(option));
+            options.is_empty()
+        });
+    }
+
+    /// The memory that the options take, roughly.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.iter().map(|option| (size_of::<JobOption>() + option.weight_bytes()) as u64).sum()
+    }
+
+    /// Reads the last field of a record. Records of releases without options end before it.
+    pub(crate) fn read_last<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Self::deserialize(deserializer).unwrap_or_default())
+    }
+}
+
+impl Condition {
+    /// Reads what [`Display`](fmt::Display) wrote.
+    pub(crate) fn parse(text: &str) -> Self {
+        if let Some((batch, queue)) = text.strip_prefix("batch ").and_then(|rest| rest.split_once(" of queue ")) {
+            return Self::Batch(scoped(queue, batch));
+        }
+        match text.strip_prefix("job ").and_then(|job| job.parse().ok()) {
+            Some(job) => Self::Finished(JobId(job)),
+            None => Self::Event(text.trim_start_matches("event ").into()),
+        }
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Finished(job) => write!(f, "job {job}"),
+            Self::Event(event) => write!(f, "event {event}"),
+            Self::Batch(name) => {
+                let (queue, batch) = name.split_once(' ').unwrap_or_default();
+                write!(f, "batch {batch} of queue {queue}")
+            }
+        }
+    }
+}

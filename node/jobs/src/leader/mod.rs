@@ -1,0 +1,5 @@
+//! What a leader decides outside the log: which claims get jobs, what it reads before it proposes, and what it sends to other groups.
+
+pub(crate) mod courier;
+pub(crate) mod lookup;
+pub(crate) mod waiting;

@@ -1,0 +1,142 @@
+//! Blocked jobs: those that wait for other jobs to finish, or for events.
+//!
+//! When a job finishes for which others wait, or an event happens, that is noted as a signal. The signal reaches a limited
+//! number of jobs in the same log entry and the others with the next ticks, because a million may wait for one. A job that
+//! is cancelled because of a signal may give a signal itself.
+//!
+//! Nothing here asks which queue a job is in: a signal from another Raft group arrives as an operation (`outbox.rs`).
+
+use std::collections::BTreeSet;
+
+use raftdeck_machine::{At, Table, Tracked, digest};
+use raftdeck_types::{JobId, JobState, Name};
+use serde::{Deserialize, Serialize};
+
+use super::Jobs;
+use crate::job::{
+    Job,
+    event::{JobEvent, JobSpan},
+    options::Condition,
+};
+
+/// A condition that has come true.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Signal {
+    /// How the job finished; `None` for an event, and for a job that its group does not know.
+    state: Option<JobState>,
+    /// Only for jobs before this one: a later job waits for the next event.
+    before: JobId,
+}
+
+/// The key is the condition as text.
+#[derive(Clone, Debug)]
+pub(crate) struct SignalTable;
+
+impl Table for SignalTable {
+    const NAME: &'static str = "signals";
+    type Key = Name;
+    type Value = Signal;
+
+    fn digest(condition: &Name, signal: &Signal) -> u64 {
+        digest(&("signal", condition, signal))
+    }
+}
+
+/// The jobs that wait, and the signals that have not reached all of them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Blocked {
+    pub(crate) waiting: BTreeSet<(Condition, JobId)>,
+    pub(crate) signals: Tracked<SignalTable>,
+}
+
+impl Blocked {
+    pub(crate) fn insert(&mut self, job: &Job) {
+        if job.state != JobState::Blocked {
+            return;
+        }
+        self.waiting.extend(job.conditions().map(|condition| (condition, job.id)));
+    }
+
+    pub(crate) fn remove(&mut self, job: &Job) {
+        if job.state == JobState::Blocked {
+            for condition in job.conditions() {
+                self.waiting.remove(&(condition, job.id));
+            }
+        }
+    }
+
+    /// Notes that a job has finished, if others wait for it.
+    pub(crate) fn finished(&mut self, job: &Job, next_id: JobId) {
+        if !self.waiting.is_empty() {
+            self.signal(&Condition::Finished(job.id), Some(job.state), next_id);
+        }
+    }
+
+    pub(crate) fn signal(&mut self, condition: &Condition, state: Option<JobState>, before: JobId) {
+        if self.waiting_for(condition, before).next().is_some() {
+            let key = Name::from(condition.to_string());
+            // A late signal of another group must not replace one for more jobs.
+            if self.signals.get(&key).is_none_or(|pending| pending.before <= before) {
+                self.signals.insert(key, Signal { state, before });
+            }
+        }
+    }
+
+    fn next_signal(&self) -> Option<(Name, Signal)> {
+        self.signals.iter().next().map(|(key, signal)| (key.clone(), *signal))
+    }
+
+    pub(crate) fn waiting_for<'a>(
+        &'a self,
+        condition: &Condition,
+        before: JobId,
+    ) -> impl DoubleEndedIterator<Item = JobId> + use<'a> {
+        let jobs = self.waiting.range((condition.clone(), JobId(0))..(condition.clone(), before));
+        jobs.map(|(_, job)| *job)
+    }
+}
+
+impl Jobs {
+    /// The blocked jobs that wait for a job, or for its batch.
+    pub fn dependents(&self, job: &Job) -> impl Iterator<Item = &Job> {
+        let conditions = [Some(Condition::Finished(job.id)), job.scoped_batch().map(Condition::Batch)];
+        let waiting =
+            conditions.into_iter().flatten().flat_map(|condition| self.blocked.waiting_for(&condition, self.next_id));
+        waiting.filter_map(|id| self.job(id))
+    }
+
+    /// The blocked jobs that wait for a job of another group.
+    pub fn children(&self, parent: JobId) -> impl Iterator<Item = &Job> {
+        self.blocked.waiting_for(&Condition::Finished(parent), self.next_id).filter_map(|id| self.job(id))
+    }
+
+    /// An event happens. Returns how many jobs waited for it.
+    pub(crate) fn happen(&mut self, event: &Name) -> usize {
+        let event = Condition::Event(event.clone());
+        self.blocked.signal(&event, None, self.next_id);
+        self.blocked.waiting_for(&event, self.next_id).count()
+    }
+
+    /// Lets signals reach at most `most` jobs. Returns how many it were.
+    pub(crate) fn spread_signals(&mut self, most: u32, at: At, events: &mut Vec<JobEvent>) -> u32 {
+        let (mut moved, mut unblocked, mut cancelled) = (0, Vec::new(), Vec::new());
+        while moved < most
+            && let Some((key, signal)) = self.blocked.next_signal()
+        {
+            let condition = Condition::parse(&key);
+            let Some(job) = self.blocked.waiting_for(&condition, signal.before).next() else {
+                self.blocked.signals.remove(&key);
+                continue;
+            };
+            match self.change(job, at, |job| job.meet(&condition, signal.state, at)).state {
+                JobState::Blocked => {}
+                JobState::Cancelled => cancelled.push(job),
+                _ => unblocked.push(job),
+            }
+            moved += 1;
+        }
+        events.extend(JobSpan::of(unblocked).map(|jobs| JobEvent::Unblocked { jobs }));
+        events.extend(JobSpan::of(cancelled).map(|jobs| JobEvent::ParentFailed { jobs }));
+        moved
+    }
+}

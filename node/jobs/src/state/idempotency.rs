@@ -1,0 +1,168 @@
+//! Idempotency keys: a submit that arrives twice makes one job.
+//!
+//! A client that got no answer submits again under the same key and gets the first answer. A key is kept for a day of
+//! steady time. When there are too many, the leader accepts no new ones, and no key is dropped before its time. Only the log
+//! decides when a key expires, so that all replicas agree on what is a duplicate. The same key with another request is an
+//! error of the client, and refused.
+//!
+//! With TLS, each user has keys of its own, and at most half of all.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_machine::{Table, Tracked};
+use raftdeck_types::{JobId, JobState, Name};
+use serde::{Deserialize, Serialize};
+
+use super::Jobs;
+use crate::limits::Bounds;
+
+/// So many keys take a part of a small memory budget. They are dropped soon after they expire, also without a submit.
+const MANY_KEYS: usize = 500;
+const DROPPED_WITHIN_MS: u64 = 60_000;
+
+/// The request that was submitted under a key, as a digest, and its answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyEntry {
+    /// The digest of the request, without its key.
+    pub request_digest: u64,
+    pub job: JobId,
+    /// The first state of the job.
+    pub state: JobState,
+    /// The log entry of the submit.
+    pub index: u64,
+    /// In steady time.
+    pub at_ms: u64,
+}
+
+impl KeyEntry {
+    fn expires_at_ms(&self, bounds: &Bounds) -> u64 {
+        self.at_ms.saturating_add(bounds.key_ttl_ms)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct KeyTable;
+
+impl Table for KeyTable {
+    const NAME: &'static str = "keys";
+    const IS_LARGE: bool = true;
+    type Key = Name;
+    type Value = KeyEntry;
+}
+
+/// Separates a user from its key. The key of a request has no control characters.
+const SEPARATOR: char = '\t';
+
+/// The key under which the key of a user is stored.
+pub(crate) fn of_user(user: &str, key: &str) -> String {
+    format!("{user}{SEPARATOR}{key}")
+}
+
+/// The key as its client sent it.
+pub(crate) fn without_user(key: &str) -> &str {
+    key.split_once(SEPARATOR).map_or(key, |(_, key)| key)
+}
+
+fn user_of(key: &str) -> Option<&str> {
+    key.split_once(SEPARATOR).map(|(user, _)| user)
+}
+
+fn user_max(bounds: &Bounds) -> usize {
+    bounds.keys_max / 2
+}
+
+/// The keys that are kept.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Keys {
+    pub(crate) table: Tracked<KeyTable>,
+    /// The keys by age. Several may have led to one job, if it is unique.
+    by_age: BTreeSet<(u64, JobId, Name)>,
+    /// How many keys each user has.
+    by_user: BTreeMap<Name, usize>,
+}
+
+impl Jobs {
+    /// The entry of a key that has not expired at this log time.
+    pub(crate) fn known_key(&self, key: &str, now_ms: u64) -> Option<&KeyEntry> {
+        self.keys.get(key, self.skipped.to_steady(now_ms), &self.bounds)
+    }
+}
+
+impl Keys {
+    /// Completes a table that has been loaded.
+    pub(crate) fn restore(&mut self) {
+        self.by_age = self.table.iter().map(|(key, entry)| (entry.at_ms, entry.job, key.clone())).collect();
+        for user in self.table.iter().filter_map(|(key, _)| user_of(key)) {
+            *self.by_user.entry(user.into()).or_default() += 1;
+        }
+    }
+
+    /// The entry of a key that has not expired.
+    pub(crate) fn get(&self, key: &str, now_ms: u64, bounds: &Bounds) -> Option<&KeyEntry> {
+        self.table.get(key).filter(|entry| entry.expires_at_ms(bounds) > now_ms)
+    }
+
+    /// Adds a key, or replaces an expired one.
+    pub(crate) fn insert(&mut self, key: &str, entry: KeyEntry) {
+        if let Some(expired) = self.table.get(key) {
+            self.by_age.remove(&(expired.at_ms, expired.job, key.into()));
+        } else if let Some(user) = user_of(key) {
+            *self.by_user.entry(user.into()).or_default() += 1;
+        }
+        self.by_age.insert((entry.at_ms, entry.job, key.into()));
+        self.table.insert(key.into(), entry);
+    }
+
+    /// Why a submit with this key is refused, if there is no room for another one.
+    pub(crate) fn refusal(&self, key: &str, bounds: &Bounds) -> Option<String> {
+        let (whose, kept, limit) = match user_of(key).and_then(|user| self.by_user.get_key_value(user)) {
+            Some((user, kept)) if *kept >= user_max(bounds) => (format!(" of user {user}"), *kept, user_max(bounds)),
+            _ => (String::new(), self.table.len(), bounds.keys_max),
+        };
+        let is_refused = kept >= limit && self.table.get(key).is_none();
+        is_refused.then(|| format!("{kept} idempotency keys{whose} are kept for 24 h each, the limit is {limit}"))
+    }
+
+    /// When a tick should drop expired keys. Submits do that, too, but are refused while the keys take all room or memory.
+    pub(crate) fn due_ms(&self, bounds: &Bounds) -> Option<u64> {
+        let is_full =
+            self.table.len() >= bounds.keys_max || self.by_user.values().any(|kept| *kept >= user_max(bounds));
+        let (_, _, oldest) = self.by_age.first().filter(|_| is_full || self.table.len() >= MANY_KEYS)?;
+        self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds) + if is_full { 0 } else { DROPPED_WITHIN_MS })
+    }
+
+    /// Drops expired keys, the oldest first. A limited number, because a day may end with millions.
+    pub(crate) fn drop_expired(&mut self, now_ms: u64, bounds: &Bounds) {
+        for _ in 0..bounds.tick_moves_max {
+            let Some((_, _, oldest)) = self.by_age.first() else { return };
+            if self.table.get(oldest).is_some_and(|entry| entry.expires_at_ms(bounds) > now_ms) {
+                return;
+            }
+            self.table.remove(oldest);
+            if let Some(kept) = user_of(oldest).and_then(|user| self.by_user.get_mut(user)) {
+                *kept -= 1;
+            }
+            self.by_age.pop_first();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_user_cannot_take_the_room_of_all_others() {
+        let (mut keys, bounds) = (Keys::default(), Bounds { keys_max: 4, ..Bounds::STANDARD });
+        let entry = KeyEntry { request_digest: 0, job: JobId(1), state: JobState::Available, index: 1, at_ms: 0 };
+        for key in ["a", "b"] {
+            keys.insert(&of_user("eve", key), entry);
+        }
+        let refusal = keys.refusal(&of_user("eve", "c"), &bounds);
+        assert_eq!(refusal.unwrap(), "2 idempotency keys of user eve are kept for 24 h each, the limit is 2");
+        assert_eq!(keys.refusal(&of_user("eve", "a"), &bounds), None);
+        assert_eq!(keys.refusal(&of_user("alice", "c"), &bounds), None);
+        keys.drop_expired(keys.due_ms(&bounds).unwrap(), &bounds);
+        assert_eq!(keys.refusal(&of_user("eve", "c"), &bounds), None);
+    }
+}

@@ -1,0 +1,404 @@
+//! The state of the service: jobs, the indexes over them, and the only way in which a job changes.
+//!
+//! An operation changes a job by [`Jobs::change`]: it takes the job out of all indexes and puts it back where its new
+//! state belongs. So claim order, time index, counters, digests and the list of changed jobs are updated in one place,
+//! and no operation can forget one of them. The operations are in `ops`; what an event does to a record is in
+//! `transition.rs`.
+//!
+//! # Laws
+//!
+//! - A live job is in the claim order exactly if it is available, and in the time index exactly if it has a due time.
+//! - The state hash follows from the jobs, live and finished, the small tables, and the numbers in [`Meta`];
+//!   not from the order in which jobs were written, or left memory.
+
+pub(crate) mod batches;
+pub(crate) mod dependencies;
+mod fairness;
+mod firing;
+pub(crate) mod idempotency;
+pub(crate) mod lease;
+pub(crate) mod outbox;
+pub(crate) mod queue_limits;
+pub(crate) mod statistics;
+pub(crate) mod unique;
+pub(crate) mod withdrawn;
+pub(crate) mod workers;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use raftdeck_machine::{At, Skipped, Tracked};
+use raftdeck_types::{JobId, JobState};
+
+use self::{
+    batches::Batches,
+    dependencies::Blocked,
+    fairness::TurnTable,
+    idempotency::Keys,
+    outbox::Outbox,
+    queue_limits::{Limited, QueueLimits},
+    statistics::Figures,
+    unique::Uniques,
+    withdrawn::Withdrawals,
+    workers::Workers,
+};
+use crate::{
+    index::{
+        counts::{Counts, QueueCounts},
+        due::Due,
+        fences::LockTable,
+        ordering::{Line, Lines},
+        paused::Paused,
+        ready::Ready,
+        recent::{Recent, Recents},
+    },
+    job::{FinishedJobs, Job},
+    limits::{Bounds, JOB_BYTES, KEY_BYTES},
+    schedule::{self, Fire, Schedule, ScheduleState, Schedules},
+};
+
+/// The state of the job service. Changes are collected until storage takes them.
+#[derive(Clone, Debug)]
+pub struct Jobs {
+    pub(crate) bounds: Bounds,
+    pub(crate) next_id: JobId,
+    /// Jobs finished so far.
+    pub(crate) finish_seq: u64,
+    /// Leases, attempts, registrations and idempotency keys run by steady time.
+    pub(crate) skipped: Skipped,
+
+    pub(crate) live: BTreeMap<JobId, LiveJob>,
+    /// Sum of the digests of all live jobs except those in `changed`.
+    pub(crate) live_digest: u64,
+    live_payload_bytes: u64,
+    live_option_bytes: u64,
+    /// Finished jobs that the state database may not have yet.
+    pub(crate) finished: BTreeMap<JobId, Arc<Job>>,
+    /// Sum of the digests of all finished jobs except those in `changed`; it includes those that have left memory.
+    pub(crate) finished_digest: u64,
+
+    pub(crate) ready: Ready,
+    pub(crate) due: Due,
+    pub(crate) counts: Counts,
+    pub(crate) keys: Keys,
+    pub(crate) paused: Paused,
+    pub(crate) recents: Recents,
+    pub(crate) schedules: Schedules,
+    /// Running and retryable jobs: lists find them among millions that wait.
+    begun: BTreeSet<JobId>,
+    pub(crate) withdrawals: Withdrawals,
+    pub(crate) figures: Figures,
+    pub(crate) uniques: Uniques,
+    pub(crate) blocked: Blocked,
+    pub(crate) lines: Lines,
+    pub(crate) limited: Limited,
+    pub(crate) batches: Batches,
+    pub(crate) turns: Tracked<TurnTable>,
+    pub(crate) workers: Workers,
+    pub(crate) outbox: Outbox,
+    pub(crate) locks: Tracked<LockTable>,
+    /// Jobs that changed since the last [`Jobs::take_changed`].
+    pub(crate) changed: BTreeSet<JobId>,
+    /// See [`Jobs::deleted`].
+    pub(crate) deleted: Vec<FinishedJobs>,
+}
+
+/// A live job, and its share in the sum of the digests.
+#[derive(Clone, Debug)]
+pub(crate) struct LiveJob {
+    pub(crate) job: Arc<Job>,
+    /// 0 while the job is in `changed`.
+    pub(crate) digest: u64,
+}
+
+impl Default for Jobs {
+    fn default() -> Self {
+        Self::with_bounds(Bounds::STANDARD)
+    }
+}
+
+impl Jobs {
+    pub(crate) fn with_bounds(bounds: Bounds) -> Self {
+        Self {
+            bounds,
+            next_id: JobId(1),
+            finish_seq: 0,
+            skipped: Skipped::default(),
+            live: BTreeMap::new(),
+            live_digest: 0,
+            live_payload_bytes: 0,
+            live_option_bytes: 0,
+            finished: BTreeMap::new(),
+            finished_digest: 0,
+            ready: Ready::default(),
+            due: Due::default(),
+            counts: Counts::default(),
+            keys: Keys::default(),
+            paused: Paused::default(),
+            recents: Recents::default(),
+            schedules: Schedules::default(),
+            begun: BTreeSet::new(),
+            withdrawals: Withdrawals::default(),
+            figures: Figures::default(),
+            uniques: Uniques::default(),
+            blocked: Blocked::default(),
+            lines: Lines::default(),
+            limited: Limited::default(),
+            batches: Batches::default(),
+            turns: Tracked::default(),
+            workers: Workers::default(),
+            outbox: Outbox::default(),
+            locks: Tracked::default(),
+            changed: BTreeSet::new(),
+            deleted: Vec::new(),
+        }
+    }
+
+    /// Changes a live job.
+    pub(crate) fn change(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
+        let mut job = self.take(id);
+        let claimed_at_ms = job.lease.as_ref().map(|lease| lease.claimed_at_ms);
+        edit(Arc::make_mut(&mut job));
+        self.figures.changed(&job, claimed_at_ms, at);
+        self.put(job, at)
+    }
+
+    /// Takes a live job out of all indexes.
+    fn take(&mut self, id: JobId) -> Arc<Job> {
+        let Some(LiveJob { job, digest }) = self.live.remove(&id) else { panic!("job {id} must be live to change") };
+        self.live_digest = self.live_digest.wrapping_sub(digest);
+        self.live_payload_bytes -= job.payload.len() as u64;
+        self.counts.remove(&job);
+        self.due.remove(&job);
+        if has_begun(job.state) {
+            self.begun.remove(&id);
+            self.workers.count(&job, -1);
+        }
+        if job.options.is_empty() {
+            if job.state == JobState::Available {
+                self.ready.remove(&job);
+            }
+        } else {
+            self.remove_with_options(&job);
+        }
+        job
+    }
+
+    /// Adds a new or changed job to the indexes that its state belongs to.
+    pub(crate) fn put(&mut self, mut job: Arc<Job>, at: At) -> Arc<Job> {
+        self.counts.add(&job);
+        self.changed.insert(job.id);
+        self.update_turn(&mut job);
+        if job.state.is_final() {
+            self.finish_seq += 1;
+            let record = Arc::make_mut(&mut job);
+            record.end.finish_seq = Some(self.finish_seq);
+            record.end.finished_at_ms = Some(at.now_ms);
+            if let Some(recent) = Recent::of(&job) {
+                self.recents.push(recent, self.bounds.recent_max);
+            }
+            self.finished.insert(job.id, job.clone());
+            self.blocked.finished(&job, self.next_id);
+            self.outbox.finished(job.id, job.state);
+            self.leave_batch(&job);
+            self.counts.job_finished(&job.queue, at.now_ms, &self.bounds);
+        } else {
+            self.add_live(job.clone(), 0);
+        }
+        if !job.options.is_empty() || !self.limited.table.is_empty() {
+            self.refresh(&job);
+        }
+        job
+    }
+
+    /// Adds a live job to every index that it belongs to. `digest` is 0 if the job is in `changed`.
+    pub(crate) fn add_live(&mut self, job: Arc<Job>, digest: u64) {
+        self.live_digest = self.live_digest.wrapping_add(digest);
+        self.live_payload_bytes += job.payload.len() as u64;
+        self.due.insert(&job);
+        if has_begun(job.state) {
+            self.begun.insert(job.id);
+            self.workers.count(&job, 1);
+        }
+        if job.options.is_empty() {
+            if job.state == JobState::Available {
+                self.ready.insert(&job);
+            }
+        } else {
+            self.add_with_options(&job);
+        }
+        self.live.insert(job.id, LiveJob { job, digest });
+    }
+
+    fn add_with_options(&mut self, job: &Job) {
+        self.live_option_bytes += job.options.bytes();
+        self.uniques.insert(job);
+        self.blocked.insert(job);
+        if job.line().map_or(job.state == JobState::Available, |line| self.lines.insert(line, job)) {
+            self.ready.insert(job);
+        }
+    }
+
+    fn remove_with_options(&mut self, job: &Job) {
+        self.live_option_bytes -= job.options.bytes();
+        self.uniques.remove(job);
+        self.blocked.remove(job);
+        if job.line().map_or(job.state == JobState::Available, |line| self.lines.remove(&line, job)) {
+            self.ready.remove(job);
+        }
+    }
+
+    /// A job changed: others with its key, or in its queue, may start now, or no longer.
+    pub(crate) fn refresh(&mut self, job: &Job) {
+        if let Some(line) = job.line() {
+            self.refresh_line(&job.queue, &line);
+        }
+        self.refresh_room(&job.queue);
+    }
+
+    /// Whether a queue gives jobs now.
+    pub(crate) fn is_open(&self, queue: &str) -> bool {
+        !self.paused.has(queue) && !self.limited.is_full(queue)
+    }
+
+    /// How many jobs can start now: those that are available, without those of paused queues, those behind others of their
+    /// key, and those beyond the limits of their queue.
+    pub fn claimable_count(&self) -> u64 {
+        let available = |queue| self.queue_counts(queue).get(JobState::Available) - self.lines.hidden(queue);
+        let paused: u64 = self.paused_queues().map(available).sum();
+        let total = self.counts.total.get(JobState::Available);
+        total - self.lines.hidden_total - paused - self.limited.withheld_total
+    }
+
+    /// A job that is in memory: live, or finished and perhaps not persisted yet.
+    pub fn job(&self, id: JobId) -> Option<&Job> {
+        self.shared(id).map(Arc::as_ref)
+    }
+
+    /// A copy of a job for a client: the times of its lease are in log time.
+    pub fn shown(&self, job: &Job) -> Job {
+        let mut job = job.clone();
+        if let Some(lease) = &mut job.lease {
+            lease.deadline_ms = self.skipped.to_log(lease.deadline_ms);
+            lease.timeout_at_ms = lease.timeout_at_ms.map(|at_ms| self.skipped.to_log(at_ms));
+        }
+        job
+    }
+
+    pub(crate) fn shared(&self, id: JobId) -> Option<&Arc<Job>> {
+        self.live.get(&id).map(|live| &live.job).or_else(|| self.finished.get(&id))
+    }
+
+    /// The live jobs, by id.
+    pub fn live(&self) -> impl Iterator<Item = &Job> {
+        self.live.values().map(|live| live.job.as_ref())
+    }
+
+    /// The jobs in memory with a smaller id that may be in one of these states, the newest first. Without states, all of them.
+    pub fn held_before(&self, id: JobId, states: &[JobState]) -> impl Iterator<Item = &Job> {
+        let wants = |is: fn(JobState) -> bool| states.is_empty() || states.iter().any(|state| is(*state));
+        let all = wants(|state| !state.is_final() && !has_begun(state)).then(|| self.live.range(..id).rev());
+        let begun = (all.is_none() && wants(has_begun)).then(|| self.begun.range(..id).rev());
+        let begun = begun.into_iter().flatten().map(|id| &*self.live[id].job);
+        let mut live = all.into_iter().flatten().map(|(_, live)| &*live.job).chain(begun).peekable();
+        let mut finished = self.finished.range(..id).rev().map(|(_, job)| &**job).peekable();
+        std::iter::from_fn(move || match (live.peek(), finished.peek()) {
+            (Some(a), Some(b)) if a.id < b.id => finished.next(),
+            (Some(_), _) => live.next(),
+            (None, _) => finished.next(),
+        })
+    }
+
+    pub fn live_count(&self) -> usize {
+        self.live.len()
+    }
+
+    /// The memory that live jobs, idempotency keys and schedules take, roughly.
+    pub fn live_bytes(&self) -> u64 {
+        let (jobs, keys) = (self.live.len() as u64, self.keys.table.len() as u64);
+        self.live_payload_bytes + self.live_option_bytes + jobs * JOB_BYTES + keys * KEY_BYTES + self.schedules.bytes
+    }
+
+    /// The size of the payloads of live jobs.
+    pub fn live_payload_bytes(&self) -> u64 {
+        self.live_payload_bytes
+    }
+
+    /// The queues that have jobs or had some not long ago, by name. There may be millions: only a few may be looked at between
+    /// two log entries, see [`Jobs::queues_after`].
+    pub fn queues(&self) -> impl Iterator<Item = (&str, &QueueCounts)> {
+        self.queues_after("")
+    }
+
+    /// As [`Jobs::queues`], those with a greater name.
+    pub fn queues_after(&self, name: &str) -> impl Iterator<Item = (&str, &QueueCounts)> {
+        self.counts.after(name)
+    }
+
+    /// The number of [`Jobs::queues`].
+    pub fn queue_count(&self) -> usize {
+        self.counts.known()
+    }
+
+    /// The jobs of a queue by state.
+    pub fn queue_counts(&self, queue: &str) -> QueueCounts {
+        self.counts.queues.get(queue).copied().unwrap_or_default()
+    }
+
+    /// The jobs of all queues by state; of finished states, how many ever were.
+    pub fn total_counts(&self) -> QueueCounts {
+        self.counts.total
+    }
+
+    pub fn is_paused(&self, queue: &str) -> bool {
+        self.paused.has(queue)
+    }
+
+    /// The queues that are paused, by name; some may never have had a job.
+    pub fn paused_queues(&self) -> impl Iterator<Item = &str> {
+        self.paused.queues.iter().map(|(queue, ())| queue.as_str())
+    }
+
+    /// A schedule, and where it is.
+    pub fn schedule(&self, name: &str) -> Option<(&Schedule, &ScheduleState)> {
+        self.schedules.table.get(name).zip(self.schedules.states.get(name))
+    }
+
+    /// The schedules with a greater name, by name.
+    pub fn schedules_after(&self, name: &str) -> impl Iterator<Item = (&str, &Schedule, &ScheduleState)> {
+        let all = self.schedules.table.after(name).zip(self.schedules.states.after(name));
+        all.map(|((name, schedule), (_, state))| (name.as_str(), schedule, state))
+    }
+
+    /// The times in the history of a schedule, the earliest first.
+    pub fn schedule_history(&self, name: &str) -> impl Iterator<Item = (u64, Fire)> {
+        self.schedules.fires_of(name).map(|(key, fire)| (schedule::time_of(key), *fire))
+    }
+
+    /// The limits of a queue; the default if it has none.
+    pub fn queue_limits(&self, queue: &str) -> QueueLimits {
+        self.limited.of(queue).copied().unwrap_or_default()
+    }
+
+    /// The queues with limits, by name.
+    pub fn limited_queues(&self) -> impl Iterator<Item = (&str, &QueueLimits)> {
+        self.limited.table.iter().map(|(queue, limits)| (queue.as_str(), limits))
+    }
+
+    /// The jobs with keys: each line with its queue and its key, by name. There may be millions.
+    pub fn lines(&self) -> impl Iterator<Item = (&str, &str, &Line)> {
+        self.lines.iter()
+    }
+
+    /// Whether a job with this id was ever submitted.
+    pub(crate) fn was_made(&self, id: JobId) -> bool {
+        id >= JobId(1) && id < self.next_id
+    }
+}
+
+/// Whether a job in this state has had an attempt and may have another.
+fn has_begun(state: JobState) -> bool {
+    matches!(state, JobState::Running | JobState::Retryable)
+}

@@ -1,0 +1,269 @@
+//! What happened to jobs lately, by queue and handler: how many ended, how long they waited, and how long they ran.
+//!
+//! The figures follow from the entries that this replica applied. They are no part of the state: no reply depends on them, and
+//! after a restart they begin again. A job costs two look-ups by name.
+
+use std::collections::BTreeMap;
+
+use raftdeck_machine::At;
+use raftdeck_types::{JobState, Name};
+
+use super::Jobs;
+use crate::job::Job;
+
+/// The figures are of the present minute and the one before.
+const MINUTE_MS: u64 = 60_000;
+
+/// Most pairs of a queue and a handler that are measured at a time.
+const FLOWS_MAX: usize = 1_000;
+
+/// Buckets for each doubling of a duration: a percentile is at most an eighth off.
+const PER_DOUBLING: u32 = 4;
+
+/// The longest durations share the last bucket: those from a few days on.
+const BUCKETS: usize = 112;
+
+/// What happened to the jobs of one queue and handler.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HandlerFigures {
+    pub handler: Name,
+    /// Since when, in log time: the beginning of a minute.
+    pub since_ms: u64,
+    pub completed: u64,
+    /// Attempts that failed, timed out or lost their lease.
+    pub failed: u64,
+    /// The same two since the start of the process, or since the handler was used again after a long time.
+    pub ever: [u64; 2],
+    /// How long jobs were available before a worker claimed them: the median, and what 99 of 100 stayed below.
+    pub wait_ms: [u64; 2],
+    /// How long attempts ran.
+    pub run_ms: [u64; 2],
+    /// Since when the oldest available job waits.
+    pub waiting_since_ms: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Figures {
+    /// By queue, then by handler.
+    flows: BTreeMap<Name, BTreeMap<Name, Box<Flow>>>,
+    count: usize,
+    /// The minute in which flows that ended were last removed.
+    swept: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Flow {
+    /// The number of the present minute.
+    minute: u64,
+    present: Minute,
+    before: Minute,
+    /// The attempts of all minutes before the present one that were completed, and those that failed.
+    earlier: [u64; 2],
+}
+
+#[derive(Clone, Debug, Default)]
+struct Minute {
+    completed: u64,
+    failed: u64,
+    wait: Durations,
+    run: Durations,
+}
+
+/// How many durations were of about each length.
+#[derive(Clone, Debug)]
+struct Durations([u32; BUCKETS]);
+
+impl Default for Durations {
+    fn default() -> Self {
+        Self([0; BUCKETS])
+    }
+}
+
+impl Durations {
+    fn add(&mut self, ms: u64) {
+        let count = &mut self.0[bucket(ms)];
+        *count = count.saturating_add(1);
+    }
+}
+
+/// The first durations have a bucket each; later buckets are fractions of a doubling.
+fn bucket(ms: u64) -> usize {
+    let step = u64::from(PER_DOUBLING);
+    if ms < step {
+        return ms as usize;
+    }
+    let doublings = ms.ilog2() - step.ilog2();
+    let fraction = (ms >> doublings) - step;
+    ((u64::from(doublings + 1) * step + fraction) as usize).min(BUCKETS - 1)
+}
+
+/// The middle of a bucket.
+fn duration_ms(bucket: usize) -> u64 {
+    let (bucket, step) = (bucket as u64, u64::from(PER_DOUBLING));
+    if bucket < step {
+        return bucket;
+    }
+    let doublings = bucket / step - 1;
+    let from = (step + bucket % step) << doublings;
+    from + ((1 << doublings) - 1) / 2
+}
+
+/// The median, and what 99 of 100 stay below.
+fn percentiles(parts: [&Durations; 2]) -> [u64; 2] {
+    let counts = || (0..BUCKETS).map(|bucket| parts.iter().map(|part| u64::from(part.0[bucket])).sum::<u64>());
+    let total: u64 = counts().sum();
+    [50, 99].map(|percent| {
+        let mut left = (total * percent).div_ceil(100);
+        let found = counts().position(|count| {
+            let is_here = left <= count;
+            left = left.saturating_sub(count);
+            is_here
+        });
+        found.filter(|_| total > 0).map_or(0, duration_ms)
+    })
+}
+
+impl Flow {
+    fn at(&mut self, now_ms: u64) -> &mut Minute {
+        let minute = now_ms / MINUTE_MS;
+        if minute > self.minute {
+            self.earlier = self.ever();
+            let last = std::mem::take(&mut self.present);
+            self.before = if minute == self.minute + 1 { last } else { Minute::default() };
+            self.minute = minute;
+        }
+        &mut self.present
+    }
+
+    fn ever(&self) -> [u64; 2] {
+        [self.earlier[0] + self.present.completed, self.earlier[1] + self.present.failed]
+    }
+
+    fn has_ended(&self, now_ms: u64) -> bool {
+        self.minute + 1 < now_ms / MINUTE_MS
+    }
+}
+
+impl Figures {
+    /// A live job changed. `claimed_at_ms` belongs to the lease that it had before.
+    pub(crate) fn changed(&mut self, job: &Job, claimed_at_ms: Option<u64>, at: At) {
+        match (claimed_at_ms, job.state) {
+            (None, JobState::Running) => {
+                let wait_ms = at.now_ms.saturating_sub(job.run_at_ms);
+                self.flow(job, at).into_iter().for_each(|minute| minute.wait.add(wait_ms));
+            }
+            (None, _) | (Some(_), JobState::Running | JobState::Available | JobState::Scheduled) => {}
+            (Some(claimed_at_ms), state) => {
+                let Some(minute) = self.flow(job, at) else { return };
+                minute.run.add(at.now_ms.saturating_sub(claimed_at_ms));
+                if state == JobState::Completed { minute.completed += 1 } else { minute.failed += 1 }
+            }
+        }
+    }
+
+    /// The present minute of a queue and handler; `None` if too many others are measured.
+    fn flow(&mut self, job: &Job, at: At) -> Option<&mut Minute> {
+        let is_known = self.flows.get(&job.queue).is_some_and(|handlers| handlers.contains_key(&job.handler));
+        if !is_known {
+            self.make_room(at.now_ms);
+            if self.count >= FLOWS_MAX {
+                return None;
+            }
+            self.count += 1;
+            self.flows.entry(job.queue.clone()).or_default().insert(job.handler.clone(), Box::default());
+        }
+        self.flows.get_mut(&job.queue)?.get_mut(&job.handler).map(|flow| flow.at(at.now_ms))
+    }
+
+    /// Removes flows that have ended, if there are too many, at most once a minute.
+    fn make_room(&mut self, now_ms: u64) {
+        let minute = now_ms / MINUTE_MS;
+        if self.count < FLOWS_MAX || self.swept == minute {
+            return;
+        }
+        self.swept = minute;
+        self.flows.retain(|_, handlers| {
+            handlers.retain(|_, flow| !flow.has_ended(now_ms));
+            !handlers.is_empty()
+        });
+        self.count = self.flows.values().map(BTreeMap::len).sum();
+    }
+}
+
+impl Jobs {
+    /// What happened to the jobs of a queue in this minute and the one before, by handler. At most `limit` handlers.
+    pub fn figures(&self, queue: &str, now_ms: u64, limit: usize) -> Vec<HandlerFigures> {
+        let mut found: BTreeMap<&str, HandlerFigures> = BTreeMap::new();
+        let now_minute = now_ms / MINUTE_MS;
+        let flows = self.figures.flows.get(queue).into_iter().flatten();
+        for (handler, flow) in flows.filter(|(_, flow)| !flow.has_ended(now_ms)).take(limit) {
+            let empty = Minute::default();
+            let minutes =
+                if flow.minute >= now_minute { [&flow.before, &flow.present] } else { [&flow.present, &empty] };
+            let figures = HandlerFigures {
+                handler: handler.clone(),
+                since_ms: now_minute.saturating_sub(1) * MINUTE_MS,
+                completed: minutes.iter().map(|minute| minute.completed).sum(),
+                failed: minutes.iter().map(|minute| minute.failed).sum(),
+                ever: flow.ever(),
+                wait_ms: percentiles(minutes.map(|minute| &minute.wait)),
+                run_ms: percentiles(minutes.map(|minute| &minute.run)),
+                waiting_since_ms: None,
+            };
+            found.insert(handler, figures);
+        }
+        for (handler, since_ms) in self.ready.oldest(queue).take(limit) {
+            let figures = found
+                .entry(handler)
+                .or_insert_with(|| HandlerFigures { handler: handler.into(), ..Default::default() });
+            figures.waiting_since_ms = Some(since_ms.min(figures.waiting_since_ms.unwrap_or(u64::MAX)));
+        }
+        found.into_values().take(limit).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::*;
+
+    #[test]
+    fn a_bucket_holds_durations_that_are_about_equal() {
+        for ms in (0..5_000).chain([60_000, 3_600_000, 86_400_000]) {
+            let about = duration_ms(bucket(ms));
+            assert!(about.abs_diff(ms) <= ms / 8, "{ms} is taken for {about}");
+        }
+        assert_eq!(bucket(u64::MAX), BUCKETS - 1);
+    }
+
+    #[test]
+    fn waits_runs_and_failures_are_measured_by_queue_and_handler() {
+        let mut log = TestLog::new();
+        log.stamp_ms = 10 * MINUTE_MS;
+        for run_ms in [10, 10, 100] {
+            log.submit(job());
+            let lease = log.wait(3).claim();
+            log.wait(run_ms).ack(lease, "").unwrap();
+        }
+        let lease = log.running(job());
+        log.wait(7).fail(lease).unwrap();
+        log.submit(job());
+        let waiting_since_ms = Some(log.machine.now_ms());
+        let released = log.running(job());
+        log.apply(Op::Release(Release { leases: vec![released] }));
+        let expected = HandlerFigures {
+            handler: "h".into(),
+            since_ms: 9 * MINUTE_MS,
+            completed: 3,
+            failed: 1,
+            ever: [3, 1],
+            wait_ms: [3, 3],
+            run_ms: [10, 103],
+            waiting_since_ms,
+        };
+        assert_eq!(log.jobs().figures("default", log.machine.now_ms(), 9), std::slice::from_ref(&expected));
+        assert_eq!(log.jobs().figures("other", log.machine.now_ms(), 9), []);
+        let later = |minutes: u64| log.jobs().figures("default", (10 + minutes) * MINUTE_MS, 9).remove(0);
+        assert_eq!((later(1).completed, later(2).completed), (3, 0));
+    }
+}

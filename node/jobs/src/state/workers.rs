@@ -1,0 +1,130 @@
+//! The workers that have registered: their handlers, their labels, and whether they take jobs.
+//!
+//! A worker need not register. It then gets no jobs that need labels, and its handlers must be in the cluster file.
+//!
+//! A label may have a capacity: the worker runs at most so many jobs that need it. What is in use follows from the leases, so
+//! no capacity can leak.
+
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+
+use raftdeck_machine::{Table, Tracked};
+use raftdeck_types::{Name, scoped};
+use serde::{Deserialize, Serialize};
+
+use super::Jobs;
+use crate::{job::Job, limits::WORKER_TTL_MS};
+
+/// A registered worker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Worker {
+    pub handlers: Vec<Name>,
+    /// Each with its capacity; 0 is no limit.
+    pub labels: BTreeMap<Name, u32>,
+    /// An operator has asked it to take no new jobs.
+    pub quiet: bool,
+    /// It is shutting down, and takes no new jobs.
+    pub stopping: bool,
+    /// When it registered last, in steady time.
+    pub seen_ms: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct WorkerTable;
+
+impl Table for WorkerTable {
+    const NAME: &'static str = "workers";
+    type Key = Name;
+    type Value = Worker;
+}
+
+/// When each handler was registered last. A handler outlives its workers, so that submits continue while they restart.
+#[derive(Clone, Debug)]
+pub(crate) struct HandlerTable;
+
+impl Table for HandlerTable {
+    const NAME: &'static str = "handlers";
+    type Key = Name;
+    type Value = u64;
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Workers {
+    pub(crate) table: Tracked<WorkerTable>,
+    pub(crate) handlers: Tracked<HandlerTable>,
+    /// The workers by the time of their last registration.
+    by_age: BTreeSet<(u64, Name)>,
+    /// Numbers of running jobs. The key is a worker for its total, or `scoped(worker, label)`.
+    running: BTreeMap<Name, u32>,
+}
+
+impl Workers {
+    /// Counts a job if it runs: `change` is 1 when it enters the indexes, and -1 when it leaves them.
+    pub(crate) fn count(&mut self, job: &Job, change: i32) {
+        let Some(lease) = &job.lease else { return };
+        for name in job.options.needs().map(|label| scoped(&lease.worker, label)).chain([lease.worker.clone()]) {
+            match self.running.entry(name) {
+                Entry::Vacant(none) => _ = none.insert(1),
+                Entry::Occupied(last) if *last.get() == 1 && change < 0 => _ = last.remove(),
+                Entry::Occupied(mut running) => _ = running.insert(running.get().saturating_add_signed(change)),
+            }
+        }
+    }
+
+    /// Whether a worker may start a job that needs these labels.
+    pub(crate) fn can_run<'a>(&self, name: &str, mut needs: impl Iterator<Item = &'a str>) -> bool {
+        let takes_jobs = self.table.get(name).is_none_or(|worker| !worker.quiet && !worker.stopping);
+        takes_jobs && needs.all(|label| self.free(name, label) > 0)
+    }
+
+    /// How many more jobs that need a label a worker may start.
+    pub(crate) fn free(&self, name: &str, label: &str) -> u32 {
+        match self.table.get(name).and_then(|worker| worker.labels.get(label)) {
+            None => 0,
+            Some(0) => u32::MAX,
+            Some(capacity) => capacity.saturating_sub(self.running.get(&scoped(name, label)).copied().unwrap_or(0)),
+        }
+    }
+
+    /// Completes a table that has been loaded.
+    pub(crate) fn restore(&mut self) {
+        self.by_age = self.table.iter().map(|(name, worker)| (worker.seen_ms, name.clone())).collect();
+    }
+
+    pub(crate) fn insert(&mut self, name: Name, worker: Worker) {
+        if let Some(before) = self.table.get(&name) {
+            self.by_age.remove(&(before.seen_ms, name.clone()));
+        }
+        self.by_age.insert((worker.seen_ms, name.clone()));
+        self.table.insert(name, worker);
+    }
+
+    /// When the oldest registration ends.
+    pub(crate) fn due_ms(&self) -> Option<u64> {
+        self.by_age.first().map(|(seen_ms, _)| seen_ms.saturating_add(WORKER_TTL_MS))
+    }
+
+    pub(crate) fn drop_silent(&mut self, now_ms: u64) {
+        while self.due_ms().is_some_and(|due_ms| due_ms <= now_ms)
+            && let Some((_, name)) = self.by_age.pop_first()
+        {
+            self.table.remove(&name);
+        }
+    }
+}
+
+impl Jobs {
+    /// The registered workers by name, each with the number of its running jobs.
+    pub fn workers(&self) -> impl Iterator<Item = (&str, &Worker, u32)> {
+        let running = |name| self.workers.running.get(name).copied().unwrap_or(0);
+        self.workers.table.iter().map(move |(name, worker)| (name.as_str(), worker, running(name)))
+    }
+
+    /// The handlers that workers have registered, by name.
+    pub fn handlers(&self) -> impl Iterator<Item = &str> {
+        self.workers.handlers.iter().map(|(name, _)| name.as_str())
+    }
+
+    pub fn has_handler(&self, name: &str) -> bool {
+        self.workers.handlers.get(name).is_some()
+    }
+}

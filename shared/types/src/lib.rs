@@ -1,0 +1,21 @@
+//! The values that the clients and the nodes of Raftdeck share: ids, job states, roles, and the limits of requests.
+//!
+//! There is no clock, I/O or randomness here, so the state machines can use all of it.
+
+mod job_ids;
+mod job_state;
+pub mod limits;
+mod progress;
+mod queue_name;
+mod raft_ids;
+mod role;
+pub mod validation;
+
+pub use self::{
+    job_ids::{JobId, LeaseToken, Name, scoped},
+    job_state::{JobState, UnknownState},
+    progress::Progress,
+    queue_name::{check_queue_name, partitions, queue_name, tag},
+    raft_ids::{GroupId, Index, NodeId, Term},
+    role::Role,
+};

@@ -1,0 +1,41 @@
+//! What the workers of a job report while it runs: finished steps, how far it is, and the end of its log.
+//!
+//! All of it outlives the attempt. The next worker gets the steps, so that it need not repeat them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::{job_ids::Name, limits::LOG_LINES_MAX};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The results of finished steps, by name.
+    pub steps: BTreeMap<Name, Bytes>,
+    /// Units of work that are done, out of `total`.
+    pub done: u64,
+    /// 0 if the worker has not said how far it is.
+    pub total: u64,
+    pub log: Vec<String>,
+}
+
+impl Progress {
+    /// Adds a later report. A step replaces the one of its name.
+    pub fn add(&mut self, later: Progress) {
+        self.steps.extend(later.steps);
+        if later.total > 0 {
+            (self.done, self.total) = (later.done, later.total);
+        }
+        self.log.extend(later.log);
+        self.log.drain(..self.log.len().saturating_sub(LOG_LINES_MAX));
+    }
+
+    pub fn step_bytes(&self) -> usize {
+        self.steps.iter().map(|(name, value)| name.len() + value.len()).sum()
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.step_bytes() + self.log.iter().map(String::len).sum::<usize>()
+    }
+}

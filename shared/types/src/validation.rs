@@ -1,0 +1,62 @@
+//! Checks of a request against its limits, shared by the operations.
+
+use std::fmt;
+
+use crate::limits::{LEASE_MS_MAX, LEASE_MS_MIN, NAME_BYTES_MAX};
+
+/// A request that is out of bounds, in one line: `payload is 1048577 bytes, the limit is 1048576`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{what} is {value}, {limit}")]
+pub struct Invalid {
+    pub what: &'static str,
+    pub value: String,
+    /// The limit as the end of the sentence: `the limit is 1048576`.
+    pub limit: String,
+}
+
+pub fn lease(lease_ms: u64) -> Result<(), Invalid> {
+    between("lease", lease_ms, LEASE_MS_MIN, LEASE_MS_MAX, " ms")
+}
+
+pub fn name(what: &'static str, value: &str) -> Result<(), Invalid> {
+    if value.is_empty() {
+        return Err(Invalid { what, value: "empty".into(), limit: "at least one character is needed".into() });
+    }
+    at_most(what, value.len(), NAME_BYTES_MAX, " bytes")?;
+    if value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
+        return Ok(());
+    }
+    Err(Invalid { what, value: format!("{value:?}"), limit: "only a-z A-Z 0-9 . _ - are allowed".into() })
+}
+
+pub fn at_least_one(what: &'static str, count: usize) -> Result<(), Invalid> {
+    if count > 0 {
+        return Ok(());
+    }
+    Err(Invalid { what, value: "empty".into(), limit: "at least one is needed".into() })
+}
+
+pub fn at_most<T: PartialOrd + fmt::Display + Copy>(
+    what: &'static str,
+    value: T,
+    limit: T,
+    unit: &'static str,
+) -> Result<(), Invalid> {
+    if value <= limit {
+        return Ok(());
+    }
+    Err(Invalid { what, value: format!("{value}{unit}"), limit: format!("the limit is {limit}") })
+}
+
+pub fn between<T: PartialOrd + fmt::Display + Copy>(
+    what: &'static str,
+    value: T,
+    min: T,
+    max: T,
+    unit: &'static str,
+) -> Result<(), Invalid> {
+    if value >= min && value <= max {
+        return Ok(());
+    }
+    Err(Invalid { what, value: format!("{value}{unit}"), limit: format!("the limits are {min} to {max}") })
+}
