@@ -11,9 +11,8 @@ use std::{
 };
 
 use raftdeck_raft::{Membership, NodeId};
+use raftdeck_replica::codec::membership;
 use raftdeck_shared::{cluster::ClusterFile, wire::MemberAddress};
-
-use crate::codec::membership;
 
 /// Most unknown nodes: those that connected, but are neither in the cluster file nor members.
 const UNKNOWN_MAX: usize = 64;

@@ -24,38 +24,15 @@
 pub mod access;
 pub mod address_book;
 pub mod api;
-pub(crate) mod check;
-pub mod cli;
-pub mod codec;
-pub(crate) mod controller;
-pub(crate) mod counters;
-pub(crate) mod etcd;
+pub mod clock;
+pub mod context;
 pub mod executor;
 pub mod faults;
-pub mod free_space;
-pub mod group;
-pub mod health;
-pub mod latency;
+pub mod handle;
 pub(crate) mod legacy;
-pub(crate) mod listener;
-pub mod memory;
-pub mod metrics;
-pub mod node;
-pub mod observe;
-pub(crate) mod operator;
-pub(crate) mod planned_stop;
-pub mod ports;
-pub mod problems;
+pub mod net;
+pub mod process;
+pub mod resources;
 pub mod runtime;
-pub(crate) mod service_manager;
-pub(crate) mod setup;
 pub mod status;
-pub mod storage;
-#[cfg(feature = "otel")]
-pub mod traces;
-pub mod transport;
-
-pub use runtime::handle;
-
-pub use etcd::summary::summarize_keys;
-pub use raftdeck_keys::{lock_limit, lock_value};
+pub mod telemetry;

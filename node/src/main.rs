@@ -1,7 +1,7 @@
-//! `raftdeck-node`: see [`raftdeck_node::cli`].
+//! `raftdeck-node`: see [`raftdeck_node::process::cli`].
 
 fn main() {
     let commit = git_version::git_version!(args = ["--always", "--dirty", "--exclude=*"], fallback = "");
     raftdeck_shared::version::set_commit(commit);
-    raftdeck_node::cli::main();
+    raftdeck_node::process::cli::main();
 }

@@ -5,7 +5,7 @@ mod stalled;
 
 use std::{net::SocketAddr, time::Duration};
 
-use raftdeck_node::node::{self, NodeError, Options};
+use raftdeck_node::process::node::{self, NodeError, Options};
 use raftdeck_shared::{
     client::{API_MESSAGE_BYTES_MAX, Channel, Client, ClientError, channel},
     cluster::{ClusterFile, ExecutorSettings, Timing},

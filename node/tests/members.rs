@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftdeck_node::node::{self, NodeError, Options};
+use raftdeck_node::process::node::{self, NodeError, Options};
 use raftdeck_shared::{
     client::{Channel, Client, LEADER_HEADER, MEMBERS_HEADER, channel},
     cluster::{ClusterFile, ExecutorSettings, NodeEntry, Timing},

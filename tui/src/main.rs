@@ -1,7 +1,7 @@
-//! `raftdeck`: see [`raftdeck::cli`].
+//! `raftdeck`: see [`raftdeck`].
 
 fn main() -> std::process::ExitCode {
     let commit = git_version::git_version!(args = ["--always", "--dirty", "--exclude=*"], fallback = "");
     raftdeck_shared::version::set_commit(commit);
-    raftdeck::cli::main()
+    raftdeck::main()
 }

@@ -4,11 +4,11 @@ use std::{hint::black_box, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use raftdeck_node::codec::message;
 use raftdeck_raft::{
     Append, Body, Config, Entry, EntryKind, Envelope, GroupId, Index, Membership, NodeId, Raft, Restart, RoleKind,
     StorageId, Term,
 };
+use raftdeck_replica::codec::message;
 use raftdeck_shared::wire::RaftMessage;
 
 use crate::turns::{Work, timed};

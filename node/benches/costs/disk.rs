@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use raftdeck_node::{
+use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
+use raftdeck_replica::{
     group::Machine,
     storage::{self, Directory, Identity, Opened},
 };
-use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
 use tempfile::TempDir;
 
 use crate::{

@@ -4,7 +4,7 @@ use std::{hint::black_box, time::Duration};
 
 use raftdeck_jobs::{Ack, AckBatch, Claim, NewJob, Op, Reply, Submit};
 use raftdeck_machine::Call;
-use raftdeck_node::group::{self, Command, Machine};
+use raftdeck_replica::group::{self, Command, Machine};
 
 use crate::turns::{Work, timed};
 

@@ -4,7 +4,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-
 /// A data directory. A new one is drawn at random whenever a node starts on an empty disk, so that a node which lost
 /// its disk is not taken for the one that voted and acknowledged (KIP-853 has the same idea).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! A simulator: a whole cluster on one thread, with clock, network and disk under one seed.
 //!
-//! It runs the node's own [`Replica`](raftdeck_node::group::Replica) and storage functions, on real SQLite. Only their
+//! It runs the node's own [`Replica`](raftdeck_replica::group::Replica) and storage functions, on real SQLite. Only their
 //! surroundings are simulated: time is a number, the network is a queue of messages with arrival times, and the disk is
 //! a drive in memory. A write completes when its time has come, or partly or not at all if the node crashes before. The
 //! same seed gives the same run, event for event.
@@ -30,61 +30,22 @@
 //! That the simulator notices a broken law is proven with deliberate bugs (`mutants.toml` beside this crate):
 //! `cargo run --release --example mutants`.
 
-mod action;
-mod checks;
 mod cluster;
-mod disk;
-mod event;
-mod expect;
-mod forgery;
-mod group_words;
+pub mod disk;
+mod faults;
 mod groups;
-mod inject;
-mod lesson;
-mod network;
-mod operator;
+mod load;
 mod outcome;
-mod parallel;
-mod parse;
-mod part;
-mod plan;
-mod play;
-mod programs;
-mod scenario;
+mod scenarios;
+pub mod seeds;
 mod show;
-mod shrink;
-mod simulated;
-mod swarm;
-mod token;
-mod value;
-pub mod vfs;
 mod violation;
-mod watchers;
-mod words;
-mod workload;
-mod world;
 
-pub use action::ActionKind;
-pub use cluster::{
-    Cluster, Options, Steer,
-    observer::{Frame, NodeView, Observer, Update},
+pub use self::{
+    cluster::{Cluster, Options, Steer, event::ClusterEvent, network::NetworkConditions},
+    outcome::{ANY_GROUPS, Counts, Outcome, SwarmOptions},
+    scenarios::play::{PlayError, play, rewrite},
+    seeds::{parallel::run_seeds, shrink::shrink, swarm::run_seed},
+    show::{show_scenario, show_seed},
+    violation::Violation,
 };
-pub use event::ClusterEvent;
-pub use forgery::Forgery;
-pub use group_words::{GroupFilter, GroupRow, GroupRows};
-pub use lesson::{Lesson, Step};
-pub use network::{Arrival, NetworkConditions, Traffic};
-pub use outcome::{ANY_GROUPS, Counts, Outcome, SwarmOptions};
-pub use parallel::run_seeds;
-pub use part::{PANES, Part, VIEWS};
-pub use play::{Mark, PlayError, Player, play, rewrite};
-pub use programs::{Changes, Figure, Host, Program, Recipe};
-pub use scenario::{
-    ClockSetting, Command, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
-    Scenario, View,
-};
-pub use show::{Ending, show_scenario, show_seed};
-pub use shrink::shrink;
-pub use swarm::run_seed;
-pub use violation::Violation;
-pub use world::{Answer, Nodes, Stop, World};

@@ -8,23 +8,18 @@ use std::{
     sync::Arc,
 };
 
-use crate::{
-    cluster::observer::{Observer, ObserverLeft},
-    outcome::SwarmOptions,
-    play::{PlayError, perform},
-    scenario::{Command, Scenario},
-    swarm::run_watched,
-    violation::Violation,
+use raftdeck_scenario::{
+    observer::{Ending, Observer},
+    statement::{Command, Scenario},
 };
 
-/// The end of an observed run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ending {
-    /// No law was broken, and every expectation held.
-    pub ok: bool,
-    /// A description; it names the broken law, if there is one.
-    pub message: String,
-}
+use crate::{
+    cluster::observer::ObserverLeft,
+    outcome::SwarmOptions,
+    scenarios::play::{PlayError, perform},
+    seeds::swarm::run_watched,
+    violation::Violation,
+};
 
 /// Runs a scenario for an observer. Returns `None` if the observer left before the end.
 #[must_use]
@@ -89,10 +84,8 @@ mod tests {
     use raftdeck_raft::NodeId;
 
     use super::*;
-    use crate::{
-        cluster::observer::{Frame, Update},
-        swarm::run_seed,
-    };
+    use crate::seeds::swarm::run_seed;
+    use raftdeck_scenario::observer::{Frame, Update};
 
     const THREE: &str = "# Three nodes.\ncluster 3\ntimeout n1\nrun 100ms\nsubmit n1 2\nrun 50ms\ncrash n3\nrun 10ms\nstart n3\nrun 50ms\n";
 

@@ -4,6 +4,7 @@ use std::any::Any;
 
 use raftdeck_jobs::{JobId, LeaseToken};
 use raftdeck_raft::{Index, MessageRefusal, NodeId, Term};
+use raftdeck_scenario::world::Stop;
 use thiserror::Error;
 
 /// A law that was broken, with the evidence.
@@ -150,5 +151,11 @@ impl Violation {
         let words = panic.downcast_ref::<String>().cloned();
         let words = words.or_else(|| panic.downcast_ref::<&str>().map(|s| (*s).to_owned())).unwrap_or_default();
         Violation::Assertion { words }
+    }
+}
+
+impl From<Violation> for Stop {
+    fn from(violation: Violation) -> Stop {
+        Stop::Violation(violation.to_string())
     }
 }

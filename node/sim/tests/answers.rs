@@ -1,12 +1,13 @@
 //! Every transfer and every read gets an answer, whatever else happens in the same round and however many there are.
 
 use raftdeck_jobs::{NewJob, Op, Submit};
-use raftdeck_node::{
+use raftdeck_raft::{Config, GroupId, Index, Membership, NodeId, Restart, RoleKind, StorageId};
+use raftdeck_replica::{
     group::{Effects, Input, Machine, Refused, Replica, Retention, Ticket},
     status::{BusiestQueues, replica_status},
 };
-use raftdeck_raft::{Config, GroupId, Index, Membership, NodeId, Restart, RoleKind, StorageId};
-use raftdeck_sim::{Cluster, ClusterEvent, Options, Steer, Traffic};
+use raftdeck_scenario::messages::Traffic;
+use raftdeck_sim::{Cluster, ClusterEvent, Options, Steer};
 
 const READS_MAX: usize = 3;
 

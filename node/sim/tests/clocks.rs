@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use raftdeck_jobs::{Claim, JobId, JobState, NewJob, Op, Register, SessionCall, SessionId, Submit};
 use raftdeck_keys::LeaseId;
-use raftdeck_node::group::{Machine, Refused};
 use raftdeck_raft::NodeId;
+use raftdeck_replica::group::{Machine, Refused};
 use raftdeck_sim::{Cluster, ClusterEvent, Options, Steer};
 
 const DAYS_MS: i64 = 2 * 86_400_000;

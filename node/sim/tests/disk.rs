@@ -6,11 +6,11 @@ mod script;
 use std::{fs, path::Path};
 
 use raftdeck_jobs::{NewJob, Op, Submit};
-use raftdeck_node::storage::{Opened, StorageError};
 use raftdeck_raft::NodeId;
+use raftdeck_replica::storage::{Opened, StorageError};
 use raftdeck_sim::{
     Cluster, Options,
-    vfs::{Drive, Image, Operation, Survivors},
+    disk::vfs::{Drive, Image, Operation, Survivors},
 };
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use script::{Location, Script, run};

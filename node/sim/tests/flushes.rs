@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use raftdeck_jobs::{NewJob, Op, Reply, Submit};
-use raftdeck_node::{
+use raftdeck_raft::{Entry, EntryKind, HardState, Index, NodeId, Term, Write, WriteSeq};
+use raftdeck_replica::{
     group::Applied,
     storage::{self, Identity, MARK, Opened},
 };
-use raftdeck_raft::{Entry, EntryKind, HardState, Index, NodeId, Term, Write, WriteSeq};
 use raftdeck_sim::{
     Cluster, ClusterEvent, Options,
-    vfs::{Drive, Operation, Survivors},
+    disk::vfs::{Drive, Operation, Survivors},
 };
 
 /// The write-ahead log of the log's database, which a commit writes and syncs.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use raftdeck_keys::{Action, AuthChange, Op, Put, Txn};
-use raftdeck_node::group::{Input, Machine, Replica, Retention, Ticket};
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, RoleKind, StorageId};
+use raftdeck_replica::group::{Input, Machine, Replica, Retention, Ticket};
 use raftdeck_sim::{SwarmOptions, run_seed};
 use serde::de::{DeserializeOwned, IntoDeserializer as _, value::Error};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{Claim, JobState, NewJob, Op, Reply, SessionCall, SessionRefusal, Submit};
-use raftdeck_node::group::{Applied, Ticket};
 use raftdeck_raft::NodeId;
+use raftdeck_replica::group::{Applied, Ticket};
 use raftdeck_sim::{Cluster, ClusterEvent, NetworkConditions, Options};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 

@@ -1,8 +1,8 @@
 //! Snapshots that become corrupt while they are sent: the leader takes another one, and the follower gets it.
 
 use raftdeck_jobs::{NewJob, Op, Submit};
-use raftdeck_node::storage::snapshot::SNAPSHOT;
 use raftdeck_raft::NodeId;
+use raftdeck_replica::storage::snapshot::SNAPSHOT;
 use raftdeck_sim::{Cluster, Options, Steer};
 
 const FOLLOWER: NodeId = NodeId(3);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::Op;
-use raftdeck_node::group::Change;
 use raftdeck_raft::NodeId;
+use raftdeck_replica::group::Change;
 use raftdeck_sim::{ANY_GROUPS, Cluster, Options, Steer, SwarmOptions, run_seed};
 use serde::{
     Deserialize as _,

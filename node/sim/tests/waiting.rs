@@ -4,8 +4,8 @@ use raftdeck_jobs::{
     Claim, JobEvent, Name, NewJob, Op, PauseQueue, Reply, Retry, SessionCall, Submit,
     limits::{NAME_BYTES_MAX, NAMES_MAX},
 };
-use raftdeck_node::group::{Command, Event, Refused, Ticket};
 use raftdeck_raft::{Entry, EntryKind, Index, NodeId};
+use raftdeck_replica::group::{Command, Event, Refused, Ticket};
 use raftdeck_sim::{Cluster, ClusterEvent, Options};
 
 /// The longest wait of a claim, in ticks of 10 ms.

@@ -13,13 +13,13 @@ use raftdeck_shared::wire::Origin;
 use tonic::{Request, Status, codegen::http};
 
 use super::{
-    calls,
+    permissions,
     principal::Principal,
     quota::{Permit, Quota, Quotas, Resource},
     refusals::Refusals,
     token,
 };
-use crate::{handle::Handle, observe::wall_ms};
+use crate::{clock::wall_ms, handle::Handle};
 
 /// What the callers of a listener with TLS are checked against.
 #[derive(Debug)]
@@ -138,7 +138,7 @@ impl Caller {
         self.logged(self.principal.check(path))?;
         if let Some(checks) = self.checks.as_ref().filter(|_| self.principal.user().is_some())
             && checks.handle.pulse().borrow().applied == 0
-            && calls::needs_users(path, checks.groups)
+            && permissions::needs_users(path, checks.groups)
         {
             return Err(Status::failed_precondition(
                 "this node is empty, and cannot check users until it has caught up",

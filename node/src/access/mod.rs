@@ -19,10 +19,10 @@
 //! - without TLS, every caller may do everything. So a node without TLS listens on loopback addresses, unless its cluster file
 //!   sets both `allow_remote` and `allow_plaintext`.
 
-pub mod audit;
+pub mod audit_log;
 mod caller;
-mod calls;
 mod gate;
+mod permissions;
 mod principal;
 mod quota;
 mod refusals;
@@ -35,8 +35,8 @@ pub(crate) mod token;
 pub use self::tls::Tls;
 pub(crate) use self::{
     caller::{Caller, Entered},
-    calls::CHANGE_ALARM,
     gate::Gate,
+    permissions::CHANGE_ALARM,
     principal::Principal,
     quota::{Permit, Resource},
     stream::Stream,

@@ -7,7 +7,7 @@ use raftdeck_jobs::Name;
 use raftdeck_raft::NodeId;
 use tonic::Status;
 
-use super::calls::{self, Callers};
+use super::permissions::{self, Callers};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Principal {
@@ -40,7 +40,7 @@ impl Principal {
     /// # Errors
     /// The call is unknown, the caller is not authenticated, or its role or queues do not permit the call.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
-        let Some(callers) = calls::callers(path) else {
+        let Some(callers) = permissions::callers(path) else {
             return Err(Status::unimplemented("this node does not know the call"));
         };
         let is_allowed = match callers {
@@ -49,7 +49,7 @@ impl Principal {
             Callers::Roles(roles) => self.role().is_some_and(|role| roles.contains(&role)),
         };
         let call = || path.rsplit('/').next().unwrap_or_default();
-        let is_within_queues = self.queues().is_none() || callers == Callers::All || calls::respects_queues(path);
+        let is_within_queues = self.queues().is_none() || callers == Callers::All || permissions::respects_queues(path);
         match self {
             _ if is_allowed && is_within_queues => Ok(()),
             _ if is_allowed => Err(self.beyond_queues(&format!("call {}", call()))),

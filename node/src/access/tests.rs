@@ -19,8 +19,8 @@ fn table() -> String {
             for method in &service.method {
                 let (service, method) = (service.name(), method.name());
                 let path = format!("/{}.{service}/{method}", file.package());
-                assert!(calls::callers(&path).is_some(), "{path} has no row: who may call it?");
-                if calls::callers(&path) == Some(calls::Callers::Nodes) {
+                assert!(permissions::callers(&path).is_some(), "{path} has no row: who may call it?");
+                if permissions::callers(&path) == Some(permissions::Callers::Nodes) {
                     continue; // For nodes only.
                 }
                 write!(table, "| {service}.{method} |").unwrap();
@@ -28,7 +28,7 @@ fn table() -> String {
                     let client = Principal::Client { name: "a".into(), role, queues: Default::default() };
                     table += if client.check(&path).is_ok() { " ✓ |" } else { " |" };
                 }
-                table += if calls::respects_queues(&path) { " ✓ |\n" } else { " |\n" };
+                table += if permissions::respects_queues(&path) { " ✓ |\n" } else { " |\n" };
             }
         }
     }

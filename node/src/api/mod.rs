@@ -37,38 +37,12 @@
 //! converted.
 
 mod admin;
-mod awaiting;
-mod backup;
-mod calls;
-mod convert;
-mod dependencies;
-mod fan_out;
-mod fan_out_claims;
-mod fan_out_reads;
-mod forward;
+mod call;
+pub(crate) mod etcd;
 mod groups;
-mod inquiry;
 mod jobs;
-mod keys;
-mod limits;
-mod lookups;
-mod membership;
-mod observe;
-mod observer_places;
-mod operations;
-mod options;
-mod outbox;
-mod reads;
-mod recovery;
-mod refusal;
-mod routing;
-mod schedule_names;
-mod schedules;
-mod scope;
-mod service;
-mod trim;
+mod state_db;
 mod users;
-mod workers;
 
 use std::sync::Arc;
 
@@ -80,17 +54,17 @@ use raftdeck_shared::{
         jobs_server::JobsServer,
     },
 };
-pub(crate) use service::Served;
-pub use service::StateDb;
 use tokio::{net::TcpListener, sync::watch};
 
-use self::service::JobsService;
+use self::jobs::service::JobsService;
 use crate::{
     access::Gate,
-    etcd,
-    listener::{self, Services},
-    status::NodeView,
+    context::NodeContext,
+    net::listener::{self, Services},
 };
+
+pub(crate) use self::jobs::service::Served;
+pub use self::state_db::StateDb;
 
 /// Serves the api listener. When `stop` is true, it accepts no more calls, and ends with the last one.
 pub(crate) async fn serve(
@@ -139,7 +113,7 @@ pub(crate) async fn serve(
 }
 
 /// Reports the job service as healthy while this node knows a leader.
-async fn report_health(reporter: tonic_health::server::HealthReporter, view: Arc<NodeView>) {
+async fn report_health(reporter: tonic_health::server::HealthReporter, view: Arc<NodeContext>) {
     let mut pulse = view.handle.pulse();
     loop {
         let has_leader = pulse.borrow_and_update().leader.is_some();

@@ -2,6 +2,7 @@
 
 use raftdeck_access::{Change, Op, Refusal, Role, Token, User};
 use raftdeck_jobs::{check_queue_name, limits::NAMES_MAX};
+use raftdeck_replica::group;
 use raftdeck_shared::{
     cluster::check_name,
     wire::{self, access_server::Access, change_user_request::Change as Asked, operator_request},
@@ -10,14 +11,12 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use super::{
-    refusal::unconfirmed,
-    service::{JobsService, OPERATION_MAX},
+    call::{audit, refusal::unconfirmed},
+    jobs::service::{JobsService, OPERATION_MAX},
 };
 use crate::{
     access::{Caller, token},
-    group,
-    observe::wall_ms,
-    operator,
+    clock::wall_ms,
 };
 
 /// Longest lifetime of a token: ten years.
@@ -47,7 +46,7 @@ impl Access for JobsService {
             )));
         }
         let done = self.apply_to_users(Op { user: request.name.as_str().into(), change }).await;
-        operator::record(&self.view, &caller, operator_request::Request::ChangeUser(request), &done);
+        audit::record(&self.view, &caller, operator_request::Request::ChangeUser(request), &done);
         Ok(Response::new(wire::ChangeUserReply { index: done?, ..reply }))
     }
 }

@@ -33,7 +33,7 @@ use ring::hmac;
 use tokio::sync::OnceCell;
 
 use super::{http_client::HttpClient, output::Tail};
-use crate::observe::wall_ms;
+use crate::clock::wall_ms;
 
 /// Time limit of a request if its handler has none.
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;

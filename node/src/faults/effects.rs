@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use raftdeck_raft::NodeId;
+use raftdeck_replica::storage::StorageError;
 use raftdeck_shared::{
     faults,
     wire::{FaultEffect, FaultEnd, fault_spec::Fault},
@@ -15,7 +16,6 @@ use tokio::{
 };
 
 use super::{Active, Fate, Faults};
-use crate::storage::StorageError;
 
 /// The direction of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

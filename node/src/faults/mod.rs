@@ -19,8 +19,6 @@ use std::{
     time::Duration,
 };
 
-pub(crate) use effects::Way;
-pub(crate) use link::Fate;
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     describe::fault_end,
@@ -35,11 +33,9 @@ use tokio::{
 use tracing::warn;
 
 use self::link::Random;
-use crate::{
-    address_book::AddressBook,
-    legacy,
-    observe::{Observer, wall_ms},
-};
+use crate::{address_book::AddressBook, clock::wall_ms, legacy, telemetry::observer::Observer};
+
+pub(crate) use self::{effects::Way, link::Fate};
 
 /// The duration of a fault if the request has none.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(60);

@@ -3,15 +3,14 @@
 use std::{future::Future, pin::Pin, sync::Arc};
 
 use raftdeck_raft::{GroupId, HardState, LogStart, Write, WriteSeq};
+use raftdeck_replica::{
+    group::Changes,
+    storage::{Files, StateStore, StorageError, snapshot},
+};
 use tokio_rusqlite::Connection;
 
 use super::log_writer::LogWriter;
-use crate::{
-    free_space::FreeSpace,
-    group::Changes,
-    latency::Latencies,
-    storage::{Files, StateStore, StorageError, snapshot},
-};
+use crate::{resources::free_space::FreeSpace, telemetry::latency::Latencies};
 
 /// The disk of one group: the log, which all groups share, and its own state database.
 #[derive(Debug)]

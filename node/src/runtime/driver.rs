@@ -20,6 +20,10 @@ use std::{
 
 use raftdeck_placement::{Epoch, Steward, Table};
 use raftdeck_raft::{GroupId, Index, NodeId, RoleKind, Term, Write};
+use raftdeck_replica::{
+    group::{Effects, Guard, Input, Op, Refused, Replica, Ticket, founding::Standing, recovery::Order},
+    storage::StorageError,
+};
 use raftdeck_shared::wire::{ClockCompared, observation::What};
 use tokio::{
     sync::{oneshot, watch},
@@ -30,18 +34,16 @@ use tracing::{error, info, warn};
 
 use super::{
     disk::{Disk, Persisting, Writing},
-    handle::{Ask, Caller, Control, FromPeer, Inbox, Pulse, Request, SharedTable},
+    setup::Setup,
     snapshots::Snapshots,
     ticks::Ticks,
 };
 use crate::{
+    clock::wall_ms,
     faults::Faults,
-    group::{Effects, Guard, Input, Op, Refused, Replica, Ticket, founding::Standing, recovery::Order},
-    latency::Commits,
-    observe::{Observer, wall_ms},
-    setup::Setup,
-    storage::StorageError,
-    transport::Outbox,
+    handle::{Ask, Caller, Control, FromPeer, Inbox, Pulse, Request, SharedTable},
+    net::transport::Outbox,
+    telemetry::{latency::Commits, observer::Observer},
 };
 
 /// Most inputs that are handled in one call.
@@ -543,7 +545,7 @@ impl Driver {
             leader: raft.leader(),
             term: raft.term().0,
             in_touch: raft.in_touch(),
-            is_refilling: crate::health::is_refilling(raft),
+            is_refilling: raftdeck_replica::status::is_refilling(raft),
             keys_under_way: self.replica.machine().service().keys.under_way(),
         };
         self.inbox.pulse.send_if_modified(|known| {

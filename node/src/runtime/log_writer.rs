@@ -6,6 +6,7 @@ use std::{
 };
 
 use raftdeck_raft::{GroupId, HardState, Write};
+use raftdeck_replica::storage::{LOG, LogStore, Mark, StorageError};
 use tokio::{
     sync::{Notify, oneshot, watch},
     task::spawn_blocking,
@@ -14,11 +15,7 @@ use tokio::{
 use tokio_rusqlite::{Connection, rusqlite};
 use tracing::error;
 
-use crate::{
-    faults::Faults,
-    latency::Latencies,
-    storage::{LOG, LogStore, Mark, StorageError},
-};
+use crate::{faults::Faults, telemetry::latency::Latencies};
 
 /// Pause between a write of the log and the sync of its mark. Writes in between share that sync.
 const MARK_SYNCED_AFTER: Duration = Duration::from_millis(10);
@@ -170,11 +167,8 @@ mod tests {
     use raftdeck_test_support::wait::{wait_for, wanted};
 
     use super::*;
-    use crate::{
-        address_book::AddressBook,
-        observe::Observer,
-        storage::{Directory, Identity, open_groups},
-    };
+    use crate::{address_book::AddressBook, telemetry::observer::Observer};
+    use raftdeck_replica::storage::{Directory, Identity, open_groups};
 
     const GROUPS: usize = 3;
 

@@ -9,9 +9,10 @@
 //! | `ticks` | the timer of a driver |
 //! | `snapshots` | makes, sends, receives and installs snapshots |
 
+pub(crate) mod controller;
 pub mod disk;
 pub mod driver;
-pub mod handle;
 pub(crate) mod log_writer;
+pub(crate) mod setup;
 pub(crate) mod snapshots;
 pub(crate) mod ticks;

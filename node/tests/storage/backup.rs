@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use raftdeck_node::storage::{
+use raftdeck_raft::{Index, Membership, NodeId, Term};
+use raftdeck_replica::storage::{
     Directory, Identity, Opened, StorageError,
     backup::{self, BackupError},
     restore::{self, SKIPPED, recover, survey},
     snapshot,
 };
-use raftdeck_raft::{Index, Membership, NodeId, Term};
 use raftdeck_shared::wire::BackupHeader;
 
 use super::home::{Home, append, damage, entries, finish_jobs, persist, with_entries, write};
@@ -18,7 +18,7 @@ fn in_cluster(cluster_id: &str, node: u64) -> Identity {
 }
 
 fn open(home: &Home, cluster_id: &str, node: u64) -> Result<Opened, StorageError> {
-    raftdeck_node::storage::open(&Directory::open(&home.data())?, &in_cluster(cluster_id, node))
+    raftdeck_replica::storage::open(&Directory::open(&home.data())?, &in_cluster(cluster_id, node))
 }
 
 /// The bytes of a backup file, as a node sends them and a client writes them.

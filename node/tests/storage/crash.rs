@@ -8,8 +8,8 @@ use std::{
     },
 };
 
-use raftdeck_node::storage::{Directory, Files, MarkFile, StorageError, open};
 use raftdeck_raft::{LogStart, Write};
+use raftdeck_replica::storage::{Directory, Files, MarkFile, StorageError, open};
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{

@@ -5,7 +5,7 @@ use std::{fs, sync::Arc};
 use bytes::Bytes;
 use raftdeck_jobs::{Cancel, Delete, FinishedJobs, JobId, JobState, NewJob, Op, Submit};
 use raftdeck_machine::Call;
-use raftdeck_node::{
+use raftdeck_replica::{
     group::Command,
     storage::{Directory, JobFilter, Opened},
 };
@@ -19,7 +19,7 @@ fn a_missing_job_that_was_not_deleted_is_reported_as_damage() {
     let mut node = home.open();
     append(&mut node, &[write(3, entries(1..=4, 3), 1)]);
     finish_jobs(&mut node, 5);
-    let left = |node: &raftdeck_node::storage::Opened| {
+    let left = |node: &raftdeck_replica::storage::Opened| {
         node.state_store.list_finished(&node.state, &JobFilter::default(), JobId(0), 9).unwrap().jobs.len()
     };
     let jobs_in = |state, before_ms| FinishedJobs { queue: Some("default".into()), state: Some(state), before_ms };

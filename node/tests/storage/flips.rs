@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use raftdeck_node::storage::Opened;
 use raftdeck_raft::{NodeId, Term, Write};
+use raftdeck_replica::storage::Opened;
 
 use super::home::{Home, append, damage, entries, persist, start, with_entries, write};
 

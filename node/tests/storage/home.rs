@@ -5,11 +5,11 @@ use std::fs;
 use bytes::Bytes;
 use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
 use raftdeck_machine::Call;
-use raftdeck_node::{
+use raftdeck_raft::{Damage, Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
+use raftdeck_replica::{
     group::Command,
     storage::{Directory, Identity, Opened, StorageError},
 };
-use raftdeck_raft::{Damage, Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
 use tempfile::TempDir;
 
 pub(crate) fn identity(node: u64) -> Identity {
@@ -35,7 +35,7 @@ impl Home {
     }
 
     pub(crate) fn open_as(&self, node: u64) -> Result<Opened, StorageError> {
-        raftdeck_node::storage::open(&Directory::open(&self.data())?, &identity(node))
+        raftdeck_replica::storage::open(&Directory::open(&self.data())?, &identity(node))
     }
 
     pub(crate) fn open(&self) -> Opened {

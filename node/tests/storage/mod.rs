@@ -14,11 +14,11 @@ mod snapshots;
 use std::{fs, os::unix::fs::FileExt as _};
 
 use raftdeck_jobs::{Cancel, CancelOutcome, JobId, Op, Reply};
-use raftdeck_node::{
+use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Write, WriteSeq};
+use raftdeck_replica::{
     group::{self, Command},
     storage::{Directory, StorageError},
 };
-use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Write, WriteSeq};
 use tokio_rusqlite::rusqlite::{Connection, params};
 
 use self::home::{Home, append, damage, entries, entry, hard, persist, start, with_entries, write};

@@ -1,7 +1,7 @@
 //! Paused queues in the state database.
 
 use raftdeck_jobs::{Op, PauseQueue};
-use raftdeck_node::group::Command;
+use raftdeck_replica::group::Command;
 
 use super::home::{Home, append, entries, start, write};
 

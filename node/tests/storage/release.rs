@@ -4,8 +4,8 @@
 use std::{fs, path::Path};
 
 use raftdeck_jobs::{JobId, JobState, Op, PauseQueue};
-use raftdeck_node::group::Command;
 use raftdeck_raft::{Entry, EntryKind, Index, Term};
+use raftdeck_replica::group::Command;
 use raftdeck_test_support::cluster::Cluster;
 
 use super::home::{Home, append, start, write};

@@ -2,7 +2,7 @@
 
 use raftdeck_jobs::{NewJob, Op, Reply, SessionCall, Submit, limits::SESSION_TTL_MS};
 use raftdeck_machine::Answer;
-use raftdeck_node::group::{Command, Reply as AnyReply};
+use raftdeck_replica::group::{Command, Reply as AnyReply};
 
 use super::home::{Home, append, entries, start, write};
 

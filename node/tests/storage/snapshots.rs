@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use raftdeck_node::storage::{
+use raftdeck_raft::{Chunk, SnapshotMeta, Write};
+use raftdeck_replica::storage::{
     Directory, Files, Opened,
     snapshot::{self, Sealed},
 };
-use raftdeck_raft::{Chunk, SnapshotMeta, Write};
 
 use super::home::{Home, append, entries, entry, finish_jobs, persist, start, with_entries, write};
 

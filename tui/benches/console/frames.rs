@@ -6,7 +6,7 @@ use std::{
     time::Instant,
 };
 
-use raftdeck::console::Headless;
+use raftdeck_console::io::headless::Headless;
 use ratatui::{Terminal, TerminalOptions, Viewport, backend::CrosstermBackend, layout::Rect};
 
 use crate::{Figure, memory};

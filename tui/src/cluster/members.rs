@@ -1,93 +1,134 @@
-//! The members of the cluster, as the leader lists them, and changes of them.
+//! `raftdeck members`.
+//!
+//! The leader's list is linearizable: it has every change that was reported as done. Without a leader, the members are printed as
+//! the node with the newest log knows them, and a line says so.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use raftdeck_control::{
+    cluster::{
+        CALL_WITHIN, Target, View,
+        members::{name, role},
+    },
+    failure::Failure,
+    text::Table,
+};
 use raftdeck_shared::{
-    client::{Client, ClientError},
+    client::ClientError,
+    plain::plain,
     wire::{self, MemberRole, MembersReply},
 };
+use serde_json::{Value, json};
 
-use super::{
-    find::find_node,
-    target::CALL_WITHIN,
-    view::View,
-    wait::{self, Seen},
+use crate::Out;
+
+/// Letters of a storage id that are printed.
+const STORAGE_SHORT: usize = 8;
+
+/// Without a leader, an election gets this long before the members are printed as they were last known.
+const ELECTION_WITHIN: Duration = Duration::from_secs(2);
+
+/// The addresses are left out first: `status` has them too.
+const TABLE: Table<9> = Table {
+    columns: [
+        ("NODE", "name"),
+        ("ID", "id"),
+        ("ROLE", "role"),
+        ("API", "api"),
+        ("PEER", "peer"),
+        ("STORAGE", "storage"),
+        ("MATCH", "match"),
+        ("LAG", "lag"),
+        ("NOTE", ""),
+    ],
+    short: None,
+    optional: &[4, 3, 5, 6, 1],
 };
-use crate::{failure::Failure, plain::plain};
 
-pub fn role(member: &wire::Member) -> &'static str {
-    match member.role() {
-        MemberRole::Unspecified => "unknown",
-        MemberRole::Voter => "voter",
-        MemberRole::Learner => "learner",
-        MemberRole::Outgoing => "outgoing",
-    }
-}
-
-/// Returns the name of a member, without control characters.
-pub fn name(member: &wire::Member) -> String {
-    plain(&member.name)
-}
-
-/// Asks the leader for the members. While there is no leader, a name that no node knows is refused at once.
-pub async fn ask(view: &View, client: &Client, wanted: &str, within: Duration) -> Result<MembersReply, Failure> {
-    if view.leader_id().is_none() {
-        view.row(wanted)?;
-    }
-    Ok(client.members(within.min(CALL_WITHIN)).await?)
-}
-
-pub fn find<'a>(members: &'a MembersReply, wanted: &str) -> Result<&'a wire::Member, String> {
-    find_node(&members.members, wanted, name, |member| Some(member.node))
-}
-
-/// Begins a change. If the outcome is unknown and the members show that the change has not begun, asks again: a change that is
-/// requested twice begins once.
-///
-/// An earlier attempt with an unknown outcome may have begun the change. So its error is returned, even if a later attempt is
-/// refused: a refusal would mean that nothing was done.
-pub async fn begin(
-    client: &Client,
-    within: Duration,
-    is_begun: impl Fn(&MembersReply) -> bool,
-    ask: impl AsyncFn(Duration) -> Result<wire::ChangeReply, ClientError>,
-) -> Result<(), ClientError> {
-    let deadline = Instant::now() + within;
-    let left = || deadline.saturating_duration_since(Instant::now()).min(CALL_WITHIN);
-    let mut unknown = None;
-    loop {
-        match ask(left()).await {
-            Ok(_) => return Ok(()),
-            Err(error @ ClientError::Unknown(_)) => unknown = Some(error),
-            Err(error) => return Err(unknown.unwrap_or(error)),
+/// The members as the node with the newest log knows them.
+fn last_known(view: &View, status: &wire::NodeStatus) -> MembersReply {
+    let wire::Membership { voters, outgoing, learners, .. } = status.membership.clone().unwrap_or_default();
+    let leaving = outgoing.iter().filter(|node| !voters.contains(node)).map(|node| (*node, MemberRole::Outgoing));
+    let learners = learners.iter().map(|learner| (learner.node, MemberRole::Learner));
+    let all = voters.iter().map(|node| (*node, MemberRole::Voter)).chain(leaving).chain(learners);
+    let member = |(node, role): (u64, MemberRole)| {
+        let address = status.known.iter().find(|known| known.node == node).cloned().unwrap_or_default();
+        let row = view.rows.iter().find(|row| row.id() == Some(node));
+        wire::Member {
+            node,
+            name: view.name_of(node),
+            peer: address.peer,
+            api: row.map_or(address.api, |row| row.member.api.clone()),
+            role: role.into(),
+            match_index: row.and_then(|row| row.status.as_ref()).map_or(0, |status| status.last),
+            ..wire::Member::default()
         }
-        match client.members(left()).await {
-            Ok(members) if is_begun(&members) => return Ok(()),
-            Err(error) if left().is_zero() => return Err(unknown.unwrap_or(error)),
-            Ok(_) | Err(_) => {}
-        }
+    };
+    MembersReply {
+        term: status.term,
+        settled: outgoing.is_empty(),
+        last: status.last,
+        members: all.map(member).collect(),
+        ..MembersReply::default()
     }
 }
 
-/// Reads the members until `look` has seen what it waits for.
-pub async fn until<T>(
-    client: &Client,
-    within: Duration,
-    mut look: impl FnMut(&MembersReply) -> Result<Seen<T>, Failure>,
-) -> Result<T, Failure> {
-    let (deadline, mut last) = (Instant::now() + within, None);
-    wait::until(within, async || {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let seen = match client.members(left.min(CALL_WITHIN)).await {
-            Ok(members) => look(&members)?,
-            Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),
-            // During an election the members cannot be read; what was seen before says more than that.
-            Err(error) => Seen::NotYet(last.clone().unwrap_or_else(|| error.to_string())),
+pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
+    let view = View::gather(target).await.reached()?;
+    let within = if view.leader_id().is_some() { CALL_WITHIN } else { ELECTION_WITHIN };
+    let reply = match (target.client_of_caller()?.members(within).await, view.newest()) {
+        (Err(ClientError::NotDone(_) | ClientError::Unknown(_)), Some(status)) => last_known(&view, status),
+        (reply, _) => reply?,
+    };
+    print(&reply, out)
+}
+
+fn print(reply: &MembersReply, out: Out) -> Result<(), Failure> {
+    let member = |m: &wire::Member| {
+        let storage = (!m.storage_id.is_empty()).then(|| m.storage_id.chars().take(STORAGE_SHORT).collect::<String>());
+        json!({
+            "id": m.node,
+            "name": name(m),
+            "role": role(m),
+            "leader": m.node == reply.leader,
+            "peer": plain(&m.peer),
+            "api": plain(&m.api),
+            "storage": storage,
+            "match": m.match_index,
+            "lag": reply.last.saturating_sub(m.match_index),
+            "heard_ms": m.heard_ms,
+            "damaged": m.damaged,
+            "snapshot": m.snapshot.map(|s| json!({ "stored": s.stored, "bytes": s.bytes })),
+        })
+    };
+    let members: Vec<Value> = reply.members.iter().map(member).collect();
+    let leader = reply.members.iter().find(|m| m.node == reply.leader).map(name);
+    let (term, settled) = (reply.term, reply.settled);
+    out.print(&json!({ "leader": leader, "term": term, "settled": settled, "members": members }), || {
+        let row = |(json, member): (&Value, &wire::Member)| {
+            let mut row = TABLE.row(json);
+            row[8] = notes(member, reply.leader);
+            row
         };
-        if let Seen::NotYet(why) = &seen {
-            last = Some(why.clone());
+        let table = TABLE.text(out.columns, &members.iter().zip(&reply.members).map(row).collect::<Vec<_>>());
+        let change = if settled { "" } else { "; members are changing" };
+        match &leader {
+            Some(leader) => format!("{table}\nleader {leader} (term {term}){change}"),
+            None => format!("{table}\nno leader (term {term}): these are the last known members{change}"),
         }
-        Ok(seen)
     })
-    .await
+}
+
+/// A member that the leader has not heard for longer is probably down: it answers every heartbeat.
+const SILENT_MS: u64 = 1_500;
+
+fn notes(member: &wire::Member, leader: u64) -> String {
+    let is_silent = member.heard_ms.is_none_or(|ago| ago > SILENT_MS);
+    let notes = [
+        (member.node == leader).then(|| "leader".to_owned()),
+        (is_silent && leader != 0).then(|| "no contact with the leader".to_owned()),
+        member.damaged.then(|| "damaged, being repaired".to_owned()),
+        member.snapshot.map(|s| format!("receiving a snapshot: {} of {} bytes", s.stored, s.bytes)),
+    ];
+    notes.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

@@ -1,30 +1,15 @@
-//! A running cluster, as seen from outside.
-//!
-//! - [`target`]: the cluster that a command line names;
-//! - [`view`]: what its nodes say of it, asked at the same time;
-//! - [`ask`]: requests to one node, with a time limit;
-//! - [`groups`]: leader, replicas and state of each Raft group;
-//! - [`placing`], [`select`]: changes of the placement table, and the option that selects a group;
-//! - [`keys`]: coordination keys;
-//! - [`members`]: the members as the leader lists them, and changes of them;
-//! - [`quorum`]: whether the cluster has a quorum, now and after a fault;
-//! - [`find`], [`wait`]: the node that a name means, and waiting for something to happen.
+//! Verbs that set up a cluster, or show its state.
 
-pub mod ask;
-pub mod diagnosis;
-pub mod find;
+pub mod audit;
+pub mod cert;
+pub mod doctor;
+pub mod faults;
 pub mod groups;
-pub mod keys;
+pub mod init;
+pub mod logs;
 pub mod members;
-pub mod placing;
-pub mod quorum;
-pub mod select;
-pub mod target;
-pub mod view;
-pub mod wait;
-
-pub use self::{
-    select::InGroup,
-    target::{CALL_WITHIN, Caller, ClusterArgs, Member, Target, address},
-    view::{Row, View},
-};
+pub mod placement;
+pub mod status;
+pub mod up;
+pub mod user;
+pub mod watch;

@@ -7,7 +7,7 @@ use std::{
     process::{Command, Output},
 };
 
-use raftdeck::launch::{folder::Folder, process};
+use raftdeck_control::launch::{folder::Folder, process};
 use raftdeck_test_support::wait::{WITHIN, block_for, wanted};
 
 use super::{raftdeck, result_of};

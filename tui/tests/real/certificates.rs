@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, process::Command};
 
-use raftdeck::launch::certificates::hosts_in;
+use raftdeck_control::launch::certificates::hosts_in;
 use raftdeck_test_support::cluster::{CallOutput, Cluster, node_program};
 
 fn one_node() -> Cluster {

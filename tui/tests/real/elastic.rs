@@ -15,7 +15,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream};
-use raftdeck::cluster::{
+use raftdeck_control::cluster::{
     Target, View,
     groups::{Group, State},
 };

@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use raftdeck::cluster::groups::{self, State};
-use raftdeck_node::{
+use raftdeck_control::cluster::groups::{self, State};
+use raftdeck_raft::{Index, LogStart};
+use raftdeck_replica::{
     group::Command,
     storage::{self, Directory, Identity},
 };
-use raftdeck_raft::{Index, LogStart};
 use raftdeck_shared::{
     groups::group_of_queue,
     ids::{GroupId, NodeId},

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use raftdeck::cluster::groups::{self, Group, State};
+use raftdeck_control::cluster::groups::{self, Group, State};
 use raftdeck_shared::ids::NodeId;
 use raftdeck_test_support::{
     cluster::{Cluster, kill_9},

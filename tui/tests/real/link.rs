@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck::cluster::ask;
+use raftdeck_control::cluster::ask;
 use raftdeck_shared::{
     client::Credentials,
     wire::{self, NewJob, Role, fault_spec::Fault},

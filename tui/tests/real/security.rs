@@ -13,7 +13,7 @@ use std::{
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-use raftdeck::launch::certificates::{Authority, OWN_CLIENT};
+use raftdeck_control::launch::certificates::{Authority, OWN_CLIENT};
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files},
     client::{Client, Credentials, never_sent},

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs};
 use clap::CommandFactory as _;
 use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet, field_descriptor_proto::Label};
-use raftdeck::cli::args::Cli;
+use raftdeck::args::Cli;
 use raftdeck_shared::{cluster::ClusterFile, wire::DESCRIPTORS};
 use raftdeck_test_support::cluster::Cluster;
 use serde_json::Value;
@@ -56,7 +56,7 @@ fn add_command(path: &str, command: &clap::Command, lines: &mut BTreeSet<String>
 #[test]
 fn no_command_flag_or_value_disappears() {
     let mut lines = BTreeSet::new();
-    for (name, command) in [("raftdeck", Cli::command()), ("raftdeck-node", raftdeck_node::cli::parser())] {
+    for (name, command) in [("raftdeck", Cli::command()), ("raftdeck-node", raftdeck_node::process::cli::parser())] {
         let mut command = command.disable_help_flag(true).disable_help_subcommand(true);
         command.build();
         add_command(name, &command, &mut lines);

@@ -18,9 +18,7 @@ use crate::{
         options::{JobOption, JobOptions},
     },
     leader::lookup::Parent,
-    limits::{
-        BULK_BYTES_MAX, BULK_JOBS_MAX, LIVE_JOBS_MAX,
-    },
+    limits::{BULK_BYTES_MAX, BULK_JOBS_MAX, LIVE_JOBS_MAX},
     state::{Jobs, idempotency::KeyEntry},
 };
 

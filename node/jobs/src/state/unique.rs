@@ -7,18 +7,16 @@
 use std::collections::BTreeSet;
 
 use raftdeck_machine::{At, Table, Tracked, digest};
-use raftdeck_types::{
-    JobId, JobState, Name, scoped,
-};
+use raftdeck_types::{JobId, JobState, Name, scoped};
 use serde::{Deserialize, Serialize};
 
 use super::Jobs;
 use crate::job::{
-        Job,
-        new_job::{NewJob, Submitted},
-        options::JobOption,
-        unique::{IfExists, Unique, Until},
-    };
+    Job,
+    new_job::{NewJob, Submitted},
+    options::JobOption,
+    unique::{IfExists, Unique, Until},
+};
 
 /// A key that a job has for some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,14 +2,14 @@
 //! among the events of [`Cluster::take_events`].
 
 use raftdeck_jobs::{Job, JobId, JobState, Op, Requeue, SessionCall};
-use raftdeck_node::{
+use raftdeck_raft::NodeId;
+use raftdeck_replica::{
     group::{self, Guard, Input, Ticket},
     storage::StorageError,
 };
-use raftdeck_raft::NodeId;
 
-use super::{Cluster, Node, Steer};
-use crate::{event::ClusterEvent, violation::Violation};
+use super::{Cluster, Node, Steer, event::ClusterEvent};
+use crate::violation::Violation;
 
 /// The first ticket of requests without a number: a scenario numbers only those of its own clients.
 pub(super) const UNNUMBERED: u64 = 1 << 32;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_node::group::Input;
 use raftdeck_raft::NodeId;
+use raftdeck_replica::group::Input;
 
 use super::{Cluster, EPOCH_MS, Scheduled};
 use crate::violation::Violation;

@@ -5,18 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_node::group::{Input, LOG_FORMAT};
 use raftdeck_raft::{Envelope, Index, Membership, NodeId};
+use raftdeck_replica::group::{Input, LOG_FORMAT};
+use raftdeck_scenario::messages::{Arrival, Forgery, Traffic};
 use raftdeck_shared::wire::{DiskSpace, MB};
 use rand::RngExt as _;
 
-use super::{Clock, Cluster, Node, Scheduled};
-use crate::{
-    forgery::Forgery,
-    network::{Arrival, NetworkConditions, Traffic},
-    vfs::Drive,
-    violation::Violation,
-};
+use super::{Clock, Cluster, Node, Scheduled, network::NetworkConditions};
+use crate::{disk::vfs::Drive, violation::Violation};
 
 impl Cluster {
     /// Cuts a link in one direction, for messages of a kind.
@@ -210,7 +206,7 @@ impl Cluster {
     /// # Errors
     /// If a law is broken.
     pub fn forge(&mut self, from: NodeId, to: NodeId, forgery: Forgery) -> Result<(), Violation> {
-        let forged = self.replica(to).and_then(|replica| forgery.message(from, replica.raft()));
+        let forged = self.replica(to).and_then(|replica| super::forgery::forge(forgery, from, replica.raft()));
         forged.map_or(Ok(()), |envelope| self.handle(to, vec![Input::Message(envelope)]))
     }
 

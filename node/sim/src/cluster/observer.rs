@@ -3,66 +3,28 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    ops::ControlFlow,
     panic::resume_unwind,
     sync::Arc,
 };
 
-use raftdeck_node::{codec::observation::to_wire, group::Event};
 use raftdeck_raft::{Envelope, GroupId, NodeId};
+use raftdeck_replica::{codec::observation::to_wire, group::Event};
+use raftdeck_scenario::{
+    action::ActionKind,
+    observer::{Frame, Observer, Update},
+};
 use raftdeck_shared::wire;
 
-use crate::{
-    action::ActionKind,
+use super::{
     event::{ClusterEvent, TICK},
-    words,
+    transcript,
 };
 
 /// The step between the numbers of two updates in one millisecond. The console numbers its own notes in between.
 const BETWEEN: u32 = 16;
 
-/// Takes each frame, and returns whether to continue.
-pub type Observer = Arc<dyn Fn(Frame) -> ControlFlow<()> + Send + Sync>;
-
 /// The payload of the panic that ends a simulation when its observer has left.
 pub(crate) struct ObserverLeft;
-
-/// Everything that changed since the last frame.
-#[derive(Clone, Debug)]
-pub struct Frame {
-    /// Virtual time in microseconds.
-    pub at_us: u64,
-    pub updates: Vec<Update>,
-}
-
-/// One change.
-#[derive(Clone, Debug)]
-pub enum Update {
-    /// There is a new node.
-    Joined(NodeId),
-    /// A node has started.
-    Up(NodeView),
-    /// The present state of a node.
-    State(NodeView),
-    /// A node is down, with the reason.
-    Down(NodeId, String),
-    /// The keys or the watches of a node have changed.
-    Keys(NodeId, Arc<wire::KeysSummary>),
-    /// A node observed something.
-    Observed(Box<wire::Observation>),
-    /// A line of the scenario, or a fault of the seed.
-    Action(String, ActionKind),
-    /// The answer to a client.
-    Answer(String),
-}
-
-/// A node's status, and the faults that the node does not know of.
-#[derive(Clone, Debug)]
-pub struct NodeView {
-    pub status: Box<wire::NodeStatus>,
-    /// Each with the peer that it concerns, if any.
-    pub faults: Vec<(Option<NodeId>, String)>,
-}
 
 /// The state of an observation.
 pub(super) struct Watch {
@@ -155,7 +117,7 @@ impl Watch {
                 self.down_reasons.insert(*node, format!("its disk failed: {error}"));
             }
             ClusterEvent::Answered(..) | ClusterEvent::Steered(..) if self.with_answers => {
-                self.updates.extend(words::line(event).map(Update::Answer));
+                self.updates.extend(transcript::line(event).map(Update::Answer));
                 self.next_number(at_us);
             }
             ClusterEvent::Answered(..) | ClusterEvent::Steered(..) => {}

@@ -1,6 +1,8 @@
 //! The cluster as one of several groups: its replicas follow the placement table, as the driver makes them.
 
-use raftdeck_node::{
+use raftdeck_placement::{Op, Table};
+use raftdeck_raft::{EntryKind, GroupId, Index, LogStart, Membership, NodeId, Restart, StorageId};
+use raftdeck_replica::{
     group::{
         Input, Ticket,
         founding::{Standing, Start},
@@ -8,12 +10,11 @@ use raftdeck_node::{
     },
     storage::new_machine,
 };
-use raftdeck_placement::{Op, Table};
-use raftdeck_raft::{EntryKind, GroupId, Index, LogStart, Membership, NodeId, Restart, StorageId};
+use raftdeck_scenario::messages::Traffic;
 use rand::RngExt as _;
 
 use super::{Cluster, Options};
-use crate::{disk::Started, network::Traffic, violation::Violation};
+use crate::{disk::Started, violation::Violation};
 
 /// What a replica had to do.
 #[derive(Clone, Copy, Debug, Default)]

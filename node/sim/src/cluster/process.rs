@@ -5,17 +5,17 @@ use std::{
     io,
 };
 
-use raftdeck_node::{
+use raftdeck_placement::Steward;
+use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
+use raftdeck_replica::{
     group::{Input, Replica},
     storage::{StorageError, new_machine},
 };
-use raftdeck_placement::Steward;
-use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
 use rand::RngExt as _;
 use tokio_rusqlite::rusqlite::ErrorCode;
 
-use super::{Cluster, Options, Scheduled, Up};
-use crate::{disk::Started, event::ClusterEvent, violation::Violation};
+use super::{Cluster, Options, Scheduled, Up, event::ClusterEvent};
+use crate::{disk::Started, violation::Violation};
 
 impl Cluster {
     /// Starts a node that is no member of the group, so that it can be added.

@@ -3,15 +3,16 @@
 use std::task::Poll;
 
 use raftdeck_keys::{Op, Reply};
-use raftdeck_node::{
-    group::{self, Applied, Input, Ticket},
-    summarize_keys,
-};
 use raftdeck_raft::NodeId;
+use raftdeck_replica::{
+    group::{self, Applied, Input, Ticket},
+    key_summary::summarize_keys,
+};
+use raftdeck_scenario::messages::Traffic;
 use raftdeck_shared::wire::KeysSummary;
 
 use super::{Cluster, EPOCH_MS};
-use crate::{network::Traffic, violation::Violation};
+use crate::violation::Violation;
 
 impl Cluster {
     /// The nodes that the messages of a node reach, including itself.

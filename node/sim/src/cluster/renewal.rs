@@ -2,15 +2,15 @@
 //!
 //! Law: the new state has every acknowledged job that its source had, and gives out no id again.
 
-use raftdeck_node::{
+use raftdeck_placement::{Lineage, PER_GENERATION};
+use raftdeck_raft::{Index, Membership, NodeId};
+use raftdeck_replica::{
     group::{
         Machine,
         recovery::{Order, Source},
     },
     storage::{recovery::Before, restore::SKIPPED, set_aside::Tail},
 };
-use raftdeck_placement::{Lineage, PER_GENERATION};
-use raftdeck_raft::{Index, Membership, NodeId};
 use raftdeck_shared::groups::job_id_offset;
 use rand::RngExt as _;
 
@@ -34,7 +34,7 @@ impl Cluster {
     }
 
     /// Job ids count up from here.
-    pub(super) fn id_offset(&self) -> u64 {
+    pub(crate) fn id_offset(&self) -> u64 {
         job_id_offset(self.group) + u64::from(self.generation) * PER_GENERATION + self.restored_ids
     }
 

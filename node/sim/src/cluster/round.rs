@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use raftdeck_jobs::Reply;
-use raftdeck_node::group::{Applied, Effects, Event as ReplicaEvent, Input, Refused, Replica};
 use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observation, Observed, Term};
+use raftdeck_replica::group::{Applied, Effects, Event as ReplicaEvent, Input, Refused, Replica};
+use raftdeck_scenario::messages::Traffic;
 
-use super::{Cluster, Scheduled};
-use crate::{event::ClusterEvent, network::Traffic, violation::Violation};
+use super::{Cluster, Scheduled, event::ClusterEvent, network::traffic_of};
+use crate::violation::Violation;
 
 impl Cluster {
     /// Takes the messages that arrive at a node within the length of a round.
@@ -68,7 +69,7 @@ impl Cluster {
             if let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) {
                 up.tickets.remove(&ticket);
             }
-            if reply.as_ref().is_ok_and(|applied| matches!(applied.reply, raftdeck_node::group::Reply::Keys(_))) {
+            if reply.as_ref().is_ok_and(|applied| matches!(applied.reply, raftdeck_replica::group::Reply::Keys(_))) {
                 continue;
             }
             let reply = reply.map(Applied::of_jobs);
@@ -138,7 +139,7 @@ impl Cluster {
         for (delay_us, envelope) in self.network.fate(envelope, &mut self.rng) {
             if let Some(node) = self.nodes.get_mut(&envelope.to) {
                 node.is_needed = true;
-                node.work.messages += u64::from(Traffic::of(&envelope.body) != Traffic::Heartbeats);
+                node.work.messages += u64::from(traffic_of(&envelope.body) != Traffic::Heartbeats);
                 self.schedule(delay_us, envelope.to, Scheduled::Arrive(Box::new(envelope)));
             }
         }

@@ -1,7 +1,7 @@
 //! An observer of a simulated cluster, such as the console: it gets what real nodes would send, made by the same
 //! functions.
 //!
-//! After each event that changed something, the observer gets a [`Frame`](super::observer::Frame): the observations of nodes, and then the new
+//! After each event that changed something, the observer gets a [`Frame`](raftdeck_scenario::observer::Frame): the observations of nodes, and then the new
 //! status of each node that changed. Ten times a second it gets the status of every node. Virtual time begins at 0.
 //!
 //! Laws:
@@ -12,15 +12,16 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use raftdeck_node::status::{BusiestQueues, replica_status};
 use raftdeck_raft::NodeId;
+use raftdeck_replica::status::{BusiestQueues, replica_status};
+use raftdeck_scenario::{
+    action::ActionKind,
+    messages::Traffic,
+    observer::{NodeView, Observer, Update},
+};
 use raftdeck_shared::wire;
 
-use super::{
-    Cluster, Node,
-    observer::{NodeView, Observer, Update, Watch},
-};
-use crate::{action::ActionKind, event::TICK_US, network::Traffic, words};
+use super::{Cluster, Node, event::TICK_US, observer::Watch, transcript};
 
 /// The interval between two status reports of every node.
 const STATUS_EVERY_US: u64 = 100_000;
@@ -127,10 +128,11 @@ impl Cluster {
             self.network.cuts(id).partition(|(to, traffic)| *traffic == Traffic::All && both_ways(*to));
         status.faults = whole.into_iter().map(|(to, _)| cut(id, to)).collect();
         let mut faults = node.faults();
-        faults
-            .extend(part.into_iter().map(|(to, traffic)| (Some(to), format!("{} are lost", words::traffic(traffic)))));
+        faults.extend(
+            part.into_iter().map(|(to, traffic)| (Some(to), format!("{} are lost", transcript::traffic(traffic)))),
+        );
         let clogs = self.network.clogs(id);
-        faults.extend(clogs.map(|(to, traffic)| (Some(to), format!("{} are delayed", words::traffic(traffic)))));
+        faults.extend(clogs.map(|(to, traffic)| (Some(to), format!("{} are delayed", transcript::traffic(traffic)))));
         Some(NodeView { status: Box::new(status), faults })
     }
 }

@@ -1,15 +1,15 @@
 //! The work of disks: writes of the log, one at a time while the next ones gather; the state database, behind the log;
 //! and snapshots. A disk error ends the process of its node.
 
-use raftdeck_node::{
+use raftdeck_raft::{Index, NodeId, SnapshotTask};
+use raftdeck_replica::{
     group::Input,
     storage::{StorageError, snapshot::SNAPSHOT},
 };
-use raftdeck_raft::{Index, NodeId, SnapshotTask};
 use rand::RngExt as _;
 
-use super::{Cluster, PERSIST_EVERY_US, Scheduled};
-use crate::{event::ClusterEvent, violation::Violation};
+use super::{Cluster, PERSIST_EVERY_US, Scheduled, event::ClusterEvent};
+use crate::violation::Violation;
 
 /// With several groups, the state is written less often: that saves time, and a restart has more entries to apply.
 const PERSIST_GROUP_EVERY_US: u64 = 1_000_000;

@@ -16,14 +16,13 @@ use raftdeck_jobs::{
     LockReading, Lookup, NewJob, Op, Parcel, Parent, Relay, Reply, SessionCall, SessionId, Submit, SubmitChecked,
     SubmitWith, Trim,
 };
-use raftdeck_node::group::{Applied, Machine, Ticket};
 use raftdeck_raft::{GroupId, Index, NodeId, Term};
+use raftdeck_replica::group::{Applied, Machine, Ticket};
 use raftdeck_shared::groups::job_id_offset;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use crate::{
-    cluster::{Cluster, Steer},
-    event::ClusterEvent,
+    cluster::{Cluster, Steer, event::ClusterEvent},
     violation::Violation,
 };
 

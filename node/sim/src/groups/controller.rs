@@ -1,8 +1,8 @@
 //! Runs a controller on each node that takes itself for the leader of group 1, as `node/src/controller.rs` does.
 
-use raftdeck_node::group::Ticket;
 use raftdeck_placement::{Op, Patience, Survey, report};
 use raftdeck_raft::NodeId;
+use raftdeck_replica::group::Ticket;
 use rand::{RngExt as _, rngs::StdRng};
 
 use super::nodes::Nodes;

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_node::{
+use raftdeck_placement::{Op, Recovery, State};
+use raftdeck_raft::{GroupId, Index, NodeId};
+use raftdeck_replica::{
     group::recovery::{Order, Source},
     storage::{Files as _, MARK},
 };
-use raftdeck_placement::{Op, Recovery, State};
-use raftdeck_raft::{GroupId, Index, NodeId};
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::{nodes::Nodes, routines::Act};

@@ -1,8 +1,8 @@
 //! The laws of placement. They do not use the controller's code to judge a placement.
 
-use raftdeck_node::group::placement::is_forgotten;
 use raftdeck_placement::{Group, State, Table};
 use raftdeck_raft::{GroupId, Index, NodeId};
+use raftdeck_replica::group::placement::is_forgotten;
 
 use super::{disaster::Rescue, nodes::Nodes};
 use crate::{cluster::Cluster, violation::Violation};

@@ -17,9 +17,10 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-use raftdeck_node::group::Event;
 use raftdeck_placement::{Patience, Table};
 use raftdeck_raft::{GroupId, Index, NodeId, Term};
+use raftdeck_replica::group::Event;
+use raftdeck_scenario::messages::Traffic;
 use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
@@ -31,15 +32,14 @@ use self::{
     routines::Routine,
 };
 use crate::{
-    cluster::{Cluster, placed::Work},
-    event::ClusterEvent,
-    inject::{Injected, inject_at, repair_node},
-    network::Traffic,
+    cluster::{Cluster, event::ClusterEvent, placed::Work, transcript},
+    faults::{
+        inject::{Injected, inject_at, repair_node},
+        plan::{Kind, Plan},
+    },
+    load::Workload,
     outcome::{ANY_GROUPS, Counts, Outcome, SwarmOptions, reached},
-    plan::{Kind, Plan},
     violation::Violation,
-    words,
-    workload::Workload,
 };
 
 /// The time within which a healed cluster must come to rest.
@@ -351,7 +351,7 @@ impl Run<'_> {
             let base = self.follow_base(at);
             for (_, event) in self.nodes.groups[at].take_events() {
                 if self.options.transcript
-                    && let Some(line) = words::line(&event)
+                    && let Some(line) = transcript::line(&event)
                 {
                     self.say(|| format!("g{} {line}", at + 1));
                 }

@@ -3,12 +3,12 @@
 //! A node is up while its replica of group 1 is. If any of its replicas ends, all end within a step. An empty replica starts
 //! when it is first sent a message, because it does nothing before.
 
-use raftdeck_node::group::founding::founders;
 use raftdeck_placement::{Table, Zone};
 use raftdeck_raft::{GroupId, Membership, NodeId};
+use raftdeck_replica::group::founding::founders;
 use rand::{RngExt as _, rngs::StdRng};
 
-use crate::{cluster::Cluster, plan::Plan, vfs::Drive, violation::Violation};
+use crate::{cluster::Cluster, disk::vfs::Drive, faults::plan::Plan, violation::Violation};
 
 /// The length of a step and of a tick. Most events are ticks, so they are longer than by default.
 pub(super) const STEP_MS: u64 = 25;

@@ -1,8 +1,8 @@
 //! An operator who adds, drains and removes nodes, kills them for good, and moves replicas and leaders.
 
-use raftdeck_node::group::Change;
 use raftdeck_placement::{Op, State};
 use raftdeck_raft::NodeId;
+use raftdeck_replica::group::Change;
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::nodes::Nodes;

@@ -7,7 +7,7 @@ use raftdeck_raft::{Index, NodeId};
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::nodes::Nodes;
-use crate::{cluster::Cluster, inject::repair_node, violation::Violation};
+use crate::{cluster::Cluster, faults::inject::repair_node, violation::Violation};
 
 /// The operator gives up after this time.
 const PATIENCE_MS: u64 = 15_000;

@@ -1,8 +1,8 @@
 //! The log that all groups of a node share. No group loses what it has acknowledged without knowing it.
 
-use raftdeck_node::storage::{self, Found, GroupFiles, Identity, OpenedNode, StorageError, snapshot};
 use raftdeck_raft::{Entry, EntryKind, GroupId, HardState, Index, NodeId, Term, Write, WriteSeq};
-use raftdeck_sim::vfs::{Drive, Operation, Survivors};
+use raftdeck_replica::storage::{self, Found, GroupFiles, Identity, OpenedNode, StorageError, snapshot};
+use raftdeck_sim::disk::vfs::{Drive, Operation, Survivors};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 const GROUPS: usize = 3;

@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, path::Path};
 
 use raftdeck_jobs::{NewJob, Op, Submit};
-use raftdeck_node::{
+use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
+use raftdeck_replica::{
     group::{Changes, Command, Machine},
     storage::{self, Directory, Identity, Opened, StorageError},
 };
-use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
-use raftdeck_sim::vfs::Drive;
+use raftdeck_sim::disk::vfs::Drive;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 /// One call.

@@ -5,15 +5,15 @@
 use std::sync::Arc;
 
 use raftdeck_raft::{GroupId, Index, Membership, Restart};
+use raftdeck_replica::{
+    group::{Input, Machine, Refused, placement, recovery::Order},
+    storage::{self, GroupFiles, StorageError, recovery, set_aside},
+};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::Driver;
-use crate::{
-    group::{Input, Machine, Refused, placement, recovery::Order},
-    runtime::snapshots::Snapshots,
-    storage::{self, GroupFiles, StorageError, recovery, set_aside},
-};
+use crate::runtime::snapshots::Snapshots;
 
 impl Driver {
     /// Takes a step towards the placement table, or deletes the data of a replica that has moved away.

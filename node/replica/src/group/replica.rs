@@ -1,0 +1,581 @@
+//! A replica: the consensus core of one group and the state machine behind its log, under one owner.
+//!
+//! Like the core, it is a plain value. [`Replica::handle`] takes the inputs since the last call and returns what to
+//! write, send and answer. The driver of the server and the simulator drive the same struct; nothing else
+//! touches core or machine, and there are no locks.
+//!
+//! It knows no rule of the service behind the log: what an operation does, and what the leader may answer without the
+//! log, is decided by the [`Service`].
+//!
+//! Laws:
+//! - a message that vouches for the disk leaves only when the write it depends on is durable;
+//! - a request is answered when its entry is applied, and refused as *not done* only when an entry of another leader
+//!   was applied at its index. If this node no longer leads and learns neither soon, its outcome is unknown;
+//! - the state machine learns the time by the leader's stamps alone (`log_time`);
+//! - the state database only ever gets a state that the log on this disk can reproduce.
+
+mod proposals;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use raftdeck_machine::{Answer, Call, Changes, Command, Machine, Operation as _, Service};
+use raftdeck_raft::{
+    Body, Cause, Config, Entry, EntryKind, Envelope, GroupId, Index, LogStart, MessageRefusal, NodeId, Observation,
+    Observed, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
+};
+
+use super::{
+    compaction::{Retention, snapshot_taken},
+    comparison::Comparison,
+    disk_space::DiskSpaces,
+    effects::{Applied, Details, Effects, Event, Refused},
+    formats::Formats,
+    founding::{self, Founded},
+    input::{Input, Ticket, Waiting},
+    log_time::LogTime,
+    long_poll::LongPolls,
+    membership,
+    memory::{MemoryLimits, MemoryUse},
+    reads::Reads,
+};
+
+/// Messages that may leave when write `after` is on disk.
+#[derive(Clone, Debug)]
+struct Held {
+    after: WriteSeq,
+    messages: Vec<Envelope>,
+}
+
+/// The requests that wait for an entry, in the order of its calls.
+#[derive(Clone, Debug)]
+struct Callers {
+    tickets: Vec<Option<Ticket>>,
+    since_tick: u64,
+}
+
+/// The consensus core and the state machine of one group. See the head of this file.
+#[derive(Clone, Debug)]
+pub struct Replica<S: Service> {
+    group: GroupId,
+    raft: Raft,
+    machine: Machine<S>,
+    /// Requests that wait for their entry to be applied. There may be several at one index, from different terms: a
+    /// leader may lose leadership and the end of its log, and be elected again.
+    waiting: BTreeMap<(Index, Term), Callers>,
+    /// Committed entries that wait for the next call, because this one has done a piece of work.
+    unapplied: VecDeque<Entry>,
+    /// The state that a snapshot or another replica has replaced.
+    replaced: Option<Box<Machine<S>>>,
+    held: VecDeque<Held>,
+    durable: WriteSeq,
+    log_time: LogTime,
+    /// A tick entry of this leader that is not applied yet.
+    tick_under_way: Option<Index>,
+    ticks: u64,
+    /// Ticks after losing leadership until pending requests are answered with [`Refused::Unknown`].
+    unknown_after_ticks: u64,
+    /// The same for a leader that was deposed: the next leader may not hear it, and its callers should ask that one.
+    deposed_after_ticks: u64,
+    /// The tick at which this deposed leader answers them.
+    give_up_at_tick: Option<u64>,
+    /// The term in which this node led at the end of the last round.
+    led_in: Option<Term>,
+    /// Up to this tick, a loss of leadership is the end of a transfer.
+    handing_over_until_tick: u64,
+    reads: Reads,
+    changes: membership::Changes,
+    long_polls: LongPolls<S>,
+    retention: Retention,
+    comparison: Comparison,
+    disk_spaces: DiskSpaces,
+    formats: Formats,
+    memory_limits: MemoryLimits,
+}
+
+impl<S: Founded> Replica<S> {
+    /// A replica with the state found on its disk. `machine` has applied the log up to `found.applied`.
+    #[must_use]
+    pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine<S>, retention: Retention) -> Self {
+        assert_eq!(found.applied, Index(machine.applied()), "core and machine start at different places");
+        let unknown_after_ticks = 4 * u64::from(config.election_ticks_max);
+        let deposed_after_ticks = u64::from(config.heartbeat_ticks);
+        let disk_spaces = DiskSpaces::new(config.election_ticks_max);
+        let log_time = LogTime::new(machine.now_ms(), config.election_ticks_max);
+        let mut raft = Raft::new(config, found);
+        raft.set_origin(machine.service().origin());
+        Replica {
+            group,
+            raft,
+            machine,
+            waiting: BTreeMap::new(),
+            unapplied: VecDeque::new(),
+            replaced: None,
+            held: VecDeque::new(),
+            durable: WriteSeq(0),
+            log_time,
+            tick_under_way: None,
+            ticks: 0,
+            unknown_after_ticks,
+            deposed_after_ticks,
+            give_up_at_tick: None,
+            led_in: None,
+            handing_over_until_tick: 0,
+            reads: Reads::default(),
+            changes: membership::Changes::default(),
+            long_polls: LongPolls::default(),
+            retention,
+            comparison: Comparison::default(),
+            disk_spaces,
+            formats: Formats::default(),
+            memory_limits: MemoryLimits::default(),
+        }
+    }
+
+    /// Puts another replica of this node in the place of this one. What the peers said when they connected still holds.
+    pub fn replace(&mut self, other: Self) {
+        let (formats, replaced) =
+            (std::mem::take(&mut self.formats), Some(Box::new(std::mem::take(&mut self.machine))));
+        *self = Replica { formats, replaced, memory_limits: std::mem::take(&mut self.memory_limits), ..other };
+    }
+
+    /// Records the newest format of log entries that a peer reads.
+    pub fn peer_reads(&mut self, peer: NodeId, format: u32) {
+        self.formats.heard(peer, format);
+    }
+
+    /// Records how much memory a node, also this one, has for the state of this group.
+    pub fn set_memory_limit(&mut self, node: NodeId, bytes: u64) {
+        self.memory_limits.set(node, bytes);
+    }
+
+    #[must_use]
+    pub fn memory_use(&self) -> MemoryUse {
+        let (limit, node) = self.memory_limits.smallest(&self.raft);
+        let bytes = self.machine.service().memory_bytes() + self.retention.excess_bytes(&self.raft);
+        MemoryUse { bytes, limit, node }
+    }
+
+    /// The memory in use, if there is none for this operation. `proposed` bytes are about to enter the log.
+    #[must_use]
+    pub fn lacks_memory(&self, op: &S::Op, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
+        let (limit, node) = self.memory_limits.smallest(&self.raft);
+        let state = self.machine.service().memory_before(op, limit)?;
+        let log = self.retention.excess_bytes(&self.raft) + proposed();
+        (state + log >= limit).then(|| MemoryUse { bytes: self.machine.service().memory_bytes() + log, limit, node })
+    }
+
+    /// A member that is known not to read entries of this format.
+    #[must_use]
+    pub fn older_member(&self, format: u32) -> Option<NodeId> {
+        self.formats.older_member(&self.raft, format)
+    }
+
+    /// Handles inputs and returns what to do for all of them together.
+    ///
+    /// `now_ms` are the milliseconds since the replica was made, by a monotonic clock.
+    pub fn handle(&mut self, now_ms: u64, inputs: impl IntoIterator<Item = Input<S>>) -> Effects<S> {
+        self.handle_for(now_ms, inputs, |_| false)
+    }
+
+    /// As [`Replica::handle`], for clients that may leave. A long poll for which `is_gone` is true is dropped without an answer.
+    pub fn handle_for(
+        &mut self,
+        now_ms: u64,
+        inputs: impl IntoIterator<Item = Input<S>>,
+        mut is_gone: impl FnMut(Ticket) -> bool,
+    ) -> Effects<S> {
+        let mut effects = Effects::default();
+        let mut proposals = Vec::new();
+        let log_ms = self.machine.now_ms();
+        for input in inputs {
+            match input {
+                Input::Clock(node, unix_ms) => self.log_time.read(node, unix_ms, now_ms),
+                Input::DiskSpace(node, low) => self.disk_spaces.heard(node, low),
+                Input::Tick => {
+                    self.ticks += 1;
+                    self.compare_clocks(now_ms);
+                    self.raft.tick();
+                    self.retention.tick(&mut self.raft);
+                    self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
+                    let (now, limit) = (self.ticks, self.unknown_after_ticks);
+                    let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= now).is_some();
+                    self.give_up_waiting(|since_tick| is_deposed || now - since_tick > limit, &mut effects);
+                    let applied = Index(self.machine.applied());
+                    self.long_polls.sweep(&mut is_gone);
+                    self.long_polls.expire(&self.raft, applied, self.ticks, &mut effects.replies);
+                    if self.time_matters(now_ms, &proposals) {
+                        self.join(&mut proposals, now_ms, None, S::Op::TICK, None);
+                    }
+                }
+                Input::Message(envelope) => self.receive(envelope, now_ms, &mut effects),
+                Input::Persisted(seq) => {
+                    self.durable = self.durable.max(seq);
+                    self.raft.persisted(seq);
+                }
+                Input::LinkLost(peer) => self.raft.link_lost(peer),
+                Input::PeerGone(peer) => {
+                    self.log_time.forget(|node| node == peer);
+                    self.raft.peer_gone(peer);
+                }
+                Input::Slept => {
+                    self.log_time.forget(|_| true);
+                    self.raft.slept();
+                }
+                Input::Read(ticket) => self.reads.begin(&mut self.raft, ticket, &mut effects.answers),
+                Input::Transfer(ticket, target) => {
+                    self.changes.transfer(&mut self.raft, ticket, target, &mut effects.answers);
+                }
+                Input::Change(ticket, change) => {
+                    let waiting = Waiting { ticket, since_tick: self.ticks };
+                    self.changes.begin(&mut self.raft, waiting, change, &mut effects.answers);
+                }
+                Input::StatePersisted(index) => self.retention.state_persisted(&mut self.raft, index),
+                Input::Compact(ticket) => {
+                    self.retention.compact_now(&mut self.raft, ticket, &mut effects.answers);
+                }
+                Input::SnapshotTaken(taken) => snapshot_taken(&mut self.raft, taken),
+                Input::SnapshotLost(id) => self.raft.snapshot_lost(id),
+                Input::ChunkRead(to, chunk) => self.raft.chunk_read(to, chunk),
+                Input::ChunkStored(id, bytes) => self.raft.chunk_stored(id, bytes),
+                Input::SnapshotInstalled(meta, machine) => {
+                    self.log_time.received(now_ms);
+                    self.snapshot_installed(meta, *machine, &mut effects);
+                }
+                Input::SnapshotRefused(id) => self.raft.snapshot_refused(id),
+                Input::Request(ticket, op, call) => match self.answer_without_log(&op, call, &proposals) {
+                    Some(reply) => effects.replies.push((ticket, reply)),
+                    None => self.join(&mut proposals, now_ms, Some(ticket), op, call),
+                },
+                Input::Wait(ticket, op, call, ticks) => {
+                    // A long poll that is sent again takes the place of the first.
+                    if let Some(first) = call.and_then(|call| self.long_polls.remove(call)) {
+                        effects.replies.push((first, Err(Refused::Unknown)));
+                    }
+                    // A client that stops repeats its call with the shortest wait.
+                    if let Some(call) = call.filter(|_| ticks <= 1) {
+                        self.long_polls.end_proposed(call);
+                    }
+                    let until_tick = self.ticks + ticks;
+                    match self.answer_without_log(&op, call, &proposals) {
+                        Some(Ok(_)) if ticks > 0 => {
+                            self.long_polls.wait(ticket, Call { op, session: call }, until_tick);
+                        }
+                        Some(reply) => effects.replies.push((ticket, reply)),
+                        None => {
+                            self.long_polls.proposed(ticket, Call { op: op.clone(), session: call }, until_tick);
+                            self.join(&mut proposals, now_ms, Some(ticket), op, call);
+                        }
+                    }
+                }
+            }
+        }
+        let ahead = proposals.iter().flat_map(|proposal| &proposal.command.calls).map(|call| &call.op);
+        let woken = self.long_polls.wake(self.machine.service(), &ahead, &mut is_gone);
+        for (ticket, Call { op, session }) in woken {
+            self.join(&mut proposals, now_ms, Some(ticket), op, session);
+        }
+        self.propose(proposals, now_ms, &mut effects);
+        self.carry_out(&mut effects);
+        if self.machine.now_ms() > log_ms {
+            self.log_time.applied(self.machine.now_ms(), self.raft.role() == RoleKind::Leader, now_ms);
+        }
+        effects
+    }
+
+    /// Whether this release can apply an entry.
+    #[must_use]
+    pub fn can_read(entry: &Entry) -> bool {
+        match &entry.kind {
+            EntryKind::Command(bytes) => Command::<S::Op>::decode(bytes).is_ok(),
+            EntryKind::Noop | EntryKind::Membership(_) => true,
+        }
+    }
+
+    /// Passes a message to the core, unless it brings an entry that this program cannot read: once it is committed, the
+    /// node could not go on.
+    fn receive(&mut self, envelope: Envelope, now_ms: u64, effects: &mut Effects<S>) {
+        let entries = if let Body::Append(append) = &envelope.body { &append.entries[..] } else { &[] };
+        if entries.iter().any(|entry| matches!(entry.kind, EntryKind::Command(_))) {
+            self.log_time.received(now_ms);
+        }
+        if let Some(entry) = entries.iter().find(|entry| !Self::can_read(entry)) {
+            return self.raft.refuse(envelope.from, envelope.id, MessageRefusal::Unreadable(entry.index));
+        }
+        if founding::is_unchartered(self.group, &self.raft, &envelope) {
+            return;
+        }
+        // A replica gives up its state only for one with the same origin, or for a later generation.
+        let own = self.raft.origin();
+        let is_related = envelope.origin == own || envelope.origin.generation > own.generation;
+        let (sender, state) = ((envelope.from, envelope.storage), said_state(&envelope.body).filter(|_| is_related));
+        self.raft.receive(envelope);
+        if let Some(said) = state
+            && self.comparison.heard(sender, said, &mut self.raft, &self.machine)
+        {
+            effects.diverged = Some(said.index);
+        }
+    }
+
+    /// Lets another node lead if this node's clock is off.
+    fn compare_clocks(&mut self, now_ms: u64) {
+        self.log_time.expire_readings();
+        self.log_time.compare(&self.raft, now_ms);
+        self.raft.let_others_campaign(self.log_time.lets_others_lead());
+        if let Some(successor) = self.log_time.successor(&self.raft, now_ms) {
+            self.changes.hand_over(&mut self.raft, successor);
+        }
+    }
+
+    /// Refuses requests.
+    fn refuse(&mut self, tickets: impl IntoIterator<Item = Option<Ticket>>, why: &Refused, effects: &mut Effects<S>) {
+        for ticket in tickets.into_iter().flatten() {
+            self.long_polls.ended(ticket);
+            effects.replies.push((ticket, Err(why.clone())));
+        }
+    }
+
+    /// Takes the core's output: applies committed entries, and releases the messages whose write is on disk.
+    fn carry_out(&mut self, effects: &mut Effects<S>) {
+        let output = self.raft.take_output();
+        effects.write = output.write;
+        effects.send = output.send_now;
+        effects.snapshots = output.snapshots;
+        let is_cut_off = output.observations.iter().any(|observed| {
+            matches!(observed.what, Observation::Became { role: RoleKind::Follower, cause: Cause::MajoritySilent })
+        });
+        for observed in &output.observations {
+            match observed.what {
+                Observation::MessageRefused { from, why: MessageRefusal::Contradiction(index), .. } => {
+                    self.comparison.contradicted(from, index);
+                }
+                // A busy target may campaign after the transfer has timed out.
+                Observation::TransferStarted { .. } => {
+                    self.handing_over_until_tick = self.ticks + self.unknown_after_ticks / 2;
+                }
+                _ => {}
+            }
+        }
+        effects.events = output.observations.into_iter().map(|observed| self.core_event(observed)).collect();
+        if !output.send_durable.is_empty() {
+            self.held.push_back(Held { after: output.after, messages: output.send_durable });
+        }
+        while let Some(ready) = self.held.pop_front_if(|held| held.after <= self.durable) {
+            effects.send.extend(ready.messages);
+        }
+        self.unapplied.extend(output.committed);
+        let pieces = self.machine.service().pieces_done();
+        while self.machine.service().pieces_done() == pieces
+            && let Some(entry) = self.unapplied.pop_front()
+        {
+            self.apply(&entry, effects);
+        }
+        if !self.raft.origin().is_recorded() {
+            self.raft.set_origin(self.machine.service().origin());
+        }
+        let applied = Index(self.machine.applied());
+        self.reads.answer(output.reads, applied, self.ticks, &mut effects.answers);
+        if let Some(outcome) = output.transferred {
+            self.changes.transfer_ended(outcome, self.raft.commit(), &mut effects.answers);
+        }
+        if self.raft.role() != RoleKind::Leader {
+            self.tick_under_way = None;
+            self.long_polls.none_under_way();
+        }
+        if is_cut_off {
+            self.give_up_waiting(|_| true, effects);
+        }
+        self.note_deposition();
+    }
+
+    /// A leader that was deposed waits one heartbeat for the outcomes of its entries. One that handed over waits longer: its
+    /// successor has all of them, and commits them.
+    fn note_deposition(&mut self) {
+        let leads_in = (self.raft.role() == RoleKind::Leader).then(|| self.raft.term());
+        if std::mem::replace(&mut self.led_in, leads_in).is_some_and(|term| Some(term) != leads_in) {
+            let has_handed_over = self.ticks < std::mem::take(&mut self.handing_over_until_tick);
+            self.give_up_at_tick = (!has_handed_over).then_some(self.ticks + self.deposed_after_ticks);
+        }
+    }
+
+    fn core_event(&self, observed: Observed) -> Event<S::Event> {
+        let log = self.raft.log();
+        let details = match observed.what {
+            Observation::MembershipChanged { index, .. } => {
+                // The entry may have left the log since.
+                Details::Membership(Box::new(log.membership_at(index.max(log.start().index)).clone()))
+            }
+            Observation::Committed { index } if self.raft.role() == RoleKind::Leader => {
+                let own = (self.raft.id(), log.durable());
+                let ends = self.raft.followers().map(|(node, view)| (node, view.matched)).chain([own]);
+                let is_voter = |node| self.raft.membership().is_voter(node);
+                Details::OnDisk(
+                    ends.filter(|(node, end)| *end >= index && is_voter(*node)).map(|(node, _)| node).collect(),
+                )
+            }
+            _ => Details::None,
+        };
+        Event::Core(observed, details)
+    }
+
+    fn apply(&mut self, entry: &Entry, effects: &mut Effects<S>) {
+        let index = entry.index;
+        if self.tick_under_way == Some(index) {
+            self.tick_under_way = None;
+        }
+        self.long_polls.applied(index);
+        let mut answers = match &entry.kind {
+            EntryKind::Noop | EntryKind::Membership(_) => {
+                self.machine.apply_nothing(index.0);
+                Vec::new()
+            }
+            EntryKind::Command(bytes) => self.apply_command(index, bytes, effects),
+        };
+        while let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= index) {
+            let ((place, term), Callers { tickets, .. }) = first.remove_entry();
+            assert_eq!(place, index, "a request was left behind at {place}");
+            if term != entry.term {
+                self.refuse(tickets, &Refused::Superseded, effects);
+                continue;
+            }
+            for (ticket, Answer { index, reply }) in tickets.into_iter().zip(std::mem::take(&mut answers)) {
+                let Some(ticket) = ticket else { continue };
+                if !self.long_polls.waits_on(ticket, &reply, self.ticks) {
+                    effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));
+                }
+            }
+        }
+        self.changes.answer(entry, &mut effects.answers);
+        self.comparison.applied(index, &mut self.raft, &self.machine);
+    }
+
+    /// The answer to each call of a command.
+    fn apply_command(&mut self, index: Index, bytes: &Bytes, effects: &mut Effects<S>) -> Vec<Answer<S::Reply>> {
+        let command = Command::decode(bytes).expect("entries are checked when they arrive, and at the start");
+        let applied = self.machine.apply(index.0, &command);
+        let term = self.raft.term();
+        effects.events.extend(applied.events.into_iter().map(|what| Event::Applied { term, index, what }));
+        applied.answers
+    }
+
+    /// Answers requests with [`Refused::Unknown`] when they have waited too long after this node lost leadership: it
+    /// may never learn whether entries of its earlier term were committed. Requests of the present term wait for as
+    /// long as it leads. If it lost leadership because it hears no majority, the wait is pointless: its clients should
+    /// ask the new leader at once.
+    fn give_up_waiting(&mut self, is_too_long: impl Fn(u64) -> bool + Copy, effects: &mut Effects<S>) {
+        let leads_in = (self.raft.role() == RoleKind::Leader).then(|| self.raft.term());
+        let given_up = self
+            .waiting
+            .extract_if(.., |(_, term), callers| Some(*term) != leads_in && is_too_long(callers.since_tick));
+        let tickets: Vec<_> = given_up.flat_map(|(_, callers)| callers.tickets).collect();
+        self.refuse(tickets, &Refused::Unknown, effects);
+        self.changes.give_up(leads_in, is_too_long, &mut effects.answers);
+        if leads_in.is_none() {
+            // A leader applies every index that it has confirmed.
+            self.reads.give_up(is_too_long, &mut effects.answers);
+        }
+    }
+
+    /// Replaces log and state with a snapshot. Whether it contains the requests that waited for earlier entries is
+    /// unknown.
+    fn snapshot_installed(&mut self, meta: SnapshotMeta, mut machine: Machine<S>, effects: &mut Effects<S>) {
+        let index = meta.start.index;
+        assert_eq!(Index(machine.applied()), index, "a snapshot that holds another state than it says");
+        self.raft.snapshot_installed(meta);
+        machine.take_settings(self.machine.service());
+        self.replaced = Some(Box::new(std::mem::replace(&mut self.machine, machine)));
+        self.unapplied.clear();
+        self.raft.set_origin(self.machine.service().origin());
+        let passed = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
+        let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets).collect();
+        self.refuse(tickets, &Refused::Unknown, effects);
+        self.changes.skip(index, &mut effects.answers);
+        self.retention.persisted = index;
+    }
+
+    /// Whether committed entries wait for the next call of [`Replica::handle`], which needs no input for that.
+    #[must_use]
+    pub fn has_unapplied(&self) -> bool {
+        !self.unapplied.is_empty()
+    }
+
+    /// Takes the state that was replaced. To free a large one takes longer than a step may.
+    pub fn take_replaced(&mut self) -> Option<Box<Machine<S>>> {
+        self.replaced.take()
+    }
+
+    /// Whether there may be something for a long poll that waits.
+    #[must_use]
+    pub fn can_wake(&self) -> bool {
+        self.long_polls.can_wake(self.machine.service())
+    }
+
+    /// How many calls are in the log and have no answer yet.
+    #[must_use]
+    pub fn calls_in_log(&self) -> usize {
+        self.waiting.values().map(|callers| callers.tickets.len()).sum()
+    }
+
+    /// How many requests have no answer yet.
+    #[must_use]
+    pub fn unanswered(&self) -> usize {
+        self.calls_in_log() + self.long_polls.count() + self.reads.unanswered() + self.changes.unanswered()
+    }
+
+    /// Takes the changes that the state database does not have yet, and where a log that continues from them begins.
+    /// `None` if there are none, or if their entries are not in the log on disk yet.
+    pub fn take_changes(&mut self, persisted: Index) -> Option<(Changes<S>, LogStart)> {
+        let (applied, log) = (Index(self.machine.applied()), self.raft.log());
+        if applied <= persisted || log.durable() < applied {
+            return None;
+        }
+        let term = log.term_at(applied).expect("what is applied and not persisted is in the log");
+        let start = LogStart { index: applied, term, membership: log.membership_at(applied).clone() };
+        Some((self.machine.take_changes(), start))
+    }
+
+    /// Records that these changes are in the state database.
+    pub fn persisted(&mut self, changes: &Changes<S>) {
+        self.machine.persisted(changes);
+    }
+
+    /// The followers whose state differs from this leader's, and the entry as of which.
+    #[must_use]
+    pub fn differing(&self) -> &BTreeMap<NodeId, Index> {
+        self.comparison.differing()
+    }
+
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+
+    #[must_use]
+    pub fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    pub(super) fn raft_mut(&mut self) -> &mut Raft {
+        &mut self.raft
+    }
+
+    /// By how many milliseconds this node's clock is ahead, or behind if negative; 0 if it is right. A node whose clock
+    /// is off does not lead if another can.
+    #[must_use]
+    pub fn clock_off_by_ms(&self) -> i64 {
+        self.log_time.off_by_ms()
+    }
+
+    #[must_use]
+    pub fn machine(&self) -> &Machine<S> {
+        &self.machine
+    }
+}
+
+/// What a message says about the state machine of its sender.
+fn said_state(body: &Body) -> Option<StateHash> {
+    match body {
+        Body::Heartbeat { state, .. } | Body::HeartbeatReply { state, .. } => *state,
+        _ => None,
+    }
+}

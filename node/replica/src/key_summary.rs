@@ -1,0 +1,172 @@
+//! Summarizes locks, keys, leases and watches for the console. The work is bounded, because the replica waits meanwhile.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raftdeck_keys::{KeyValue, Keys, LeaseRef, Span, lock_limit};
+use raftdeck_shared::{
+    plain::escaped,
+    wire::{KeyRow, KeysSummary, LeaseRow, LockRow, WatchRow},
+};
+
+/// Most rows of each list.
+const ROWS_MAX: usize = 100;
+
+/// Most keys, leases or watches that are looked at.
+pub const LOOKED_AT_MAX: usize = 5_000;
+
+/// Most bytes that are shown of a key, and of a value.
+const KEY_BYTES_MAX: usize = 120;
+const VALUE_BYTES_MAX: usize = 40;
+
+/// Summarizes a store. Its node has so many `watchers`, and the first of them watch `watched`.
+#[must_use]
+pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u64) -> KeysSummary {
+    let places = places(keys);
+    let locks_unknown = places.is_none();
+    let places = places.unwrap_or_default();
+    let in_queues = places.chunk_by(|a, b| a.lock == b.lock).flat_map(|queue| queue.iter().enumerate());
+    let locks: Vec<_> = in_queues.take(ROWS_MAX).map(|(ahead, place)| lock_row(place, ahead, now_ms)).collect();
+    let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
+    let others = keys.all().take(LOOKED_AT_MAX).flatten().filter(|key| !of_locks.contains(&key.key));
+    let others: Vec<_> = others.take(ROWS_MAX).map(key_row).collect();
+    let leases: Vec<_> = keys.lease_refs().take(ROWS_MAX).map(|lease| lease_row(lease, now_ms)).collect();
+    let watches = watch_rows(watched);
+    KeysSummary {
+        revision: keys.revision(),
+        compacted: keys.compacted(),
+        key_count: keys.len() as u64,
+        more_locks: (places.len() - locks.len()) as u64,
+        more_keys: (keys.len() - places.len() - others.len()) as u64,
+        more_leases: (keys.lease_count() - leases.len()) as u64,
+        more_watchers: watchers as u64 - watches.iter().map(|row| row.watchers).sum::<u64>(),
+        locks,
+        locks_unknown,
+        keys: others,
+        leases,
+        watches,
+    }
+}
+
+/// A place in the queue of a lock.
+struct Place<'a> {
+    lock: &'a [u8],
+    key: KeyValue,
+    lease: LeaseRef<'a>,
+}
+
+/// The places in all queues, in their order. `None` if there are too many keys to search, or an operation has changed only some of
+/// them yet: a part could show the wrong holder.
+fn places(keys: &Keys) -> Option<Vec<Place<'_>>> {
+    if keys.under_way().is_some() {
+        return None;
+    }
+    let (mut places, mut left) = (Vec::new(), LOOKED_AT_MAX);
+    for lease in keys.lease_refs() {
+        left = left.checked_sub(lease.keys.len().max(1))?;
+        let suffix = format!("/{:x}", lease.id.0);
+        places.extend(lease.keys.iter().filter_map(|key| {
+            let lock = key.strip_suffix(suffix.as_bytes())?;
+            Some(Place { lock, key: keys.find(Span::one(key.clone())).keys.pop()?, lease })
+        }));
+    }
+    places.sort_by_key(|place| (place.lock, place.key.created));
+    Some(places)
+}
+
+fn lock_row(Place { lock, key, lease }: &Place<'_>, ahead: usize, now_ms: u64) -> LockRow {
+    LockRow {
+        lock: excerpt(lock, KEY_BYTES_MAX),
+        holds: ahead < lock_limit(&key.value),
+        token: key.created,
+        client: excerpt(&key.value, VALUE_BYTES_MAX),
+        lease: lease.id.0,
+        left_s: left_s(*lease, now_ms),
+    }
+}
+
+fn key_row(key: &KeyValue) -> KeyRow {
+    let value = excerpt(&key.value, VALUE_BYTES_MAX);
+    KeyRow { key: excerpt(&key.key, KEY_BYTES_MAX), value, modified: key.modified, lease: key.lease.0 }
+}
+
+fn lease_row(lease: LeaseRef<'_>, now_ms: u64) -> LeaseRow {
+    LeaseRow {
+        lease: lease.id.0,
+        ttl_s: lease.ttl_s,
+        left_s: left_s(lease, now_ms),
+        key_count: lease.keys.len() as u64,
+        first_key: lease.keys.first().map(|key| excerpt(key, KEY_BYTES_MAX)).unwrap_or_default(),
+    }
+}
+
+fn left_s(lease: LeaseRef<'_>, now_ms: u64) -> u64 {
+    lease.ends_ms.saturating_sub(now_ms).div_ceil(1000).min(lease.ttl_s.unsigned_abs())
+}
+
+fn watch_rows(watched: &[Span]) -> Vec<WatchRow> {
+    let mut counts = BTreeMap::new();
+    for span in watched {
+        *counts.entry((&span.key, &span.end)).or_default() += 1;
+    }
+    let row = |((key, end), watchers)| WatchRow { span: describe_span(key, end), watchers };
+    counts.into_iter().take(ROWS_MAX).map(row).collect()
+}
+
+fn describe_span(key: &Bytes, end: &Bytes) -> String {
+    let first = excerpt(key, KEY_BYTES_MAX);
+    match (&key[..], &end[..]) {
+        (_, []) => first,
+        ([] | [0], [0]) => "*".into(),
+        (_, [0]) => format!("{first}.."),
+        _ if key.len() <= KEY_BYTES_MAX && Span::prefix(key.clone()).end == end => format!("{first}*"),
+        _ => format!("{first}..{}", excerpt(end, KEY_BYTES_MAX)),
+    }
+}
+
+fn excerpt(bytes: &[u8], most: usize) -> String {
+    if bytes.len() > most { escaped(&bytes[..most]) + "~" } else { escaped(bytes) }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_keys::{Action, LeaseId, Op, Put};
+    use raftdeck_machine::At;
+
+    use super::*;
+
+    fn put(keys: &mut Keys, key: &str, value: &str, lease: i64) {
+        let (at, lease) = (At { index: 1, now_ms: 0 }, LeaseId(lease));
+        keys.apply(&Op::Grant { lease, ttl_s: 10 }, at);
+        let put = Put { key: key.to_owned().into(), value: value.to_owned().into(), lease, ..Put::default() };
+        keys.apply(&Op::Do(Action::Put(put)), at).outcome.unwrap();
+    }
+
+    #[test]
+    fn the_oldest_keys_of_a_lock_hold_it_up_to_its_limit() {
+        let mut keys = Keys::default();
+        for lease in [0xc, 0xa, 0xb] {
+            put(&mut keys, &format!("one/{lease:x}"), &raftdeck_keys::lock_value("x", 1), lease);
+            put(&mut keys, &format!("two/{lease:x}"), &raftdeck_keys::lock_value("x", 2), lease);
+        }
+        put(&mut keys, "services/web", "", 0xa);
+        let summary = summarize_keys(&keys, &[], 0, 2_500);
+        let rows: Vec<_> = summary.locks.iter().map(|row| (row.lock.as_str(), row.token, row.holds)).collect();
+        assert_eq!(rows[..3], [("one", 2, true), ("one", 4, false), ("one", 6, false)]);
+        assert_eq!(rows[3..], [("two", 3, true), ("two", 5, true), ("two", 7, false)]);
+        assert_eq!((summary.keys.len(), summary.more_keys, summary.leases[0].left_s), (1, 0, 8));
+    }
+
+    #[test]
+    fn a_large_store_has_a_small_summary_that_names_no_holder() {
+        let mut keys = Keys::default();
+        for lease in 1..=5_001 {
+            put(&mut keys, &format!("\x1b/{lease:x}"), &"v".repeat(99), lease);
+        }
+        let summary = summarize_keys(&keys, &[Span::prefix("a/"), Span::prefix("a/")], 9, 0);
+        assert!(summary.locks_unknown && summary.locks.is_empty());
+        assert_eq!((summary.more_keys, summary.more_leases, summary.more_watchers), (4_901, 4_901, 7));
+        assert_eq!((summary.keys[0].key.as_str(), summary.keys[0].value.len()), (r"\u{1b}/1", VALUE_BYTES_MAX + 1));
+        assert_eq!(summary.watches, [WatchRow { span: "a/*".into(), watchers: 2 }]);
+    }
+}

@@ -1,0 +1,227 @@
+//! The part of a status that a replica knows: its role, its log, its peers and its queues.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use raftdeck_jobs::{HandlerFigures, Jobs, Name, QueueCounts};
+use raftdeck_placement::{State, Table, report};
+use raftdeck_raft::{Index, PeerView, Raft, RoleKind, Sending};
+use raftdeck_shared::wire;
+
+use crate::{
+    codec::{membership, observation::role_to_wire},
+    group::Replica,
+};
+
+/// Most entries of the log's tail in a status.
+const TAIL_MAX: u64 = 96;
+
+/// Most queues in a status beside the paused ones, and in a page of queues.
+pub const QUEUES_MAX: usize = 200;
+
+/// Most queues that are looked at for one status, because the replica waits meanwhile.
+const QUEUES_LOOKED_AT: usize = 2_000;
+
+/// Most handlers of a queue in a status.
+pub const HANDLERS_MAX: usize = 20;
+
+/// The queues with most live jobs. If there are very many queues, each status looks at the next part of them.
+#[derive(Debug, Default)]
+pub struct BusiestQueues {
+    found: Vec<Name>,
+    /// The last queue that was looked at.
+    last: Name,
+}
+
+impl BusiestQueues {
+    pub fn look(&mut self, jobs: &Jobs) -> &[Name] {
+        let part: Vec<&str> = jobs.queues_after(&self.last).map(|(name, _)| name).take(QUEUES_LOOKED_AT).collect();
+        self.last = part.get(QUEUES_LOOKED_AT - 1).copied().unwrap_or_default().into();
+        let names: BTreeSet<Name> = part.into_iter().map(Name::from).chain(self.found.drain(..)).collect();
+        self.found = names.into_iter().filter(|name| jobs.queue_counts(name).total() > 0).collect();
+        self.found.sort_by_cached_key(|name| {
+            let counts = jobs.queue_counts(name);
+            Reverse((counts.live(), counts.total()))
+        });
+        self.found.truncate(QUEUES_MAX);
+        &self.found
+    }
+}
+
+/// The part of a group's status that is about this node's replica.
+#[must_use]
+pub fn group_status(replica: &Replica) -> wire::GroupStatus {
+    let (raft, state) = (replica.raft(), replica.machine().service());
+    let (membership, report) = (raft.membership(), report(raft, &state.placement));
+    let is_joint = membership.is_joint();
+    wire::GroupStatus {
+        id: replica.group().0,
+        term: raft.term().0,
+        leader: raft.leader().map_or(0, |node| node.0),
+        in_touch: raft.in_touch(),
+        commit: raft.commit().0,
+        last: raft.log().last().0.0,
+        voters: membership.voters.union(&membership.outgoing).map(|node| node.0).collect(),
+        joining: (&membership.voters - &membership.outgoing).iter().filter(|_| is_joint).map(|node| node.0).collect(),
+        leaving: membership.outgoing.difference(&membership.voters).map(|node| node.0).collect(),
+        learners: membership.learners.keys().map(|node| node.0).collect(),
+        damaged: raft.is_damaged() || is_halted(raft),
+        last_term: raft.log().last().1.0,
+        generation: raft.origin().generation,
+        second_copy: raft.is_second_copy(),
+        live_jobs: state.jobs.live_count() as u64,
+        settled_epoch: report.as_ref().map(|report| report.epoch.0),
+        has_moved: report.is_some_and(|report| report.has_moved),
+        ..Default::default()
+    }
+}
+
+/// No majority can count on such a replica.
+fn is_halted(raft: &Raft) -> bool {
+    raft.is_second_copy() || raft.is_superseded()
+}
+
+/// Adds the placement table to a status that has all groups.
+pub fn add_table(status: &mut wire::NodeStatus, table: &Table) {
+    let nodes =
+        |state| table.nodes().iter().filter(|(_, node)| node.state == state).map(|(id, _)| id.0).collect::<Vec<_>>();
+    (status.draining, status.dead) = ([nodes(State::Draining), nodes(State::Leaving)].concat(), nodes(State::Dead));
+    for (group, row) in status.groups.iter_mut().zip(table.groups().values()) {
+        (group.epoch, group.wanted_leader) = (row.epoch.0, row.leader.0);
+        group.replicas = row.replicas.iter().map(|node| node.0).collect();
+        group.moving =
+            row.moving.map(|moving| wire::ReplicaMove { group: group.id, from: moving.from.0, to: moving.to.0 });
+    }
+}
+
+/// How much of a snapshot a follower has.
+pub fn snapshot_progress(view: &PeerView, bytes: u64) -> Option<wire::SnapshotProgress> {
+    view.snapshot_offset.map(|stored| wire::SnapshotProgress { stored, bytes })
+}
+
+/// The part of a status that is about the replica. Its core counts in ticks of `tick_ms`.
+#[must_use]
+pub fn replica_status(
+    replica: &Replica,
+    remembered: Index,
+    tick_ms: u64,
+    busiest: &mut BusiestQueues,
+) -> wire::NodeStatus {
+    let jobs = &replica.machine().service().jobs;
+    let queues = queues(jobs, busiest.look(jobs));
+    let listed = |state| queues.iter().map(|queue| queue.count(state)).sum::<u64>();
+    let others = wire::QueueStatus::new(String::new(), false, |state| jobs.total_counts().get(state) - listed(state));
+    let listed = queues.iter().filter(|queue| queue.counts.iter().any(|&jobs| jobs > 0)).count();
+    let (raft, machine) = (replica.raft(), replica.machine());
+    let log = raft.log();
+    let (last, last_term) = log.last();
+    let tail_start = Index((last.0 + 1).saturating_sub(TAIL_MAX).max(1));
+    let (left, timeout) = raft.election_clock().unwrap_or_default();
+    let mut peers: Vec<wire::PeerStatus> = raft
+        .membership()
+        .members()
+        .into_iter()
+        .filter(|n| *n != raft.id())
+        .map(|n| wire::PeerStatus { node: n.0, ..Default::default() })
+        .collect();
+    for (node, view) in raft.followers() {
+        for peer in peers.iter_mut().filter(|p| p.node == node.0) {
+            peer.match_index = view.matched.0;
+            peer.next_index = view.next.0;
+            peer.probing = view.sending == Sending::Probing;
+            peer.damaged = view.damaged;
+            peer.differs_at = replica.differing().get(&node).map_or(0, |index| index.0);
+            peer.snapshot = snapshot_progress(&view, raft.snapshot().map_or(0, |s| s.bytes));
+            peer.in_flight = u32::try_from(view.in_flight).unwrap_or(u32::MAX);
+        }
+    }
+    wire::NodeStatus {
+        group: replica.group().0,
+        role: role_to_wire(raft.role()).into(),
+        term: raft.term().0,
+        voted_for: raft.voted_for().map_or(0, |n| n.0),
+        leader: raft.leader().map_or(0, |n| n.0),
+        first: log.start().index.next().0,
+        last: last.0,
+        last_term: last_term.0,
+        durable: log.durable().0,
+        commit: raft.commit().0,
+        applied: machine.applied(),
+        state_hash: machine.state_hash(),
+        voters: raft.membership().voters.union(&raft.membership().outgoing).map(|n| n.0).collect(),
+        membership: Some(membership::to_wire(raft.membership())),
+        damaged: raft.is_damaged() || is_halted(raft),
+        generation: raft.origin().generation,
+        second_copy: raft.is_second_copy(),
+        clock_ahead_ms: replica.clock_off_by_ms(),
+        heard_ms: raft.leaderless_ticks() * tick_ms,
+        election_left_ms: left * tick_ms,
+        election_timeout_ms: u64::from(timeout) * tick_ms,
+        peers,
+        log_tail: log
+            .range(tail_start, last)
+            .iter()
+            .map(|e| wire::LogCell { index: e.index.0, term: e.term.0 })
+            .collect(),
+        other_queue_count: jobs.queue_count().saturating_sub(listed) as u64,
+        other_queues: Some(others).filter(|others| others.counts.iter().any(|&jobs| jobs > 0)),
+        queues,
+        live_jobs: jobs.live_count() as u64,
+        remembered: remembered.0,
+        ..Default::default()
+    }
+}
+
+/// These queues and those that are paused, by name.
+fn queues(jobs: &Jobs, busiest: &[Name]) -> Vec<wire::QueueStatus> {
+    let names: BTreeSet<&str> = jobs.paused_queues().chain(busiest.iter().map(Name::as_str)).collect();
+    names.into_iter().map(|name| queue(jobs, name, &jobs.queue_counts(name))).collect()
+}
+
+pub fn queue(jobs: &Jobs, name: &str, counts: &QueueCounts) -> wire::QueueStatus {
+    wire::QueueStatus::new(name.to_owned(), jobs.is_paused(name), |state| counts.get(state))
+}
+
+/// Adds what happened lately to the jobs of each queue. Only the leader does it: one node is enough.
+pub fn add_figures(queues: &mut [wire::QueueStatus], replica: &Replica, now_ms: u64) {
+    if replica.raft().role() != RoleKind::Leader {
+        return;
+    }
+    for queue in queues {
+        let figures = replica.machine().service().jobs.figures(&queue.name, now_ms, HANDLERS_MAX);
+        queue.handlers = figures.into_iter().map(figures_to_wire).collect();
+    }
+}
+
+fn figures_to_wire(figures: HandlerFigures) -> wire::HandlerFigures {
+    let HandlerFigures { handler, since_ms, completed, failed, ever: _, wait_ms, run_ms, waiting_since_ms } = figures;
+    wire::HandlerFigures {
+        handler: handler.into(),
+        since_ms,
+        completed,
+        failed,
+        wait_p50_ms: wait_ms[0],
+        wait_p99_ms: wait_ms[1],
+        run_p50_ms: run_ms[0],
+        run_p99_ms: run_ms[1],
+        waiting_since_ms,
+    }
+}
+
+/// The next queues after this name, by name.
+#[must_use]
+pub fn page_of_queues(jobs: &Jobs, after: &str) -> Vec<wire::QueueStatus> {
+    jobs.queues_after(after).take(QUEUES_MAX).map(|(name, counts)| queue(jobs, name, counts)).collect()
+}
+
+pub fn named_queues<'a>(jobs: &Jobs, names: impl Iterator<Item = &'a Name>) -> Vec<wire::QueueStatus> {
+    names.map(|name| queue(jobs, name, &jobs.queue_counts(name))).collect()
+}
+
+/// Whether a replica is empty or damaged, or waits for its vote. A rolling update must not stop the next node meanwhile.
+pub fn is_refilling(raft: &Raft) -> bool {
+    let membership = raft.membership();
+    raft.is_damaged()
+        || raft.log().last().0 == Index(0)
+        || !membership.admits(raft.id(), raft.storage())
+        || membership.learners.get(&raft.id()).is_some_and(|learner| learner.promote)
+}

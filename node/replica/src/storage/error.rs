@@ -1,0 +1,133 @@
+//! How storage fails, and which errors mean that a file is damaged.
+
+use std::io;
+
+use raftdeck_raft::Index;
+use thiserror::Error;
+use tokio_rusqlite::rusqlite;
+
+use super::{Identity, LOG};
+
+/// Why the disk cannot be used.
+#[derive(Debug, Error)]
+pub enum StorageError {
+    /// SQLite failed.
+    #[error("{file}: {source}")]
+    Sqlite { file: &'static str, source: rusqlite::Error },
+    /// An operation on another file, or on the directory, failed.
+    #[error("{file}: {source}")]
+    Io { file: &'static str, source: io::Error },
+    /// A file does not have the content that was written to it.
+    #[error("damaged: {0}")]
+    Damaged(String),
+    /// A file is not the one that belongs here, such as a restored copy or the log of another directory.
+    #[error("files in the data directory were replaced: {0}")]
+    Replaced(String),
+    #[error("this data directory belongs to {found}, not to {wanted}")]
+    OtherNode { found: Identity, wanted: Identity },
+    #[error("this data directory has {found} groups, expected {wanted}; the number of groups of a cluster is fixed")]
+    Groups { found: usize, wanted: usize },
+    /// A newer release wrote the file.
+    #[error("{file} has format {found}, this program reads formats up to {newest}")]
+    Format { file: &'static str, found: i64, newest: i64 },
+    /// The log and the state are not those of the other nodes. The next start begins without them.
+    #[error(
+        "the state as of entry {0} differs from that of a majority; it is set aside, and the next start refills this node"
+    )]
+    Diverged(Index),
+    #[error("{0} is in use by another process")]
+    InUse(&'static str),
+}
+
+impl StorageError {
+    pub(super) fn sqlite(file: &'static str) -> impl Fn(rusqlite::Error) -> StorageError {
+        move |source| match source.sqlite_error_code() {
+            Some(rusqlite::ErrorCode::DatabaseBusy | rusqlite::ErrorCode::DatabaseLocked) => StorageError::InUse(file),
+            Some(rusqlite::ErrorCode::NotADatabase | rusqlite::ErrorCode::DatabaseCorrupt) => {
+                StorageError::Damaged(format!("{file}: {source}"))
+            }
+            _ => StorageError::Sqlite { file, source },
+        }
+    }
+
+    pub(super) fn io(file: &'static str) -> impl Fn(io::Error) -> StorageError {
+        move |source| StorageError::Io { file, source }
+    }
+
+    /// The error of SQLite on a full disk, for an injected fault.
+    pub fn as_if_full(fault: u64) -> StorageError {
+        StorageError::by_fault(rusqlite::ffi::SQLITE_FULL, format!("database or disk is full (by fault {fault})"))
+    }
+
+    /// The error of SQLite after a failed fsync, for an injected fault.
+    pub fn as_if_unsynced(fault: u64) -> StorageError {
+        StorageError::by_fault(rusqlite::ffi::SQLITE_IOERR_FSYNC, format!("fsync failed (by fault {fault})"))
+    }
+
+    fn by_fault(code: i32, words: String) -> StorageError {
+        let source = rusqlite::Error::SqliteFailure(rusqlite::ffi::Error::new(code), Some(words));
+        StorageError::Sqlite { file: LOG, source }
+    }
+
+    /// Whether the content of a file is damaged. Other errors are failures of the disk, or concern the files of another
+    /// node.
+    pub(super) fn is_damage(&self) -> bool {
+        match self {
+            StorageError::Damaged(_) => true,
+            StorageError::Sqlite { source, .. } => says_damage(source),
+            StorageError::Io { .. }
+            | StorageError::Replaced(_)
+            | StorageError::OtherNode { .. }
+            | StorageError::Format { .. }
+            | StorageError::Groups { .. }
+            | StorageError::Diverged(_)
+            | StorageError::InUse(_) => false,
+        }
+    }
+}
+
+/// Whether an error of SQLite means that the file is damaged. Otherwise the disk or the process is at fault.
+fn says_damage(error: &rusqlite::Error) -> bool {
+    use rusqlite::{ErrorCode as Code, ffi};
+    let rusqlite::Error::SqliteFailure(failure, _) = error else {
+        return true; // A value of another type than was written.
+    };
+    match failure.code {
+        Code::DatabaseBusy | Code::DatabaseLocked => false,
+        // A short read means that the file is truncated. All other I/O errors are failures of the disk.
+        Code::SystemIoFailure => failure.extended_code == ffi::SQLITE_IOERR_SHORT_READ,
+        Code::DiskFull
+        | Code::CannotOpen
+        | Code::PermissionDenied
+        | Code::OutOfMemory
+        | Code::NoLargeFileSupport
+        | Code::OperationInterrupted
+        | Code::OperationAborted
+        | Code::AuthorizationForStatementDenied
+        | Code::ApiMisuse
+        | Code::FileLockingProtocolFailed => false,
+        // `Files::connect` has checked that the file may be written, so a corrupt header makes it read-only.
+        Code::ReadOnly
+        | Code::InternalMalfunction
+        | Code::DatabaseCorrupt
+        | Code::NotFound
+        | Code::SchemaChanged
+        | Code::TooBig
+        | Code::ConstraintViolation
+        | Code::TypeMismatch
+        | Code::ParameterOutOfRange
+        | Code::NotADatabase
+        | Code::Unknown => true,
+        _ => true,
+    }
+}
+
+/// The end of a storage thread is as fatal as any error of the disk.
+impl From<tokio_rusqlite::Error<StorageError>> for StorageError {
+    fn from(error: tokio_rusqlite::Error<StorageError>) -> StorageError {
+        match error {
+            tokio_rusqlite::Error::Error(error) => error,
+            other => StorageError::Damaged(format!("the storage thread ended: {other}")),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! A node's disk: two SQLite files and a mark.
+//!
+//! ```text
+//! DATA/log.db        the log, term and vote      written before any vote or acknowledgement is sent
+//! DATA/mark          how far log.db must reach   synced before any vote, and soon after each acknowledgement
+//! DATA/state.db      the state machine           follows with a delay; the log after it has the rest
+//! DATA/snapshot.db   a copy of state.db          sent to followers that lag; removed at the next start
+//! DATA/backup.db     a copy of state.db          being sent as a backup
+//! DATA/incoming.db   a snapshot being received   the file `incoming` says which one
+//! DATA/g7.state.db   state.db of group 7         each group has its own snapshots too; all share log.db and the mark
+//! DATA/generation    a counter                   advances while the node runs
+//! DATA/reserve       disk space for a start on a full disk: see `free_space`
+//! DATA/*.damaged     files that were replaced    the newest of each name, for inspection
+//! DATA.id            the id of this directory    shows whether the directory was emptied or exchanged
+//! DATA.generation    the same counter            shows whether the directory is an old copy
+//! ```
+//!
+//! | file | idea |
+//! |---|---|
+//! | `opening` | decides how a node starts from its files: as it stopped, damaged, or as a new member |
+//! | `log_store`, `log_read` | writes the log, and reads it at the start |
+//! | `mark` | how far the log must reach |
+//! | `generation` | detects an old copy of the directory |
+//! | `state_store`, `job_store` | the state database: small tables, and jobs |
+//! | `retention`, `deletion` | how long finished jobs are kept, and how they are deleted |
+//! | `snapshot` | copies of the state database, sent and received |
+//! | `backup` | copies of the state database as files of an operator |
+//! | `restore` | begins a new cluster with the state of a backup, or of the last node of another cluster |
+//! | `recovery`, `set_aside` | continues one group from this node; keeps and reads the data that a node has given up |
+//! | `checksum` | checksums of rows, and the hash chain of the log |
+//! | `directory`, `group_files` | the file operations that storage needs; the files of one group |
+//! | `sqlite` | connections to SQLite |
+//! | `error` | how storage fails |
+//!
+//! SQLite alone is not enough, as tests of the bundled version show: after one flipped bit in a write-ahead log it
+//! drops committed transactions without an error, a flipped bit in a blob passes its integrity check, and after a
+//! failed fsync it continues. So every row has a checksum, log entries are chained by hash, and the mark says how far
+//! the log must reach. Any failed write or fsync ends the process: the kernel may have dropped the pages, and a second
+//! fsync would report success (Rebello et al., ATC 2020).
+//!
+//! Each database has one connection and one thread ([`tokio_rusqlite`]), called once for each batch. The functions here
+//! take a `&mut Connection` or [`Files`] and block. The simulator calls the same functions.
+//!
+//! Caveat: finished jobs are checked when they are read and when a snapshot is made, not at the start.
+
+pub mod backup;
+mod checksum;
+mod deletion;
+mod directory;
+mod error;
+mod generation;
+mod group_files;
+mod job_store;
+mod log_read;
+mod log_store;
+mod mark;
+mod opening;
+pub mod recovery;
+pub mod restore;
+mod retention;
+pub mod set_aside;
+pub mod snapshot;
+mod sqlite;
+mod state_store;
+
+use std::fmt;
+
+use raftdeck_raft::NodeId;
+
+pub use self::{
+    directory::{Directory, Files},
+    error::StorageError,
+    generation::advance_generation,
+    group_files::GroupFiles,
+    job_store::{JobFilter, JobPart},
+    log_store::{Found, LogStore},
+    mark::{FileMark, Mark, MarkFile},
+    opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups},
+    sqlite::STATE_CACHE_BYTES_MAX,
+    state_store::StateStore,
+};
+
+/// Term, vote and log.
+pub const LOG: &str = "log.db";
+/// How far the log must reach.
+pub const MARK: &str = "mark";
+/// A counter that shows whether the directory is an old copy.
+pub const GENERATION: &str = "generation";
+/// The state machine.
+pub const STATE: &str = "state.db";
+/// A snapshot that becomes the state machine.
+pub const INSTALLING: &str = "installing.db";
+/// A copy of the state machine that is being sent as a backup.
+pub const BACKUP: &str = "backup.db";
+
+/// The node that a data directory belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    pub cluster_id: String,
+    pub node: NodeId,
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {} of cluster {}", self.node, self.cluster_id)
+    }
+}

@@ -1,0 +1,229 @@
+//! Begins a new cluster with the state of another one: from a backup, or from the directory of a node whose cluster has
+//! lost its majority.
+//!
+//! The old cluster may still exist, or may have done more than this state shows. So the new cluster has another id, and
+//! the nodes of the two refuse each other's messages. Log indexes and job ids continue [`SKIPPED`] later: whatever lease,
+//! session or job a client still knows from the old cluster is never taken for one of the new.
+//!
+//! A crash before the end leaves a directory with which no leader can be elected.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Read,
+};
+
+use raftdeck_placement::Refusal;
+use raftdeck_raft::{
+    Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq,
+};
+use raftdeck_shared::cluster::{ClusterFile, JobSettings};
+
+use super::{
+    GroupFiles, INSTALLING, Identity, LOG, STATE,
+    backup::{self, BackupError},
+    directory::{Directory, Files},
+    error::StorageError,
+    log_read::move_to_cluster,
+    mark::{Mark, Reading},
+    opening::{OpenedGroup, OpenedNode, State, open_groups, open_log, open_state, plan},
+    snapshot, state_store,
+};
+use crate::{
+    first_table::first_table,
+    group::{Command, Machine, founding, recovery},
+};
+
+/// Indexes and ids that are left out: more than a cluster gives out in a week.
+pub const SKIPPED: u64 = 1_000_000_000;
+
+/// The settings of the new cluster say which jobs are deleted, once it runs.
+pub(super) const KEEP_ALL: JobSettings =
+    JobSettings { keep_finished: u64::MAX, keep_finished_days: u32::MAX, queues: BTreeMap::new() };
+
+/// What the directory of a node has, if that node is the only one left.
+#[derive(Clone, Debug)]
+pub struct Survivor {
+    pub identity: Identity,
+    /// The last entry of its log.
+    pub last: Index,
+    pub last_term: Term,
+    /// The entries up to here are certainly committed. Those after it may be.
+    pub committed: Index,
+    /// All members as of the last entry; empty if the log has only the first ones.
+    pub members: BTreeSet<NodeId>,
+    /// Its own disk has lost entries, too.
+    pub damage: Option<Damage>,
+}
+
+/// Returns the first members of each group of a new cluster, as one of its founders knows them: none where it has no replica.
+///
+/// # Errors
+/// The groups cannot be placed on the founders.
+pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, Refusal> {
+    if cluster.groups.count == 1 {
+        return Ok(vec![Membership::of(cluster.founders().map(|node| node.id))]);
+    }
+    let table = first_table(cluster)?;
+    Ok(table.groups().keys().map(|group| founding::founders(&table, *group, node)).collect())
+}
+
+/// Prepares a new directory for one of the [`founders`] of a new cluster. All founders start with the same backup, which must
+/// have as many groups as the new cluster.
+///
+/// # Errors
+/// The directory has data, the backup is damaged, or the disk fails. What was written is removed.
+pub fn restore(
+    directory: &Directory,
+    identity: &Identity,
+    founders: &[Membership],
+    file: impl Read,
+) -> Result<(), BackupError> {
+    if !directory.is_new()? {
+        return Err(BackupError::NotNew);
+    }
+    let opened = open_groups(directory, founders.len(), identity)?;
+    restore_groups(directory, opened, founders, file).inspect_err(|_| directory.clear())
+}
+
+fn restore_groups(
+    files: &dyn Files,
+    mut opened: OpenedNode,
+    founders: &[Membership],
+    file: impl Read,
+) -> Result<(), BackupError> {
+    let io = StorageError::io(STATE);
+    let members = |group: GroupId| founders.get(group.position()).filter(|members| !members.voters.is_empty());
+    let headers = backup::read(file, |group, at, part| match members(group) {
+        Some(_) => GroupFiles { files, group }.write_at(INSTALLING, at, part).map_err(&io),
+        None => Ok(()),
+    })?;
+    let indexes: Vec<u64> = headers.iter().map(|header| header.index).collect();
+    // Group 1 comes last, because the cluster cannot start without it.
+    for group in (1..=founders.len() as u64).rev().map(GroupId) {
+        let Some(members) = members(group) else { continue };
+        restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone())?;
+    }
+    Ok(())
+}
+
+/// Begins a group with the database of a backup, which is in the file [`INSTALLING`]. `indexes` are the last entries of all
+/// groups in the backup. The simulator keeps each group as the first of a disk, so `files` may name another one.
+///
+/// # Errors
+/// The database is damaged, or the disk fails.
+pub fn restore_group(
+    files: &GroupFiles<&dyn Files>,
+    opened: &mut OpenedNode,
+    (group, indexes): (GroupId, &[u64]),
+    members: Membership,
+) -> Result<(), BackupError> {
+    let own = &mut opened.groups[files.group.position()];
+    let term = take_state(files, own)?;
+    if indexes.len() > 1 {
+        recovery::resume(&mut own.machine, group, indexes);
+    }
+    Ok(begin(opened, files.group, term, members)?)
+}
+
+/// Replaces the state by the copy from a backup, and returns the term of its last entry.
+fn take_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, BackupError> {
+    files.sync(INSTALLING).map_err(StorageError::io(STATE))?;
+    snapshot::put_in_place(&mut opened.state, files)?;
+    let read = state_store::read(&mut opened.state)?;
+    opened.machine = read.machine;
+    let position =
+        read.position.ok_or_else(|| StorageError::Damaged("the backup has no position in the log".into()))?;
+    Ok(position.start.term)
+}
+
+/// Begins an empty log after the state of a group, with these members.
+fn begin(opened: &mut OpenedNode, group: GroupId, term: Term, members: Membership) -> Result<(), StorageError> {
+    let OpenedNode { log, log_store, groups } = opened;
+    let OpenedGroup { state, state_store, machine, .. } = &mut groups[group.position()];
+    machine.skip(SKIPPED);
+    let changes = machine.take_changes();
+    let start = LogStart { index: Index(changes.applied), term, membership: members };
+    state_store.retention = KEEP_ALL.into();
+    state_store.write(state, &changes, &start)?;
+    let hard = HardState { term, voted_for: None, damage: None };
+    let from = start.index.next();
+    let write = Write { seq: WriteSeq(0), hard, start: Some(start), from, entries: Vec::new() };
+    log_store.append_groups(log, &[(group, [write])])?;
+    log_store.set_mark()
+}
+
+/// Reads what a directory has. Does not repair it.
+///
+/// # Errors
+/// The directory is in use, or nothing can be recovered from it.
+pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
+    let (_lock, reading) = Mark::open(files.mark()?, 1)?;
+    let Reading::Found(marked) = reading else {
+        return Err(StorageError::Damaged("the mark cannot be read".into()));
+    };
+    let identity = owner(files)?;
+    let (_log, reads) = open_log(files, 1, &identity, false)?;
+    let read = &reads[0];
+    let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).unwrap_or_default();
+    let state = open_state(files, &id)?;
+    let plan = plan(read, &marked[0], &state);
+    let (last, last_term) =
+        plan.entries.last().map_or((plan.beginning.start.index, plan.beginning.start.term), |e| (e.index, e.term));
+    if last == Index(0) {
+        let why = plan.why.unwrap_or_else(|| "it has no entries".into());
+        return Err(StorageError::Damaged(format!("nothing is left of the cluster: {why}")));
+    }
+    let committed = match &state {
+        State::Sound(_, state) if plan.keeps_state => Index(state.machine.applied()),
+        State::Sound(..) | State::Corrupt(_) => Index(0),
+    };
+    let members = plan.membership().members();
+    Ok(Survivor { identity, last, last_term, committed, members, damage: plan.hard.damage })
+}
+
+/// The node that a directory belongs to.
+fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
+    let unknown = Identity { cluster_id: String::new(), node: NodeId(0) };
+    match open_log(files, 1, &unknown, false) {
+        Err(StorageError::OtherNode { found, .. }) => Ok(found),
+        Ok((_, mut reads)) => {
+            Err(StorageError::Damaged(reads.remove(0).trouble.unwrap_or_else(|| format!("{LOG} belongs to no node"))))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Makes the node of a directory the only member of a new cluster, with everything that its log has.
+///
+/// # Errors
+/// The directory is in use, or the disk fails. The call can be repeated.
+pub fn recover(files: &dyn Files, survivor: &Survivor, cluster_id: &str) -> Result<(), StorageError> {
+    // The operator has accepted that data may be lost, so an old copy is good enough.
+    files.set_last_generation(&[]).map_err(StorageError::io("data directory"))?;
+    let mut opened = open_groups(files, 1, &survivor.identity)?;
+    // From now on, no node of the old cluster can reach this one.
+    move_to_cluster(&opened.log, cluster_id)?;
+    let OpenedGroup { found, machine, .. } = &mut opened.groups[0];
+    for entry in &found.entries {
+        apply(machine, entry)?;
+    }
+    let term = found.hard.term;
+    begin(&mut opened, GroupId::FIRST, term, Membership::of([survivor.identity.node]))
+}
+
+/// Applies an entry, unless the state has it already.
+pub(super) fn apply(machine: &mut Machine, entry: &Entry) -> Result<(), StorageError> {
+    let index = entry.index.0;
+    if index <= machine.applied() {
+        return Ok(());
+    }
+    match &entry.kind {
+        EntryKind::Noop | EntryKind::Membership(_) => machine.apply_nothing(index),
+        EntryKind::Command(bytes) => {
+            let command = Command::decode(bytes);
+            let command = command.map_err(|e| StorageError::Damaged(format!("entry {index} cannot be read: {e}")))?;
+            let _ = machine.apply(index, &command); // No client waits for the answers.
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,162 @@
+//! Checks the conditions of a scenario, from what nodes report about themselves. So they mean the same on a simulated and on
+//! a real cluster.
+
+use std::collections::BTreeSet;
+
+use raftdeck_shared::{describe, wire};
+use raftdeck_types::NodeId;
+
+use crate::{
+    group_rows,
+    programs::Programs,
+    statement::{Expect, RequestState},
+    world::{Nodes, World},
+};
+
+/// The leader of the highest term among the nodes that are up.
+pub(crate) fn leader(nodes: &Nodes) -> Option<NodeId> {
+    up(nodes).filter(|(_, status)| leads(status)).max_by_key(|(_, status)| status.term).map(|(id, _)| id)
+}
+
+fn up(nodes: &Nodes) -> impl Iterator<Item = (NodeId, &wire::NodeStatus)> {
+    nodes.iter().filter_map(|(id, status)| Some((*id, status.as_ref()?)))
+}
+
+fn leads(status: &wire::NodeStatus) -> bool {
+    status.role() == wire::Role::Leader
+}
+
+/// Checks a condition. The error describes what was found instead.
+pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect) -> Result<(), String> {
+    match expect {
+        Expect::Client(client, state) => {
+            let found = world.answer(*client).map_or(RequestState::Waiting, |answer| answer.state);
+            return holds(found == *state, || format!("it is {}", format!("{found:?}").to_lowercase()));
+        }
+        Expect::SameAnswer(client, other) => {
+            let [one, two] = [client, other].map(|client| world.answer(*client));
+            return holds(one.is_some() && one == two, || "they have different answers".into());
+        }
+        Expect::Holders(recipe, names) => {
+            let found = programs.holders(*recipe);
+            return holds(found == *names, || match found.is_empty() {
+                true => "there is no holder".into(),
+                false => format!("it is held by {}", found.join(" and ")),
+            });
+        }
+        Expect::Figure(figure, name, count) => {
+            let found = programs.figure(*figure, name)?;
+            return holds(count.admits(found), || format!("it is {found}"));
+        }
+        Expect::LeaderOf(group, node) => {
+            let found = group_rows::leader(&world.groups(), *group)?;
+            return holds(found == *node, || format!("{found} leads"));
+        }
+        Expect::Groups(filter, count) => {
+            let found = filter.count(&world.groups());
+            return holds(count.admits(found), || format!("there are {found}"));
+        }
+        _ => {}
+    }
+    let nodes = &world.nodes();
+    let leader = leader(nodes);
+    let found_leader = || leader.map_or("there is no leader".to_owned(), |node| format!("{node} leads"));
+    match expect {
+        Expect::Leader(node) => holds(leader == Some(*node), found_leader),
+        Expect::LeaderOtherThan(node) => holds(leader.is_some_and(|leader| leader != *node), found_leader),
+        Expect::ALeader => holds(leader.is_some(), found_leader),
+        Expect::NoLeader => holds(leader.is_none(), found_leader),
+        Expect::Leaders(count) => {
+            let leaders: Vec<String> = up(nodes).filter(|(_, s)| leads(s)).map(|(id, _)| id.to_string()).collect();
+            holds(count.admits(leaders.len() as u64), || match leaders.len() {
+                0 => "there is no leader".into(),
+                _ => format!("those that lead are {}", leaders.join(" ")),
+            })
+        }
+        Expect::Role(node, role) => {
+            let found = status(nodes, *node)?.role();
+            holds(found == *role, || format!("it is a {}", describe::role(found)))
+        }
+        Expect::Up(node, is_up) => {
+            let found = status(nodes, *node).is_ok();
+            holds(found == *is_up, || if found { "it is up".into() } else { "it is down".into() })
+        }
+        Expect::Jobs(_) | Expect::Equal(_) if up(nodes).next().is_none() => Err("no node is up".into()),
+        Expect::Equal(wanted) => equal(nodes, wanted),
+        Expect::Jobs(count) => match up(nodes).find(|(_, status)| !count.admits(status.live_jobs)) {
+            Some((id, status)) => Err(format!("{id} has {}", status.live_jobs)),
+            None => Ok(()),
+        },
+        Expect::Term(node, count) => {
+            let found = status(nodes, *node)?.term;
+            holds(count.admits(found), || format!("it is in T{found}"))
+        }
+        Expect::LogIndex(place, node, count) => {
+            let found = place.of(status(nodes, *node)?);
+            holds(count.admits(found), || format!("it is {found}"))
+        }
+        Expect::Members(node, voters) => {
+            let found = membership(nodes, *node)?;
+            holds(found.outgoing.is_empty() && are(found.voters.iter().copied(), voters), || words(&found))
+        }
+        Expect::Learners(node, learners) => {
+            let found = membership(nodes, *node)?;
+            holds(are(found.learners.iter().map(|learner| learner.node), learners), || words(&found))
+        }
+        Expect::Joint(node) => {
+            let found = membership(nodes, *node)?;
+            holds(!found.outgoing.is_empty(), || words(&found))
+        }
+        Expect::Client(..)
+        | Expect::SameAnswer(..)
+        | Expect::Holders(..)
+        | Expect::Figure(..)
+        | Expect::LeaderOf(..)
+        | Expect::Groups(..) => Ok(()), // Checked above.
+    }
+}
+
+fn holds(is_so: bool, found: impl FnOnce() -> String) -> Result<(), String> {
+    if is_so { Ok(()) } else { Err(found()) }
+}
+
+fn status(nodes: &Nodes, node: NodeId) -> Result<&wire::NodeStatus, String> {
+    nodes.get(&node).and_then(Option::as_ref).ok_or_else(|| format!("{node} is down"))
+}
+
+fn membership(nodes: &Nodes, node: NodeId) -> Result<wire::Membership, String> {
+    Ok(status(nodes, node)?.membership.clone().unwrap_or_default())
+}
+
+fn words(membership: &wire::Membership) -> String {
+    describe::membership(membership, &|node| node.to_string())
+}
+
+fn are(found: impl Iterator<Item = u64>, wanted: &[NodeId]) -> bool {
+    found.collect::<BTreeSet<_>>() == wanted.iter().map(|node| node.0).collect()
+}
+
+fn equal(nodes: &Nodes, wanted: &[NodeId]) -> Result<(), String> {
+    let all = match wanted {
+        [] => up(nodes).collect(),
+        wanted => wanted.iter().map(|id| Ok((*id, status(nodes, *id)?))).collect::<Result<Vec<_>, String>>()?,
+    };
+    for pair in all.windows(2) {
+        let [(a, one), (b, other)] = [pair[0], pair[1]];
+        // Two logs with the same last entry are equal (paper 5.3). A log that was compacted to its end has no entry.
+        let ends = |log: &wire::NodeStatus| (log.last, log.log_tail.last().map(|entry| entry.term));
+        let (one_end, other_end) = (ends(one), ends(other));
+        let same_term = one_end.1.is_none() || other_end.1.is_none() || one_end.1 == other_end.1;
+        let what = if one_end.0 != other_end.0 || !same_term {
+            "logs"
+        } else if one.commit != other.commit {
+            "commit indexes"
+        } else if one.state_hash != other.state_hash {
+            "states"
+        } else {
+            continue;
+        };
+        return Err(format!("the {what} of {a} and {b} differ"));
+    }
+    Ok(())
+}

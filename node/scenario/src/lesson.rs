@@ -1,0 +1,209 @@
+//! Lessons: scenarios that also have texts, questions and places to look at, in steps.
+//!
+//! Law: a lesson is a valid scenario. Its parts are for its reader, and change nothing in the cluster.
+
+use std::time::Duration;
+
+use crate::{
+    part::Part,
+    statement::{Command, Line, ParseError, Scenario},
+};
+
+impl Scenario {
+    /// The same scenario with so much time before each step, as if a reader stopped there.
+    #[must_use]
+    pub fn with_pauses(&self, pause: Duration) -> Scenario {
+        let us = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
+        let run = |line: &Line| Line { number: line.number, text: String::new(), command: Some(Command::Run(us)) };
+        let is_step = |line: &Line| matches!(line.command, Some(Command::Lesson(Part::Step(_))));
+        let lines =
+            self.lines.iter().flat_map(|line| is_step(line).then(|| run(line)).into_iter().chain([line.clone()]));
+        Scenario { lines: lines.collect() }
+    }
+
+    /// The same scenario with some time between commands and texts, as on real nodes: then a text has a moment of its own.
+    #[must_use]
+    pub fn with_moments(&self) -> Scenario {
+        let mut lines: Vec<Line> = Vec::new();
+        let mut after_text = None; // None: there is no cluster yet.
+        for line in &self.lines {
+            let is_text = match line.command {
+                None | Some(Command::Let(..) | Command::Expect(_)) => after_text,
+                Some(Command::Lesson(_)) => after_text.map(|_| true),
+                Some(_) => Some(false),
+            };
+            if after_text.is_some() && is_text != after_text {
+                let us = if is_text == Some(true) { SEEN_AFTER_US } else { READ_AFTER_US };
+                lines.push(Line { number: line.number, text: String::new(), command: Some(Command::Run(us)) });
+            }
+            after_text = is_text;
+            lines.push(line.clone());
+        }
+        Scenario { lines }
+    }
+}
+
+/// The time after a command until a text about it, and after a text until the next command.
+const SEEN_AFTER_US: u64 = 200_000;
+const READ_AFTER_US: u64 = 2_000;
+
+/// A lesson.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lesson {
+    pub title: String,
+    /// Why it runs only in the simulator, if so.
+    pub simulated: Option<String>,
+    /// What to do before the first step.
+    pub setup: Vec<Line>,
+    pub steps: Vec<Step>,
+}
+
+/// A step of a lesson.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Step {
+    pub name: String,
+    pub lines: Vec<Line>,
+}
+
+/// Words that a reader reads in a minute, and looks at what they are about.
+const WORDS_A_MINUTE: usize = 60;
+
+impl Lesson {
+    /// Parses a lesson.
+    ///
+    /// # Errors
+    /// The first line that is not valid, or not in its place.
+    pub fn parse(text: &str) -> Result<Lesson, ParseError> {
+        Lesson::of(Scenario::parse(text)?)
+    }
+
+    /// Divides a scenario into steps.
+    ///
+    /// # Errors
+    /// A part of the lesson is missing, or not in its place.
+    pub fn of(scenario: Scenario) -> Result<Lesson, ParseError> {
+        let last = scenario.lines.last().map_or(1, |line| line.number);
+        let (mut title, mut simulated) = (None, None);
+        let (mut setup, mut steps) = (Vec::new(), Vec::<Step>::new());
+        let mut question = Question::default();
+        for line in scenario.lines {
+            let wrong = |message: &str| ParseError { line: line.number, message: message.into() };
+            let part = match &line.command {
+                Some(Command::Lesson(part)) => Some(part.clone()),
+                _ => None,
+            };
+            if let Some(part) = &part {
+                question.check(part).map_err(|message| wrong(&message))?;
+            }
+            match (part, steps.last_mut()) {
+                (Some(Part::Title(_)), _) if title.is_some() => return Err(wrong("a lesson has one title")),
+                (Some(Part::Title(text)), _) => title = Some(text),
+                (Some(Part::Simulated(why)), _) => simulated = Some(why),
+                (Some(Part::Step(name)), _) => steps.push(Step { name, lines: Vec::new() }),
+                (Some(_), None) => return Err(wrong("expected a step first, such as: step The leader dies")),
+                (None, None) => setup.push(line),
+                (_, Some(step)) => step.lines.push(line),
+            }
+        }
+        let missing = |message: &str| ParseError { line: last, message: message.into() };
+        question.check(&Part::Step(String::new())).map_err(|message| missing(&message))?;
+        let title = title.ok_or_else(|| missing("expected a title, such as: title The leader dies"))?;
+        if steps.is_empty() {
+            return Err(missing("expected a step, such as: step The leader dies"));
+        }
+        Ok(Lesson { title, simulated, setup, steps })
+    }
+
+    /// How long it takes, in minutes.
+    #[must_use]
+    pub fn minutes(&self) -> usize {
+        let lines = self.steps.iter().flat_map(|step| &step.lines);
+        let words: usize = lines.filter(|line| is_text(line)).map(|line| line.text.split_whitespace().count()).sum();
+        words.div_ceil(WORDS_A_MINUTE).max(1)
+    }
+}
+
+fn is_text(line: &Line) -> bool {
+    matches!(line.command, Some(Command::Lesson(_)))
+}
+
+/// The number of choices of the question that has no answer yet.
+#[derive(Debug, Default)]
+struct Question(Option<u8>);
+
+impl Question {
+    /// Checks that a part of a question is in its place.
+    fn check(&mut self, part: &Part) -> Result<(), String> {
+        let letter = |choice: u8| char::from(b'a' + choice);
+        match (part, self.0) {
+            (Part::Ask(_), None) => self.0 = Some(0),
+            (Part::Choice(found, _), Some(choices)) if *found == letter(choices) => self.0 = Some(choices + 1),
+            (Part::Choice(..), Some(choices)) => return Err(format!("expected the choice {})", letter(choices))),
+            (Part::Answer(_, _), Some(0 | 1)) => return Err("expected at least two choices, a) and b)".into()),
+            (Part::Answer(right, _), Some(choices)) if *right < letter(choices) => self.0 = None,
+            (Part::Answer(right, _), Some(_)) => return Err(format!("the question has no choice {right})")),
+            (Part::Choice(..) | Part::Answer(..), None) => return Err("expected a question first: ask ..".into()),
+            (Part::Ask(_) | Part::Step(_), Some(_)) => return Err("the question before has no answer".into()),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LESSON: &str = "title Split brain\ncluster 3 slow\nlead n1\n\nstep A cut\nsay n1 leads in term {term}.\n\
+        ask What happens to a job?\na) It is lost\nb) It waits\ncut {leader}\nuntil leader not n1 within 20s\n\
+        answer b It is on no majority.\nlook cluster logs n1\nreplay\nstep The end\ntry Kill a node.\n";
+
+    #[test]
+    fn a_lesson_has_steps() {
+        let lesson = Lesson::parse(LESSON).unwrap();
+        assert_eq!((lesson.title.as_str(), lesson.setup.len(), lesson.minutes()), ("Split brain", 3, 1));
+        let steps: Vec<_> = lesson.steps.iter().map(|step| (step.name.as_str(), step.lines.len())).collect();
+        assert_eq!(steps, [("A cut", 9), ("The end", 1)]);
+    }
+
+    #[test]
+    fn each_text_of_a_simulated_lesson_has_its_moment() {
+        let scenario =
+            Scenario::parse("title A\ncluster 3\nstep B\nsay C\ncut n1\nheal\nexpect no leader\nsay D\n").unwrap();
+        let runs = |line: &Line| if let Some(Command::Run(us)) = line.command { us / 1000 } else { 0 };
+        let moments: Vec<u64> = scenario.with_moments().lines.iter().map(runs).collect();
+        assert_eq!(moments, [0, 0, 200, 0, 0, 2, 0, 0, 0, 200, 0]);
+    }
+
+    #[test]
+    fn a_lesson_may_run_only_in_the_simulator() {
+        let lesson = LESSON.replacen("cluster 3 slow", "simulated It needs small batches.\ncluster 3 slow batch 1", 1);
+        assert_eq!(Lesson::parse(&lesson).unwrap().simulated.as_deref(), Some("It needs small batches."));
+    }
+
+    #[test]
+    fn parts_in_the_wrong_place_are_refused() {
+        for (from, to, error) in [
+            ("title Split brain\n", "", "line 15: expected a title, such as: title The leader dies"),
+            ("step A cut\n", "", "line 5: expected a step first, such as: step The leader dies"),
+            ("b) It waits", "c) It waits", "line 9: expected the choice b)"),
+            ("b) It waits\n", "", "line 11: expected at least two choices, a) and b)"),
+            ("answer b", "answer c", "line 12: the question has no choice c)"),
+            ("answer b It is on no majority.\n", "", "line 14: the question before has no answer"),
+            ("ask What happens to a job?\n", "", "line 7: expected a question first: ask .."),
+            (
+                "look cluster logs",
+                "look cluster disks",
+                "line 13: expected a node such as n1, got \"disks\", or a pane: nodes, logs, links, events, groups",
+            ),
+            (
+                "look cluster",
+                "look roof",
+                "line 13: expected a view (cluster, messages, election, jobs, queues, log, faults, keys, placement), got \"roof\"",
+            ),
+        ] {
+            assert!(LESSON.contains(from), "{from}");
+            assert_eq!(Lesson::parse(&LESSON.replacen(from, to, 1)).unwrap_err().to_string(), error);
+        }
+    }
+}

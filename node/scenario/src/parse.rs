@@ -1,0 +1,456 @@
+//! Parses the scenario language, which `SCENARIOS.md` describes. Each command is one arm of a match.
+//!
+//! A scenario file also has the transcript of its run: the lines that begin with two spaces. They are skipped here.
+
+use std::cmp::Ordering;
+
+use raftdeck_shared::{cluster::GroupSettings, groups::GROUPS_MAX, wire::Role};
+use raftdeck_types::NodeId;
+
+use crate::{
+    group_rows::GroupFilter,
+    messages::{Arrival, Forgery, Traffic},
+    part::{self, Part},
+    programs::{Figure, Program, Recipe},
+    statement::{
+        ClockSetting, Command, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
+        Scenario, View,
+    },
+    value::{self, Samples},
+    words::{group, node, number},
+};
+
+/// The largest number of nodes in a scenario.
+const NODES_MAX: u64 = 50;
+
+/// The largest number of requests in one `submit`.
+const SUBMIT_MAX: u64 = 10_000;
+
+/// The largest number of jobs a second of `load`.
+const LOAD_MAX: u64 = 100;
+
+/// The longest time in a command.
+const TIME_US_MAX: u64 = 1_000 * 3_600_000_000;
+
+/// How long `until` waits if the scenario does not say.
+const UNTIL_US: u64 = 30_000_000;
+
+impl Scenario {
+    /// Parses a scenario.
+    ///
+    /// # Errors
+    /// The first line that is not a valid command.
+    pub fn parse(text: &str) -> Result<Scenario, ParseError> {
+        let (mut lines, mut samples) = (Vec::new(), Samples::default());
+        let mut has_cluster = false;
+        for (number, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.starts_with("  ")) {
+            let wrong = |message: String| ParseError { line: number, message };
+            let command = value::fill(code(text), |words| samples.value(words)).and_then(|code| line(&code));
+            let command = command.map_err(wrong)?;
+            match &command {
+                Some(Command::Cluster { .. }) => has_cluster = true,
+                Some(Command::Let(name, value)) => samples.name(name, value),
+                None | Some(Command::Lesson(Part::Title(_) | Part::Simulated(_))) => {}
+                Some(_) if !has_cluster => return Err(wrong(FIRST.into())),
+                Some(_) => {}
+            }
+            lines.push(Line { number, text: text.trim_end().to_owned(), command });
+        }
+        if has_cluster { Ok(Scenario { lines }) } else { Err(ParseError { line: 1, message: FIRST.into() }) }
+    }
+}
+
+impl Line {
+    /// Returns the line with values in place of the braces. `value` gets the words between them.
+    ///
+    /// # Errors
+    /// A value is unknown, or the command is not valid with it.
+    pub fn fill(&self, value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<Line, String> {
+        let code = code(&self.text);
+        if !code.contains('{') {
+            return Ok(self.clone());
+        }
+        let text = value::fill(code, value)?;
+        Ok(Line { number: self.number, command: line(&text)?, text: text.trim_end().to_owned() })
+    }
+}
+
+const FIRST: &str = "expected a cluster as the first command, such as: cluster 3";
+
+/// A line without its comment.
+fn code(text: &str) -> &str {
+    text.split('#').next().unwrap_or_default()
+}
+
+/// Parses a line without its comment; `None` if it has no command.
+fn line(code: &str) -> Result<Option<Command>, String> {
+    let words: Vec<&str> = code.split_whitespace().collect();
+    if words.is_empty() { Ok(None) } else { command(&words).map(Some) }
+}
+
+/// Parses the words of one line.
+fn command(words: &[&str]) -> Result<Command, String> {
+    Ok(match words {
+        ["cluster", nodes] => Command::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: false, groups: None },
+        ["cluster", nodes, "slow"] => {
+            Command::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: true, groups: None }
+        }
+        ["cluster", nodes, speed @ .., "batch", entries] if matches!(speed, [] | ["slow"]) => Command::Cluster {
+            nodes: cluster_size(nodes)?,
+            batch: Some(batch(entries)?),
+            slow: !speed.is_empty(),
+            groups: None,
+        },
+        ["cluster", nodes, "groups", count, rest @ ..] => Command::Cluster {
+            nodes: cluster_size(nodes)?,
+            batch: None,
+            slow: false,
+            groups: Some(groups(count, rest)?),
+        },
+        ["run", time] => Command::Run(duration_us(time)?),
+        ["until", expected @ .., "within", time] => Command::Until(expect(expected)?, duration_us(time)?),
+        ["until", expected @ ..] => Command::Until(expect(expected)?, UNTIL_US),
+        ["lead", name] => Command::Lead(node(name)?),
+        ["transfer", of, "to", name] => Command::MoveLeader(group(of)?, node(name)?),
+        ["load", jobs] => match number(jobs)? {
+            jobs @ 0..=LOAD_MAX => Command::Load(jobs),
+            _ => return Err(format!("expected 0 to {LOAD_MAX} jobs a second, got {jobs}")),
+        },
+        ["spawn", "lock", "limit", limit, programs @ ..] => match limit.parse() {
+            Ok(limit @ 1..) => spawn(Recipe::Lock(limit), programs)?,
+            _ => return Err(format!("expected a limit of 1 or more, got {limit}")),
+        },
+        ["spawn", recipe, programs @ ..] => spawn(Recipe::parse(recipe)?, programs)?,
+        [verb @ ("stop" | "kill"), names @ ..] if !names.is_empty() => {
+            Command::End { names: client_names(names)?, revoke: *verb == "stop" }
+        }
+        ["let", name, "=", value @ ..] => Command::Let(value_name(name)?, value.join(" ")),
+        ["submit", name] => Command::Ask(node(name)?, Request::Submit(1)),
+        ["submit", name, count] => match number(count)? {
+            count @ 1..=SUBMIT_MAX => Command::Ask(node(name)?, Request::Submit(count)),
+            _ => return Err(format!("expected 1 to {SUBMIT_MAX} jobs, got {count}")),
+        },
+        ["read", name] => Command::Ask(node(name)?, Request::Read),
+        ["session", name, who] => Command::Ask(node(name)?, Request::Session(client_name(who)?)),
+        ["call", name, who, "submit"] => Command::Ask(node(name)?, Request::Call(client_name(who)?)),
+        ["again", name, who] => Command::Ask(node(name)?, Request::Again(client_name(who)?, None)),
+        ["again", name, who, seq] => Command::Ask(node(name)?, Request::Again(client_name(who)?, Some(number(seq)?))),
+        ["claim", name, who, lease] => {
+            Command::Ask(node(name)?, Request::Claim(client_name(who)?, duration_us(lease)? / 1000))
+        }
+        ["ack", name, who] => Command::Ask(node(name)?, Request::Ack(client_name(who)?)),
+        ["transfer", from, "->", to] => Command::Ask(node(from)?, Request::Transfer(node(to)?)),
+        ["add", name, new] => Command::Ask(node(name)?, Request::Add { node: node(new)?, learner: false }),
+        ["add", name, new, "learner"] => Command::Ask(node(name)?, Request::Add { node: node(new)?, learner: true }),
+        ["remove", name, old] => Command::Ask(node(name)?, Request::Remove(node(old)?)),
+        ["voters", name, "=", voters @ ..] => Command::Ask(node(name)?, Request::Voters(nodes(voters)?)),
+        ["compact", name] => Command::Ask(node(name)?, Request::Compact),
+        ["cut", sides @ ..] => cut(sides)?,
+        ["heal"] => Command::Heal,
+        ["clog", from, "->", to] => Command::Clog(node(from)?, node(to)?, Traffic::All),
+        ["clog", from, "->", to, kind] => Command::Clog(node(from)?, node(to)?, traffic(kind)?),
+        ["unclog", from, "->", to] => Command::Unclog(node(from)?, node(to)?, Arrival::Once),
+        ["unclog", from, "->", to, "twice"] => Command::Unclog(node(from)?, node(to)?, Arrival::Twice),
+        ["unclog", from, "->", to, "backwards"] => Command::Unclog(node(from)?, node(to)?, Arrival::Backwards),
+        ["unclog", from, "->", to, "lost"] => Command::Unclog(node(from)?, node(to)?, Arrival::Never),
+        ["forge", from, "->", to, kind] => Command::Forge(node(from)?, node(to)?, forgery(kind)?),
+        ["loss", part] => Command::Network(Condition::Loss(percent(part)?)),
+        ["duplicate", part] => Command::Network(Condition::Duplicate(percent(part)?)),
+        ["replay", part] => Command::Network(Condition::Replay(percent(part)?)),
+        ["delay", time] => delay(time)?,
+        ["timeout", names @ ..] => act(NodeAction::Timeout, names)?,
+        ["crash", names @ ..] => act(NodeAction::Crash, names)?,
+        ["reset", names @ ..] => act(NodeAction::Reset, names)?,
+        ["start", names @ ..] => act(NodeAction::Start, names)?,
+        ["pause", names @ ..] => act(NodeAction::Pause, names)?,
+        ["resume", names @ ..] => act(NodeAction::Resume, names)?,
+        ["hold", names @ ..] => act(NodeAction::Hold, names)?,
+        ["release", names @ ..] => act(NodeAction::Release, names)?,
+        ["fill", names @ ..] => act(NodeAction::Fill, names)?,
+        ["free", names @ ..] => act(NodeAction::Free, names)?,
+        ["fail", names @ ..] => act(NodeAction::Fail, names)?,
+        ["tear", names @ ..] => act(NodeAction::Tear, names)?,
+        ["wipe", names @ ..] => act(NodeAction::Wipe, names)?,
+        ["lose", names @ ..] => act(NodeAction::Lose, names)?,
+        ["join", names @ ..] => act(NodeAction::Join, names)?,
+        ["disk", name, time] => Command::Disk(node(name)?, duration_us(time)?),
+        ["age", name, index] => Command::Age(node(name)?, number(index)?),
+        ["clock", name, "rate", rate] => match rate.strip_suffix('%').and_then(|n| n.parse().ok()) {
+            Some(rate @ 10..=1000) => Command::Clock(node(name)?, ClockSetting::Rate(rate)),
+            Some(_) | None => return Err(format!("expected a rate from 10% to 1000%, got {rate:?}")),
+        },
+        ["clock", name, ahead] => Command::Clock(node(name)?, ClockSetting::Ahead(ahead_ms(ahead)?)),
+        ["status"] => Command::Show(View::Status),
+        ["log"] => Command::Show(View::Log),
+        ["members"] => Command::Show(View::Members),
+        ["followers", name] => Command::Show(View::Followers(node(name)?)),
+        ["expect", what @ ..] => Command::Expect(expect(what)?),
+        _ => match part::part(words) {
+            Some(part) => Command::Lesson(part?),
+            None => return Err(format!("unknown command {:?}", words.join(" "))),
+        },
+    })
+}
+
+fn act(action: NodeAction, names: &[&str]) -> Result<Command, String> {
+    if names.is_empty() { Err("expected a node such as n1".into()) } else { Ok(Command::Do(action, nodes(names)?)) }
+}
+
+fn spawn(recipe: Recipe, words: &[&str]) -> Result<Command, String> {
+    const EXPECTED: &str = "expected a program and its node, such as anna@n1";
+    let program = |word: &&str| {
+        let (name, at) = word.split_once('@').filter(|(name, _)| !name.is_empty()).ok_or(EXPECTED)?;
+        Ok(Program { name: client_name(name)?, node: node(at)?, recipe })
+    };
+    if words.is_empty() {
+        Err(EXPECTED.into())
+    } else {
+        words.iter().map(program).collect::<Result<_, _>>().map(Command::Spawn)
+    }
+}
+
+fn expect(words: &[&str]) -> Result<Expect, String> {
+    Ok(match words {
+        ["leader", name] => Expect::Leader(node(name)?),
+        ["leader", "not", name] => Expect::LeaderOtherThan(node(name)?),
+        ["leader", of, name] => Expect::LeaderOf(group(of)?, node(name)?),
+        ["groups", words @ ..] => {
+            let (filter, found) = GroupFilter::parse(words)?;
+            Expect::Groups(filter, count(found)?)
+        }
+        ["leaders", found @ ..] => Expect::Leaders(count(found)?),
+        ["a", "leader"] => Expect::ALeader,
+        ["no", "leader"] => Expect::NoLeader,
+        ["equal", of @ ..] => Expect::Equal(nodes(of)?),
+        ["role", name, found] => Expect::Role(node(name)?, role(found)?),
+        ["up", name] => Expect::Up(node(name)?, true),
+        ["down", name] => Expect::Up(node(name)?, false),
+        ["jobs", found @ ..] => Expect::Jobs(count(found)?),
+        ["term", name, found @ ..] => Expect::Term(node(name)?, count(found)?),
+        ["members", name, of @ ..] => Expect::Members(node_and_colon(name)?, nodes(of)?),
+        ["learners", name, of @ ..] => Expect::Learners(node_and_colon(name)?, nodes(of)?),
+        ["joint", name] => Expect::Joint(node(name)?),
+        ["client", client, "as", other] => Expect::SameAnswer(number(client)?, number(other)?),
+        ["client", client, fate] => Expect::Client(
+            number(client)?,
+            match *fate {
+                "done" => RequestState::Done,
+                "refused" => RequestState::Refused,
+                "unknown" => RequestState::Unknown,
+                "waiting" => RequestState::Waiting,
+                _ => return Err(format!("expected done, refused, unknown or waiting, got {fate:?}")),
+            },
+        ),
+        [place @ ("last" | "durable" | "commit" | "applied"), name, found @ ..] => {
+            Expect::LogIndex(LogIndex::parse(place)?, node(name)?, count(found)?)
+        }
+        ["holders", recipe, names @ ..] => {
+            let mut names = client_names(names)?;
+            names.sort();
+            Expect::Holders(Recipe::parse(recipe.trim_end_matches(':'))?, names)
+        }
+        [figure, name, found @ ..] if let Some(figure) = Figure::parse(figure) => {
+            Expect::Figure(figure, client_name(name)?, count(found)?)
+        }
+        _ => return Err(format!("unknown expectation {:?}", words.join(" "))),
+    })
+}
+
+fn count(words: &[&str]) -> Result<Count, String> {
+    let (is, than) = match words {
+        [exactly] => (Ordering::Equal, exactly),
+        [">", than] => (Ordering::Greater, than),
+        ["<", than] => (Ordering::Less, than),
+        _ => return Err(format!("expected a number such as 3, > 3 or < 3, got {:?}", words.join(" "))),
+    };
+    Ok(Count { is, than: number(than)? })
+}
+
+fn role(word: &str) -> Result<Role, String> {
+    let all = [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader];
+    let role = all.into_iter().find(|role| raftdeck_shared::describe::role(*role) == word);
+    role.ok_or_else(|| format!("expected follower, pre-candidate, candidate or leader, got {word:?}"))
+}
+
+fn value_name(word: &str) -> Result<String, String> {
+    match value::is_reserved(word) {
+        true => Err(format!("{{{word}}} is a reserved name")),
+        false => client_name(word),
+    }
+}
+
+fn cluster_size(word: &str) -> Result<u64, String> {
+    let size = word.parse().ok().filter(|nodes| (1..=NODES_MAX).contains(nodes));
+    size.ok_or_else(|| format!("expected 1 to {NODES_MAX} nodes, got {word}"))
+}
+
+fn groups(word: &str, rest: &[&str]) -> Result<GroupSettings, String> {
+    let count = word.parse().ok().filter(|count| (2..=GROUPS_MAX).contains(count));
+    let count = count.ok_or_else(|| format!("expected 2 to {GROUPS_MAX} groups, got {word}"))?;
+    let settings = GroupSettings { count, ..GroupSettings::default() };
+    match rest {
+        [] => Ok(settings),
+        ["replace", time] if let Ok(replace_after_s @ 1..) = u32::try_from(duration_us(time)? / 1_000_000) => {
+            Ok(GroupSettings { replace_after_s, ..settings })
+        }
+        _ => Err(format!("expected replace and a time of 1s or more, got {:?}", rest.join(" "))),
+    }
+}
+
+fn batch(word: &str) -> Result<usize, String> {
+    let entries = word.parse().ok().filter(|entries| (1..=1024).contains(entries));
+    entries.ok_or_else(|| format!("expected a batch of 1 to 1024 entries, got {word}"))
+}
+
+fn cut(words: &[&str]) -> Result<Command, String> {
+    let Some(middle) = words.iter().position(|w| matches!(*w, "/" | "->")) else {
+        let (left, right) = (nodes(words)?, Vec::new());
+        return match left.is_empty() {
+            true => Err("expected nodes, such as: cut n1, or: cut n1 / n2 n3".into()),
+            false => Ok(Command::Cut { left, right, one_way: false, traffic: Traffic::All }),
+        };
+    };
+    let (left, mut right) = (&words[..middle], &words[middle + 1..]);
+    let mut what = Traffic::All;
+    if let [sides @ .., last] = right
+        && node(last).is_err()
+    {
+        (right, what) = (sides, traffic(last)?);
+    }
+    let (left, right) = (nodes(left)?, nodes(right)?);
+    if left.is_empty() || right.is_empty() || left.iter().any(|n| right.contains(n)) {
+        return Err("expected two sides that share no node".into());
+    }
+    Ok(Command::Cut { left, right, one_way: words[middle] == "->", traffic: what })
+}
+
+fn traffic(word: &str) -> Result<Traffic, String> {
+    match word {
+        "votes" => Ok(Traffic::Votes),
+        "entries" => Ok(Traffic::Entries),
+        "heartbeats" => Ok(Traffic::Heartbeats),
+        "orders" => Ok(Traffic::Orders),
+        _ => Err(format!("expected a node or a kind of message (votes, entries, heartbeats, orders), got {word:?}")),
+    }
+}
+
+fn forgery(word: &str) -> Result<Forgery, String> {
+    match word {
+        "term" => Ok(Forgery::Term),
+        "entry" => Ok(Forgery::Entry),
+        "garbage" => Ok(Forgery::Garbage),
+        _ => Err(format!("expected a forged term, entry or garbage, got {word:?}")),
+    }
+}
+
+fn nodes(words: &[&str]) -> Result<Vec<NodeId>, String> {
+    words.iter().map(|w| node(w)).collect()
+}
+
+fn node_and_colon(word: &str) -> Result<NodeId, String> {
+    node(word.strip_suffix(':').ok_or_else(|| format!("expected a colon after the node: {word}:"))?)
+}
+
+fn client_name(word: &str) -> Result<String, String> {
+    let is_name = word.len() <= 16 && word.chars().all(|c| c.is_ascii_lowercase());
+    if is_name { Ok(word.into()) } else { Err(format!("expected a name of up to 16 lowercase letters, got {word:?}")) }
+}
+
+fn client_names(words: &[&str]) -> Result<Vec<String>, String> {
+    words.iter().map(|word| client_name(word)).collect()
+}
+
+fn percent(word: &str) -> Result<u8, String> {
+    let part = word.strip_suffix('%').and_then(|n| n.parse().ok()).filter(|part| *part <= 100);
+    part.ok_or_else(|| format!("expected a percentage from 0% to 100%, got {word:?}"))
+}
+
+fn delay(word: &str) -> Result<Command, String> {
+    let (least, most) = word.split_once("..").unwrap_or((word, word));
+    let (least, most) = (duration_us(least)?, duration_us(most)?);
+    if least > most {
+        return Err(format!("expected the smaller delay first, got {word:?}"));
+    }
+    Ok(Command::Network(Condition::Delay(least, most)))
+}
+
+fn ahead_ms(word: &str) -> Result<i64, String> {
+    let invalid = || format!("expected a clock setting such as +5s, -300ms or rate 120%, got {word:?}");
+    let (sign, time) = match word.split_at_checked(1) {
+        Some(("+", time)) => (1, time),
+        Some(("-", time)) => (-1, time),
+        Some(_) | None => return Err(invalid()),
+    };
+    let ms = i64::try_from(duration_us(time)? / 1000).map_err(|_| invalid())?;
+    Ok(sign * ms)
+}
+
+fn duration_us(word: &str) -> Result<u64, String> {
+    let split = word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len());
+    let (digits, unit) = word.split_at(split);
+    let scale = match unit {
+        "us" => 1,
+        "ms" => 1_000,
+        "s" => 1_000_000,
+        _ => return Err(format!("expected a time such as 500us, 20ms or 3s, got {word:?}")),
+    };
+    let us = digits.parse::<u64>().ok().and_then(|n| n.checked_mul(scale)).filter(|us| *us <= TIME_US_MAX);
+    us.ok_or_else(|| format!("expected at most 1000 hours, got {word:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_are_parsed() {
+        let text = "cluster 3\nrun 20ms # why\n  n1 was leader\n\ncut n1 / n2 n3\ncut n1 -> n2 votes\nexpect no leader\n\
+            add n1 n4 learner\nclock n2 -5s\ndelay 5ms..50ms\nexpect members n1: n1 n2\nunclog n1 -> n2 twice\nage n1 3\ndisk n1 200ms\n";
+        let commands: Vec<Command> =
+            Scenario::parse(text).unwrap().lines.into_iter().filter_map(|line| line.command).collect();
+        let (n1, n2, n3) = (NodeId(1), NodeId(2), NodeId(3));
+        assert_eq!(
+            commands,
+            [
+                Command::Cluster { nodes: 3, batch: None, slow: false, groups: None },
+                Command::Run(20_000),
+                Command::Cut { left: vec![n1], right: vec![n2, n3], one_way: false, traffic: Traffic::All },
+                Command::Cut { left: vec![n1], right: vec![n2], one_way: true, traffic: Traffic::Votes },
+                Command::Expect(Expect::NoLeader),
+                Command::Ask(n1, Request::Add { node: NodeId(4), learner: true }),
+                Command::Clock(n2, ClockSetting::Ahead(-5_000)),
+                Command::Network(Condition::Delay(5_000, 50_000)),
+                Command::Expect(Expect::Members(n1, vec![n1, n2])),
+                Command::Unclog(n1, n2, Arrival::Twice),
+                Command::Age(n1, 3),
+                Command::Disk(n1, 200_000),
+            ]
+        );
+    }
+
+    #[test]
+    fn an_invalid_line_gives_an_error_with_its_number() {
+        for (text, error) in [
+            ("run 1s", "line 1: expected a cluster as the first command, such as: cluster 3"),
+            ("cluster 3\nfly n1", "line 2: unknown command \"fly n1\""),
+            ("cluster 3\n\nrun 5", "line 3: expected a time such as 500us, 20ms or 3s, got \"5\""),
+            ("cluster 3\ncrash 1", "line 2: expected a node such as n1, got \"1\""),
+            ("cluster 3\ncut n1 / n1", "line 2: expected two sides that share no node"),
+            (
+                "cluster 3\ncut n1 -> n2 mail",
+                "line 2: expected a node or a kind of message (votes, entries, heartbeats, orders), got \"mail\"",
+            ),
+            ("cluster 3\nclock n1 5s", "line 2: expected a clock setting such as +5s, -300ms or rate 120%, got \"5s\""),
+            ("cluster 3\nloss 200%", "line 2: expected a percentage from 0% to 100%, got \"200%\""),
+            ("cluster 3\nexpect luck", "line 2: unknown expectation \"luck\""),
+            ("cluster 3\nexpect client 1 happy", "line 2: expected done, refused, unknown or waiting, got \"happy\""),
+            ("cluster 3\nexpect members n1 n1", "line 2: expected a colon after the node: n1:"),
+            ("cluster 3\nspawn lock anna", "line 2: expected a program and its node, such as anna@n1"),
+            ("cluster 3\nspawn lock limit 0 anna@n1", "line 2: expected a limit of 1 or more, got 0"),
+            ("cluster 4 groups 65", "line 1: expected 2 to 64 groups, got 65"),
+            ("cluster 51", "line 1: expected 1 to 50 nodes, got 51"),
+        ] {
+            assert_eq!(Scenario::parse(text).unwrap_err().to_string(), error);
+        }
+    }
+}

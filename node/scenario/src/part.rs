@@ -1,0 +1,102 @@
+//! The lines of a lesson that address its reader: texts, questions and places to look at.
+
+use raftdeck_types::NodeId;
+
+use crate::words;
+
+/// Views of the console that a lesson can point at.
+pub const VIEWS: [&str; 9] =
+    ["cluster", "messages", "election", "jobs", "queues", "log", "faults", "keys", "placement"];
+
+/// Panes of its cluster view.
+pub const PANES: [&str; 5] = ["nodes", "logs", "links", "events", "groups"];
+
+/// A part of a lesson.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Part {
+    Title(String),
+    /// Why the lesson runs only in the simulator.
+    Simulated(String),
+    /// Begins a step.
+    Step(String),
+    Say(String),
+    Ask(String),
+    /// A possible answer to the question, with its letter.
+    Choice(char, String),
+    /// The right answer to the question, and why.
+    Answer(char, String),
+    /// The view, pane and nodes that the console points at.
+    Look {
+        view: String,
+        pane: Option<String>,
+        nodes: Vec<NodeId>,
+    },
+    /// Shows what the commands of the step have caused, event by event.
+    Replay,
+    /// Something that the reader can try.
+    Try(String),
+}
+
+impl Part {
+    /// Parses a line of a scenario; `None` if it is not a valid part of a lesson.
+    #[must_use]
+    pub fn parse(line: &str) -> Option<Part> {
+        part(&line.split_whitespace().collect::<Vec<_>>())?.ok()
+    }
+}
+
+/// Length limits in characters: each text has to fit into a few lines of the console.
+const TITLE_MAX: usize = 40;
+const TEXT_MAX: usize = 300;
+const CHOICE_MAX: usize = 70;
+
+/// Parses the words of a line; `None` if it is no part of a lesson.
+pub(crate) fn part(words: &[&str]) -> Option<Result<Part, String>> {
+    let text = |words: &[&str], max| text(words, max);
+    Some(match words {
+        ["title", title @ ..] => text(title, TITLE_MAX).map(Part::Title),
+        ["simulated", why @ ..] => text(why, TEXT_MAX).map(Part::Simulated),
+        ["step", name @ ..] => text(name, TITLE_MAX).map(Part::Step),
+        ["say", say @ ..] => text(say, TEXT_MAX).map(Part::Say),
+        ["ask", question @ ..] => text(question, TEXT_MAX).map(Part::Ask),
+        ["answer", letter, why @ ..] => {
+            letter_of(letter).and_then(|letter| Ok(Part::Answer(letter, text(why, TEXT_MAX)?)))
+        }
+        ["look", view, place @ ..] => look(view, place),
+        ["replay"] => Ok(Part::Replay),
+        ["try", what @ ..] => text(what, TEXT_MAX).map(Part::Try),
+        [letter, choice @ ..] if letter.len() == 2 && letter.ends_with(')') => {
+            letter_of(&letter[..1]).and_then(|letter| Ok(Part::Choice(letter, text(choice, CHOICE_MAX)?)))
+        }
+        _ => return None,
+    })
+}
+
+fn text(words: &[&str], max: usize) -> Result<String, String> {
+    let text = words.join(" ");
+    match text.chars().count() {
+        0 => Err("expected a text".into()),
+        length if length > max => Err(format!("the text has {length} characters, the limit is {max}")),
+        _ => Ok(text),
+    }
+}
+
+fn letter_of(word: &str) -> Result<char, String> {
+    let letter = word.chars().next().filter(|letter| word.len() == 1 && letter.is_ascii_lowercase());
+    letter.ok_or_else(|| format!("expected a letter such as a, got {word:?}"))
+}
+
+fn look(view: &str, place: &[&str]) -> Result<Part, String> {
+    if !VIEWS.contains(&view) {
+        return Err(format!("expected a view ({}), got {view:?}", VIEWS.join(", ")));
+    }
+    let (pane, nodes) = match place {
+        [pane, nodes @ ..] if view == VIEWS[0] && PANES.contains(pane) => (Some((*pane).to_owned()), nodes),
+        nodes => (None, nodes),
+    };
+    let nodes = nodes.iter().map(|node| words::node(node)).collect::<Result<_, _>>().map_err(|error| match view {
+        "cluster" if pane.is_none() => format!("{error}, or a pane: {}", PANES.join(", ")),
+        _ => error,
+    })?;
+    Ok(Part::Look { view: view.to_owned(), pane, nodes })
+}

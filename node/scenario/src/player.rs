@@ -1,0 +1,264 @@
+//! Runs a scenario on a cluster, simulated or real, and reports the events of each command.
+
+use raftdeck_types::NodeId;
+
+use crate::{
+    action::ActionKind,
+    expect,
+    programs::{Host as _, Program, Programs},
+    statement::{Command, Expect, Line, NodeAction, Request, View},
+    value::{Facts, Names},
+    world::{Stop, World},
+};
+
+/// How long `lead` tries, and how long it waits for each attempt.
+const LEAD_US: u64 = 60_000_000;
+const LEAD_TRY_US: u64 = 10_000_000;
+
+/// How long `spawn` waits until a program is ready.
+const READY_US: u64 = 30_000_000;
+
+/// Runs the lines of a scenario on a cluster.
+#[derive(Debug)]
+pub struct Player<W> {
+    pub world: W,
+    programs: Programs,
+    names: Names,
+    clients: u64,
+    /// When the last command began that changed something, and how long after that the last `until` held.
+    acted_us: u64,
+    waited_us: u64,
+}
+
+/// How far a [`Player`] is, to run some lines again.
+#[derive(Clone, Debug, Default)]
+pub struct Mark {
+    programs: Vec<Program>,
+    names: Names,
+    clients: u64,
+}
+
+impl<W: World> Player<W> {
+    #[must_use]
+    pub fn new(world: W) -> Player<W> {
+        Player { world, programs: Programs::default(), names: Names::new(), clients: 0, acted_us: 0, waited_us: 0 }
+    }
+
+    #[must_use]
+    pub fn mark(&self) -> Mark {
+        Mark { programs: self.programs.all(), names: self.names.clone(), clients: self.clients }
+    }
+
+    /// Gives names and requests the meaning that they had at a mark, and starts the programs of that time again.
+    ///
+    /// # Errors
+    /// A program does not start.
+    pub fn go_back(&mut self, mark: &Mark) -> Result<(), Stop> {
+        self.names.clone_from(&mark.names);
+        self.clients = mark.clients;
+        self.programs.all().iter().try_for_each(|program| self.end(&program.name, true))?;
+        self.spawn(&mark.programs).map(drop)
+    }
+
+    /// Returns a line with its values as they are now.
+    ///
+    /// # Errors
+    /// There is no such value now.
+    pub fn fill(&mut self, line: &Line) -> Result<Line, Stop> {
+        let (nodes, groups) =
+            &if line.text.contains('{') { (self.world.nodes(), self.world.groups()) } else { Default::default() };
+        let (names, client, waited_us) = (&self.names, self.clients, self.waited_us);
+        line.fill(|words| Facts { nodes, groups, names, programs: &self.programs, client, waited_us }.value(words))
+            .map_err(Stop::Unexpected)
+    }
+
+    /// Runs a command. Returns what it prints, and the events that it caused.
+    ///
+    /// # Errors
+    /// A condition does not hold, or the command cannot be carried out.
+    pub fn run(&mut self, command: &Command) -> Result<Vec<String>, Stop> {
+        let named = named(command);
+        if !named.is_empty() {
+            let nodes = self.world.nodes();
+            if let Some(unknown) = named.iter().find(|node| !nodes.contains_key(node)) {
+                return Err(Stop::Unexpected(format!("there is no {unknown}")));
+            }
+        }
+        match command {
+            Command::Let(name, value) => {
+                self.names.insert(name.clone(), value.clone());
+                Ok(Vec::new())
+            }
+            Command::Lesson(_) => Ok(Vec::new()),
+            Command::Expect(expect) => {
+                expect::check(&mut self.world, &self.programs, expect).map(|()| Vec::new()).map_err(Stop::Unexpected)
+            }
+            Command::Until(expect, within_us) => {
+                let (lines, found) = self.until(expect, *within_us)?;
+                let answered_us = match expect {
+                    Expect::Client(client, _) => self.world.answered_us(*client),
+                    _ => None,
+                };
+                self.waited_us = answered_us.unwrap_or(self.world.now_us()).saturating_sub(self.acted_us);
+                found.map(|()| lines).map_err(Stop::Unexpected)
+            }
+            Command::Run(_) => {
+                let lines = self.world.act(command)?;
+                self.acted_us = self.world.now_us();
+                Ok(lines)
+            }
+            _ => {
+                self.acted_us = self.world.now_us();
+                match command {
+                    Command::Lead(node) => return self.lead(*node),
+                    Command::Spawn(programs) => return self.spawn(programs),
+                    Command::End { names, revoke } => names.iter().try_for_each(|name| self.end(name, *revoke))?,
+                    Command::Ask(_, Request::Submit(count)) => self.clients += count,
+                    Command::Ask(..) => self.clients += 1,
+                    _ => {}
+                }
+                self.world.act(command)
+            }
+        }
+    }
+
+    /// Waits until something is so. Returns the events, and what was found instead if it was not so in time.
+    fn until(&mut self, expect: &Expect, within_us: u64) -> Result<(Vec<String>, Result<(), String>), Stop> {
+        let (until_us, mut lines) = (self.world.now_us() + within_us, Vec::new());
+        loop {
+            let found = expect::check(&mut self.world, &self.programs, expect);
+            if found.is_ok() || self.world.now_us() >= until_us {
+                return Ok((lines, found));
+            }
+            lines.extend(self.world.pass(until_us)?);
+        }
+    }
+
+    fn spawn(&mut self, programs: &[Program]) -> Result<Vec<String>, Stop> {
+        let mut lines = Vec::new();
+        for program in programs {
+            self.programs.spawn(program, &self.world.host(program.node)?).map_err(Stop::Unexpected)?;
+            let until_us = self.world.now_us() + READY_US;
+            while !self.programs.is_ready(&program.name) {
+                if self.world.now_us() >= until_us {
+                    return Err(Stop::Unexpected(format!("{} cannot write its key", program.name)));
+                }
+                lines.extend(self.world.pass(until_us)?);
+            }
+        }
+        Ok(lines)
+    }
+
+    fn end(&mut self, name: &str, revoke: bool) -> Result<(), Stop> {
+        let (node, lease) = self.programs.kill(name).map_err(Stop::Unexpected)?;
+        if let Some(lease) = lease.filter(|_| revoke) {
+            let host = self.world.host(node)?;
+            host.clone().spawn(async move {
+                host.revoke(lease).await; // If that fails, the lease expires.
+            });
+        }
+        Ok(())
+    }
+
+    fn lead(&mut self, node: NodeId) -> Result<Vec<String>, Stop> {
+        let (until_us, mut lines) = (self.world.now_us() + LEAD_US, Vec::new());
+        loop {
+            let leader = expect::leader(&self.world.nodes());
+            if leader != Some(node) {
+                self.world.lead(node, leader)?;
+            }
+            let (events, found) = self.until(&Expect::Leader(node), LEAD_TRY_US)?;
+            lines.extend(events);
+            match found {
+                Ok(()) => return Ok(lines),
+                Err(found) if self.world.now_us() >= until_us => return Err(Stop::Unexpected(found)),
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+impl Command {
+    /// What a command does to the cluster; `None` if it changes nothing, or if that depends on its outcome.
+    #[must_use]
+    pub fn action(&self) -> Option<ActionKind> {
+        match self {
+            Command::Cluster { .. } | Command::Show(_) | Command::Expect(_) | Command::Let(..) => None,
+            Command::Lesson(_) => Some(ActionKind::Comment),
+            Command::Run(_) | Command::Until(..) | Command::Ask(..) | Command::Load(_) => Some(ActionKind::Request),
+            Command::Spawn(_) | Command::End { .. } => Some(ActionKind::Request),
+            Command::Lead(_) | Command::MoveLeader(..) => Some(ActionKind::Change),
+            Command::Cut { .. }
+            | Command::Clog(..)
+            | Command::Forge(..)
+            | Command::Network(_)
+            | Command::Disk(..)
+            | Command::Clock(..) => Some(ActionKind::Fault),
+            Command::Age(..) => Some(ActionKind::Kill),
+            Command::Heal | Command::Unclog(..) => Some(ActionKind::Repair),
+            Command::Do(act, _) => Some(match act {
+                NodeAction::Crash | NodeAction::Tear | NodeAction::Wipe | NodeAction::Lose => ActionKind::Kill,
+                NodeAction::Reset | NodeAction::Pause | NodeAction::Hold | NodeAction::Fill | NodeAction::Fail => {
+                    ActionKind::Fault
+                }
+                NodeAction::Resume | NodeAction::Release | NodeAction::Free => ActionKind::Repair,
+                NodeAction::Start | NodeAction::Join => ActionKind::Start,
+                NodeAction::Timeout => ActionKind::Request,
+            }),
+        }
+    }
+}
+
+/// The nodes in a command that must exist.
+fn named(command: &Command) -> Vec<NodeId> {
+    match command {
+        Command::Ask(node, Request::Transfer(other)) => vec![*node, *other],
+        Command::Expect(expect) | Command::Until(expect, _) => named_in(expect),
+        Command::Do(NodeAction::Join, _) => Vec::new(),
+        Command::Spawn(programs) => programs.iter().map(|program| program.node).collect(),
+        Command::Do(_, nodes) => nodes.clone(),
+        Command::Ask(node, _)
+        | Command::Clock(node, _)
+        | Command::Disk(node, _)
+        | Command::Age(node, _)
+        | Command::Show(View::Followers(node))
+        | Command::MoveLeader(_, node)
+        | Command::Lead(node) => vec![*node],
+        Command::Clog(from, to, _) | Command::Unclog(from, to, _) | Command::Forge(from, to, _) => vec![*from, *to],
+        Command::Cut { left, right, .. } => left.iter().chain(right).copied().collect(),
+        Command::Cluster { .. }
+        | Command::Run(_)
+        | Command::Load(_)
+        | Command::Let(..)
+        | Command::Lesson(_)
+        | Command::End { .. }
+        | Command::Heal
+        | Command::Network(_)
+        | Command::Show(View::Status | View::Log | View::Members) => Vec::new(),
+    }
+}
+
+fn named_in(expect: &Expect) -> Vec<NodeId> {
+    match expect {
+        Expect::Leader(node)
+        | Expect::LeaderOtherThan(node)
+        | Expect::LeaderOf(_, node)
+        | Expect::Role(node, _)
+        | Expect::Up(node, _)
+        | Expect::Term(node, _)
+        | Expect::LogIndex(_, node, _)
+        | Expect::Members(node, _)
+        | Expect::Learners(node, _)
+        | Expect::Joint(node) => vec![*node],
+        Expect::Equal(nodes) => nodes.clone(),
+        Expect::ALeader
+        | Expect::NoLeader
+        | Expect::Leaders(_)
+        | Expect::Groups(..)
+        | Expect::Jobs(_)
+        | Expect::Holders(..)
+        | Expect::Figure(..)
+        | Expect::Client(..)
+        | Expect::SameAnswer(..) => Vec::new(),
+    }
+}

@@ -1,0 +1,34 @@
+//! Locks and elections: each contender adds a key with its lease, and the owners of the oldest keys hold the lock.
+
+use raftdeck_keys::{KeyValue, LeaseId, Span, lock_value};
+
+use super::{Changes, Host, Process, Recipe};
+
+impl<H: Host> Process<H> {
+    /// Waits for the lock that is named after the recipe. Returns the program's key; the revision that created it is the token.
+    pub(super) async fn acquire(&self, lease: LeaseId) -> KeyValue {
+        let recipe = self.program.recipe;
+        let limit = if let Recipe::Lock(limit) = recipe { limit } else { 1 };
+        let all = Span::prefix(format!("{}/", recipe.name()));
+        let (own, value) = (format!("{}/{:x}", recipe.name(), lease.0), lock_value(&self.program.name, limit));
+        loop {
+            let (revision, mut queue) = self.list(&all).await;
+            queue.sort_by_key(|key| key.created);
+            let Some(ahead) = queue.iter().position(|key| key.key == own) else {
+                self.retry(|| self.host.put(&own, &value, lease, None)).await;
+                continue;
+            };
+            let (holds, token) = (ahead < limit, queue[ahead].created.unsigned_abs());
+            self.believe(|belief| (belief.is_ready, belief.holds, belief.token) = (true, holds, token));
+            if holds {
+                return queue.swap_remove(ahead);
+            }
+            let watched = match recipe {
+                Recipe::Herd => vec![all.clone()],
+                // The program cannot hold while all of these exist.
+                _ => queue[ahead - limit..ahead].iter().map(|key| Span::one(key.key.clone())).collect(),
+            };
+            self.wait(watched, revision, Changes::Deletions).await;
+        }
+    }
+}

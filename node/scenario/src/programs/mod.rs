@@ -1,0 +1,190 @@
+//! Programs: clients that coordinate with each other in the background of a scenario, such as those that wait for a lock.
+//!
+//! Law: a program knows only what its requests return. Expectations are about what the programs believe, so they can find two
+//! holders of one lock.
+//!
+//! | file | content |
+//! |---|---|
+//! | `host` | what a program needs from its cluster; `simulated` provides it in the simulator |
+//! | `process` | a running program and its lease |
+//! | `lock`, `flood`, `registry` | the recipes |
+
+mod flood;
+mod host;
+mod lock;
+mod process;
+mod registry;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use futures_util::{
+    FutureExt as _,
+    future::{AbortHandle, abortable},
+};
+use raftdeck_keys::LeaseId;
+use raftdeck_types::NodeId;
+
+use self::process::Process;
+
+pub use self::host::{Changes, Host};
+
+/// What a program does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recipe {
+    /// Waits for a lock with so many holders, and watches as many predecessors.
+    Lock(usize),
+    /// Waits for a lock, and watches its whole queue.
+    Herd,
+    Flood,
+    Master,
+    Worker,
+}
+
+impl Recipe {
+    pub(crate) fn parse(word: &str) -> Result<Recipe, String> {
+        let all = [Recipe::Lock(1), Recipe::Herd, Recipe::Flood, Recipe::Master, Recipe::Worker];
+        let found = all.into_iter().find(|recipe| recipe.name() == word);
+        found.ok_or_else(|| format!("expected a recipe ({}), got {word:?}", all.map(Recipe::name).join(", ")))
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Recipe::Lock(_) => "lock",
+            Recipe::Herd => "herd",
+            Recipe::Flood => "flood",
+            Recipe::Master => "master",
+            Recipe::Worker => "worker",
+        }
+    }
+}
+
+/// A program, and the node on whose machine it runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Program {
+    pub name: String,
+    pub node: NodeId,
+    pub recipe: Recipe,
+}
+
+/// A number that each program has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Figure {
+    /// How often a watch has woken it since a program was last stopped or killed.
+    Wakeups,
+    Token,
+    Tasks,
+}
+
+impl Figure {
+    pub(crate) fn parse(word: &str) -> Option<Figure> {
+        match word {
+            "wakeups" => Some(Figure::Wakeups),
+            "token" => Some(Figure::Token),
+            "tasks" => Some(Figure::Tasks),
+            _ => None,
+        }
+    }
+}
+
+/// What a program believes.
+#[derive(Clone, Debug, Default)]
+struct Belief {
+    /// It has its place in a queue or in the registry.
+    is_ready: bool,
+    /// It holds its lock, or leads.
+    holds: bool,
+    lease: Option<LeaseId>,
+    token: u64,
+    wakeups: u64,
+    tasks: u64,
+    flooded: Option<flood::Highest>,
+}
+
+#[derive(Debug)]
+struct Running {
+    program: Program,
+    belief: Belief,
+}
+
+/// What the programs share with their scenario.
+#[derive(Debug, Default)]
+struct Board {
+    /// In the order in which they were started.
+    running: Vec<Running>,
+    leases: i64,
+}
+
+pub fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().expect("no holder panics")
+}
+
+/// The programs of a scenario. They end when this is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct Programs {
+    board: Arc<Mutex<Board>>,
+    /// In the same order as on the board.
+    tasks: Vec<AbortHandle>,
+}
+
+impl Programs {
+    pub(crate) fn spawn(&mut self, program: &Program, host: &impl Host) -> Result<(), String> {
+        if self.all().iter().any(|other| other.name == program.name) {
+            return Err(format!("{} runs already", program.name));
+        }
+        locked(&self.board).running.push(Running { program: program.clone(), belief: Belief::default() });
+        let process = Process { host: host.clone(), program: program.clone(), board: Arc::clone(&self.board) };
+        let (task, handle) = abortable(process.run());
+        self.tasks.push(handle);
+        host.spawn(task.map(drop));
+        Ok(())
+    }
+
+    /// Ends a program. Returns its node, and the lease that it leaves behind.
+    pub(crate) fn kill(&mut self, name: &str) -> Result<(NodeId, Option<LeaseId>), String> {
+        let running = &mut locked(&self.board).running;
+        let at = running.iter().position(|one| one.program.name == name).ok_or_else(|| unknown(name))?;
+        self.tasks.remove(at).abort();
+        running.iter_mut().for_each(|one| one.belief.wakeups = 0);
+        let Running { program, belief } = running.remove(at);
+        Ok((program.node, belief.lease))
+    }
+
+    pub(crate) fn all(&self) -> Vec<Program> {
+        locked(&self.board).running.iter().map(|one| one.program.clone()).collect()
+    }
+
+    pub(crate) fn is_ready(&self, name: &str) -> bool {
+        locked(&self.board).running.iter().any(|one| one.program.name == name && one.belief.is_ready)
+    }
+
+    /// The programs of a recipe that believe that they hold its lock, or lead; by name.
+    pub(crate) fn holders(&self, recipe: Recipe) -> Vec<String> {
+        let board = locked(&self.board);
+        let holders = board.running.iter().filter(|one| one.program.recipe.name() == recipe.name() && one.belief.holds);
+        let mut names: Vec<String> = holders.map(|one| one.program.name.clone()).collect();
+        names.sort();
+        names
+    }
+
+    /// The figure of a program, or the sum for the programs of a recipe.
+    pub(crate) fn figure(&self, figure: Figure, name: &str) -> Result<u64, String> {
+        let board = locked(&self.board);
+        let named = board.running.iter().filter(|one| one.program.name == name || one.program.recipe.name() == name);
+        let figures = named.map(|one| match figure {
+            Figure::Wakeups => one.belief.wakeups,
+            Figure::Token => one.belief.token,
+            Figure::Tasks => one.belief.tasks,
+        });
+        figures.reduce(u64::saturating_add).ok_or_else(|| unknown(name))
+    }
+}
+
+impl Drop for Programs {
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(AbortHandle::abort);
+    }
+}
+
+fn unknown(name: &str) -> String {
+    format!("there is no program {name}")
+}

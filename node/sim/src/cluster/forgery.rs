@@ -1,0 +1,38 @@
+//! Messages that no correct node sends, in the name of a peer. A node must ignore them.
+
+use bytes::Bytes;
+use raftdeck_raft::{Append, Body, Entry, EntryKind, Envelope, Index, NodeId, Raft, StorageId, Term};
+use raftdeck_scenario::messages::Forgery;
+
+/// The id of every forged message. Nodes count theirs from 1.
+pub(crate) const FORGED: u64 = 0;
+
+/// Returns the message to a node; `None` if the node has no committed entry that it could replace.
+pub(crate) fn forge(forgery: Forgery, from: NodeId, to: &Raft) -> Option<Envelope> {
+    let (log, commit, next_term) = (to.log(), to.commit(), to.term().next());
+    let append = |prev: (Index, Term), kind| {
+        let entries = vec![Entry { index: prev.0.next(), term: next_term, kind }];
+        Body::Append(Append { prev, entries, commit })
+    };
+    let (term, body) = match forgery {
+        Forgery::Term => {
+            let last = (Index(u64::MAX), Term(u64::MAX));
+            (Term(u64::MAX), Body::RequestVote { pre: false, transfer: true, last })
+        }
+        Forgery::Entry if commit == Index(0) => return None,
+        Forgery::Entry => {
+            let prev = commit.prev();
+            (next_term, append((prev, log.term_at(prev).unwrap_or_default()), EntryKind::Noop))
+        }
+        Forgery::Garbage => (next_term, append(log.last(), EntryKind::Command(Bytes::from_static(b"\xff")))),
+    };
+    Some(Envelope {
+        id: FORGED,
+        origin: raftdeck_raft::Origin::default(),
+        from,
+        storage: StorageId::default(),
+        to: to.id(),
+        term,
+        body,
+    })
+}

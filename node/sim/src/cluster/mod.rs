@@ -1,0 +1,546 @@
+//! A simulated cluster: events in the order of virtual time.
+//!
+//! An event is a tick, a message that arrives, or a write that completes. [`Cluster::step`] takes the next event, lets
+//! the node's replica handle it, and puts the events that follow into the queue. Faults are not events, but a state of
+//! the network, the disks and the clocks. The caller takes the observations with [`Cluster::take_events`], or gets
+//! them at once as an observer (`watch`).
+//!
+//! | file | content |
+//! |---|---|
+//! | `ask` | requests of clients and operators |
+//! | `process` | starts and crashes of nodes |
+//! | `programs` | requests and watches of the programs of a scenario |
+//! | `round` | a node handles inputs, and its effects are checked |
+//! | `writes` | the work of disks |
+//! | `faults` | faults of network, clocks, processes and disks |
+//! | `clocks` | steps of the clocks, and the law of log time |
+//! | `recovery` | what must hold when all faults have ended |
+//! | `placed` | the cluster as one of several groups |
+//! | `renewal` | an operator recovers the group, or restores it from a backup |
+//! | `watch` | reports to an observer, such as the console |
+//! | `observer` | what an observer gets, and in which order |
+
+pub(crate) mod ask;
+mod clocks;
+pub(crate) mod event;
+mod faults;
+mod forgery;
+mod laws;
+pub(crate) mod network;
+pub(crate) mod observer;
+pub(crate) mod placed;
+mod process;
+mod programs;
+pub(crate) mod renewal;
+mod round;
+pub(crate) mod transcript;
+mod watch;
+mod writes;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
+    mem::discriminant,
+    ops::RangeInclusive,
+};
+
+use raftdeck_jobs::JobId;
+use raftdeck_keys::Span;
+use raftdeck_placement::{Placement, Steward, Table};
+use raftdeck_raft::{EntryKind, Envelope, GroupId, Index, NodeId, RoleKind, SnapshotTask, StorageId, Write};
+use raftdeck_replica::group::{Change, Command, Input, Op, Outcome, Replica, Reply, Retention, Ticket};
+use raftdeck_shared::{cluster::Timing, wire::DiskSpace};
+use rand::{SeedableRng as _, rngs::StdRng};
+
+use self::{
+    event::{ClusterEvent, TICK_US},
+    laws::Checks,
+    network::{Network, NetworkConditions},
+    observer::Watch,
+};
+use crate::{
+    disk::{Disk, vfs::Drive},
+    violation::Violation,
+};
+
+const PERSIST_EVERY_US: u64 = 100_000;
+
+/// The start of virtual time in Unix milliseconds.
+const EPOCH_MS: u64 = 1_700_000_000_000;
+
+/// The options of a cluster.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The number of nodes; all are voters.
+    pub nodes: u64,
+    /// The seed of all random numbers.
+    pub seed: u64,
+    /// The conditions of the network.
+    pub conditions: NetworkConditions,
+    /// The duration of a disk write in microseconds.
+    pub disk_us: RangeInclusive<u64>,
+    /// The largest number of entries in an append. A small number reveals bugs that batches hide.
+    pub batch_entries_max: usize,
+    /// A node handles everything that arrives within so many microseconds in one round, as a busy node does.
+    pub round_us: u64,
+    /// Whether the members are bound to their data directories from the start. Otherwise the first leader binds them.
+    pub bound: bool,
+    /// Heartbeats and election timeouts.
+    pub timing: Timing,
+    /// How much of the log is kept.
+    pub retention: Retention,
+    /// The fraction of truncating writes during which the node crashes.
+    pub crash_truncating: f64,
+    /// The fraction of snapshots that become corrupt after they were taken.
+    pub corrupt_snapshots: f64,
+}
+
+impl Options {
+    /// No faults: a message takes 0.5 ms, a write 0.2 ms.
+    #[must_use]
+    pub fn calm(nodes: u64, seed: u64) -> Options {
+        Options {
+            nodes,
+            seed,
+            conditions: NetworkConditions::calm(),
+            disk_us: 200..=200,
+            batch_entries_max: 1024,
+            round_us: 0,
+            bound: true,
+            timing: Timing::default(),
+            retention: Retention::default(),
+            crash_truncating: 0.0,
+            corrupt_snapshots: 0.0,
+        }
+    }
+}
+
+/// A request that is not an operation of the state machine.
+#[derive(Clone, Debug)]
+pub enum Steer {
+    /// A linearizable read.
+    Read,
+    /// Transfer leadership.
+    Transfer(NodeId),
+    /// Change the membership.
+    Change(Change),
+    /// Compact the log.
+    Compact,
+}
+
+#[derive(Clone, Debug)]
+enum Scheduled {
+    Tick(NodeId),
+    Arrive(Box<Envelope>),
+    LinkLost { at: NodeId, peer: NodeId },
+    Reset { at: NodeId, peer: NodeId },
+    FlashEnds { node: NodeId, by_ms: i64, crashes: bool },
+    DiskDone(NodeId),
+    Snapshot(NodeId, Box<SnapshotTask>),
+}
+
+/// A node that is up.
+#[derive(Debug)]
+struct Up {
+    replica: Replica,
+    steward: Steward,
+    started_us: u64,
+    /// Writes that wait for the one under way.
+    gathered: Vec<Write>,
+    under_way: Vec<Write>,
+    /// The write under way would have completed, but the disk is stalled.
+    stuck: bool,
+    persisted: Index,
+    persisted_at: u64,
+    /// Unanswered operations of the state machine.
+    tickets: BTreeSet<Ticket>,
+    /// Unanswered `Steer` requests.
+    steering: BTreeSet<Ticket>,
+    /// Requests that wait for the next round.
+    asked: Vec<Input>,
+    /// Inputs that wait while the process is paused; `None` while it runs.
+    paused: Option<Vec<Input>>,
+    paused_at: u64,
+}
+
+/// How a node's clock differs from virtual time.
+#[derive(Clone, Copy, Debug)]
+struct Clock {
+    /// The length of its ticks in percent.
+    tick_percent: u64,
+    /// How far its wall clock is ahead.
+    ahead_ms: i64,
+}
+
+#[derive(Debug)]
+struct Node {
+    disk: Disk,
+    /// The disk is stalled: no write completes.
+    disk_held: bool,
+    /// The duration of its writes, if it is not the usual one.
+    disk_us: Option<u64>,
+    low_disk: Option<DiskSpace>,
+    clock: Clock,
+    /// The data directory of a founding member; `None` for a node that joined later.
+    founded: Option<StorageId>,
+    /// Snapshot tasks under way.
+    tasks: VecDeque<SnapshotTask>,
+    is_installing: bool,
+    /// Counts its starts: events of an earlier run are ignored.
+    run: u64,
+    up: Option<Up>,
+    /// It does not start.
+    is_off: bool,
+    /// It is a founder of its group, or was sent a message.
+    is_needed: bool,
+    /// The data directory and the placement that its replica of group 1 had when it started.
+    first: (StorageId, Placement),
+    /// It started as a new member. Each group has a disk of its own here, so that may be so in one of them.
+    joins: bool,
+    work: placed::Work,
+}
+
+/// A simulated cluster.
+#[derive(Debug)]
+pub struct Cluster {
+    options: Options,
+    group: GroupId,
+    /// The first placement table, if there are several groups.
+    first_table: Option<Table>,
+    tick_us: u64,
+    rng: StdRng,
+    now_us: u64,
+    /// Events by time and then by number, each with the run of its node.
+    queue: BTreeMap<(u64, u64), (u64, Scheduled)>,
+    last_event: u64,
+    nodes: BTreeMap<NodeId, Node>,
+    network: Network,
+    checks: Checks,
+    readings: clocks::Readings,
+    last_ticket: u64,
+    /// The last ticket of a request that does not come from a scenario's numbered clients.
+    last_unnumbered: u64,
+    acknowledged: BTreeSet<JobId>,
+    /// The entry that made each of these jobs.
+    submitted_at: BTreeMap<JobId, Index>,
+    /// How often the group was recovered.
+    generation: u32,
+    /// The job ids that restores have left out.
+    restored_ids: u64,
+    events: Vec<(u64, ClusterEvent)>,
+    events_handled: u64,
+    /// The node whose disk was damaged last, and the commit index at that time.
+    damaged: Option<NodeId>,
+    damaged_at: Index,
+    /// The node with a corrupt disk.
+    corrupt: Option<NodeId>,
+    snapshots_lost: u64,
+    /// The nodes that say that they read another format of entries than this release.
+    formats: BTreeMap<NodeId, u32>,
+    /// The observer.
+    watch: Option<Watch>,
+    /// The requests of programs, with their replies.
+    passed_on: BTreeMap<Ticket, Option<Outcome<Reply>>>,
+    /// What programs watch on each node.
+    pub(crate) watched: BTreeMap<NodeId, Vec<Span>>,
+}
+
+impl Cluster {
+    /// Starts a cluster.
+    ///
+    /// # Errors
+    /// If a node does not start.
+    pub fn new(options: Options) -> Result<Cluster, Violation> {
+        let mut cluster = Cluster::without_nodes(options);
+        for id in (1..=cluster.options.nodes).map(NodeId) {
+            let node = cluster.add_node(id);
+            let first = node.disk.start().map_err(|e| Violation::Storage { node: id, error: e.to_string() })?;
+            node.founded = Some(first.storage);
+        }
+        for id in cluster.ids() {
+            cluster.start(id)?;
+        }
+        Ok(cluster)
+    }
+
+    fn without_nodes(options: Options) -> Cluster {
+        Cluster {
+            group: GroupId::FIRST,
+            first_table: None,
+            tick_us: TICK_US,
+            rng: StdRng::seed_from_u64(options.seed),
+            now_us: 0,
+            queue: BTreeMap::new(),
+            last_event: 0,
+            nodes: BTreeMap::new(),
+            network: Network::new(options.conditions.clone()),
+            checks: Checks::default(),
+            readings: clocks::Readings::default(),
+            last_ticket: 0,
+            last_unnumbered: ask::UNNUMBERED,
+            acknowledged: BTreeSet::new(),
+            submitted_at: BTreeMap::new(),
+            generation: 0,
+            restored_ids: 0,
+            events: Vec::new(),
+            events_handled: 0,
+            damaged: None,
+            damaged_at: Index(0),
+            corrupt: None,
+            snapshots_lost: 0,
+            formats: BTreeMap::new(),
+            watch: None,
+            passed_on: BTreeMap::new(),
+            watched: BTreeMap::new(),
+            options,
+        }
+    }
+
+    fn add_node(&mut self, id: NodeId) -> &mut Node {
+        let seed = self.options.seed;
+        self.nodes.entry(id).or_insert_with(|| Node {
+            disk: Disk::new(id, seed),
+            disk_held: false,
+            disk_us: None,
+            low_disk: None,
+            clock: Clock { tick_percent: 100, ahead_ms: 0 },
+            founded: None,
+            tasks: VecDeque::new(),
+            is_installing: false,
+            run: 0,
+            up: None,
+            is_off: false,
+            is_needed: false,
+            first: Default::default(),
+            joins: false,
+            work: placed::Work::default(),
+        })
+    }
+
+    /// Handles the next event.
+    ///
+    /// # Errors
+    /// If a law is broken.
+    pub fn step(&mut self) -> Result<(), Violation> {
+        let done = self.event();
+        if let (Err(_), Some(watch)) = (&done, &mut self.watch) {
+            watch.request_all();
+        }
+        self.look();
+        done
+    }
+
+    fn event(&mut self) -> Result<(), Violation> {
+        let Some(((at, _), (run, event))) = self.queue.pop_first() else { return Ok(()) };
+        self.now_us = at;
+        self.events_handled += 1;
+        let (node, input) = match event {
+            Scheduled::Tick(node) => (node, Input::Tick),
+            Scheduled::LinkLost { at, peer } => (at, Input::LinkLost(peer)),
+            Scheduled::Reset { at, peer } => (at, Input::PeerGone(peer)),
+            Scheduled::Arrive(envelope) => {
+                if !self.network.passes(&envelope) || !self.is_up(envelope.to) {
+                    return Ok(());
+                }
+                let to = envelope.to;
+                if let Some(watch) = &mut self.watch {
+                    watch.heard(&envelope, at);
+                }
+                let arrived = std::iter::once(*envelope).chain(self.take_arrivals(to));
+                let inputs =
+                    |message: Envelope| self.said_by(message.from).into_iter().chain([Input::Message(message)]);
+                let round = arrived.flat_map(inputs).collect();
+                return self.handle(to, round);
+            }
+            Scheduled::FlashEnds { node, by_ms, crashes } => {
+                if crashes {
+                    // Messages carry the clock as of their arrival, so it stays wrong while some are on their way.
+                    self.crash(node);
+                    self.schedule(clocks::FLASH_US, node, Scheduled::FlashEnds { node, by_ms, crashes: false });
+                } else {
+                    self.step_clock(node, -by_ms);
+                }
+                return Ok(());
+            }
+            Scheduled::DiskDone(node) => return self.disk_done(node, run),
+            Scheduled::Snapshot(node, task) => return self.snapshot_done(node, run, *task),
+        };
+        if self.nodes[&node].run != run || !self.is_up(node) {
+            return Ok(());
+        }
+        let is_tick = matches!(input, Input::Tick);
+        if is_tick {
+            self.schedule(self.tick_us * self.nodes[&node].clock.tick_percent / 100, node, Scheduled::Tick(node));
+            if self.is_paused(node) {
+                return Ok(());
+            }
+        }
+        self.handle(node, vec![input])?;
+        if is_tick {
+            self.sync_mark(node);
+            self.persist_state(node)?;
+        }
+        Ok(())
+    }
+
+    /// Handles all events of the next `us` microseconds.
+    ///
+    /// # Errors
+    /// If a law is broken.
+    pub fn run_for(&mut self, us: u64) -> Result<(), Violation> {
+        let until = self.now_us + us;
+        while !self.run_to_event(until)? {}
+        Ok(())
+    }
+
+    /// Lets time pass until there is an event for [`Cluster::take_events`], at most until this time. Returns whether
+    /// `until` was reached.
+    ///
+    /// # Errors
+    /// If a law is broken.
+    pub(crate) fn run_to_event(&mut self, until: u64) -> Result<bool, Violation> {
+        let seen = self.events.len();
+        while self.queue.first_key_value().is_some_and(|((at, _), _)| *at <= until) {
+            self.step()?;
+            if self.events.len() > seen {
+                return Ok(false);
+            }
+        }
+        self.now_us = until;
+        self.look();
+        if let Some(watch) = &mut self.watch {
+            watch.catch_up(until);
+        }
+        Ok(true)
+    }
+
+    /// Virtual time since the start, in microseconds.
+    #[must_use]
+    pub fn now_us(&self) -> u64 {
+        self.now_us
+    }
+
+    /// The number of events so far.
+    #[must_use]
+    pub fn events(&self) -> u64 {
+        self.events_handled
+    }
+
+    /// How often messages were lost, duplicated and delivered again.
+    #[must_use]
+    pub fn message_faults(&self) -> &BTreeMap<&'static str, u64> {
+        &self.network.counts
+    }
+
+    /// The number of snapshots that were discarded because they were corrupt.
+    #[must_use]
+    pub fn snapshots_lost(&self) -> u64 {
+        self.snapshots_lost
+    }
+
+    /// All nodes, members or not.
+    #[must_use]
+    pub fn ids(&self) -> Vec<NodeId> {
+        self.nodes.keys().copied().collect()
+    }
+
+    /// Whether a node is up.
+    #[must_use]
+    pub fn is_up(&self, id: NodeId) -> bool {
+        self.nodes.get(&id).is_some_and(|node| node.up.is_some())
+    }
+
+    fn is_paused(&self, id: NodeId) -> bool {
+        self.nodes.get(&id).and_then(|n| n.up.as_ref()).is_some_and(|up| up.paused.is_some())
+    }
+
+    /// The inputs that accompany each message of a node: its wall clock, and whether it is low on disk space.
+    fn said_by(&self, id: NodeId) -> [Input; 2] {
+        let (ahead_ms, low) = self.nodes.get(&id).map_or((0, None), |node| (node.clock.ahead_ms, node.low_disk));
+        let unix_ms = (EPOCH_MS + self.now_us / 1000).saturating_add_signed(ahead_ms);
+        [Input::Clock(id, unix_ms), Input::DiskSpace(id, low)]
+    }
+
+    /// A node's replica, if it is up.
+    #[must_use]
+    pub fn replica(&self, id: NodeId) -> Option<&Replica> {
+        self.nodes.get(&id)?.up.as_ref().map(|up| &up.replica)
+    }
+
+    /// The drive of a node, to damage it while the node is down, or to plan faults.
+    #[must_use]
+    pub fn drive(&self, id: NodeId) -> Option<&Drive> {
+        self.nodes.get(&id).map(|node| node.disk.drive())
+    }
+
+    /// The leader of the highest term among the nodes that are up.
+    #[must_use]
+    pub fn leader(&self) -> Option<NodeId> {
+        let leaders = self.ids().into_iter().filter_map(|id| Some((self.replica(id)?.raft(), id)));
+        leaders
+            .filter(|(raft, _)| raft.role() == RoleKind::Leader)
+            .max_by_key(|(raft, _)| raft.term())
+            .map(|(_, id)| id)
+    }
+
+    /// All nodes in the role of a leader, deposed ones included.
+    #[must_use]
+    pub fn leaders(&self) -> Vec<NodeId> {
+        let leads = |id: &NodeId| self.replica(*id).is_some_and(|r| r.raft().role() == RoleKind::Leader);
+        self.ids().into_iter().filter(leads).collect()
+    }
+
+    /// Jobs whose submit was acknowledged.
+    #[must_use]
+    pub fn acknowledged(&self) -> &BTreeSet<JobId> {
+        &self.acknowledged
+    }
+
+    /// The highest index that was ever committed.
+    #[must_use]
+    pub fn committed(&self) -> Index {
+        self.checks.committed()
+    }
+
+    /// All entries that were ever committed.
+    pub(crate) fn committed_entries(&self) -> &[raftdeck_raft::Entry] {
+        self.checks.committed_entries()
+    }
+
+    /// The names of the operations on jobs that were committed.
+    pub(crate) fn committed_operations(&self) -> BTreeSet<String> {
+        let commands = self.committed_entries().iter().filter_map(|entry| match &entry.kind {
+            EntryKind::Command(bytes) => Command::decode(bytes).ok(),
+            EntryKind::Noop | EntryKind::Membership(_) => None,
+        });
+        let mut kinds = HashSet::new();
+        let names = commands.flat_map(|command| command.calls).filter_map(|call| match call.op {
+            Op::Jobs(op) if kinds.insert(discriminant(&op)) => format!("{op:?}").split('(').next().map(String::from),
+            _ => None,
+        });
+        names.collect()
+    }
+
+    /// A number that changes with each start of a node.
+    pub(crate) fn starts(&self, id: NodeId) -> u64 {
+        self.nodes[&id].run
+    }
+
+    /// The events since the last call, each with its time.
+    pub fn take_events(&mut self) -> Vec<(u64, ClusterEvent)> {
+        self.look();
+        if let Some(watch) = &mut self.watch {
+            watch.forget();
+        }
+        std::mem::take(&mut self.events)
+    }
+
+    fn happened(&mut self, what: ClusterEvent) {
+        self.events.push((self.now_us, what));
+    }
+
+    fn schedule(&mut self, after_us: u64, node: NodeId, event: Scheduled) {
+        let run = self.nodes.get(&node).map_or(0, |n| n.run);
+        self.last_event += 1;
+        self.queue.insert((self.now_us + after_us, self.last_event), (run, event));
+    }
+}

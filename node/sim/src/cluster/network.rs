@@ -1,0 +1,172 @@
+//! The network between simulated nodes. It may lose, delay, duplicate and reorder messages, and deliver old ones again.
+//!
+//! What happens to a message is drawn at random when it is sent; a cut link loses what arrives while it is cut. Some
+//! messages are kept and delivered again later, after any number of elections and restarts.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::RangeInclusive,
+};
+
+use raftdeck_raft::{Body, Envelope, NodeId};
+use raftdeck_scenario::messages::Traffic;
+use rand::{RngExt as _, rngs::StdRng};
+
+/// Messages that are kept to be delivered again.
+const KEPT_MAX: usize = 256;
+
+/// How much later a request to campaign may be delivered again.
+const ORDER_LATE_US: RangeInclusive<u64> = 100_000..=2_500_000;
+
+/// The conditions under which messages travel.
+#[derive(Clone, Debug)]
+pub struct NetworkConditions {
+    /// The delay of a message in microseconds. A wide range reorders messages.
+    pub delay_us: RangeInclusive<u64>,
+    /// The fraction of messages that are lost.
+    pub loss: f64,
+    /// The fraction that arrives twice.
+    pub duplicate: f64,
+    /// The fraction that arrives again, seconds later.
+    pub replay: f64,
+}
+
+impl NetworkConditions {
+    /// Half a millisecond for every message, and no faults.
+    #[must_use]
+    pub fn calm() -> NetworkConditions {
+        NetworkConditions { delay_us: 500..=500, loss: 0.0, duplicate: 0.0, replay: 0.0 }
+    }
+}
+
+pub(crate) fn traffic_of(body: &Body) -> Traffic {
+    match body {
+        Body::RequestVote { .. } | Body::Vote { .. } => Traffic::Votes,
+        Body::Append(_)
+        | Body::Appended { .. }
+        | Body::Rejected(_)
+        | Body::SnapshotOffer(_)
+        | Body::SnapshotWanted { .. }
+        | Body::SnapshotChunk(_) => Traffic::Entries,
+        Body::Heartbeat { .. } | Body::HeartbeatReply { .. } => Traffic::Heartbeats,
+        Body::TimeoutNow => Traffic::Orders,
+    }
+}
+
+/// The network of one cluster.
+#[derive(Debug)]
+pub(crate) struct Network {
+    pub(crate) conditions: NetworkConditions,
+    /// Sender, receiver and kind of the messages that do not arrive.
+    cut: BTreeSet<(NodeId, NodeId, Traffic)>,
+    /// For each clogged link, which messages wait there, and those that are waiting.
+    clogged: BTreeMap<(NodeId, NodeId), (Traffic, Vec<Envelope>)>,
+    kept: VecDeque<Envelope>,
+    /// How often messages were lost, duplicated and delivered again.
+    pub(crate) counts: BTreeMap<&'static str, u64>,
+}
+
+impl Network {
+    pub(crate) fn new(conditions: NetworkConditions) -> Network {
+        Network {
+            conditions,
+            cut: BTreeSet::new(),
+            clogged: BTreeMap::new(),
+            kept: VecDeque::new(),
+            counts: BTreeMap::new(),
+        }
+    }
+
+    /// The deliveries that follow from sending a message, each with its delay in microseconds. There may be none, or
+    /// several.
+    pub(crate) fn fate(&mut self, envelope: &Envelope, rng: &mut StdRng) -> Vec<(u64, Envelope)> {
+        let NetworkConditions { delay_us, loss, duplicate, replay } = self.conditions.clone();
+        let mut arrivals = Vec::with_capacity(1);
+        if rng.random_bool(loss) {
+            self.count("message-lost");
+        } else {
+            arrivals.push((rng.random_range(delay_us.clone()), envelope.clone()));
+            if rng.random_bool(duplicate) {
+                self.count("message-doubled");
+                arrivals.push((rng.random_range(delay_us.clone()), envelope.clone()));
+            }
+        }
+        if rng.random_bool(replay) {
+            if self.kept.len() == KEPT_MAX {
+                self.kept.pop_front();
+            }
+            self.kept.push_back(envelope.clone());
+            let old = self.kept[rng.random_range(0..self.kept.len())].clone();
+            self.count("message-replayed");
+            arrivals.push((rng.random_range(delay_us), old));
+        }
+        // Heartbeats outnumber requests to campaign, which would hardly ever be drawn from the kept messages.
+        if replay > 0.0 && envelope.body == Body::TimeoutNow && rng.random_bool(0.5) {
+            self.count("order-replayed");
+            arrivals.push((rng.random_range(ORDER_LATE_US), envelope.clone()));
+        }
+        arrivals
+    }
+
+    fn count(&mut self, kind: &'static str) {
+        *self.counts.entry(kind).or_default() += 1;
+    }
+
+    /// Whether a message that arrives now is delivered.
+    pub(crate) fn passes(&self, envelope: &Envelope) -> bool {
+        let stops = |traffic: Traffic| self.cut.contains(&(envelope.from, envelope.to, traffic));
+        !(stops(Traffic::All) || stops(traffic_of(&envelope.body)))
+    }
+
+    /// Whether exactly these messages are cut.
+    pub(crate) fn is_cut(&self, from: NodeId, to: NodeId, traffic: Traffic) -> bool {
+        self.cut.contains(&(from, to, traffic))
+    }
+
+    /// The receivers and kinds of messages that are cut from a node.
+    pub(crate) fn cuts(&self, from: NodeId) -> impl Iterator<Item = (NodeId, Traffic)> {
+        let here = self.cut.range((from, NodeId(0), Traffic::All)..).take_while(move |(at, _, _)| *at == from);
+        here.filter(move |(_, to, _)| *to != from).map(|(_, to, traffic)| (*to, *traffic))
+    }
+
+    /// The receivers and kinds of messages from a node that wait on their way.
+    pub(crate) fn clogs(&self, from: NodeId) -> impl Iterator<Item = (NodeId, Traffic)> {
+        self.clogged.iter().filter(move |((at, _), _)| *at == from).map(|((_, to), (traffic, _))| (*to, *traffic))
+    }
+
+    /// From now on, loses messages of a kind from one node to another.
+    pub(crate) fn cut(&mut self, from: NodeId, to: NodeId, traffic: Traffic) {
+        self.cut.insert((from, to, traffic));
+    }
+
+    /// From now on, lets messages of a kind wait on their way.
+    pub(crate) fn clog(&mut self, from: NodeId, to: NodeId, traffic: Traffic) {
+        self.clogged.entry((from, to)).or_insert((traffic, Vec::new())).0 = traffic;
+    }
+
+    /// Takes a message that has to wait. Returns whether it does.
+    pub(crate) fn hold_up(&mut self, envelope: &Envelope) -> bool {
+        match self.clogged.get_mut(&(envelope.from, envelope.to)) {
+            Some((traffic, waiting)) if matches!(traffic, Traffic::All) || *traffic == traffic_of(&envelope.body) => {
+                waiting.push(envelope.clone());
+                true
+            }
+            Some(_) | None => false,
+        }
+    }
+
+    /// Ends a clog and returns the messages that waited.
+    pub(crate) fn unclog(&mut self, from: NodeId, to: NodeId) -> Vec<Envelope> {
+        self.clogged.remove(&(from, to)).map(|(_, waiting)| waiting).unwrap_or_default()
+    }
+
+    /// Ends all cuts.
+    pub(crate) fn heal(&mut self) {
+        self.cut.clear();
+    }
+
+    /// Ends the cuts between these nodes.
+    pub(crate) fn heal_among(&mut self, nodes: &BTreeSet<NodeId>) {
+        self.cut.retain(|(from, to, _)| !(nodes.contains(from) && nodes.contains(to)));
+    }
+}

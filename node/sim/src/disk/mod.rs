@@ -1,0 +1,363 @@
+//! A node's disk: the node's own storage functions on a simulated [`Drive`].
+//!
+//! The simulator decides when a write completes. A crash is the end of the process or a power failure, at random. If a
+//! write was under way, any number of its operations may have happened before.
+
+pub mod vfs;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_jobs::{Job, JobId, JobState};
+use raftdeck_raft::{
+    GroupId, HardState, Index, LogStart, Membership, NodeId, Restart, SnapshotTask, StorageId, Term, Write, WriteSeq,
+};
+use raftdeck_replica::{
+    codec::membership::storage_id,
+    group::{Changes, Input, Machine, recovery::Order},
+    storage::{
+        self, BACKUP, Files, GENERATION, GroupFiles, INSTALLING, Identity, JobFilter, LOG, LogStore, StateStore,
+        StorageError,
+        backup::{self, BackupError},
+        recovery::{self, Before, Recovered},
+        restore,
+        set_aside::{self, Tail},
+        snapshot::{self, Sealed},
+    },
+};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
+
+use self::vfs::{Drive, Image, Survivors};
+
+/// A write of a few entries takes at most this many operations.
+const OPERATIONS_MAX: u64 = 24;
+
+/// Small enough that the snapshot of a small state has several chunks.
+const CHUNK_BYTES: usize = 24 << 10;
+
+/// The state that a node finds when it starts.
+#[derive(Debug)]
+pub(crate) struct Started {
+    pub(crate) storage: StorageId,
+    pub(crate) restart: Restart,
+    pub(crate) machine: Machine,
+    /// The node is new: it is to join a group.
+    pub(crate) joins: bool,
+}
+
+/// The disk of one node.
+#[derive(Debug)]
+pub(crate) struct Disk {
+    identity: Identity,
+    drive: Drive,
+    /// Random numbers of its own, so that a crash does not change what else is drawn.
+    rng: StdRng,
+    open: Option<Open>,
+    /// The log on disk, by which the checks count majorities.
+    holds: Holds,
+    /// The log on disk when it was last damaged. Entries that were committed with its help before stay committed.
+    held: Holds,
+    /// Replaced rows of the log, as they were.
+    replaced: BTreeMap<Index, Vec<Value>>,
+    /// A copy of the data directory from before the last start.
+    old_copy: Image,
+}
+
+/// The terms of the entries on a disk.
+#[derive(Clone, Debug, Default)]
+struct Holds {
+    start: (Index, Term),
+    terms: Vec<Term>,
+}
+
+/// The open files of a node that is up.
+#[derive(Debug)]
+struct Open {
+    log_conn: Connection,
+    state_conn: Connection,
+    log: LogStore,
+    state: StateStore,
+    /// The snapshot that can be read.
+    sealed: Option<Sealed>,
+}
+
+impl Disk {
+    pub(crate) fn new(node: NodeId, seed: u64) -> Disk {
+        let identity = Identity { cluster_id: "sim".into(), node };
+        let mut rng = StdRng::seed_from_u64(seed ^ node.0.rotate_right(16));
+        let drive = Drive::new(rng.random());
+        Disk {
+            identity,
+            drive,
+            rng,
+            open: None,
+            holds: Holds::default(),
+            held: Holds::default(),
+            replaced: BTreeMap::new(),
+            old_copy: Image::new(),
+        }
+    }
+
+    pub(crate) fn drive(&self) -> &Drive {
+        &self.drive
+    }
+
+    /// The state that a node finds when it starts.
+    pub(crate) fn start(&mut self) -> Result<Started, StorageError> {
+        self.open = None;
+        self.drive.reopen();
+        let (copy, id, generation) = (self.drive.save(), self.drive.storage_id(), self.drive.last_generation());
+        let opened = storage::open(&self.drive, &self.identity)?;
+        // A node can recognize only a copy that has its storage id and an intact generation, which it has advanced since.
+        let is_recognizable = id.ok().flatten().as_ref() == Some(&opened.found.storage_id)
+            && copy.get(GENERATION) == generation.as_ref().ok()
+            && self.drive.last_generation().ok() != generation.ok();
+        self.old_copy = if is_recognizable { copy } else { Image::new() };
+        let found = opened.found;
+        let start = (found.start.index, found.start.term);
+        self.holds = Holds { start, terms: found.entries.iter().map(|e| e.term).collect() };
+        self.open = Some(Open {
+            log_conn: opened.log,
+            state_conn: opened.state,
+            log: opened.log_store,
+            state: opened.state_store,
+            sealed: None,
+        });
+        let storage = storage_id(&found.storage_id).expect("the storage wrote a valid id");
+        let applied = Index(opened.machine.applied());
+        let restart = Restart { hard: found.hard, start: found.start, entries: found.entries, applied };
+        Ok(Started { storage, restart, machine: opened.machine, joins: found.joins })
+    }
+
+    /// Replaces the data directory by a copy from before the last start, or empties it if there is none.
+    pub(crate) fn restore_old_copy(&self) {
+        self.drive.restore(&self.old_copy);
+    }
+
+    fn opened(&mut self) -> &mut Open {
+        self.open.as_mut().expect("the node is up")
+    }
+
+    pub(crate) fn write(&mut self, writes: &[Write]) -> Result<WriteSeq, StorageError> {
+        if self.truncates(writes) {
+            self.keep_replaced(writes);
+        }
+        let open = self.opened();
+        let seq = open.log.append(&mut open.log_conn, writes)?;
+        for write in writes {
+            self.holds.note(write);
+        }
+        Ok(seq)
+    }
+
+    /// Whether writes remove entries that are on disk.
+    pub(crate) fn truncates(&self, writes: &[Write]) -> bool {
+        writes.iter().any(|write| write.from <= self.holds.end())
+    }
+
+    /// Keeps the rows that writes replace. If they cannot be read, the writes will return the error.
+    fn keep_replaced(&mut self, writes: &[Write]) {
+        let (end, from) = (self.holds.end(), writes.iter().map(|write| write.from).min().unwrap_or_default());
+        let rows = last_rows(&self.opened().log_conn, (end.0 + 1).saturating_sub(from.0)).unwrap_or_default();
+        self.replaced.extend((0..=end.0).rev().map(Index).zip(rows));
+    }
+
+    /// Restores the old row of a replaced entry. Returns whether the entry was ever replaced.
+    pub(crate) fn age(&self, index: Index) -> bool {
+        let Some(row) = self.replaced.get(&index) else { return false };
+        self.drive.reopen();
+        let put_back = || -> rusqlite::Result<usize> {
+            let conn = self.drive.connect(LOG)?;
+            conn.pragma_update(None, "locking_mode", "exclusive")?;
+            let places = vec!["?"; row.len()].join(", ");
+            conn.execute(&format!("insert or replace into entries values ({places})"), params_from_iter(row))
+        };
+        let is_done = put_back().is_ok();
+        self.drive.kill();
+        is_done
+    }
+
+    pub(crate) fn persist(&mut self, changes: &Changes, start: &LogStart) -> Result<(), StorageError> {
+        let open = self.open.as_mut().expect("the node is up");
+        open.state.persist(&mut open.state_conn, &self.drive, changes, start)
+    }
+
+    /// Jobs that were cancelled or discarded, the newest first.
+    pub(crate) fn failed_jobs(&self, withdrawn: &BTreeSet<JobId>) -> Result<Vec<Job>, StorageError> {
+        let open = self.open.as_ref().expect("the node is up");
+        let states = vec![JobState::Cancelled, JobState::Discarded];
+        let filter = JobFilter { states, withdrawn: withdrawn.clone(), ..JobFilter::default() };
+        open.state.list_finished(&open.state_conn, &filter, JobId(0), 20).map(|part| part.jobs)
+    }
+
+    pub(crate) fn job(&self, id: JobId) -> Result<Option<Job>, StorageError> {
+        let open = self.open.as_ref().expect("the node is up");
+        open.state.job(&open.state_conn, id)
+    }
+
+    /// Syncs the mark, if the node is up.
+    pub(crate) fn sync_mark(&mut self) -> Result<(), StorageError> {
+        self.open.as_ref().map_or(Ok(()), |open| open.log.mark().sync())
+    }
+
+    /// Reads the whole state database, which a working node may never do.
+    pub(crate) fn find_corruption(&mut self) -> Result<(), StorageError> {
+        let open = self.open.as_mut().expect("the node is up");
+        open.state.scrub(&mut open.state_conn, &self.drive)
+    }
+
+    /// Carries out a snapshot task, and returns the answer to the node, if there is one.
+    pub(crate) fn snapshot(&mut self, task: SnapshotTask) -> Result<Option<Input>, StorageError> {
+        let files = &self.drive;
+        let open = self.open.as_mut().expect("the node is up");
+        Ok(match task {
+            SnapshotTask::Take { .. } => {
+                open.sealed = None;
+                snapshot::copy(&open.state_conn, files)?;
+                let sealed = open.sealed.insert(snapshot::seal(files, CHUNK_BYTES)?);
+                Some(Input::SnapshotTaken(Some((sealed.id.index, sealed.bytes, sealed.id.checksum))))
+            }
+            SnapshotTask::Read { to, id, offset } => match open.sealed.as_ref().filter(|sealed| sealed.id == id) {
+                Some(sealed) => Some(match snapshot::read_chunk(files, sealed, offset) {
+                    Ok(Some(chunk)) => Input::ChunkRead(to, chunk),
+                    Ok(None) | Err(_) => {
+                        open.sealed = None;
+                        Input::SnapshotLost(id)
+                    }
+                }),
+                None => None,
+            },
+            SnapshotTask::Begin(meta) => {
+                Some(Input::ChunkStored(meta.id(), snapshot::begin(files, &meta, CHUNK_BYTES)?))
+            }
+            SnapshotTask::Store(chunk) => Some(Input::ChunkStored(chunk.id, snapshot::store(files, &chunk)?)),
+            SnapshotTask::Install(meta) => match snapshot::make_ready(files, &open.state, &meta)? {
+                Some(machine) => {
+                    snapshot::put_in_place(&mut open.state_conn, files)?;
+                    Some(Input::SnapshotInstalled(meta, Box::new(machine)))
+                }
+                None => Some(Input::SnapshotRefused(meta.id())),
+            },
+        })
+    }
+
+    /// Deletes the log and the state. Returns term and vote, which stay. Sometimes the process ends in the middle.
+    pub(crate) fn delete_all(&mut self) -> Result<HardState, StorageError> {
+        self.held = std::mem::take(&mut self.holds);
+        if self.rng.random_bool(0.1) {
+            self.drive.kill_after(self.rng.random_range(0..4 * OPERATIONS_MAX));
+        }
+        let open = self.open.as_mut().expect("the node is up");
+        open.sealed = None;
+        let hard = open.log.delete_group(&mut open.log_conn, GroupId::FIRST)?;
+        snapshot::install_empty(&mut open.state_conn, &self.drive).map(|()| hard)
+    }
+
+    /// Keeps a copy of the replica.
+    pub(crate) fn set_aside(&self, group: GroupId, tail: Tail) -> Result<(), StorageError> {
+        let open = self.open.as_ref().expect("the node is up");
+        set_aside::keep(&open.state_conn, &self.drive, &open.state, group, tail)
+    }
+
+    /// Begins a new generation of the group. Sometimes the process ends in the middle.
+    pub(crate) fn recover(&mut self, order: &Order, before: Before) -> Result<Option<Recovered>, StorageError> {
+        if self.rng.random_bool(0.1) {
+            self.drive.kill_after(self.rng.random_range(0..8 * OPERATIONS_MAX));
+        }
+        let open = self.open.as_mut().expect("the node is up");
+        let files = GroupFiles { files: &self.drive as &dyn Files, group: GroupId::FIRST };
+        let Ok(recovered) = recovery::install(&mut open.state_conn, &files, &open.state, order, before)? else {
+            return Ok(None);
+        };
+        open.sealed = None;
+        self.write(&[recovered.write()]).map(|_| Some(recovered))
+    }
+
+    /// The database of a backup, and its last entry.
+    pub(crate) fn back_up(&self, group: GroupId, tail: Tail) -> Result<(Vec<u8>, u64), StorageError> {
+        let (open, files) = (self.open.as_ref().expect("the node is up"), &self.drive);
+        backup::copy(&open.state_conn, files)?;
+        backup::add_entries(files, &open.state, group, tail)?;
+        let index = backup::seal(files)?.1.index;
+        Ok((files.save().remove(BACKUP).expect("it was sealed"), index))
+    }
+
+    /// Begins a new disk with the database of a backup.
+    pub(crate) fn restore(
+        &mut self,
+        database: &[u8],
+        group: (GroupId, &[u64]),
+        members: Membership,
+    ) -> Result<(), BackupError> {
+        self.drive.lose();
+        self.drive.reopen();
+        let mut opened = storage::open_groups(&self.drive, 1, &self.identity)?;
+        self.drive.write_at(INSTALLING, 0, database)?;
+        let files = GroupFiles { files: &self.drive as &dyn Files, group: GroupId::FIRST };
+        restore::restore_group(&files, &mut opened, group, members)
+    }
+
+    /// The node crashes while it writes `under_way`.
+    pub(crate) fn crash(&mut self, under_way: &[Write]) {
+        let Some(mut open) = self.open.take() else { return };
+        if !under_way.is_empty() && self.rng.random_bool(0.5) {
+            self.drive.kill_after(self.rng.random_range(0..OPERATIONS_MAX));
+            // The write fails in the middle, or completes without being acknowledged. The next start finds out which.
+            let _ = open.log.append(&mut open.log_conn, under_way);
+        }
+        match self.rng.random_range(0..4) {
+            0 => self.drive.kill(),
+            1 => self.drive.crash(Survivors::None),
+            2 => self.drive.crash(Survivors::All),
+            _ => self.drive.crash(Survivors::Drawn(&mut self.rng)),
+        }
+    }
+
+    /// The simulator damages the disk.
+    pub(crate) fn note_damage(&mut self) {
+        self.held = self.holds.clone();
+    }
+
+    /// Whether an entry is on disk, or is part of the compacted state, or was before the disk was damaged.
+    pub(crate) fn has(&self, index: Index, term: Term) -> bool {
+        self.holds.has(index, term) || self.held.has(index, term)
+    }
+}
+
+/// The last rows of the log with all their columns, newest first.
+fn last_rows(conn: &Connection, count: u64) -> rusqlite::Result<Vec<Vec<Value>>> {
+    let mut select = conn.prepare("select * from entries order by key desc limit ?")?;
+    let columns = select.column_count();
+    let row = |row: &rusqlite::Row<'_>| (0..columns).map(|column| row.get(column)).collect();
+    select.query_map([count.cast_signed()], row)?.collect()
+}
+
+impl Holds {
+    fn end(&self) -> Index {
+        Index(self.start.0.0 + self.terms.len() as u64)
+    }
+
+    /// Applies a write.
+    fn note(&mut self, write: &Write) {
+        let keep = usize::try_from(write.from.0.saturating_sub(self.start.0.0 + 1)).expect("simulated logs are short");
+        self.terms.truncate(keep);
+        if let Some(LogStart { index, term, .. }) = write.start {
+            let gone = usize::try_from(index.0.saturating_sub(self.start.0.0)).expect("simulated logs are short");
+            self.terms.drain(..gone.min(self.terms.len()));
+            self.start = (index, term);
+        }
+        self.terms.extend(write.entries.iter().map(|e| e.term));
+    }
+
+    fn has(&self, index: Index, term: Term) -> bool {
+        let (start, start_term) = self.start;
+        match index.cmp(&start) {
+            std::cmp::Ordering::Less => true,
+            std::cmp::Ordering::Equal => start_term == term,
+            std::cmp::Ordering::Greater => {
+                let place = usize::try_from(index.0 - start.0 - 1).expect("simulated logs are short");
+                self.terms.get(place) == Some(&term)
+            }
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! File operations of the node's storage on a drive.
+//!
+//! As in the node's real directory, file names are durable when a call returns, and the content of a file when it was
+//! synced. The id file with the storage id is beside the data directory: it survives [`Drive::wipe`] and
+//! not [`Drive::lose`].
+
+use std::io;
+
+use raftdeck_replica::storage::{Files, MARK, MarkFile, StorageError};
+use tokio_rusqlite::rusqlite::Connection;
+
+use super::{
+    Drive,
+    operations::{Operation, Shared},
+};
+
+impl Drive {
+    /// Runs an operation as the present process.
+    fn with<T>(&self, work: impl FnOnce(&mut Shared, u64) -> io::Result<T>) -> io::Result<T> {
+        let mut shared = self.shared();
+        let run = shared.run;
+        shared.check(run)?;
+        work(&mut shared, run)
+    }
+}
+
+impl Files for Drive {
+    fn sql_path(&self, name: &str) -> String {
+        format!("/{}/{name}", self.number)
+    }
+
+    fn connect(&self, name: &str) -> Result<Connection, StorageError> {
+        Drive::connect(self, name).map_err(|source| StorageError::Sqlite { file: "data directory", source })
+    }
+
+    fn mark(&self) -> Result<Box<dyn MarkFile>, StorageError> {
+        let mark = Drive::mark(self, MARK).map_err(|source| StorageError::Io { file: "mark", source })?;
+        Ok(Box::new(mark))
+    }
+
+    fn size(&self, name: &str) -> io::Result<Option<u64>> {
+        self.with(|shared, _| Ok(shared.files.get(name).map(|file| file.bytes().len() as u64)))
+    }
+
+    fn read_at(&self, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
+        self.with(|shared, run| {
+            let offset = usize::try_from(offset).map_err(io::Error::other)?;
+            let left = shared.file(name)?.bytes().len().saturating_sub(offset);
+            let mut bytes = vec![0; bytes_max.min(left)];
+            let read = shared.read(name, run, offset, &mut bytes)?;
+            bytes.truncate(read);
+            Ok(bytes)
+        })
+    }
+
+    fn write_at(&self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.with(|shared, run| {
+            if !shared.files.contains_key(name) {
+                shared.create(name, run)?;
+            }
+            shared.write(name, run, None, usize::try_from(offset).map_err(io::Error::other)?, bytes)
+        })
+    }
+
+    fn sync(&self, name: &str) -> io::Result<()> {
+        self.with(|shared, run| shared.sync(name, run).map(|()| shared.sync_directory()))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.with(|shared, run| {
+            shared.begin(Operation::Delete, from, run)?;
+            let file = shared.files.remove(from).ok_or(io::ErrorKind::NotFound)?;
+            shared.files.insert(to.into(), file);
+            shared.sync_directory();
+            Ok(())
+        })
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.with(|shared, run| {
+            if shared.files.contains_key(name) {
+                shared.delete(name, run)?;
+                shared.sync_directory();
+            }
+            Ok(())
+        })
+    }
+
+    fn storage_id(&self) -> io::Result<Option<String>> {
+        self.with(|shared, _| Ok(shared.id_file.clone()))
+    }
+
+    fn set_storage_id(&self, storage_id: &str) -> io::Result<()> {
+        self.with(|shared, run| {
+            shared.begin(Operation::Write, "id file", run)?;
+            shared.id_file = Some(storage_id.into());
+            Ok(())
+        })
+    }
+
+    fn last_generation(&self) -> io::Result<Vec<u8>> {
+        self.with(|shared, _| Ok(shared.generation_file.clone()))
+    }
+
+    fn set_last_generation(&self, record: &[u8]) -> io::Result<()> {
+        self.with(|shared, run| {
+            shared.begin(Operation::Write, "generation file", run)?;
+            shared.generation_file = record.into();
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,275 @@
+//! A simulated disk under real SQLite.
+//!
+//! A [`Drive`] holds the files of one node's data directory in memory. SQLite opens its databases there through a
+//! virtual file system ([`sqlite_vfs`]), and the mark is kept there too. So the node's own storage code runs unchanged,
+//! while the disk has faults:
+//!
+//! | fault | call |
+//! |---|---|
+//! | the process ends, the machine keeps running | [`Drive::kill`], then [`Drive::reopen`] |
+//! | a power failure: unsynced writes are lost, or torn at sectors | [`Drive::crash`], then [`Drive::reopen`] |
+//! | the process ends in the middle of a transaction, after any operation | [`Drive::kill_after`] |
+//! | a write or a sync fails; a failed sync marks lost pages as clean | [`Drive::fail_nth`], [`Drive::evict`] |
+//! | the disk is full | [`Drive::limit`] |
+//! | flipped bits, truncated files, an empty directory, an old copy restored | [`Drive::flip`], [`Drive::shorten`], [`Drive::wipe`], [`Drive::restore`] |
+//!
+//! Laws:
+//! - a drive has no clock and no randomness of its own: the same calls on drives with the same seed give the same
+//!   bytes;
+//! - after a kill nothing reaches the files, although SQLite writes a lot when a connection is closed. A connection
+//!   opened before a kill stays unusable after [`Drive::reopen`];
+//! - drives share nothing. The path of a file contains the number of its drive, so one process can have any number of
+//!   them.
+//!
+//! File names become durable as with SQLite on Unix: a new file is in its directory once the directory was synced.
+//! SQLite does that with the first sync of a new journal or write-ahead log, and the node does it when it creates the
+//! mark. Until then a crash may remove a new file or restore a deleted one.
+//!
+//! | file | content |
+//! |---|---|
+//! | `file` | one file: what a reader sees, and what a crash leaves of it |
+//! | `operations` | operations on files, with the faults that are planned for them |
+//! | `files` | file operations of the node's storage besides SQLite |
+//! | `glue` | SQLite's file operations as operations on a drive |
+//! | `wal` | salts of a write-ahead log, drawn from the drive's seed |
+//!
+//! # Caveats
+//!
+//! The rollback journal that SQLite writes when it creates a database contains a random number. Each file is opened by
+//! one connection at a time, as in the node, and locks always succeed. SQLite's `date` functions would read the real
+//! clock; the storage code uses none. The `sqlite_vfs` crate takes a `&mut` to data that threads share, but changes
+//! only a counter for its trace output there.
+
+mod file;
+mod files;
+mod glue;
+mod operations;
+mod wal;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use raftdeck_replica::storage::MarkFile;
+use tokio_rusqlite::rusqlite::{self, Connection};
+
+use self::{
+    file::File,
+    operations::{Shared, lock},
+};
+
+pub use self::{file::Survivors, operations::Operation};
+
+/// All files as a reader sees them.
+pub type Image = BTreeMap<String, Vec<u8>>;
+
+/// A simulated disk.
+#[derive(Debug)]
+pub struct Drive {
+    number: u64,
+    shared: Arc<Mutex<Shared>>,
+}
+
+impl Drive {
+    /// An empty drive.
+    #[must_use]
+    pub fn new(seed: u64) -> Drive {
+        Drive::register(Shared {
+            files: BTreeMap::new(),
+            unnamed: BTreeSet::new(),
+            deleted: BTreeMap::new(),
+            run: 1,
+            is_dead: false,
+            operations: 0,
+            watched: None,
+            kill_at: None,
+            failing: BTreeMap::new(),
+            bytes_max: None,
+            seed,
+            id_file: None,
+            generation_file: Vec::new(),
+        })
+    }
+
+    fn register(shared: Shared) -> Drive {
+        let shared = Arc::new(Mutex::new(shared));
+        Drive { number: glue::register(&shared), shared }
+    }
+
+    /// A copy of this drive, unsynced writes included. Connections are not copied.
+    #[must_use]
+    pub fn fork(&self) -> Drive {
+        Drive::register(self.shared().clone())
+    }
+
+    /// Opens a file of this drive as a SQLite database.
+    ///
+    /// # Errors
+    /// If SQLite cannot open it.
+    pub fn connect(&self, file: &str) -> rusqlite::Result<Connection> {
+        glue::connect(self.number, file)
+    }
+
+    /// Opens the file of the mark, and creates it if necessary.
+    ///
+    /// # Errors
+    /// If it cannot be created.
+    pub fn mark(&self, file: &str) -> io::Result<DriveMark> {
+        let mut shared = self.shared();
+        let run = shared.run;
+        if !shared.files.contains_key(file) {
+            shared.create(file, run)?;
+            shared.sync(file, run)?;
+            shared.sync_directory();
+        }
+        Ok(DriveMark { shared: Arc::clone(&self.shared), file: file.into(), run })
+    }
+
+    /// Ends the process that uses the drive: every operation fails until [`Drive::reopen`].
+    pub fn kill(&self) {
+        self.shared().is_dead = true;
+    }
+
+    /// Simulates a power failure, after which only some of the unsynced writes are on the disk. Ends the process as
+    /// well.
+    pub fn crash(&self, mut survivors: Survivors<'_>) {
+        self.shared().crash(&mut survivors);
+    }
+
+    /// Lets a new process use the drive. Planned faults are cancelled, and old connections stay unusable.
+    pub fn reopen(&self) {
+        let mut shared = self.shared();
+        shared.is_dead = false;
+        shared.run += 1;
+        shared.kill_at = None;
+        shared.failing.clear();
+    }
+
+    /// The number of operations so far, failed ones included.
+    #[must_use]
+    pub fn operations(&self) -> u64 {
+        self.shared().operations
+    }
+
+    /// The successful operations since the last call, with their files. The first call begins to record them.
+    pub fn watched(&self) -> Vec<(Operation, String)> {
+        self.shared().watched.replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Whether the process that used the drive has ended.
+    #[must_use]
+    pub fn is_dead(&self) -> bool {
+        self.shared().is_dead
+    }
+
+    /// Ends the process after this number of further operations.
+    pub fn kill_after(&self, operations: u64) {
+        let mut shared = self.shared();
+        shared.kill_at = Some(shared.operations + operations);
+        shared.is_dead |= operations == 0;
+    }
+
+    /// Lets the nth operation of a kind from now on fail, counted from 1.
+    pub fn fail_nth(&self, operation: Operation, nth: u64) {
+        self.shared().failing.insert(operation, nth.saturating_sub(1));
+    }
+
+    /// Lets writes fail that would make all files together larger than this.
+    pub fn limit(&self, bytes: Option<usize>) {
+        self.shared().bytes_max = bytes;
+    }
+
+    /// Whether the size is limited.
+    #[must_use]
+    pub fn is_limited(&self) -> bool {
+        self.shared().bytes_max.is_some()
+    }
+
+    /// Drops all clean pages from the cache. Readers now see what a failed sync has lost.
+    pub fn evict(&self) {
+        self.shared().files.values_mut().for_each(File::evict);
+    }
+
+    /// Flips a bit of a file on the disk. Returns whether there is such a byte.
+    pub fn flip(&self, file: &str, byte: usize, bit: u8) -> bool {
+        self.shared().files.get_mut(file).is_some_and(|file| file.flip(byte, bit))
+    }
+
+    /// Truncates a file on the disk.
+    pub fn shorten(&self, file: &str, len: usize) {
+        if let Some(file) = self.shared().files.get_mut(file) {
+            file.shorten(len);
+            file.sync();
+        }
+    }
+
+    /// Removes every file.
+    pub fn wipe(&self) {
+        self.restore(&Image::new());
+    }
+
+    /// Removes every file and the storage id beside the data directory, like a new disk.
+    pub fn lose(&self) {
+        self.wipe();
+        self.shared().id_file = None;
+        self.shared().generation_file.clear();
+    }
+
+    /// All files as a reader sees them.
+    #[must_use]
+    pub fn save(&self) -> Image {
+        self.shared().files.iter().map(|(name, file)| (name.clone(), file.bytes().to_vec())).collect()
+    }
+
+    /// The size of a file, if it exists.
+    #[must_use]
+    pub fn file_bytes(&self, file: &str) -> Option<usize> {
+        self.shared().files.get(file).map(|file| file.bytes().len())
+    }
+
+    /// Replaces all files by an image, durably.
+    pub fn restore(&self, image: &Image) {
+        let mut shared = self.shared();
+        shared.files = image.iter().map(|(name, bytes)| (name.clone(), File::new(bytes.clone()))).collect();
+        shared.unnamed.clear();
+        shared.deleted.clear();
+        // Open handles must not write into the new files.
+        shared.run += 1;
+    }
+
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        lock(&self.shared)
+    }
+}
+
+impl Drop for Drive {
+    fn drop(&mut self) {
+        glue::unregister(self.number);
+    }
+}
+
+/// The mark on a drive, with the same faults as any other file.
+#[derive(Debug)]
+pub struct DriveMark {
+    shared: Arc<Mutex<Shared>>,
+    file: String,
+    run: u64,
+}
+
+impl MarkFile for DriveMark {
+    fn read(&self) -> io::Result<Vec<u8>> {
+        let mut shared = lock(&self.shared);
+        shared.check(self.run)?;
+        Ok(shared.file(&self.file)?.bytes().to_vec())
+    }
+
+    fn write(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {
+        lock(&self.shared).write(&self.file, self.run, None, offset, bytes)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        lock(&self.shared).sync(&self.file, self.run)
+    }
+}

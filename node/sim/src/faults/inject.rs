@@ -1,0 +1,207 @@
+//! Carries out one fault. Its target is drawn from the seed and the number of the fault alone, so that leaving out one
+//! fault does not change the others.
+
+use std::ops::Range;
+
+use raftdeck_raft::NodeId;
+use raftdeck_replica::group::Change;
+use raftdeck_scenario::messages::{Forgery, Traffic};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use super::plan::{Kind, Plan};
+use crate::{
+    cluster::{Cluster, Steer},
+    disk::vfs::{Drive, Operation},
+    violation::Violation,
+};
+
+/// The largest number of nodes.
+const NODES_MAX: u64 = 9;
+
+/// How far a clock is ahead that is plainly wrong.
+const AHEAD_MS: Range<i64> = 60_000..172_800_000;
+
+/// The result of [`inject`].
+pub(crate) enum Injected {
+    Fault(Kind, NodeId),
+    Repaired,
+    Nothing,
+}
+
+/// Carries out the fault with a number, or ends some faults.
+pub(crate) fn inject(cluster: &mut Cluster, plan: &Plan, seed: u64, number: u32) -> Result<Injected, Violation> {
+    inject_at(cluster, plan, (seed, number), cluster.leader(), Cluster::may_damage)
+}
+
+/// Like [`inject`], but the caller names the leader and the disks that may be damaged. So the fault is the same in all
+/// clusters that have the same nodes.
+pub(crate) fn inject_at(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    (seed, number): (u64, u32),
+    leader: Option<NodeId>,
+    may_damage: impl Fn(&Cluster, NodeId) -> bool,
+) -> Result<Injected, Violation> {
+    let rng = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0x5eed);
+    if rng.random_bool(plan.repairs) || plan.kinds.is_empty() {
+        return repair(cluster, rng).map(|()| Injected::Repaired);
+    }
+    let kind = *plan.kinds.iter().choose(rng).expect("there are kinds");
+    let ids = cluster.ids();
+    let any = *ids.iter().choose(rng).expect("a cluster has nodes");
+    let leader = leader.unwrap_or(any);
+    let others = || ids.iter().copied().filter(move |id| *id != leader);
+    let resets = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0x7e5e7);
+    if resets.random_bool(plan.resets) {
+        cluster.reset(if resets.random_bool(0.5) { leader } else { any });
+    }
+    let forgeries = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0xf09e);
+    if forgeries.random_bool(plan.forgeries)
+        && let Some(from) = others().choose(forgeries)
+    {
+        let forgery = [Forgery::Term, Forgery::Entry, Forgery::Garbage][forgeries.random_range(0..3)];
+        let to = if from == any { leader } else { any };
+        cluster.forge(from, to, forgery)?;
+    }
+    let hit = if kind.hits_the_leader() { leader } else { any };
+    match kind {
+        Kind::Crash => cluster.crash(any),
+        Kind::CrashAll => ids.iter().for_each(|id| cluster.crash(*id)),
+        Kind::CrashLeader => cluster.crash(leader),
+        Kind::Pause => cluster.pause(any),
+        Kind::PauseLeader => cluster.pause(leader),
+        Kind::HoldDisk => cluster.hold_disk(any),
+        Kind::FailSync => drive(cluster, any, |drive| drive.fail_nth(Operation::Sync, rng.random_range(1..6))),
+        Kind::FailWrite => drive(cluster, any, |drive| drive.fail_nth(Operation::Write, rng.random_range(1..12))),
+        Kind::FullDisk => drive(cluster, any, |drive| drive.limit(Some(rng.random_range(100_000..400_000)))),
+        Kind::CorruptDisk | Kind::CutFile | Kind::WipeDisk | Kind::LoseDisk => {
+            if !may_damage(cluster, any) {
+                return Ok(Injected::Nothing);
+            }
+            damage(cluster, kind, any, rng);
+        }
+        Kind::RestoreCopy if may_damage(cluster, any) => cluster.restore_old_copy(any),
+        Kind::RestoreCopy => return Ok(Injected::Nothing),
+        Kind::IsolateLeader => others().for_each(|id| cluster.cut(leader, id)),
+        Kind::DeafLeader => others().for_each(|id| cluster.cut_one_way(id, leader, Traffic::All)),
+        Kind::MuteLeader => others().for_each(|id| cluster.cut_one_way(leader, id, Traffic::All)),
+        Kind::CutLink => {
+            let other = others().choose(rng).unwrap_or(any);
+            cluster.cut(any, other);
+        }
+        Kind::CutTraffic => {
+            let traffic = if rng.random_bool(0.5) { Traffic::Votes } else { Traffic::Entries };
+            for id in &ids {
+                cluster.cut_one_way(any, *id, traffic);
+                cluster.cut_one_way(*id, any, traffic);
+            }
+        }
+        Kind::Cut | Kind::CutOneWay => {
+            let left: Vec<NodeId> = ids.iter().copied().filter(|_| rng.random_bool(0.5)).collect();
+            for (from, to) in left.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to))) {
+                match (left.contains(&to), kind) {
+                    (true, _) => {}
+                    (false, Kind::Cut) => cluster.cut(from, to),
+                    (false, _) => cluster.cut_one_way(from, to, Traffic::All),
+                }
+            }
+        }
+        Kind::ClockJump => {
+            let ahead_ms = [-3_600_000, -5_000, 5_000, rng.random_range(AHEAD_MS)][rng.random_range(0..4)];
+            cluster.set_clock(any, 100, ahead_ms);
+        }
+        Kind::StepAllClocks => {
+            cluster.step_clocks([-3_600_000, -3_000, 700, 3_000, 60_000, 7_200_000][rng.random_range(0..6)]);
+        }
+        Kind::ClockFlash => cluster.flash_clock(any, rng.random_range(AHEAD_MS), false),
+        Kind::CrashWrongClock => {
+            // With one more clock, they would be a majority.
+            let minority = others().sample(rng, ids.len() / 2);
+            minority.iter().for_each(|node| cluster.flash_clock(*node, rng.random_range(AHEAD_MS), true));
+            return Ok(minority.first().map_or(Injected::Nothing, |node| Injected::Fault(kind, *node)));
+        }
+        Kind::ClockRate => cluster.set_clock(any, rng.random_range(80..125), 0),
+        Kind::Transfer => {
+            cluster.steer(leader, Steer::Transfer(any))?;
+        }
+        Kind::Compact => {
+            cluster.steer(any, Steer::Compact)?;
+        }
+        Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters => return change(cluster, kind, leader, rng),
+    }
+    Ok(Injected::Fault(kind, hit))
+}
+
+fn drive(cluster: &Cluster, node: NodeId, work: impl FnOnce(&Drive)) {
+    if let Some(drive) = cluster.drive(node) {
+        work(drive);
+    }
+}
+
+/// Damages a disk while its node is down. The node finds the damage when it starts.
+fn damage(cluster: &mut Cluster, kind: Kind, node: NodeId, rng: &mut StdRng) {
+    let Some(drive) = cluster.damage(node, matches!(kind, Kind::CorruptDisk | Kind::CutFile)) else { return };
+    let files: Vec<(String, usize)> =
+        drive.save().into_iter().map(|(name, bytes)| (name, bytes.len())).filter(|(_, len)| *len > 0).collect();
+    let Some((name, len)) = files.into_iter().choose(rng) else { return };
+    match kind {
+        Kind::CorruptDisk => {
+            drive.flip(&name, rng.random_range(0..len), rng.random_range(0..8));
+        }
+        Kind::CutFile => drive.shorten(&name, rng.random_range(0..len)),
+        Kind::WipeDisk => drive.wipe(),
+        _ => drive.lose(),
+    }
+}
+
+/// Asks the leader for a change of the membership.
+fn change(cluster: &mut Cluster, kind: Kind, leader: NodeId, rng: &mut StdRng) -> Result<Injected, Violation> {
+    let Some(membership) = cluster.replica(leader).map(|r| r.raft().membership().clone()) else {
+        return Ok(Injected::Nothing);
+    };
+    let change = match kind {
+        Kind::AddNode => {
+            let outside = (1..=NODES_MAX).map(NodeId).filter(|id| !membership.contains(*id));
+            let Some(node) = outside.choose(rng) else { return Ok(Injected::Nothing) };
+            cluster.join(node)?;
+            Change::Add { node, address: Vec::new().into(), promote: rng.random_bool(0.8) }
+        }
+        Kind::RemoveNode => {
+            let Some(node) = membership.members().into_iter().choose(rng) else { return Ok(Injected::Nothing) };
+            if membership.voters.len() <= 3 && membership.voters.contains(&node) {
+                return Ok(Injected::Nothing);
+            }
+            Change::Remove { node }
+        }
+        _ => {
+            let voters: Vec<NodeId> = membership.members().into_iter().filter(|_| rng.random_bool(0.7)).collect();
+            if voters.len() < 3 {
+                return Ok(Injected::Nothing);
+            }
+            Change::Voters(voters)
+        }
+    };
+    cluster.steer(leader, Steer::Change(change))?;
+    Ok(Injected::Fault(kind, leader))
+}
+
+/// Ends some faults: those of the network, and those of some nodes.
+fn repair(cluster: &mut Cluster, rng: &mut StdRng) -> Result<(), Violation> {
+    if rng.random_bool(0.5) {
+        cluster.heal();
+    }
+    for id in cluster.ids() {
+        if rng.random_bool(0.5) {
+            repair_node(cluster, id)?;
+        }
+    }
+    Ok(())
+}
+
+/// Ends all faults of a node except those of its clock.
+pub(crate) fn repair_node(cluster: &mut Cluster, id: NodeId) -> Result<(), Violation> {
+    drive(cluster, id, |drive| drive.limit(None));
+    cluster.release_disk(id);
+    cluster.resume(id)?;
+    cluster.start(id)
+}

@@ -1,0 +1,284 @@
+//! What a seed draws before its run begins: the kinds of faults, how often they happen, and the state of the network.
+//!
+//! Each seed has only some of the faults (swarm testing, Groce et al. 2012). A run with all faults at once would never
+//! get far enough to meet the rarer combinations.
+
+use std::ops::RangeInclusive;
+
+use raftdeck_replica::group::Retention;
+use raftdeck_scenario::action::ActionKind;
+use raftdeck_shared::cluster::Timing;
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+
+use crate::cluster::{Options, network::NetworkConditions};
+
+/// A kind of fault, or of an operator's action.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Crash,
+    CrashAll,
+    CrashLeader,
+    Pause,
+    PauseLeader,
+    Cut,
+    CutOneWay,
+    CutLink,
+    CutTraffic,
+    IsolateLeader,
+    DeafLeader,
+    MuteLeader,
+    HoldDisk,
+    FailSync,
+    FailWrite,
+    FullDisk,
+    CorruptDisk,
+    CutFile,
+    WipeDisk,
+    LoseDisk,
+    RestoreCopy,
+    ClockJump,
+    ClockRate,
+    ClockFlash,
+    StepAllClocks,
+    CrashWrongClock,
+    Transfer,
+    AddNode,
+    RemoveNode,
+    ReplaceVoters,
+    Compact,
+}
+
+impl Kind {
+    pub(crate) const ALL: [Kind; 31] = [
+        Kind::Crash,
+        Kind::CrashAll,
+        Kind::CrashLeader,
+        Kind::Pause,
+        Kind::PauseLeader,
+        Kind::Cut,
+        Kind::CutOneWay,
+        Kind::CutLink,
+        Kind::CutTraffic,
+        Kind::IsolateLeader,
+        Kind::DeafLeader,
+        Kind::MuteLeader,
+        Kind::HoldDisk,
+        Kind::FailSync,
+        Kind::FailWrite,
+        Kind::FullDisk,
+        Kind::CorruptDisk,
+        Kind::CutFile,
+        Kind::WipeDisk,
+        Kind::LoseDisk,
+        Kind::ClockJump,
+        Kind::ClockRate,
+        Kind::ClockFlash,
+        Kind::StepAllClocks,
+        Kind::CrashWrongClock,
+        Kind::Transfer,
+        Kind::AddNode,
+        Kind::RemoveNode,
+        Kind::ReplaceVoters,
+        Kind::Compact,
+        Kind::RestoreCopy,
+    ];
+
+    pub(crate) fn action(self) -> ActionKind {
+        match self {
+            Kind::Crash
+            | Kind::CrashAll
+            | Kind::CrashWrongClock
+            | Kind::CrashLeader
+            | Kind::CorruptDisk
+            | Kind::CutFile
+            | Kind::WipeDisk
+            | Kind::RestoreCopy
+            | Kind::LoseDisk => ActionKind::Kill,
+            Kind::Pause
+            | Kind::PauseLeader
+            | Kind::Cut
+            | Kind::CutOneWay
+            | Kind::CutLink
+            | Kind::CutTraffic
+            | Kind::IsolateLeader
+            | Kind::DeafLeader
+            | Kind::MuteLeader
+            | Kind::HoldDisk
+            | Kind::FailSync
+            | Kind::FailWrite
+            | Kind::FullDisk
+            | Kind::ClockJump
+            | Kind::ClockFlash
+            | Kind::StepAllClocks
+            | Kind::ClockRate => ActionKind::Fault,
+            Kind::Transfer | Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters | Kind::Compact => {
+                ActionKind::Request
+            }
+        }
+    }
+
+    /// Whether the fault concerns the leader instead of a random node.
+    pub(crate) fn hits_the_leader(self) -> bool {
+        matches!(
+            self,
+            Kind::CrashLeader
+                | Kind::PauseLeader
+                | Kind::IsolateLeader
+                | Kind::DeafLeader
+                | Kind::MuteLeader
+                | Kind::Transfer
+        )
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Kind::Crash => "crash",
+            Kind::CrashAll => "crash-all",
+            Kind::CrashLeader => "crash-leader",
+            Kind::Pause => "pause",
+            Kind::PauseLeader => "pause-leader",
+            Kind::Cut => "cut",
+            Kind::CutOneWay => "cut-one-way",
+            Kind::CutLink => "cut-link",
+            Kind::CutTraffic => "cut-traffic",
+            Kind::IsolateLeader => "isolate-leader",
+            Kind::DeafLeader => "deaf-leader",
+            Kind::MuteLeader => "mute-leader",
+            Kind::HoldDisk => "hold-disk",
+            Kind::FailSync => "fail-sync",
+            Kind::FailWrite => "fail-write",
+            Kind::FullDisk => "full-disk",
+            Kind::CorruptDisk => "corrupt-disk",
+            Kind::CutFile => "cut-file",
+            Kind::WipeDisk => "wipe-disk",
+            Kind::LoseDisk => "lose-disk",
+            Kind::RestoreCopy => "restore-copy",
+            Kind::ClockJump => "clock-jump",
+            Kind::ClockRate => "clock-rate",
+            Kind::ClockFlash => "clock-flash",
+            Kind::StepAllClocks => "step-all-clocks",
+            Kind::CrashWrongClock => "crash-wrong-clock",
+            Kind::Transfer => "transfer",
+            Kind::AddNode => "add-node",
+            Kind::RemoveNode => "remove-node",
+            Kind::ReplaceVoters => "replace-voters",
+            Kind::Compact => "compact",
+        }
+    }
+}
+
+/// Selects the random numbers that decide on corrupt snapshots. They are separate, so that seeds kept in tests stay as
+/// they were.
+const CORRUPTION_STREAM: u64 = 12 << 32;
+
+/// Selects the random numbers that decide on reset connections.
+const RESET_STREAM: u64 = 13 << 32;
+
+/// Selects the random numbers that decide on forged messages.
+const FORGERY_STREAM: u64 = 14 << 32;
+
+/// One seed in so many restores old copies. This is not drawn, so that the other seeds stay as they were.
+const RESTORE_COPY_EVERY: u64 = 11;
+
+/// In this fraction of the seeds, every other fault is one of [`OF_CLOCKS`]: it takes several of them to mislead a group.
+const ABOUT_CLOCKS: f64 = 0.2;
+const OF_CLOCKS: [Kind; 4] = [Kind::CrashWrongClock, Kind::ClockFlash, Kind::StepAllClocks, Kind::ClockFlash];
+
+/// The plan of one seed.
+#[derive(Clone, Debug)]
+pub(crate) struct Plan {
+    /// A kind that is listed more often is drawn more often.
+    pub(crate) kinds: Vec<Kind>,
+    /// The mean time between two faults.
+    pub(crate) every_us: u64,
+    /// The fraction of steps that end faults instead of beginning one.
+    pub(crate) repairs: f64,
+    pub(crate) conditions: NetworkConditions,
+    pub(crate) disk_us: RangeInclusive<u64>,
+    pub(crate) batch_entries_max: usize,
+    pub(crate) round_us: u64,
+    pub(crate) bound: bool,
+    pub(crate) retention: Retention,
+    /// The fraction of truncating writes during which the node crashes. Both are rare, and would hardly ever coincide
+    /// by themselves.
+    pub(crate) crash_truncating: f64,
+    /// The fraction of snapshots that become corrupt after they were taken.
+    pub(crate) corrupt_snapshots: f64,
+    /// The fraction of faults with which the connections to a node are reset too, whether or not it is up.
+    pub(crate) resets: f64,
+    /// The fraction of faults with which a node also gets a message that no correct node sends.
+    pub(crate) forgeries: f64,
+}
+
+impl Plan {
+    pub(crate) fn draw(rng: &mut StdRng, seed: u64) -> Plan {
+        let share = rng.random_range(0.2..0.9);
+        let is_drawn = |kind: &Kind| match kind {
+            Kind::RestoreCopy => seed.is_multiple_of(RESTORE_COPY_EVERY),
+            _ => rng.random_bool(share),
+        };
+        let mut kinds: Vec<Kind> = Kind::ALL.into_iter().filter(is_drawn).collect();
+        if rng.random_bool(ABOUT_CLOCKS) {
+            kinds.extend(OF_CLOCKS.into_iter().cycle().take(kinds.len()));
+        }
+        let slow = if rng.random_bool(0.1) { rng.random_range(20_000..150_000) } else { rng.random_range(300..20_000) };
+        let mut sometimes = |most: f64| if rng.random_bool(0.5) { rng.random_range(0.0..most) } else { 0.0 };
+        let conditions = NetworkConditions {
+            delay_us: 100..=slow,
+            loss: sometimes(0.2),
+            duplicate: sometimes(0.2),
+            replay: sometimes(0.05),
+        };
+        Plan {
+            kinds,
+            every_us: rng.random_range(100_000..2_000_000),
+            repairs: rng.random_range(0.3..0.6),
+            conditions,
+            disk_us: 50..=rng.random_range(200..30_000),
+            batch_entries_max: [1, 2, 1024][rng.random_range(0..3)],
+            round_us: if rng.random_bool(0.5) { rng.random_range(100..5_000) } else { 0 },
+            bound: rng.random_bool(0.8),
+            retention: match rng.random_range(0..3) {
+                0 => Retention::new(3, 1 << 20),
+                1 => Retention::new(rng.random_range(10..100), 1 << 20),
+                _ => Retention::default(),
+            },
+            crash_truncating: if rng.random_bool(0.5) { rng.random_range(0.0..0.5) } else { 0.0 },
+            corrupt_snapshots: Plan::draw_corruption(&mut StdRng::seed_from_u64(seed ^ CORRUPTION_STREAM)),
+            resets: if StdRng::seed_from_u64(seed ^ RESET_STREAM).random_bool(0.5) { 0.5 } else { 0.0 },
+            forgeries: if StdRng::seed_from_u64(seed ^ FORGERY_STREAM).random_bool(0.5) { 0.5 } else { 0.0 },
+        }
+    }
+
+    pub(crate) fn moves_clocks(&self) -> bool {
+        self.kinds.iter().any(|kind| *kind == Kind::ClockJump || OF_CLOCKS.contains(kind))
+    }
+
+    pub(crate) fn options(&self, nodes: u64, seed: u64) -> Options {
+        Options {
+            nodes,
+            seed,
+            conditions: self.conditions.clone(),
+            disk_us: self.disk_us.clone(),
+            batch_entries_max: self.batch_entries_max,
+            round_us: self.round_us,
+            bound: self.bound,
+            timing: Timing::default(),
+            retention: self.retention,
+            crash_truncating: self.crash_truncating,
+            corrupt_snapshots: self.corrupt_snapshots,
+        }
+    }
+
+    /// The network after the faults.
+    pub(crate) fn calm_network(&self) -> NetworkConditions {
+        let delay_us = &self.conditions.delay_us;
+        // An election timeout must be several times as long as a round trip; otherwise no leader can be expected.
+        NetworkConditions { delay_us: *delay_us.start()..=(*delay_us.end()).min(20_000), ..NetworkConditions::calm() }
+    }
+
+    /// Uses random numbers of its own, see [`CORRUPTION_STREAM`].
+    fn draw_corruption(rng: &mut StdRng) -> f64 {
+        if rng.random_bool(0.3) { rng.random_range(0.1..0.8) } else { 0.0 }
+    }
+}

@@ -1,0 +1,248 @@
+//! A client for options of jobs, limits of queues, registered workers, users and schedules.
+//!
+//! It has a queue of its own, and chooses its requests by the state of the node that it asks. It checks that state against the
+//! laws in [`Features::check`]. The other clients settle the jobs that it claims.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_jobs::{
+    ChangeJob, ChangeSchedule, Claim, Condition, Happen, Heartbeat, HistoryKind, IfExists, IfFailed, Job, JobChange,
+    JobId, JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet, Register, Reply, ScheduleChange,
+    SetLimits, Submit, SubmitWith, Unique, Until,
+};
+use raftdeck_machine::SessionOwner;
+use raftdeck_raft::NodeId;
+use raftdeck_replica::group::{Applied, Machine, Ticket};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use super::{LEASE_MS_MAX, operator::each_second};
+use crate::{
+    cluster::{Cluster, ask::UNDECLARED},
+    violation::Violation,
+};
+
+/// The queue and the handler of its jobs.
+const OWN: &str = "featured";
+const EVENT: &str = "go";
+const LABEL: &str = "gpu";
+const USERS: [&str; 2] = ["ann", "bob"];
+
+/// The highest limit that it sets for the running jobs of its queue.
+const RUNNING_MAX: u32 = 4;
+
+#[derive(Debug, Default)]
+pub(super) struct Features {
+    asked: BTreeMap<Ticket, (Op, Option<&'static str>)>,
+    /// The numbers of its present worker and its present schedule.
+    worker: u32,
+    schedule: u32,
+    /// The workers that were told to be quiet, with the entry that did it. None is woken.
+    quiet: BTreeMap<Name, u64>,
+    /// The entry that paused the present schedule.
+    paused: Option<u64>,
+    /// The last entry in which the event happened.
+    happened: u64,
+    /// The job that each job waits for.
+    parents: BTreeMap<JobId, JobId>,
+}
+
+impl Features {
+    pub(super) fn successor(&self) -> Features {
+        Features { worker: self.worker + 2, schedule: self.schedule + 1, ..Features::default() }
+    }
+
+    /// Checks a node, and sends it a request.
+    pub(super) fn ask(
+        &mut self,
+        cluster: &mut Cluster,
+        node: NodeId,
+        rng: &mut StdRng,
+    ) -> Result<Option<(Ticket, Op)>, Violation> {
+        let Some(machine) = cluster.replica(node).map(|replica| replica.machine()) else { return Ok(None) };
+        self.check(machine)
+            .map_err(|(law, job)| Violation::Feature { law, evidence: format!("job {job} on {node}") })?;
+        let (op, user) = self.draw(&machine.service().jobs, rng);
+        let ticket = match user {
+            Some(user) => cluster.request_as(node, user, op.clone())?,
+            None => cluster.request(node, op.clone())?,
+        };
+        self.asked.insert(ticket, (op.clone(), user));
+        Ok(Some((ticket, op)))
+    }
+
+    fn draw(&mut self, jobs: &Jobs, rng: &mut StdRng) -> (Op, Option<&'static str>) {
+        let worker = Name::from(format!("w{}", self.worker));
+        let own = || jobs.live().filter(|job| job.queue == OWN);
+        let of_ann = own().filter_map(|job| {
+            let lease = job.lease.as_ref().filter(|lease| lease.worker.starts_with(USERS[0]))?;
+            Some(Lease { job: job.id, token: lease.token })
+        });
+        let claim = |worker| {
+            let (queues, handlers) = (vec![OWN.into()], vec![OWN.into()]);
+            Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: 1_500 })
+        };
+        let is_limited = jobs.queue_limits(OWN) != QueueLimits::default();
+        let op = match (if is_limited { rng.random_range(0..22) } else { 0 }, own().choose(rng)) {
+            (0, _) => {
+                let limits = QueueLimits { running: Some(rng.random_range(2..=RUNNING_MAX)), ..QueueLimits::default() };
+                Op::SetLimits(SetLimits { queue: OWN.into(), limits })
+            }
+            (1..3, Some(job)) => {
+                let usual = if job.state == JobState::Suspended { JobChange::Unsuspend } else { JobChange::Suspend };
+                Op::ChangeJob(ChangeJob {
+                    job: job.id,
+                    change: if rng.random_bool(0.3) { JobChange::Terminate } else { usual },
+                })
+            }
+            (1..9, parent) => Op::SubmitWith(submit(parent, rng)),
+            // The worker before may be quiet by now.
+            (9..12, _) => claim(format!("w{}", self.worker.saturating_sub(rng.random_range(0..2))).into()),
+            (12, _) => return (claim(worker), Some(USERS[0])),
+            (13, _) => {
+                let heartbeat = Heartbeat { leases: of_ann.take(1).collect(), lease_ms: LEASE_MS_MAX };
+                return (Op::Heartbeat(heartbeat), USERS.into_iter().choose(rng));
+            }
+            (14, _) => return (Op::OpenSession, USERS.into_iter().choose(rng)),
+            (15, _) => Op::Happen(Happen { event: EVENT.into() }),
+            (16..18, _) if jobs.workers().any(|(name, ..)| name == worker) => {
+                self.worker += 1;
+                Op::Quiet(Quiet { worker, quiet: true })
+            }
+            (16..18, _) => {
+                let (handlers, labels) = (vec![format!("{UNDECLARED}-known").into()], [(LABEL.into(), 1)].into());
+                Op::Register(Register { worker, handlers, labels, stopping: false })
+            }
+            (18, _) => {
+                let handler =
+                    format!("{UNDECLARED}-{}", if rng.random_bool(0.5) { "known" } else { "mistyped" }).into();
+                Op::Submit(Submit { jobs: vec![NewJob { handler, queue: UNDECLARED.into(), ..NewJob::default() }] })
+            }
+            _ => self.draw_for_schedule(jobs, rng),
+        };
+        (op, None)
+    }
+
+    fn schedule_name(&self) -> Name {
+        format!("s{}", self.schedule).into()
+    }
+
+    /// A schedule is set and paused. Then the client moves on to the next one, with a last change.
+    fn draw_for_schedule(&mut self, jobs: &Jobs, rng: &mut StdRng) -> Op {
+        let name = self.schedule_name();
+        let change = match jobs.schedule(&name) {
+            None => return Op::SetSchedule(each_second(&name)),
+            Some((_, state)) if state.paused.is_none() || rng.random_bool(0.5) => {
+                ScheduleChange::Pause { note: String::new() }
+            }
+            Some(_) => {
+                (self.schedule, self.paused) = (self.schedule + 1, None);
+                let from_ms = jobs.schedule_history(&name).last().map_or(0, |(time_ms, _)| time_ms);
+                match rng.random_range(0..3) {
+                    0 => ScheduleChange::Resume,
+                    1 => ScheduleChange::Remove,
+                    _ => ScheduleChange::Backfill { from_ms, until_ms: from_ms + 3_000 },
+                }
+            }
+        };
+        Op::ChangeSchedule(ChangeSchedule { name, change })
+    }
+
+    pub(super) fn answered(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
+        let Some((op, user)) = self.asked.remove(&ticket) else { return Ok(()) };
+        let broken = |law| Err(Violation::Feature { law, evidence: format!("{op} by {user:?} got {applied:?}") });
+        match (&op, &applied.reply) {
+            (Op::Quiet(quiet), Reply::Worker(Ok(true))) => _ = self.quiet.insert(quiet.worker.clone(), applied.index.0),
+            (Op::Happen(_), Reply::Happened { .. }) => self.happened = self.happened.max(applied.index.0),
+            (Op::ChangeSchedule(change), Reply::Scheduled(Ok(_))) if change.name == self.schedule_name() => {
+                self.paused.get_or_insert(applied.index.0);
+            }
+            (Op::SubmitWith(submit), Reply::Submitted(Ok(made))) => {
+                if let [JobOption::After { job, .. }] = submit.jobs[0].1[..] {
+                    self.parents.insert(made[0].id, job);
+                }
+            }
+            (Op::ChangeJob(ChangeJob { change: JobChange::Terminate, .. }), Reply::JobChanged(Ok(state)))
+                if !state.is_final() =>
+            {
+                return broken("a job that is terminated has finished");
+            }
+            (Op::Heartbeat(_), Reply::Heartbeats(renewed))
+                if user == Some(USERS[1]) && renewed.iter().any(Result::is_ok) =>
+            {
+                return broken("a lease serves only its user");
+            }
+            (_, Reply::SessionOpened { session }) if Some(session.owner()) != user.map(SessionOwner::named) => {
+                return broken("a session belongs to the user that opened it");
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns a law that is broken, and the job that shows it.
+    fn check(&self, machine: &Machine) -> Result<(), (&'static str, JobId)> {
+        let (jobs, schedule) = (&machine.service().jobs, self.schedule_name());
+        let (mut running, mut keys, mut labelled, mut unique) = (0, BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        for job in jobs.live() {
+            let law = |law, holds: bool| if holds { Ok(()) } else { Err((law, job.id)) };
+            let last = |what| job.history.iter().rfind(|event| event.what == what).map(|event| event.index);
+            // An operator's retry overrides what a job waits for.
+            let is_retried = last(HistoryKind::Retried).is_some() || job.history_dropped > 0;
+            let rests = |what| matches!(what, HistoryKind::Suspended | HistoryKind::Snoozed);
+            let is_taken = job.history.windows(2).any(|two| rests(two[0].what) && two[1].what == HistoryKind::Claimed);
+            law("a suspended or snoozed job is not claimed", !is_taken)?;
+            let is_late = job.handler == schedule && self.paused.is_some_and(|index| job.submit_index > index);
+            law("a paused schedule submits nothing", !is_late)?;
+            law("a job has a known handler", job.queue != UNDECLARED || jobs.has_handler(&job.handler))?;
+            if job.queue != OWN {
+                continue;
+            }
+            let has_happened = job.submit_index < self.happened && self.happened <= machine.applied();
+            let awaits_event = job.conditions().any(|condition| matches!(condition, Condition::Event(_)));
+            law("an event reaches the jobs that wait for it", !(has_happened && awaits_event))?;
+            let parent = self.parents.get(&job.id).and_then(|parent| jobs.job(*parent));
+            let is_first = |parent: &Job| {
+                parent.history_dropped == 0 && parent.history.iter().all(|event| event.what != HistoryKind::Retried)
+            };
+            let must_wait = parent.is_some_and(|parent| !parent.state.is_final() && is_first(parent));
+            law("a job waits for its parent", !must_wait || is_retried || job.state == JobState::Blocked)?;
+            for option in job.options.iter() {
+                match (option, &job.lease) {
+                    (JobOption::Unique(Unique { key, .. }), _) if !is_retried => {
+                        law("one job has a unique key", unique.insert(key))?;
+                    }
+                    (JobOption::Key(key), Some(_)) => law("one job of a key runs at a time", keys.insert(key))?,
+                    (JobOption::Needs(_), Some(lease)) => {
+                        law("a label limits its jobs", !lease.worker.contains('/') && labelled.insert(&lease.worker))?;
+                    }
+                    _ => {}
+                }
+            }
+            if let Some(lease) = &job.lease {
+                running += 1;
+                law("a queue runs no more jobs than its limit", running <= RUNNING_MAX)?;
+                // A worker that has not registered again is forgotten, and takes jobs like any other.
+                let is_known = jobs.workers().any(|(name, ..)| name == lease.worker);
+                let is_quiet = is_known && self.quiet.get(&lease.worker).is_some_and(|index| lease.token.0 > *index);
+                law("a quiet worker gets no job", !is_quiet)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A few jobs with the same option.
+fn submit(parent: Option<&Job>, rng: &mut StdRng) -> SubmitWith {
+    let key = Name::from(format!("k{}", rng.random_range(0..3)));
+    let option = match (rng.random_range(0..7), parent) {
+        (0, Some(parent)) => JobOption::After { job: parent.id, if_failed: IfFailed::Cancel },
+        (1, _) => JobOption::Unique(Unique { key, until: Until::Finished, if_exists: IfExists::Return }),
+        (2, _) => JobOption::Event(EVENT.into()),
+        (3, _) => JobOption::Needs(LABEL.into()),
+        (4, _) => JobOption::Batch(key),
+        (5, _) => JobOption::Expires { after_ms: 2_000 },
+        _ => JobOption::Key(key),
+    };
+    let job = NewJob { queue: OWN.into(), handler: OWN.into(), ..NewJob::default() };
+    SubmitWith { jobs: vec![(job, vec![option]); rng.random_range(1..3)] }
+}

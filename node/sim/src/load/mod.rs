@@ -1,0 +1,363 @@
+//! The clients of a simulated cluster. They submit, claim, complete and read, sometimes ask the wrong node, and check
+//! the answers against each other.
+//!
+//! | file | content |
+//! |---|---|
+//! | `features` | a client for options, limits, workers, users and schedules, and their laws |
+//! | `promises` | the law that nothing ends before its time has passed |
+
+mod features;
+mod operator;
+mod promises;
+mod settle;
+pub(crate) mod watchers;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_jobs::{
+    Ack, AckBatch, Claim, FailBatch, Failure, Heartbeat, JobId, Lease, LeaseToken, NewJob, Op, Progress, Release,
+    Reply, Report, SessionCall, SessionRefusal, Snooze, Submit,
+};
+use raftdeck_raft::{Index, NodeId};
+use raftdeck_replica::group::{Applied, Machine, Ticket};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use self::{features::Features, operator::Operator, promises::Promises};
+use crate::{
+    cluster::{Cluster, Steer, event::ClusterEvent},
+    violation::Violation,
+};
+
+/// No worker claims jobs for this handler, so that the jobs of callers can be counted at the end.
+const ONLY_CALLED: &str = "only-called";
+
+/// The number of clients that have a session and repeat a call until it is answered.
+const CALLERS: usize = 3;
+
+/// The fraction of their answers that is lost, so that they send calls again.
+const ANSWERS_LOST: f64 = 0.2;
+
+/// No claim asks for a longer lease, and every heartbeat for this one. So a heartbeat never shortens a lease.
+const LEASE_MS_MAX: u64 = 5_000;
+
+/// A client with a session, one call at a time.
+#[derive(Clone, Copy, Debug, Default)]
+struct Caller {
+    /// The present call; `None` until a session is open.
+    call: Option<SessionCall>,
+}
+
+/// The clients and what they know.
+#[derive(Debug, Default)]
+pub(crate) struct Workload {
+    /// Leases that workers hold or held.
+    leases: Vec<(JobId, LeaseToken)>,
+    /// The leases in each request.
+    shown: BTreeMap<Ticket, Vec<(JobId, LeaseToken)>>,
+    /// All leases that any worker got, by job.
+    claimed: BTreeMap<JobId, BTreeSet<LeaseToken>>,
+    /// Accepted reports of workers, by job: the lease, and the index of the report.
+    settled: BTreeMap<JobId, Vec<(LeaseToken, Index)>>,
+    /// The leases under which a step was recorded. It has the token as its name.
+    reported: BTreeSet<(JobId, LeaseToken)>,
+    /// When each job was completed.
+    completed: BTreeMap<JobId, Index>,
+    last_key: u64,
+    /// The idempotency keys in each submit, in the order of its jobs.
+    submitted_keys: BTreeMap<Ticket, Vec<Option<String>>>,
+    /// The job of each idempotency key, and the index of its submit.
+    jobs_by_key: BTreeMap<String, (JobId, Index)>,
+    callers: [Caller; CALLERS],
+    asked: BTreeMap<Ticket, (usize, Option<SessionCall>)>,
+    /// The first answer to each call.
+    answers: BTreeMap<(u64, u64), Applied>,
+    /// Whether it may use leases of keys.
+    has_keys: bool,
+    operator: Option<Operator>,
+    features: Features,
+    promises: Promises,
+}
+
+impl Workload {
+    pub(crate) fn new(seed: u64, has_keys: bool) -> Workload {
+        Workload { has_keys, operator: Operator::of(seed), ..Workload::default() }
+    }
+
+    /// Resumes queues that the operator left paused.
+    pub(crate) fn resume(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
+        self.operator.as_mut().map_or(Ok(()), |operator| operator.resume(cluster))
+    }
+
+    /// Shows the operator an event. Returns what it has achieved, if that is counted.
+    pub(crate) fn happened(&mut self, event: &ClusterEvent) -> Result<Option<&'static str>, Violation> {
+        let (ClusterEvent::Answered(ticket, answer), Some(operator)) = (event, &mut self.operator) else {
+            return Ok(None);
+        };
+        operator.answered(*ticket, answer.as_ref())
+    }
+
+    /// Forgets all that was promised, because the group was recovered or restored. Names are not used again.
+    pub(crate) fn forget(&mut self, seed: u64) {
+        let (last_key, features) = (self.last_key + 1, self.features.successor());
+        *self = Workload { last_key, features, ..Workload::new(seed, self.has_keys) };
+    }
+
+    /// Sends a random request of a client.
+    pub(crate) fn ask(&mut self, cluster: &mut Cluster, rng: &mut StdRng) -> Result<(), Violation> {
+        let any = cluster.ids().into_iter().choose(rng).expect("a cluster has nodes");
+        let node = if rng.random_bool(0.7) { cluster.leader().unwrap_or(any) } else { any };
+        self.promises.check(cluster, node)?;
+        self.operator.as_mut().map_or(Ok(()), |operator| operator.ask(cluster))?;
+        if self.has_keys && rng.random_bool(0.03) {
+            self.promises.grant(cluster, node, rng.random_range(1..6))?;
+        }
+        if rng.random_bool(0.3)
+            && let Some((ticket, op)) = self.features.ask(cluster, node, rng)?
+        {
+            self.promises.asked(ticket, op, cluster.now_us());
+        }
+        let leaders = cluster.leaders();
+        // A client that does not know the new leader reads from the old one: this is where stale reads would happen.
+        if rng.random_bool(if leaders.len() > 1 { 0.6 } else { 0.2 }) {
+            let old = leaders.into_iter().choose(rng).filter(|_| rng.random_bool(0.8));
+            return cluster.steer(old.unwrap_or(node), Steer::Read).map(drop);
+        }
+        if rng.random_bool(0.3) {
+            return self.call(cluster, node, rng.random_range(0..CALLERS));
+        }
+        let op = self.op(rng);
+        let (shown, asked) = (op.leases().iter().map(|lease| (lease.job, lease.token)).collect(), op.clone());
+        let keys = match &op {
+            Op::Submit(Submit { jobs }) => jobs.iter().map(|job| job.idempotency_key.clone()).collect(),
+            _ => Vec::new(),
+        };
+        let ticket = match op {
+            Op::Claim(_) if rng.random_bool(0.5) => cluster.wait(node, op, None, rng.random_range(1..200))?,
+            op => cluster.request(node, op)?,
+        };
+        self.promises.asked(ticket, asked, cluster.now_us());
+        self.shown.insert(ticket, shown);
+        self.submitted_keys.insert(ticket, keys);
+        Ok(())
+    }
+
+    /// Submits one job to a node.
+    pub(crate) fn submit(cluster: &mut Cluster, node: NodeId) -> Result<(), Violation> {
+        Self::submit_delayed(cluster, node, 0)
+    }
+
+    /// Submits one job to a node, to be run after a delay.
+    pub(crate) fn submit_delayed(cluster: &mut Cluster, node: NodeId, delay_ms: u64) -> Result<(), Violation> {
+        let job = NewJob { handler: "echo".into(), delay_ms, ..NewJob::default() };
+        cluster.request(node, Op::Submit(Submit { jobs: vec![job] })).map(drop)
+    }
+
+    fn op(&mut self, rng: &mut StdRng) -> Op {
+        // Older leases have mostly ended.
+        let newest = if rng.random_bool(0.5) { 5 } else { usize::MAX };
+        let lease = self.leases.iter().rev().take(newest).copied().choose(rng);
+        match (rng.random_range(0..13_u8), lease) {
+            (0..4, _) | (6.., None) => Op::Submit(Submit { jobs: self.new_jobs(rng) }),
+            (4..6, _) => Op::Claim(Claim {
+                worker: "w".into(),
+                queues: Vec::new(),
+                handlers: vec!["echo".into()],
+                max_jobs: rng.random_range(1..4),
+                lease_ms: rng.random_range(1_000..LEASE_MS_MAX),
+            }),
+            (6..9, Some((job, token))) => {
+                Op::Ack(AckBatch { acks: vec![Ack { job, token, result: token.0.to_string().into() }] })
+            }
+            (9, Some((job, token))) => {
+                Op::Heartbeat(Heartbeat { leases: vec![Lease { job, token }], lease_ms: LEASE_MS_MAX })
+            }
+            (10, Some((job, token))) => {
+                let progress =
+                    Progress { steps: [(token.to_string().into(), "done".into())].into(), ..Progress::default() };
+                Op::Report(Report { lease: Lease { job, token }, progress: Box::new(progress) })
+            }
+            (11, Some((job, token))) => {
+                let release = Release { leases: vec![Lease { job, token }] };
+                if rng.random_bool(0.5) { Op::Release(release) } else { Op::Snooze(Snooze { release, delay_ms: 300 }) }
+            }
+            (12.., Some((job, token))) => Op::Fail(FailBatch {
+                failures: vec![Failure {
+                    job,
+                    token,
+                    error: "random failure".into(),
+                    retry_after_ms: Some(100),
+                    non_retryable: false,
+                }],
+            }),
+        }
+    }
+
+    fn new_jobs(&mut self, rng: &mut StdRng) -> Vec<NewJob> {
+        let count = rng.random_range(1..4);
+        (0..count)
+            .map(|_| {
+                // Some idempotency keys are used twice, as when a client tries again.
+                self.last_key += u64::from(rng.random_bool(0.8));
+                let key = rng.random_bool(0.5).then(|| format!("key-{}", self.last_key));
+                let delay_ms = if rng.random_bool(0.3) { 500 } else { 0 };
+                let payload = if key.is_some() { vec![1] } else { vec![0; rng.random_range(0..200)] };
+                let delay_ms = if key.is_some() { 0 } else { delay_ms };
+                NewJob {
+                    handler: "echo".into(),
+                    payload: payload.into(),
+                    delay_ms,
+                    timeout_ms: (key.is_none() && rng.random_bool(0.2)).then_some(1_500),
+                    idempotency_key: key,
+                    ..NewJob::default()
+                }
+            })
+            .collect()
+    }
+
+    /// Sends the present call of a client with a session, for the first time or again.
+    fn call(&mut self, cluster: &mut Cluster, node: NodeId, caller: usize) -> Result<(), Violation> {
+        let call = self.callers[caller].call;
+        let op = match call {
+            None => Op::OpenSession,
+            Some(SessionCall { session, seq }) => {
+                let payload = format!("{session}-{seq}").into();
+                Op::Submit(Submit { jobs: vec![NewJob { handler: ONLY_CALLED.into(), payload, ..NewJob::default() }] })
+            }
+        };
+        let asked = op.clone();
+        let ticket = match op {
+            // Some calls are sent again while the first one still waits.
+            Op::Claim(_) => cluster.wait(node, op, call, call.map_or(0, |call| call.seq * 37 % 150))?,
+            op => cluster.call(node, op, call)?,
+        };
+        self.promises.asked(ticket, asked, cluster.now_us());
+        self.asked.insert(ticket, (caller, call));
+        Ok(())
+    }
+
+    /// A client got an answer.
+    pub(crate) fn answered(&mut self, ticket: Ticket, applied: &Applied, rng: &mut StdRng) -> Result<(), Violation> {
+        if let Reply::Claimed(jobs) = &applied.reply {
+            self.leases.extend(jobs.iter().map(|j| (j.id, j.token)));
+            let surplus = self.leases.len().saturating_sub(50);
+            self.leases.drain(..surplus);
+        }
+        self.features.answered(ticket, applied)?;
+        self.promises.answered(ticket, applied);
+        self.check_leases(ticket, applied)?;
+        self.check_keys(ticket, applied)?;
+        let Some((caller, call)) = self.asked.remove(&ticket).filter(|_| !rng.random_bool(ANSWERS_LOST)) else {
+            return Ok(());
+        };
+        let known = &mut self.callers[caller].call;
+        match (call, &applied.reply) {
+            (None, Reply::SessionOpened { session }) if known.is_none() => {
+                *known = Some(SessionCall { session: *session, seq: 1 });
+            }
+            (None, _) => {} // A second session, which is not used.
+            (Some(call), Reply::SessionRefused(SessionRefusal::Expired { .. })) if *known == Some(call) => {
+                *known = None;
+            }
+            (Some(_), Reply::SessionRefused(_)) => {} // The answer to an earlier call.
+            (Some(call), _) => {
+                if *known == Some(call) {
+                    *known = Some(SessionCall { seq: call.seq + 1, ..call });
+                }
+                let first = self.answers.entry((call.session.0, call.seq)).or_insert_with(|| applied.clone());
+                if first != applied {
+                    let what = format!("call {} of session {}", call.seq, call.session);
+                    return Err(Violation::TwoAnswers { what, one: first.index, other: applied.index });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks leases: a worker's report is accepted only if no newer lease of the job existed at that index.
+    fn check_leases(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
+        let mut touched = BTreeSet::new();
+        if let Reply::Claimed(jobs) = &applied.reply {
+            for job in jobs {
+                self.claimed.entry(job.id).or_default().insert(job.token);
+                touched.insert(job.id);
+                let mut reported = self.reported.range((job.id, LeaseToken(0))..(job.id, job.token));
+                if let Some((_, lost)) = reported.find(|(_, token)| !job.steps.contains_key(token.to_string().as_str()))
+                {
+                    let evidence =
+                        format!("job {} was claimed at {} without the step of lease {lost}", job.id, job.token);
+                    return Err(Violation::Feature { law: "later attempts get the steps of earlier ones", evidence });
+                }
+            }
+        }
+        let shown = self.shown.remove(&ticket).unwrap_or_default();
+        let is_accepted = match &applied.reply {
+            Reply::Heartbeats(renewed) | Reply::QuietHeartbeats(renewed) => renewed.iter().all(Result::is_ok),
+            Reply::Reported(Ok(())) => {
+                self.reported.extend(&shown);
+                true
+            }
+            _ => false,
+        };
+        for (job, token) in shown.iter().copied().filter(|_| is_accepted) {
+            self.settled.entry(job).or_default().push((token, applied.index));
+            touched.insert(job);
+        }
+        if let Reply::Acked(settled) | Reply::Failed(settled) | Reply::Released(settled) = &applied.reply {
+            for ((job, token), _) in shown.iter().copied().zip(settled).filter(|(_, s)| s.is_ok_and(|s| !s.repeated)) {
+                self.settled.entry(job).or_default().push((token, applied.index));
+                touched.insert(job);
+            }
+        }
+        if let Reply::Acked(settled) = &applied.reply {
+            for ((job, _), _) in shown.iter().zip(settled).filter(|(_, s)| s.is_ok_and(|s| !s.repeated)) {
+                if let Some(first) = self.completed.insert(*job, applied.index) {
+                    return Err(Violation::CompletedTwice { job: *job, first, second: applied.index });
+                }
+            }
+        }
+        for job in touched {
+            let (Some(claimed), Some(settled)) = (self.claimed.get(&job), self.settled.get(&job)) else { continue };
+            for (token, index) in settled.iter().copied() {
+                let newer = claimed.range(LeaseToken(token.0 + 1)..LeaseToken(index.0)).next();
+                if let Some(newer) = newer.copied() {
+                    return Err(Violation::StaleLease { job, token, newer, index });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks idempotency keys: every submit with the same key gets the same job.
+    fn check_keys(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
+        let keys = self.submitted_keys.remove(&ticket).unwrap_or_default();
+        let Reply::Submitted(Ok(jobs)) = &applied.reply else { return Ok(()) };
+        for (key, job) in keys.into_iter().zip(jobs) {
+            let Some(key) = key else { continue };
+            let index = Index(job.index);
+            let (first, first_index) = *self.jobs_by_key.entry(key.clone()).or_insert((job.id, index));
+            if first != job.id {
+                return Err(Violation::TwoAnswers {
+                    what: format!("a submit of {key}"),
+                    one: first_index,
+                    other: index,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that each call has created at most one job.
+    pub(crate) fn done_once(node: NodeId, machine: &Machine) -> Result<(), Violation> {
+        let mut made = BTreeMap::new();
+        for job in machine.service().jobs.live().filter(|job| job.handler == ONLY_CALLED) {
+            *made.entry(job.payload.clone()).or_insert(0) += 1;
+        }
+        match made.into_iter().find(|(_, times)| *times > 1) {
+            None => Ok(()),
+            Some((what, times)) => {
+                let what = format!("call {}", String::from_utf8_lossy(&what));
+                Err(Violation::DoneTwice { what, times, node })
+            }
+        }
+    }
+}

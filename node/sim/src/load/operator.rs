@@ -1,0 +1,286 @@
+//! An operator that pauses and resumes the queue, retries, cancels and deletes jobs and has a schedule, and the laws that paused
+//! queues and schedules must keep.
+//!
+//! Every seventh workload has an operator. It draws from random numbers of its own.
+//!
+//! # The laws
+//!
+//! A schedule submits one job for each of its times, whichever node leads at that moment. Times that were missed are in
+//! its history.
+//!
+//! After a pause was acknowledged and before a resume began, no worker gets a job of the queue. The order of events
+//! follows from the log, because each answer carries its index. For a claim, the last pause before its index counts,
+//! unless
+//!
+//! - a resume came between the two, or is in the claim's own entry;
+//! - a resume is still unanswered, or its outcome is unknown. If it ended before the pause began, it does not count:
+//!   the leader that appended the pause had appended the resume before, or never.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_jobs::{
+    Cancel, CatchUp, ClaimedJob, ClockChange, Cron, Delete, Fire, Job, JobId, JobState, NewJob, Op, Overlap,
+    PauseOutcome, PauseQueue, Purge, Reply, Requeue, Retry, RetryOutcome, Schedule, SetSchedule, Zone,
+};
+use raftdeck_raft::{Index, NodeId};
+use raftdeck_replica::group::{Applied, Machine, Refused, Replica, Ticket};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use crate::{cluster::Cluster, violation::Violation};
+
+/// One seed in so many has an operator.
+const EVERY: u64 = 7;
+
+/// Most finished jobs that it has read and may still retry.
+const READ_MAX: usize = 8;
+
+/// Separates its random numbers from those of the seed.
+const SALT: u64 = 0x6f70_6572_6174_6f72;
+
+/// The schedule, and the handler of its jobs, which no worker has.
+const EACH_SECOND: &str = "each-second";
+
+/// The operator of a seed, and the answers that it got.
+#[derive(Debug)]
+pub(crate) struct Operator {
+    rng: StdRng,
+    next_us: u64,
+    /// Counts beginnings and ends of requests, to know which came first.
+    moment: u64,
+    /// Pauses and resumes without an answer.
+    open: BTreeMap<Ticket, Asked>,
+    /// Acknowledged pauses, each with the moment in which it began.
+    pauses: BTreeMap<Index, u64>,
+    resumes: BTreeSet<Index>,
+    /// When the last resume with an unknown outcome ended.
+    lost: Option<u64>,
+    /// Finished jobs that were read, to be retried now or later.
+    read: Vec<Requeue>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Asked {
+    paused: bool,
+    began: u64,
+}
+
+impl Operator {
+    /// The operator of a seed, if it has one.
+    pub(crate) fn of(seed: u64) -> Option<Operator> {
+        (seed % EVERY == EVERY - 1).then(|| Operator {
+            rng: StdRng::seed_from_u64(seed ^ SALT),
+            next_us: 0,
+            moment: 0,
+            open: BTreeMap::new(),
+            pauses: BTreeMap::new(),
+            resumes: BTreeSet::new(),
+            lost: None,
+            read: Vec::new(),
+        })
+    }
+
+    /// Sends a request to a node, if it is time.
+    pub(crate) fn ask(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
+        if cluster.now_us() < self.next_us {
+            return Ok(());
+        }
+        self.next_us = cluster.now_us() + self.rng.random_range(50_000..500_000);
+        let any = cluster.ids().into_iter().choose(&mut self.rng).expect("a cluster has nodes");
+        let node = if self.rng.random_bool(0.8) { cluster.leader().unwrap_or(any) } else { any };
+        let has_schedule = |replica: &Replica| replica.machine().service().jobs.schedule(EACH_SECOND).is_some();
+        if cluster.replica(node).is_some_and(|replica| !has_schedule(replica)) {
+            return cluster.request(node, Op::SetSchedule(each_second(EACH_SECOND))).map(drop);
+        }
+        match self.rng.random_range(0..22_u8) {
+            0..3 => self.set(cluster, node, true),
+            3..6 => self.set(cluster, node, false),
+            6..9 => {
+                let waits = |job: &Job| matches!(job.state, JobState::Scheduled | JobState::Retryable);
+                self.on_live(cluster, node, waits, |job| Op::Retry(Retry { job }))
+            }
+            9..11 => self.on_live(cluster, node, |_| true, |job| Op::Retry(Retry { job })),
+            11..13 => self.purge(cluster, node),
+            13..16 => self.on_live(cluster, node, |_| true, |job| Op::Cancel(Cancel { job })),
+            16..21 => self.requeue(cluster, node),
+            21.. => self.delete(cluster, node),
+        }
+    }
+
+    /// Deletes finished jobs. Every check of a state database counts what was deleted: no other job may be missing.
+    fn purge(&mut self, cluster: &mut Cluster, node: NodeId) -> Result<(), Violation> {
+        let state = [None, Some(JobState::Completed), Some(JobState::Discarded)].into_iter().choose(&mut self.rng);
+        let purge = Purge { queue: None, state: state.flatten(), older_than_ms: self.rng.random_range(0..5_000) };
+        cluster.request(node, Op::Purge(purge)).map(drop)
+    }
+
+    /// Retries a failed job. Some records were read long ago: the job may have been retried, completed or deleted since.
+    fn requeue(&mut self, cluster: &mut Cluster, node: NodeId) -> Result<(), Violation> {
+        // A node with a damaged disk cannot read them.
+        self.read.extend(cluster.read_failed(node).unwrap_or_default().into_iter().choose(&mut self.rng));
+        let surplus = self.read.len().saturating_sub(READ_MAX);
+        self.read.drain(..surplus);
+        match self.read.iter().choose(&mut self.rng) {
+            Some(requeue) => cluster.request(node, Op::Requeue(requeue.clone())).map(drop),
+            None => Ok(()),
+        }
+    }
+
+    fn delete(&mut self, cluster: &mut Cluster, node: NodeId) -> Result<(), Violation> {
+        let failed = cluster.read_failed(node).unwrap_or_default();
+        match failed.iter().map(|requeue| requeue.job.id).choose(&mut self.rng) {
+            Some(job) => cluster.request(node, Op::Delete(Delete { jobs: vec![job] })).map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Asks for something to be done to a live job.
+    fn on_live(
+        &mut self,
+        cluster: &mut Cluster,
+        node: NodeId,
+        wanted: fn(&Job) -> bool,
+        op: fn(JobId) -> Op,
+    ) -> Result<(), Violation> {
+        let seen = cluster.replica(node).into_iter().flat_map(|replica| replica.machine().service().jobs.live());
+        match seen.filter(|job| wanted(job)).map(|job| job.id).choose(&mut self.rng) {
+            Some(job) => cluster.request(node, op(job)).map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that each time of the schedule has at most one job, and is in the history or was missed.
+    pub(crate) fn fired_once(node: NodeId, machine: &Machine) -> Result<(), Violation> {
+        let jobs = &machine.service().jobs;
+        let history: Vec<(u64, Fire)> = jobs.schedule_history(EACH_SECOND).collect();
+        for pair in history.windows(2) {
+            let [(time_ms, fire), (next_ms, _)] = *pair else { continue };
+            if fire != Fire::Missed && next_ms != time_ms + 1000 {
+                return Err(Violation::TimeLost { node, time_ms: time_ms + 1000, next_ms });
+            }
+        }
+        let submitted = history.iter().filter_map(|(_, fire)| match fire {
+            Fire::Submitted(job) => Some(*job),
+            _ => None,
+        });
+        let submitted: BTreeSet<JobId> = submitted.collect();
+        // The operator cancels some of these jobs, so not all of them are live.
+        let surplus = jobs.live().filter(|job| job.handler == EACH_SECOND && !submitted.contains(&job.id)).count();
+        match surplus {
+            0 => Ok(()),
+            _ => Err(Violation::DoneTwice { what: "a time of a schedule".into(), times: 1 + surplus, node }),
+        }
+    }
+
+    /// Resumes a queue that was left paused.
+    pub(crate) fn resume(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
+        let leader = cluster.leader().filter(|id| cluster.replica(*id).is_some_and(has_paused));
+        leader.map_or(Ok(()), |leader| self.set(cluster, leader, false))
+    }
+
+    fn set(&mut self, cluster: &mut Cluster, node: NodeId, paused: bool) -> Result<(), Violation> {
+        self.moment += 1;
+        let began = self.moment;
+        let ticket = cluster.request(node, Op::PauseQueue(PauseQueue { queue: NewJob::default().queue, paused }))?;
+        self.open.insert(ticket, Asked { paused, began });
+        Ok(())
+    }
+
+    /// A client got an answer, or the outcome of its request is unknown. Returns what the operator has achieved, if
+    /// that is counted.
+    pub(crate) fn answered(
+        &mut self,
+        ticket: Ticket,
+        answer: Option<&Result<Applied, Refused>>,
+    ) -> Result<Option<&'static str>, Violation> {
+        self.moment += 1;
+        let asked = self.open.remove(&ticket);
+        match (answer, asked) {
+            (Some(Ok(Applied { index, reply: Reply::Claimed(jobs) })), _) => self.claimed(*index, jobs).map(|()| None),
+            (Some(Ok(Applied { index, .. })), Some(Asked { paused: true, began })) => {
+                self.pauses.insert(*index, began);
+                Ok(Some("paused"))
+            }
+            (Some(Ok(Applied { index, reply })), Some(Asked { paused: false, .. })) => {
+                self.resumes.insert(*index);
+                let changed = matches!(reply, Reply::QueuePaused(Ok(PauseOutcome { changed: true })));
+                Ok(changed.then_some("resumed"))
+            }
+            (Some(Ok(Applied { reply: Reply::Retried(Ok(RetryOutcome::Available)), .. })), None) => Ok(Some("retried")),
+            (Some(Ok(Applied { reply: Reply::Purged { .. }, .. })), None) => Ok(Some("purged")),
+            (Some(Ok(Applied { reply: Reply::Scheduled(Ok(_)), .. })), None) => Ok(Some("scheduled")),
+            (Some(Err(Refused::Unknown)) | None, Some(Asked { paused: false, .. })) => {
+                self.lost = Some(self.moment);
+                Ok(None)
+            }
+            (Some(Ok(_) | Err(_)) | None, _) => Ok(None),
+        }
+    }
+
+    fn claimed(&self, index: Index, jobs: &[ClaimedJob]) -> Result<(), Violation> {
+        let Some((pause, began)) = self.pauses.range(..index).next_back() else { return Ok(()) };
+        // If one entry holds both, the resume may have come first.
+        let resumed = self.resumes.range(*pause..=index).next().is_some();
+        let may_be = self.open.values().any(|asked| !asked.paused) || self.lost.is_some_and(|lost| lost > *began);
+        let queue = NewJob::default().queue;
+        match jobs.iter().find(|job| job.queue == queue).map(|job| job.id) {
+            Some(job) if !resumed && !may_be => Err(Violation::ClaimedPaused { job, index, pause: *pause }),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+/// A schedule whose jobs have its name as their handler.
+pub(crate) fn each_second(name: &str) -> SetSchedule {
+    let expression = "* * * * * *";
+    let schedule = Schedule {
+        expression: expression.into(),
+        cron: Cron::parse(expression).expect("it is valid"),
+        zone: Zone::default(),
+        clock_change: ClockChange::default(),
+        job: NewJob { handler: name.into(), ..NewJob::default() },
+        overlap: Overlap::Allow,
+        catch_up: CatchUp::None,
+        catch_up_ms: 0,
+        jitter_ms: 0,
+        start_ms: None,
+        end_ms: None,
+    };
+    SetSchedule { name: name.into(), schedule: Box::new(schedule), replace: false }
+}
+
+fn has_paused(replica: &Replica) -> bool {
+    replica.machine().service().jobs.paused_queues().next().is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_jobs::LeaseToken;
+
+    use super::*;
+
+    #[test]
+    fn an_entry_may_resume_a_queue_and_claim_from_it() {
+        let mut operator = Operator::of(EVERY - 1).unwrap();
+        let NewJob { queue, handler, payload, .. } = NewJob::default();
+        let (id, token, timeout_ms, steps, needs) = (JobId(1), LeaseToken(9), None, BTreeMap::new(), Vec::new());
+        let (attempt, max_attempts, deadline_ms) = (1, 1, 0);
+        let job = [ClaimedJob {
+            id,
+            token,
+            attempt,
+            max_attempts,
+            deadline_ms,
+            timeout_ms,
+            queue,
+            handler,
+            payload,
+            steps,
+            needs,
+            backoff_ms: 0,
+        }];
+        operator.pauses.insert(Index(5), 1);
+        operator.resumes.insert(Index(9));
+        assert!(operator.claimed(Index(8), &job).is_err());
+        assert_eq!(operator.claimed(Index(9), &job), Ok(()));
+    }
+}

@@ -1,0 +1,83 @@
+//! What must hold when all faults have ended.
+
+use std::collections::BTreeSet;
+
+use raftdeck_raft::NodeId;
+
+use super::{Workload, operator::Operator};
+use crate::{
+    cluster::{Cluster, transcript},
+    violation::Violation,
+};
+
+impl Cluster {
+    /// Every acknowledged job must exist: unfinished, or counted among the finished ones.
+    pub(crate) fn nothing_lost(&self) -> Result<(), Violation> {
+        for id in self.members() {
+            let machine = self.replica(id).expect("all nodes are up").machine();
+            Workload::done_once(id, machine)?;
+            Operator::fired_once(id, machine)?;
+            let kept = machine.service().jobs.total_counts().total();
+            if let Some(job) = self.acknowledged().iter().find(|job| job.0 > self.id_offset() + kept) {
+                return Err(Violation::Lost { job: *job, node: id });
+            }
+        }
+        Ok(())
+    }
+
+    /// The members according to the leader, except those that are gone for good.
+    pub(crate) fn members(&self) -> BTreeSet<NodeId> {
+        let leader = self.leader().and_then(|id| self.replica(id));
+        let members = leader.into_iter().flat_map(|replica| replica.raft().membership().members());
+        members.filter(|id| !self.is_off(*id)).collect()
+    }
+
+    pub(crate) fn at_rest(&self) -> Result<(), String> {
+        let leader = self.leader().ok_or("there is no leader")?;
+        let leads = self.replica(leader).expect("a leader is up");
+        let membership = leads.raft().membership();
+        if membership.is_joint() {
+            return Err("the membership is joint".into());
+        }
+        if !membership.is_voter(leader) {
+            return Err(format!("{leader} leads and is not a voter"));
+        }
+        if let Some(queue) = leads.machine().service().jobs.paused_queues().next() {
+            return Err(format!("queue {queue} is paused"));
+        }
+        if let Some((node, _)) = membership.learners.iter().find(|(id, learner)| learner.promote && !self.is_off(**id))
+        {
+            return Err(format!("{node} is not promoted"));
+        }
+        for id in self.members() {
+            let replica = self.replica(id).ok_or(format!("{id} is down"))?;
+            let same = replica.raft().commit() == leads.raft().log().last().0
+                && replica.raft().term() == leads.raft().term()
+                && replica.machine().applied() == leads.machine().applied()
+                && replica.machine().state_hash() == leads.machine().state_hash();
+            if !same {
+                return Err(format!("{id} differs from its leader {leader}"));
+            }
+            if replica.raft().is_damaged() {
+                return Err(format!("{id} is damaged"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        let line = |id| {
+            let replica = self.replica(id);
+            let followers = replica
+                .into_iter()
+                .flat_map(|r| r.raft().followers())
+                .map(|(node, p)| format!(", to {node} {:?} from {} ({:?} in flight)", p.sending, p.next, p.in_flight));
+            transcript::status(id, replica) + &followers.collect::<String>()
+        };
+        let lines: Vec<String> = self.ids().into_iter().filter(|id| !self.is_off(*id)).map(line).collect();
+        let newest = self.ids().into_iter().filter_map(|id| self.replica(id));
+        let newest = newest.max_by_key(|r| r.raft().log().last());
+        let members = newest.map(|r| transcript::members(r.raft().id(), Some(r))).unwrap_or_default();
+        format!("{}; newest: {members}", lines.join(" / "))
+    }
+}

@@ -1,0 +1,201 @@
+//! What really happened to the keys: a simple model applies the committed log, without the code of the store.
+//!
+//! The model does each operation in one step. It knows no users, alarms, clocks or pieces. So a real machine runs beside it, and
+//! says only which operations these have refused, and in which entry an operation or a lease ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raftdeck_keys::{
+    Action, Compare, Done, Event, Found, KeyValue, Keys, LeaseId, Op, Outcome, Refusal, Relation, Reply, Span, Target,
+};
+use raftdeck_raft::{Entry, EntryKind};
+use raftdeck_replica::group::{self, Command, Machine};
+
+use super::writes::names;
+use crate::violation::Violation;
+
+type Content = BTreeMap<Bytes, KeyValue>;
+
+pub(super) struct Truth {
+    /// Every event so far, ordered by revision.
+    pub(super) events: Vec<Event>,
+    pub(super) revision: i64,
+    /// The revisions at which a compaction was requested.
+    pub(super) compactions: BTreeSet<i64>,
+    /// How often each operation and situation was in the log.
+    pub(super) reached: BTreeMap<&'static str, u64>,
+    keys: Content,
+    /// The keys as of each revision.
+    contents: BTreeMap<i64, Content>,
+    leases: BTreeSet<LeaseId>,
+    machine: Machine,
+    /// The operation under way, and the entry that began it.
+    begun: Option<(u64, Op)>,
+    applied: usize,
+}
+
+impl Default for Truth {
+    fn default() -> Truth {
+        let (events, compactions, reached, keys, leases, machine) = Default::default();
+        let contents = [(1, Content::new())].into();
+        Truth { events, revision: 1, compactions, reached, keys, contents, leases, machine, begun: None, applied: 0 }
+    }
+}
+
+impl Truth {
+    /// Applies the entries of the committed log that are new.
+    pub(super) fn follow(&mut self, log: &[Entry]) -> Result<(), Violation> {
+        for entry in &log[std::mem::replace(&mut self.applied, log.len())..] {
+            let index = self.machine.applied() + 1;
+            let EntryKind::Command(bytes) = &entry.kind else {
+                self.machine.apply_nothing(index);
+                if self.real().under_way().is_some() {
+                    self.reach("keys-leader-changed-in-pieces");
+                }
+                continue;
+            };
+            let command = Command::decode(bytes).expect("a leader wrote it");
+            let answers = self.machine.apply(index, &command).answers;
+            for (call, answer) in command.calls.into_iter().zip(answers) {
+                if let (group::Op::Keys(op), group::Reply::Keys(reply)) = (call.op, answer.reply) {
+                    names(&op).into_iter().for_each(|name| self.reach(name));
+                    self.apply(op.split().1, &reply)?;
+                }
+            }
+            if let Some((index, op)) =
+                self.begun.take_if(|(index, _)| self.machine.service().keys.under_way() != Some(*index))
+            {
+                self.reach("keys-ended-in-pieces");
+                let reply = self.real().reply_to(index).cloned();
+                self.apply(&op, &reply.ok_or_else(|| self.broke(format!("{op:?} has no reply")))?)?;
+            }
+            // The writers let only one lease expire, so the order does not matter.
+            if let Some(&lease) = self.leases.iter().find(|lease| self.real().lease_time(**lease).is_none()) {
+                self.reach("keys-lease-expired");
+                self.end_lease(lease);
+            }
+        }
+        Ok(())
+    }
+
+    /// The law: a node shows the keys as they were at its revision, also between the pieces of the next one.
+    pub(super) fn check_atomic(&self, keys: &Keys) -> Result<(), Violation> {
+        let (revision, found) = (keys.revision(), keys.find(Span::prefix("")).keys);
+        let real = self.contents.get(&revision);
+        if real.is_some_and(|real| real.values().eq(&found) && real.len() == keys.len()) {
+            return Ok(());
+        }
+        Err(Violation::Keys { revision, evidence: format!("expected {real:?}, got {} keys: {found:?}", keys.len()) })
+    }
+
+    fn real(&self) -> &Keys {
+        &self.machine.service().keys
+    }
+
+    fn reach(&mut self, what: &'static str) {
+        *self.reached.entry(what).or_default() += 1;
+    }
+
+    fn broke(&self, evidence: String) -> Violation {
+        Violation::Keys { revision: self.revision, evidence }
+    }
+
+    fn apply(&mut self, op: &Op, reply: &Reply) -> Result<(), Violation> {
+        use Refusal::{Busy, Corrupt, Denied, EmptyUser, NoSpace};
+        match (op, &reply.outcome) {
+            (_, Err(Busy)) => self.reach("keys-busy"),
+            (_, Err(Corrupt | Denied | EmptyUser | NoSpace)) => {}
+            (_, Ok(Outcome::Begun { index })) => self.begun = Some((*index, op.clone())),
+            (Op::Compact { revision }, _) => _ = self.compactions.insert(*revision),
+            (Op::Grant { lease, .. }, _) => _ = self.leases.insert(*lease),
+            (Op::Revoke { lease }, _) if self.leases.contains(lease) => self.end_lease(*lease),
+            (Op::Do(action), outcome) => {
+                let (keys, events) = (self.keys.clone(), self.events.len());
+                let expected = self.run(action).map(Outcome::Done);
+                if expected.is_err() {
+                    self.keys = keys;
+                    self.events.truncate(events);
+                }
+                self.end_revision();
+                if (&expected, self.revision) != (outcome, reply.revision) {
+                    return Err(self.broke(format!("expected {expected:?} for {action:?}, got {reply:?}")));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Knows only the options that the writers use.
+    fn run(&mut self, action: &Action) -> Result<Done, Refusal> {
+        let count = |keys: &[KeyValue]| i64::try_from(keys.len()).expect("there are few keys");
+        Ok(match action {
+            Action::Range(range) => {
+                let keys: Vec<_> = self.keys.values().filter(|key| range.span.contains(&key.key)).cloned().collect();
+                Done::Range(Found { count: count(&keys), keys, more: false })
+            }
+            Action::Delete(delete) => {
+                let keys = self.delete(|key| delete.span.contains(&key.key));
+                Done::Deleted { count: count(&keys), previous: if delete.returns_previous { keys } else { Vec::new() } }
+            }
+            Action::Txn(txn) => {
+                let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
+                let branch = if succeeded { &txn.success } else { &txn.failure };
+                Done::Txn { succeeded, done: branch.iter().map(|action| self.run(action)).collect::<Result<_, _>>()? }
+            }
+            Action::Put(put) if put.lease == LeaseId::NONE || self.leases.contains(&put.lease) => {
+                let (modified, key, value) = (self.revision + 1, put.key.clone(), put.value.clone());
+                let (created, version) =
+                    self.keys.get(&key).map_or((modified, 1), |old| (old.created, old.version + 1));
+                let change = KeyValue { key: key.clone(), value, created, modified, version, lease: put.lease };
+                let previous = self.keys.insert(key, change.clone());
+                self.events.push(Event { previous: previous.clone(), change });
+                Done::Put { previous: previous.filter(|_| put.returns_previous) }
+            }
+            Action::Put(_) => return Err(Refusal::NoLease),
+        })
+    }
+
+    fn holds(&self, compare: &Compare) -> bool {
+        let found = self.contents[&self.revision].values().filter(|key| compare.span.contains(&key.key));
+        let (mut found, missing) = (Vec::from_iter(found), KeyValue::default());
+        found.extend(found.is_empty().then_some(&missing));
+        found.into_iter().all(|key| {
+            let order = match &compare.target {
+                Target::Version(version) => key.version.cmp(version),
+                Target::Created(revision) => key.created.cmp(revision),
+                Target::Modified(revision) => key.modified.cmp(revision),
+                Target::Lease(lease) => key.lease.0.cmp(lease),
+                Target::Value(_) if key.is_deleted() => return false,
+                Target::Value(value) => key.value.cmp(value),
+            };
+            match compare.relation {
+                Relation::Equal => order.is_eq(),
+                Relation::NotEqual => order.is_ne(),
+                Relation::Greater => order.is_gt(),
+                Relation::Less => order.is_lt(),
+            }
+        })
+    }
+
+    fn end_lease(&mut self, lease: LeaseId) {
+        self.leases.remove(&lease);
+        self.delete(|key| key.lease == lease);
+        self.end_revision();
+    }
+
+    fn delete(&mut self, is_chosen: impl Fn(&KeyValue) -> bool) -> Vec<KeyValue> {
+        let deleted: Vec<_> = self.keys.extract_if(.., |_, key| is_chosen(key)).map(|(_, old)| old).collect();
+        for old in &deleted {
+            let change = KeyValue { key: old.key.clone(), modified: self.revision + 1, ..KeyValue::default() };
+            self.events.push(Event { change, previous: Some(old.clone()) });
+        }
+        deleted
+    }
+
+    fn end_revision(&mut self) {
+        self.revision = self.events.last().map_or(1, |event| event.change.modified);
+        self.contents.entry(self.revision).or_insert_with(|| self.keys.clone());
+    }
+}

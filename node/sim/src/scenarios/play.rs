@@ -1,0 +1,106 @@
+//! Runs a scenario in the simulator, and reports the events of each statement.
+
+use std::sync::Arc;
+
+use raftdeck_scenario::{
+    action::ActionKind,
+    observer::Observer,
+    player::Player,
+    programs::Host as _,
+    statement::{Command, Line, ParseError, Scenario},
+    world::Stop,
+};
+use thiserror::Error;
+
+use super::world::Simulated;
+
+/// Why a scenario stopped before its end.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum PlayError {
+    /// It is not valid.
+    #[error(transparent)]
+    Parse(#[from] ParseError),
+    /// A law was broken.
+    #[error("{command}: {violation}")]
+    Violation { command: String, violation: String },
+    /// An expectation does not hold, or a command cannot be carried out.
+    #[error("{command}: {found}")]
+    Unexpected { command: String, found: String },
+}
+
+/// Runs a scenario in the simulator, and returns its text with the events of each command.
+///
+/// # Errors
+/// See [`PlayError`].
+pub fn rewrite(text: &str, seed: u64) -> Result<String, PlayError> {
+    let mut out = String::new();
+    play(&Scenario::parse(text)?, seed, |line, _, happened| {
+        out += &line.text;
+        out.push('\n');
+        for line in happened {
+            out += &format!("  {line}\n");
+        }
+    })?;
+    Ok(out)
+}
+
+/// Runs a scenario in the simulator. `report` gets each line, the same with values in place of the braces, and the events that it
+/// caused.
+///
+/// # Errors
+/// See [`PlayError`].
+pub fn play(scenario: &Scenario, seed: u64, report: impl FnMut(&Line, &Line, &[String])) -> Result<(), PlayError> {
+    perform(scenario, seed, None, report)
+}
+
+/// Like [`play`], with an observer.
+pub(crate) fn perform(
+    scenario: &Scenario,
+    seed: u64,
+    observer: Option<&Observer>,
+    mut report: impl FnMut(&Line, &Line, &[String]),
+) -> Result<(), PlayError> {
+    scenario.check_simulated()?;
+    let mut player: Option<Player<Simulated>> = None;
+    for (at, line) in scenario.lines.iter().enumerate() {
+        let stopped = |stop| match stop {
+            Stop::Violation(violation) => PlayError::Violation { command: line.text.clone(), violation },
+            Stop::Unexpected(found) => PlayError::Unexpected { command: line.text.clone(), found },
+        };
+        let filled = match &mut player {
+            Some(player) => player.fill(line).map_err(stopped)?,
+            None => line.clone(),
+        };
+        let happened = match (&filled.command, &mut player) {
+            (Some(Command::Cluster { nodes, batch, slow, .. }), _) => {
+                let world = Simulated::new(*nodes, *batch, *slow, seed).map_err(|law| stopped(law.into()))?;
+                let player = player.insert(Player::new(world));
+                if let Some(observer) = observer {
+                    let about = scenario.lines[..=at].iter().map(|line| line.text.clone());
+                    player.world.cluster.watch(Arc::clone(observer), true, about);
+                }
+                Vec::new()
+            }
+            (Some(command), Some(player)) => {
+                if let Some(action) = command.action() {
+                    player.world.cluster.announce(action, || filled.text.clone());
+                }
+                let happened = player.run(command).map_err(stopped)?;
+                if let Command::Expect(_) | Command::Until(..) = command {
+                    player.world.cluster.announce(ActionKind::Check, || format!("{}: holds", filled.text));
+                }
+                happened
+            }
+            (None, Some(player)) => {
+                player.world.cluster.announce(ActionKind::Comment, || line.text.clone());
+                Vec::new()
+            }
+            (_, None) => Vec::new(), // Comments and the title.
+        };
+        report(line, &filled, &happened);
+    }
+    if let Some(player) = &mut player {
+        player.world.cluster.look();
+    }
+    Ok(())
+}

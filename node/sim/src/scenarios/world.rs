@@ -1,0 +1,362 @@
+//! A simulated cluster as the world of a scenario.
+
+use std::{collections::BTreeMap, fmt};
+
+use bytes::Bytes;
+use raftdeck_jobs::{Ack, AckBatch, Claim, JobId, LeaseToken, NewJob, Op, Reply, SessionCall, SessionId, Submit};
+use raftdeck_raft::{Index, NodeId};
+use raftdeck_replica::group::{Applied, Change, Refused, Replica, Ticket};
+use raftdeck_scenario::{
+    statement::{ClockSetting, Command, Condition, NodeAction, Request, RequestState, View},
+    world::{Answer, Nodes, Stop, World},
+};
+use raftdeck_shared::cluster::Timing;
+
+use super::programs::{Executor, SimulatedHost};
+use crate::{
+    cluster::{Cluster, Options, Steer, event::ClusterEvent, transcript},
+    disk::vfs::{Drive, Operation},
+    violation::Violation,
+};
+
+fn unexpected<T>(found: impl Into<String>) -> Result<T, Stop> {
+    Err(Stop::Unexpected(found.into()))
+}
+
+/// A client's session, which may still be opening.
+#[derive(Debug)]
+struct Session {
+    opened_by: Ticket,
+    id: Option<SessionId>,
+    calls: u64,
+}
+
+/// A worker and the job that it claimed last.
+#[derive(Debug)]
+struct Worker {
+    claimed_by: Ticket,
+    lease: Option<(JobId, LeaseToken)>,
+}
+
+/// A simulated cluster and its clients.
+#[derive(Debug)]
+pub(crate) struct Simulated {
+    pub(crate) cluster: Cluster,
+    programs: Executor,
+    sessions: BTreeMap<String, Session>,
+    workers: BTreeMap<String, Worker>,
+    answers: BTreeMap<u64, Answer>,
+    /// The time between two jobs of the load, and when the next one is due.
+    load: Option<(u64, u64)>,
+    /// The clocks that were set: speed in percent, and milliseconds ahead.
+    clocks: BTreeMap<NodeId, (u64, i64)>,
+}
+
+impl Simulated {
+    pub(crate) fn new(nodes: u64, batch: Option<usize>, slow: bool, seed: u64) -> Result<Simulated, Violation> {
+        let calm = Options::calm(nodes, seed);
+        let batch_entries_max = batch.unwrap_or(calm.batch_entries_max);
+        let timing = if slow { Timing::slow() } else { calm.timing };
+        Ok(Simulated {
+            cluster: Cluster::new(Options { batch_entries_max, timing, ..calm })?,
+            programs: Executor::default(),
+            sessions: BTreeMap::new(),
+            workers: BTreeMap::new(),
+            answers: BTreeMap::new(),
+            load: None,
+            clocks: BTreeMap::new(),
+        })
+    }
+
+    /// Lets time pass, at most until something happens. Runs the programs and submits the jobs of the load when they are due.
+    /// Returns whether it is as late as it was to become.
+    fn advance(&mut self, until_us: u64) -> Result<bool, Violation> {
+        let next_us = self.load.map_or(u64::MAX, |(_, next_us)| next_us);
+        if let Some(due_us) = self.programs.due_us.filter(|due_us| *due_us <= until_us.min(next_us)) {
+            if self.cluster.run_to_event(due_us)? {
+                self.programs.poll(&mut self.cluster)?;
+            }
+            return Ok(false);
+        }
+        let is_over = self.cluster.run_to_event(until_us.min(next_us))?;
+        if is_over && next_us <= until_us {
+            self.load = self.load.map(|(each_us, next_us)| (each_us, next_us + each_us));
+            if let Some(leader) = self.cluster.leader() {
+                self.cluster.unnumbered(|cluster| cluster.request(leader, submit(Bytes::new())))?;
+            }
+        }
+        Ok(is_over && until_us < next_us)
+    }
+
+    fn ask(&mut self, node: NodeId, request: &Request) -> Result<(), Stop> {
+        let change = match request {
+            Request::Submit(count) => {
+                for _ in 0..*count {
+                    self.cluster.request(node, submit(Bytes::new()))?;
+                }
+                return Ok(());
+            }
+            Request::Session(who) => {
+                let opened_by = self.cluster.request(node, Op::OpenSession)?;
+                self.sessions.insert(who.clone(), Session { opened_by, id: None, calls: 0 });
+                return Ok(());
+            }
+            Request::Call(who) => return self.call(node, who, None),
+            Request::Again(who, seq) => {
+                let last = self.sessions.get(who).map_or(0, |s| s.calls);
+                return self.call(node, who, Some(seq.unwrap_or(last)));
+            }
+            Request::Claim(who, lease_ms) => {
+                let (worker, handlers) = (who.as_str().into(), vec!["echo".into()]);
+                let claim = Op::Claim(Claim { worker, queues: vec![], handlers, max_jobs: 1, lease_ms: *lease_ms });
+                let claimed_by = self.cluster.request(node, claim)?;
+                self.workers.insert(who.clone(), Worker { claimed_by, lease: None });
+                return Ok(());
+            }
+            Request::Ack(who) => {
+                let Some((job, token)) = self.workers.get(who).and_then(|w| w.lease) else {
+                    return unexpected(format!("{who} has no job"));
+                };
+                let ack = Ack { job, token, result: Bytes::new() };
+                self.cluster.request(node, Op::Ack(AckBatch { acks: vec![ack] }))?;
+                return Ok(());
+            }
+            Request::Read => Steer::Read,
+            Request::Transfer(target) => Steer::Transfer(*target),
+            Request::Add { node: new, learner } => {
+                if self.cluster.replica(*new).is_none() {
+                    self.cluster.join(*new)?;
+                }
+                Steer::Change(Change::Add { node: *new, address: Bytes::new(), promote: !learner })
+            }
+            Request::Remove(old) => Steer::Change(Change::Remove { node: *old }),
+            Request::Voters(voters) => Steer::Change(Change::Voters(voters.clone())),
+            Request::Compact => Steer::Compact,
+        };
+        self.cluster.steer(node, change)?;
+        Ok(())
+    }
+
+    /// Sends the next call of a session, or an earlier one again. It submits a job that is named after the call.
+    fn call(&mut self, node: NodeId, who: &str, again: Option<u64>) -> Result<(), Stop> {
+        let Some((session, id)) = self.sessions.get_mut(who).and_then(|s| s.id.map(|id| (s, id))) else {
+            return unexpected(format!("{who} has no session"));
+        };
+        let seq = again.unwrap_or(session.calls + 1);
+        if seq == 0 || seq > session.calls + 1 {
+            return unexpected(format!("{who} has made {} calls", session.calls));
+        }
+        session.calls = session.calls.max(seq);
+        self.cluster.call(node, submit(format!("{who}{seq}").into()), Some(SessionCall { session: id, seq }))?;
+        Ok(())
+    }
+
+    fn do_to(&mut self, action: NodeAction, node: NodeId) -> Result<(), Stop> {
+        match action {
+            NodeAction::Timeout => self.cluster.time_out(node)?,
+            NodeAction::Crash => self.cluster.crash(node),
+            NodeAction::Reset => self.cluster.reset(node),
+            NodeAction::Start => self.cluster.start(node)?,
+            NodeAction::Pause => self.cluster.pause(node),
+            NodeAction::Resume => self.cluster.resume(node)?,
+            NodeAction::Hold => self.cluster.hold_disk(node),
+            NodeAction::Release => self.cluster.release_disk(node),
+            NodeAction::Fill => self.cluster.set_low_disk(node, true),
+            NodeAction::Free => self.cluster.set_low_disk(node, false),
+            NodeAction::Join => self.cluster.join(node)?,
+            NodeAction::Fail => {
+                self.cluster.sync_mark(node); // The next sync is that of the log.
+                self.drive(node).fail_nth(Operation::Sync, 1);
+            }
+            NodeAction::Tear => self.damaged(node).shorten("log.db-wal", 0),
+            NodeAction::Wipe => self.damaged(node).wipe(),
+            NodeAction::Lose => self.damaged(node).lose(),
+        }
+        Ok(())
+    }
+
+    fn drive(&self, node: NodeId) -> &Drive {
+        self.cluster.drive(node).expect("the node exists")
+    }
+
+    /// Crashes a node and returns its drive, to be damaged.
+    fn damaged(&mut self, node: NodeId) -> &Drive {
+        self.cluster.damage(node, false).expect("the node exists")
+    }
+
+    fn conditions(&mut self, sky: Condition) {
+        let mut conditions = self.cluster.conditions().clone();
+        match sky {
+            Condition::Loss(percent) => conditions.loss = f64::from(percent) / 100.0,
+            Condition::Duplicate(percent) => conditions.duplicate = f64::from(percent) / 100.0,
+            Condition::Replay(percent) => conditions.replay = f64::from(percent) / 100.0,
+            Condition::Delay(least, most) => conditions.delay_us = least..=most,
+        }
+        self.cluster.set_conditions(conditions);
+    }
+
+    fn show(&self, view: View) -> Vec<String> {
+        let ids = self.cluster.ids().into_iter();
+        let each = |line: fn(NodeId, Option<&Replica>) -> String| -> Vec<String> {
+            ids.map(|id| line(id, self.cluster.replica(id))).collect()
+        };
+        match view {
+            View::Status => each(transcript::status),
+            View::Log => each(transcript::log),
+            View::Members => each(transcript::members),
+            View::Followers(node) => transcript::followers(node, self.cluster.replica(node)),
+        }
+    }
+
+    /// The events since the last call as lines. Answers are kept for expectations.
+    fn hear(&mut self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (at_us, event) in self.cluster.take_events() {
+            lines.extend(transcript::line(&event).map(|line| format!("{:>8.1} {line}", at_us as f64 / 1000.0)));
+            match event {
+                ClusterEvent::Answered(ticket, answer) => {
+                    if let Some(Ok(applied)) = &answer {
+                        self.keep(ticket, &applied.reply);
+                    }
+                    self.answers.insert(ticket.0, of_operation(answer.as_ref()));
+                }
+                ClusterEvent::Steered(ticket, answer) => {
+                    self.answers.insert(ticket.0, answer_of(answer.as_ref(), |_| false));
+                }
+                ClusterEvent::Observed(..) | ClusterEvent::DiskFailed(..) => {}
+            }
+        }
+        lines
+    }
+
+    /// Keeps what a session or a worker needs for its next request.
+    fn keep(&mut self, ticket: Ticket, reply: &Reply) {
+        match reply {
+            Reply::SessionOpened { session } => {
+                let opened = self.sessions.values_mut().filter(|s| s.opened_by == ticket);
+                opened.for_each(|s| s.id = Some(*session));
+            }
+            Reply::Claimed(jobs) => {
+                let claimed = self.workers.values_mut().filter(|w| w.claimed_by == ticket);
+                claimed.for_each(|w| w.lease = jobs.first().map(|job| (job.id, job.token)));
+            }
+            _ => {}
+        }
+    }
+}
+
+impl World for Simulated {
+    type Host = SimulatedHost;
+
+    fn host(&mut self, node: NodeId) -> Result<SimulatedHost, Stop> {
+        Ok(self.programs.host(node, self.cluster.now_us()))
+    }
+
+    fn act(&mut self, command: &Command) -> Result<Vec<String>, Stop> {
+        let mut lines = Vec::new();
+        match command {
+            Command::Run(us) => {
+                let until_us = self.cluster.now_us() + us;
+                while !self.advance(until_us)? {}
+            }
+            Command::Load(jobs) => {
+                let each_us = 1_000_000_u64.checked_div(*jobs);
+                self.load = each_us.map(|each_us| (each_us, self.cluster.now_us() + each_us));
+            }
+            Command::Ask(node, request) => self.ask(*node, request)?,
+            Command::Cut { left, right, one_way, traffic } => {
+                let others = || self.cluster.ids().into_iter().filter(|id| !left.contains(id)).collect();
+                let right = if right.is_empty() { others() } else { right.clone() };
+                for (from, to) in left.iter().flat_map(|from| right.iter().map(move |to| (*from, *to))) {
+                    self.cluster.cut_one_way(from, to, *traffic);
+                    if !one_way {
+                        self.cluster.cut_one_way(to, from, *traffic);
+                    }
+                }
+            }
+            Command::Heal => self.cluster.heal(),
+            Command::Clog(from, to, traffic) => self.cluster.clog(*from, *to, *traffic),
+            Command::Forge(from, to, forgery) => self.cluster.forge(*from, *to, *forgery)?,
+            Command::Unclog(from, to, arrival) => {
+                let waited = self.cluster.unclog(*from, *to, *arrival);
+                lines.extend(waited.iter().map(|e| format!("{from} -> {to} {}", transcript::message(e))));
+            }
+            Command::Network(sky) => self.conditions(*sky),
+            Command::Do(action, nodes) => nodes.iter().try_for_each(|node| self.do_to(*action, *node))?,
+            Command::Clock(node, setting) => {
+                let (rate, ahead_ms) = self.clocks.entry(*node).or_insert((100, 0));
+                match setting {
+                    ClockSetting::Ahead(ms) => *ahead_ms = *ms,
+                    ClockSetting::Rate(percent) => *rate = *percent,
+                }
+                // At twice the speed, a tick is half as long.
+                self.cluster.set_clock(*node, 10_000 / *rate, *ahead_ms);
+            }
+            Command::Disk(node, write_us) => self.cluster.slow_disk(*node, *write_us),
+            Command::Age(node, index) => {
+                self.damaged(*node);
+                if !self.cluster.age(*node, Index(*index)) {
+                    return unexpected(format!("{node} has never replaced entry {index}"));
+                }
+            }
+            Command::Show(view) => lines.extend(self.show(*view)),
+            Command::MoveLeader(..) => return unexpected("this cluster has one group"),
+            // A player runs these.
+            Command::Cluster { .. }
+            | Command::Until(..)
+            | Command::Lead(_)
+            | Command::Spawn(_)
+            | Command::End { .. }
+            | Command::Let(..)
+            | Command::Expect(_)
+            | Command::Lesson(_) => {}
+        }
+        lines.extend(self.hear());
+        Ok(lines)
+    }
+
+    fn pass(&mut self, until_us: u64) -> Result<Vec<String>, Stop> {
+        self.advance(until_us)?;
+        Ok(self.hear())
+    }
+
+    fn now_us(&self) -> u64 {
+        self.cluster.now_us()
+    }
+
+    fn nodes(&mut self) -> Nodes {
+        self.cluster.ids().into_iter().map(|id| (id, self.cluster.status(id))).collect()
+    }
+
+    fn answer(&mut self, client: u64) -> Option<Answer> {
+        self.answers.get(&client).cloned()
+    }
+
+    fn lead(&mut self, node: NodeId, leader: Option<NodeId>) -> Result<(), Stop> {
+        match leader {
+            None => self.cluster.time_out(node)?,
+            Some(leader) => {
+                self.cluster.unnumbered(|cluster| cluster.steer(leader, Steer::Transfer(node)))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn submit(payload: Bytes) -> Op {
+    Op::Submit(Submit { jobs: vec![NewJob { handler: "echo".into(), payload, ..NewJob::default() }] })
+}
+
+fn of_operation(answer: Option<&Result<Applied, Refused>>) -> Answer {
+    answer_of(answer, |applied| applied.reply.refusal().is_some())
+}
+
+/// The answer to a client; `None` if its node crashed.
+fn answer_of<T: fmt::Debug>(answer: Option<&Result<T, Refused>>, is_refusal: impl Fn(&T) -> bool) -> Answer {
+    let state = match answer {
+        None | Some(Err(Refused::Unknown)) => RequestState::Unknown,
+        Some(Ok(answer)) if !is_refusal(answer) => RequestState::Done,
+        Some(Ok(_) | Err(_)) => RequestState::Refused,
+    };
+    Answer { state, reply: format!("{answer:?}") }
+}

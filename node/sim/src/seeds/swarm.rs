@@ -1,0 +1,402 @@
+//! Runs seeds: a cluster under random faults, drawn from one number.
+//!
+//! A run has three phases:
+//!
+//! 1. *Safety.* Faults happen while clients work. A law that is broken after any event ends the run.
+//! 2. *Liveness.* All clocks are set right. A random majority is healed, the other nodes stay broken or get worse. Within a bounded time the
+//!    majority must elect a leader and acknowledge a job. Without this phase, a cluster that does nothing would pass.
+//! 3. *Recovery.* Everything is healed. There must be one leader, and one log and state on all members, with every
+//!    acknowledged job; every learner must be promoted, every queue resumed and every caller answered. After that the
+//!    term must not change any more, and a delayed job must become available in time.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+};
+
+use raftdeck_jobs::{HistoryKind, JobState};
+use raftdeck_raft::{Index, Membership, NodeId, RoleKind, StorageId, Term};
+use raftdeck_replica::group::Event;
+use raftdeck_scenario::{action::ActionKind, messages::Traffic, observer::Observer};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use crate::{
+    cluster::{Cluster, event::ClusterEvent, observer::ObserverLeft, transcript},
+    faults::{
+        inject::{Injected, inject, repair_node},
+        plan::Plan,
+    },
+    load::{Workload, watchers::Watchers},
+    outcome::{Counts, Outcome, SwarmOptions, reached},
+    violation::Violation,
+};
+
+/// The time within which a healed cluster must recover.
+const SETTLE_US: u64 = 30_000_000;
+
+/// The time in which a recovered cluster must keep its leader.
+const CALM_US: u64 = 3_000_000;
+
+/// The delay of a job that a recovered cluster must make available within [`CALM_US`].
+const DELAY_MS: u64 = 1_000;
+
+/// Runs one seed. A failed assertion of the simulated code is a violation like any other.
+#[must_use]
+pub fn run_seed(seed: u64, options: &SwarmOptions) -> Outcome {
+    if options.groups != 1 { crate::groups::run(seed, options) } else { run_watched(seed, options, None) }
+}
+
+/// Like [`run_seed`], with an observer. When the observer leaves, this panics with [`ObserverLeft`].
+pub(crate) fn run_watched(seed: u64, options: &SwarmOptions, observer: Option<Observer>) -> Outcome {
+    let mut run = match Run::new(seed, options) {
+        Ok(run) => run,
+        Err(violation) => {
+            let (counts, transcript) = (Counts::default(), Vec::new());
+            return Outcome { seed, counts, violation: Some(violation), transcript };
+        }
+    };
+    let ended = catch_unwind(AssertUnwindSafe(|| {
+        if let Some(observer) = observer {
+            let nodes = run.cluster.ids().len();
+            let kinds = Vec::from_iter(BTreeSet::from_iter(&run.plan.kinds).into_iter().map(|kind| kind.name()));
+            let about = format!("# seed {seed}: {nodes} nodes, faults: {}", kinds.join(", "));
+            run.cluster.watch(observer, false, [about]);
+        }
+        run.phases()
+    }));
+    let ended = ended.unwrap_or_else(|panic| {
+        if panic.is::<ObserverLeft>() {
+            resume_unwind(panic);
+        }
+        Err(Violation::of_panic(&*panic))
+    });
+    run.finish_transcript();
+    run.count();
+    let (counts, transcript) = (run.counts, run.transcript);
+    let violation = ended.err();
+    Outcome { seed, counts, violation, transcript }
+}
+
+struct Run<'a> {
+    seed: u64,
+    options: &'a SwarmOptions,
+    rng: StdRng,
+    /// The times of faults. They are drawn separately, so that leaving out one fault does not move the others.
+    schedule: StdRng,
+    plan: Plan,
+    cluster: Cluster,
+    workload: Workload,
+    watchers: Option<Watchers>,
+    counts: Counts,
+    transcript: Vec<String>,
+}
+
+impl Run<'_> {
+    fn new(seed: u64, options: &SwarmOptions) -> Result<Run<'_>, Violation> {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let plan = Plan::draw(&mut rng, seed);
+        let nodes = options.nodes.unwrap_or_else(|| rng.random_range(3..=7));
+        let cluster = Cluster::new(plan.options(nodes, rng.random()))?;
+        let schedule = StdRng::seed_from_u64(rng.random());
+        let (counts, transcript) = (Counts::default(), Vec::new());
+        let watchers = Watchers::of(seed);
+        let workload = Workload::new(seed, watchers.is_none());
+        Ok(Run { seed, options, rng, schedule, plan, cluster, workload, watchers, counts, transcript })
+    }
+
+    fn phases(&mut self) -> Result<(), Violation> {
+        self.live()?;
+        let content = self.majority()?;
+        self.rest(content)?;
+        let members = Vec::from_iter(self.cluster.members());
+        self.watchers.as_mut().map_or(Ok(()), |watchers| watchers.finish(&self.cluster, &members))
+    }
+
+    fn count(&mut self) {
+        self.counts.simulated_us = self.cluster.now_us();
+        self.counts.events = self.cluster.events();
+        self.counts.jobs = self.cluster.acknowledged().len() as u64;
+        self.counts.operations = self.cluster.committed_operations();
+        self.counts.faults.extend(self.cluster.message_faults());
+        self.counts.reached.extend(self.watchers.iter().flat_map(|watchers| &watchers.reached));
+        self.counts.reached.insert("snapshot-lost", self.cluster.snapshots_lost());
+    }
+
+    /// Phase 1: faults happen while clients work.
+    fn live(&mut self) -> Result<(), Violation> {
+        let end = self.options.seconds * 1_000_000;
+        let (mut next_fault, mut number, mut next_request) = (self.plan.every_us, 0, 0);
+        while self.cluster.now_us() < end {
+            let until = next_fault.min(next_request).max(self.cluster.now_us() + 1);
+            self.cluster.run_for(until - self.cluster.now_us())?;
+            self.take_answers()?;
+            if self.cluster.now_us() >= next_request {
+                self.workload.ask(&mut self.cluster, &mut self.rng)?;
+                next_request = self.cluster.now_us() + self.rng.random_range(1_000..100_000);
+            }
+            if let Some(watchers) = &mut self.watchers {
+                watchers.step(&mut self.cluster)?;
+            }
+            if self.cluster.now_us() >= next_fault {
+                self.inject(number)?;
+                number += 1;
+                next_fault += self.schedule.random_range(1..=2 * self.plan.every_us);
+            }
+        }
+        Ok(())
+    }
+
+    fn inject(&mut self, number: u32) -> Result<(), Violation> {
+        if self.options.only.as_ref().is_some_and(|only| !only.contains(&number)) {
+            return Ok(());
+        }
+        self.counts.injected.push(number);
+        let now_us = self.cluster.now_us();
+        let injected = inject(&mut self.cluster, &self.plan, self.seed, number)?;
+        match injected {
+            Injected::Fault(kind, node) => {
+                *self.counts.faults.entry(kind.name()).or_default() += 1;
+                let line = format!("fault {number}: {} {node}", kind.name());
+                self.cluster.announce(kind.action(), || line.clone());
+                self.say(now_us, || line);
+            }
+            Injected::Repaired => {
+                let line = format!("fault {number}: some faults end");
+                self.cluster.announce(ActionKind::Repair, || line.clone());
+                self.say(now_us, || line);
+            }
+            Injected::Nothing => {}
+        }
+        Ok(())
+    }
+
+    fn say(&mut self, at_us: u64, words: impl FnOnce() -> String) {
+        if self.options.transcript {
+            self.transcript.push(format!("{:>10.1} {}", at_us as f64 / 1000.0, words()));
+        }
+    }
+
+    /// Adds to the transcript what happened up to a violation.
+    fn finish_transcript(&mut self) {
+        for (at_us, event) in self.cluster.take_events() {
+            if let Some(line) = transcript::line(&event) {
+                self.say(at_us, || line);
+            }
+        }
+    }
+
+    fn take_answers(&mut self) -> Result<(), Violation> {
+        for (at_us, event) in self.cluster.take_events() {
+            if let Some(line) = transcript::line(&event).filter(|_| self.options.transcript) {
+                self.say(at_us, || line);
+            }
+            if let Some(reached) = self.workload.happened(&event)? {
+                *self.counts.reached.entry(reached).or_default() += 1;
+            }
+            let reached = match event {
+                ClusterEvent::Answered(ticket, Some(Ok(applied))) => {
+                    self.counts.acknowledged += 1;
+                    self.workload.answered(ticket, &applied, &mut self.rng)?;
+                    continue;
+                }
+                ClusterEvent::Observed(_, Event::Core(observed, _)) => reached(&observed.what),
+                ClusterEvent::Steered(_, Some(Ok(_))) => Some("steered"),
+                ClusterEvent::DiskFailed(..) => Some("disk-failed"),
+                ClusterEvent::Answered(..) | ClusterEvent::Observed(..) | ClusterEvent::Steered(..) => None,
+            };
+            if let Some(reached) = reached {
+                *self.counts.reached.entry(reached).or_default() += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Phase 2: a random majority is healed, and must elect a leader and acknowledge a job. The other nodes are down,
+    /// or can send but not receive. Returns the term that must last from then on, if there is one.
+    fn majority(&mut self) -> Result<Option<Term>, Violation> {
+        self.cluster.spare_truncations();
+        self.cluster.set_clocks_right();
+        for id in self.cluster.ids() {
+            repair_node(&mut self.cluster, id)?; // Only the memberships of running nodes are known.
+        }
+        self.cluster.find_corruption()?;
+        let Some(core) = self.draw_majority() else { return Ok(None) };
+        let highest = self.highest_term();
+        *self.counts.reached.entry("majority-healed").or_default() += 1;
+        let named = core.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
+        self.cluster.announce(ActionKind::Repair, || {
+            format!("{named} are healed, the others not: they must elect a leader and acknowledge a job")
+        });
+        for id in self.cluster.ids() {
+            if core.contains(&id) {
+                repair_node(&mut self.cluster, id)?;
+            } else if self.rng.random_bool(0.5) {
+                self.cluster.crash(id);
+            } else {
+                self.cluster.resume(id)?;
+                for other in &core {
+                    self.cluster.cut_one_way(*other, id, Traffic::All);
+                }
+            }
+        }
+        self.cluster.heal_among(&core);
+        self.cluster.set_conditions(self.plan.calm_network());
+        let healed_at = self.cluster.now_us();
+        let acknowledged = self.cluster.acknowledged().len();
+        while self.cluster.acknowledged().len() == acknowledged {
+            self.cluster.run_for(200_000)?;
+            self.take_answers()?;
+            let waited_us = self.cluster.now_us() - healed_at;
+            if waited_us >= SETTLE_US && !self.is_enough(&core) {
+                return Ok(None); // A learner was promoted just before, so that too many voters are down now.
+            }
+            if waited_us >= SETTLE_US {
+                let healed = format!("{core:?}");
+                let why = format!("no submit was acknowledged; {}", self.cluster.describe());
+                return Err(Violation::NotSettled { waited_ms: waited_us / 1000, healed, why });
+            }
+            self.workload.resume(&mut self.cluster)?;
+            for id in &core {
+                repair_node(&mut self.cluster, *id)?; // A planned disk fault may happen only now.
+                let leads = self.cluster.replica(*id).is_some_and(|r| r.raft().role() == RoleKind::Leader);
+                if leads {
+                    Workload::submit(&mut self.cluster, *id)?;
+                }
+            }
+        }
+        self.undisturbed(&core, highest)
+    }
+
+    /// The majority has a leader. It must keep it when one of the other nodes comes back and then loses its link to
+    /// that leader, and when all others come back. Returns the term that must last; `None` if a node knew a higher
+    /// term, or if the membership has grown so that the healed nodes are no longer a majority.
+    fn undisturbed(&mut self, core: &BTreeSet<NodeId>, highest: Term) -> Result<Option<Term>, Violation> {
+        self.run_calmly()?;
+        let Some(leader) = self.cluster.leader().filter(|leader| core.contains(leader)) else { return Ok(None) };
+        let content = self.cluster.replica(leader).map(|r| r.raft().term()).unwrap_or_default();
+        let highest = highest.max(self.highest_term());
+        let outside: Vec<NodeId> = self.cluster.ids().into_iter().filter(|id| !core.contains(id)).collect();
+        if let Some(node) = outside.into_iter().choose(&mut self.rng) {
+            repair_node(&mut self.cluster, node)?;
+            self.cluster.heal_among(&core.iter().copied().chain([node]).collect());
+            self.run_calmly()?;
+            self.cluster.cut(leader, node);
+        }
+        self.run_calmly()?;
+        if content < highest || !self.is_enough(core) {
+            return Ok(None);
+        }
+        *self.counts.reached.entry("content").or_default() += 1;
+        self.is_content(content).map(|()| Some(content))
+    }
+
+    /// Whether these nodes are a majority in the membership of each of them.
+    fn is_enough(&self, core: &BTreeSet<NodeId>) -> bool {
+        core.iter().all(|id| {
+            let membership = self.cluster.replica(*id).map(|r| r.raft().membership());
+            membership.is_some_and(|m| m.voters.is_empty() || m.majority_of(|n| core.contains(&n)))
+        })
+    }
+
+    fn run_calmly(&mut self) -> Result<(), Violation> {
+        self.cluster.run_for(CALM_US)?;
+        self.take_answers()
+    }
+
+    fn highest_term(&self) -> Term {
+        let replicas = self.cluster.ids().into_iter().filter_map(|id| self.cluster.replica(id));
+        replicas.map(|r| r.raft().term()).max().unwrap_or_default()
+    }
+
+    fn is_content(&self, from: Term) -> Result<(), Violation> {
+        match self.cluster.leader().and_then(|leader| self.cluster.replica(leader)).map(|r| r.raft().term()) {
+            Some(term) if term == from => Ok(()),
+            other => Err(Violation::Disturbed { from, to: other.unwrap_or_default(), status: self.cluster.describe() }),
+        }
+    }
+
+    /// Nodes that are a majority in every membership that any node goes by, and whole; as few as the draw gives.
+    fn draw_majority(&mut self) -> Option<BTreeSet<NodeId>> {
+        let replicas: Vec<_> = self.cluster.ids().into_iter().filter_map(|id| self.cluster.replica(id)).collect();
+        let memberships: Vec<Membership> = replicas.iter().map(|r| r.raft().membership().clone()).collect();
+        let mut left: BTreeMap<NodeId, StorageId> = replicas
+            .iter()
+            .filter(|r| !r.raft().is_damaged() && r.raft().log().last().0 > Index(0))
+            .map(|r| (r.raft().id(), r.raft().storage()))
+            .collect();
+        let directories = left.clone();
+        let mut core: BTreeSet<NodeId> = BTreeSet::new();
+        let enough = |core: &BTreeSet<NodeId>| {
+            let counts = |m: &Membership, n: NodeId| core.contains(&n) && m.counts(n, directories[&n]);
+            memberships.iter().filter(|m| !m.voters.is_empty()).all(|m| m.majority_of(|n| counts(m, n)))
+        };
+        while !enough(&core) {
+            let next = left.keys().copied().choose(&mut self.rng)?;
+            left.remove(&next);
+            core.insert(next);
+        }
+        Some(core)
+    }
+
+    /// Phase 3: everything is healed. The cluster must recover with every acknowledged job, and keep its leader.
+    fn rest(&mut self, content: Option<Term>) -> Result<(), Violation> {
+        self.cluster.heal();
+        self.cluster
+            .announce(ActionKind::Repair, || "everything is healed: the cluster must recover with every job".into());
+        self.cluster.set_conditions(self.plan.calm_network());
+        for id in self.cluster.ids() {
+            repair_node(&mut self.cluster, id)?;
+        }
+        let healed_at = self.cluster.now_us();
+        if content.is_none() && self.plan.moves_clocks() {
+            // The clocks may have been set right just now. Nodes go by the old readings for two more seconds, so a leader may
+            // still hand over because of its clock.
+            self.run_calmly()?;
+        }
+        loop {
+            self.cluster.run_for(200_000)?;
+            self.take_answers()?;
+            for id in self.cluster.ids() {
+                repair_node(&mut self.cluster, id)?;
+            }
+            self.workload.resume(&mut self.cluster)?;
+            let Err(why) = self.cluster.at_rest() else { break };
+            let waited_us = self.cluster.now_us() - healed_at;
+            if waited_us >= SETTLE_US {
+                let (waited_ms, healed) = (waited_us / 1000, "everything".into());
+                let why = format!("{why}; {}", self.cluster.describe());
+                return Err(Violation::NotSettled { waited_ms, healed, why });
+            }
+        }
+        if let Some(term) = content {
+            self.is_content(term)?;
+        }
+        let term = |run: &Self| run.cluster.leader().and_then(|l| Some(run.cluster.replica(l)?.raft().term()));
+        let before = term(self);
+        self.run_calmly()?;
+        if term(self) != before {
+            let why = format!("the term changed from {before:?} to {:?}; {}", term(self), self.cluster.describe());
+            return Err(Violation::NotSettled { waited_ms: CALM_US / 1000, healed: "everything".into(), why });
+        }
+        self.delays_end()?;
+        self.cluster.all_answered()?;
+        self.cluster.nothing_lost()
+    }
+
+    /// A delayed job must become available in time, however wrong the clocks were before.
+    fn delays_end(&mut self) -> Result<(), Violation> {
+        let Some(leader) = self.cluster.leader() else { return Ok(()) };
+        Workload::submit_delayed(&mut self.cluster, leader, DELAY_MS)?;
+        self.run_calmly()?;
+        let live = self.cluster.replica(leader).into_iter().flat_map(|replica| replica.machine().service().jobs.live());
+        // A job that was suspended between two attempts may still have a long backoff.
+        let live = live.filter(|job| job.history.iter().all(|event| event.what != HistoryKind::Unsuspended));
+        match live.filter(|job| job.state == JobState::Scheduled).map(|job| job.id).max() {
+            None => Ok(()),
+            Some(job) => {
+                let why = format!("job {job} still waits for the end of its delay; {}", self.cluster.describe());
+                Err(Violation::NotSettled { waited_ms: CALM_US / 1000, healed: "everything".into(), why })
+            }
+        }
+    }
+}

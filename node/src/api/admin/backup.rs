@@ -1,0 +1,162 @@
+//! Backups: a copy of the state database, made as for a follower that lags, and sent to the caller.
+//!
+//! The copy is a file of the data directory until it is sent. It is removed when the caller has it or has gone.
+
+use std::{sync::Arc, time::Duration};
+
+use raftdeck_raft::GroupId;
+use raftdeck_replica::storage::{
+    BACKUP, Files, STATE, StorageError, backup,
+    set_aside::Tail,
+    snapshot::{self, Sealed},
+};
+use raftdeck_shared::wire::{BackupHeader, BackupPart, BackupRequest, BackupSource, MB, backup_part::Part};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    task::spawn_blocking,
+    time::timeout,
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+use tracing::info;
+
+use crate::{api::state_db::StateDb, clock::wall_ms, context::NodeContext};
+
+pub(super) type Parts = ReceiverStream<Result<BackupPart, Status>>;
+
+/// Time for the state database to reach the wanted entry. It is written every 250 ms.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
+
+/// Time for the caller to take a part. One that has stopped must not keep the copy on the disk.
+const TAKEN_WITHIN: Duration = Duration::from_secs(60);
+
+/// Parts that wait for the caller.
+const WAITING_MAX: usize = 2;
+
+/// Makes the backups of this node, one at a time.
+#[derive(Debug)]
+pub(super) struct Backups {
+    view: Arc<NodeContext>,
+    state_db: StateDb,
+    turn: Arc<Semaphore>,
+}
+
+impl Backups {
+    pub(super) fn new(view: Arc<NodeContext>, state_db: StateDb) -> Backups {
+        Backups { view, state_db, turn: Arc::new(Semaphore::new(1)) }
+    }
+
+    pub(super) fn begin(&self, request: BackupRequest) -> Result<Parts, Status> {
+        let turn = Arc::clone(&self.turn).try_acquire_owned();
+        let turn = turn.map_err(|_| Status::resource_exhausted("another backup of this node is under way"))?;
+        let (parts, outgoing) = mpsc::channel(WAITING_MAX);
+        let backup = Backup { view: Arc::clone(&self.view), state_db: self.state_db.clone(), parts, _turn: turn };
+        tokio::spawn(backup.run(request));
+        Ok(ReceiverStream::new(outgoing))
+    }
+}
+
+/// A backup under way. It ends by itself when the caller has gone.
+struct Backup {
+    view: Arc<NodeContext>,
+    state_db: StateDb,
+    parts: mpsc::Sender<Result<BackupPart, Status>>,
+    _turn: OwnedSemaphorePermit,
+}
+
+impl Backup {
+    async fn run(self, request: BackupRequest) {
+        let done = self.make_and_send(request).await;
+        let _ = self.on_disk(|files| Ok(files.remove(BACKUP))).await; // The next start removes it, too.
+        if let Err(status) = done {
+            let _ = self.parts.try_send(Err(status)); // The caller may have gone.
+        }
+    }
+
+    async fn make_and_send(&self, BackupRequest { min_index, with_log }: BackupRequest) -> Result<(), Status> {
+        let mut pulse = self.view.handle.pulse();
+        let caught_up = async { pulse.wait_for(|pulse| with_log || pulse.persisted >= min_index).await.is_ok() };
+        if !timeout(self.view.limit(CAUGHT_UP_WITHIN), caught_up).await.is_ok_and(|is| is) {
+            return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
+        }
+        let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
+        let bytes = self.on_disk(size).await?.unwrap_or_default();
+        if !self.view.free_space.has_room_for(bytes) {
+            let (mb, space) = (bytes / MB, self.view.free_space.now());
+            return Err(Status::resource_exhausted(format!("no disk space for a copy of {mb} MB: {space}")));
+        }
+        if with_log { self.copy_with_log().await } else { self.copy().await }?;
+        let (sealed, header) = self.on_disk(|files| backup::seal(files)).await?;
+        if header.index < min_index {
+            return Err(Status::unavailable("its replica has moved away"));
+        }
+        let mut header = BackupHeader {
+            cluster_id: self.view.cluster.cluster_id.clone(),
+            node: self.view.book.name_of(self.view.node),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            at_ms: wall_ms(),
+            source: if with_log { BackupSource::Replica } else { BackupSource::Quorum }.into(),
+            ..header
+        };
+        if self.view.group == GroupId::FIRST {
+            header.cluster_file = self.view.cluster.to_toml();
+        }
+        let groups = self.view.cluster.groups;
+        if groups.count > 1 {
+            (header.group, header.groups) = (self.view.group.0, groups.count as u32);
+            (header.replicas, header.nodes) = (groups.replicas as u32, self.view.book.members().len() as u32);
+        }
+        info!("sending a backup as of {}: {} bytes", header.index, header.bytes);
+        self.send(Part::Header(header)).await?;
+        self.send_database(Arc::new(sealed)).await
+    }
+
+    async fn copy(&self) -> Result<(), Status> {
+        let files = Arc::clone(&self.state_db.files);
+        let copied = self.state_db.thread.call(move |conn| backup::copy(conn, &*files)).await;
+        copied.map_err(|error| failed(&error.into()))
+    }
+
+    /// The log is read first: the state database only advances, so there is no gap between the two.
+    async fn copy_with_log(&self) -> Result<(), Status> {
+        let tail = self.view.handle.look(|replica, persisted| Tail::of(replica.raft(), persisted)).await;
+        let tail = tail.map_err(|error| Status::unavailable(error.to_string()))?;
+        self.copy().await?;
+        let (store, group) = (self.state_db.store.clone(), self.view.group);
+        self.on_disk(move |files| backup::add_entries(files, &store, group, tail)).await
+    }
+
+    async fn send_database(&self, sealed: Arc<Sealed>) -> Result<(), Status> {
+        let mut sent = 0;
+        while sent < sealed.bytes {
+            let reading = Arc::clone(&sealed);
+            let chunk = self.on_disk(move |files| snapshot::read_chunk(files, &reading, sent)).await?;
+            let bytes = chunk.ok_or_else(|| Status::data_loss("the copy has changed on the disk"))?.bytes;
+            sent += bytes.len() as u64;
+            self.send(Part::Data(bytes)).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, part: Part) -> Result<(), Status> {
+        let sending = self.parts.send(Ok(BackupPart { part: Some(part) }));
+        match timeout(TAKEN_WITHIN, sending).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(Status::cancelled("the caller has stopped reading")),
+        }
+    }
+
+    /// Works with the files on a thread that may block.
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Files) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, Status> {
+        let files = Arc::clone(&self.state_db.files);
+        let done = spawn_blocking(move || work(&*files)).await;
+        done.map_err(|ended| Status::internal(ended.to_string()))?.map_err(|error| failed(&error))
+    }
+}
+
+fn failed(error: &StorageError) -> Status {
+    Status::data_loss(format!("no copy of the state can be made: {error}"))
+}

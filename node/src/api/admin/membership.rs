@@ -1,0 +1,238 @@
+//! Changes of the cluster: members that join or leave, leadership transfer, compaction of the log.
+//!
+//! Every call ends by its deadline. A change that has begun continues without its caller: the leader promotes the
+//! learner and ends the joint membership.
+
+use std::{future::Future, time::Duration};
+
+use raftdeck_placement::State;
+use raftdeck_raft::{GroupId, Index, Membership, NodeId, PeerView, RoleKind};
+use raftdeck_replica::{
+    codec::membership::address_bytes,
+    group::{Change, Refused, Replica},
+    status::snapshot_progress,
+};
+use raftdeck_shared::{
+    cluster::{Address, check_name},
+    wire::{self, MemberRole},
+};
+use tokio::time::timeout;
+use tonic::Status;
+
+use crate::{
+    api::{
+        call::refusal::{refused, unconfirmed},
+        jobs::reads::READ_MAX,
+    },
+    context::NodeContext,
+    handle::{Control, RequestError},
+    net::transport::Links,
+};
+
+/// Time limit of a change, after which its outcome is unknown.
+pub(crate) const CHANGE_MAX: Duration = Duration::from_secs(5);
+
+/// Waits for an answer of the replica until the time limit.
+pub(crate) async fn within<T>(
+    view: &NodeContext,
+    limit: Duration,
+    answer: impl Future<Output = Result<T, RequestError>>,
+) -> Result<T, Status> {
+    match timeout(limit, answer).await {
+        Ok(answered) => answered.map_err(|error| refused(view, &error)),
+        Err(_) => Err(unconfirmed(limit)),
+    }
+}
+
+/// The members of the group, as the leader knows them.
+pub(super) async fn members(view: &NodeContext) -> Result<wire::MembersReply, Status> {
+    let reply = within(view, view.limit(READ_MAX), async {
+        view.handle.control(Control::Read).await?;
+        let seen = view.handle.look(|replica, _| MemberView::of(replica)).await?;
+        seen.map_err(RequestError::Refused)
+    });
+    Ok(reply.await?.to_wire(view))
+}
+
+/// Adds a member.
+pub(super) async fn add(view: &NodeContext, request: wire::AddMemberRequest) -> Result<wire::ChangeReply, Status> {
+    let wire::AddMemberRequest { node, name, peer, api, learner_only } = request;
+    if node == 0 {
+        return Err(Status::invalid_argument("node id 0: ids start at 1"));
+    }
+    check_name("node name", &name).map_err(Status::invalid_argument)?;
+    for address in [&peer, &api] {
+        Address::try_from(address.clone()).map_err(Status::invalid_argument)?;
+    }
+    if peer == api {
+        return Err(Status::invalid_argument(format!("address {peer} is used twice")));
+    }
+    // Only the leader's list of members is current; on another node, the change below is refused with the leader's
+    // address.
+    let leads = view.handle.pulse().borrow().leads;
+    for known in view.book.members().iter().filter(|known| leads && known.node != node) {
+        if known.name == name {
+            return Err(Status::invalid_argument(format!("node name {name:?} belongs to node id {}", known.node)));
+        }
+        if let Some(taken) = [&peer, &api].into_iter().find(|address| [&known.peer, &known.api].contains(address)) {
+            return Err(Status::invalid_argument(format!("address {taken} belongs to {}", known.name)));
+        }
+    }
+    let is_placed = view.table.borrow().as_ref().is_some_and(|table| table.nodes().contains_key(&NodeId(node)));
+    if leads && is_placed && view.book.members().iter().all(|known| known.node != node) {
+        return Err(Status::invalid_argument(format!(
+            "node id {node} belongs to a removed node that is not replaced yet"
+        )));
+    }
+    let address = address_bytes(&wire::MemberAddress { node, name, peer, api });
+    // With several groups, the controller decides which nodes vote.
+    let promote = !learner_only && view.handles.len() == 1;
+    change(view, Change::Add { node: NodeId(node), address, promote }).await
+}
+
+/// Removes a member.
+pub(super) async fn remove(
+    view: &NodeContext,
+    request: wire::RemoveMemberRequest,
+) -> Result<wire::ChangeReply, Status> {
+    let node = NodeId(request.node);
+    if view.handles.len() > 1 && view.group == GroupId::FIRST {
+        within(view, view.limit(READ_MAX), view.handle.control(Control::Read)).await?;
+        check_may_leave(view, node)?;
+        within(
+            view,
+            view.limit(CHANGE_MAX),
+            view.handle.request_other(raftdeck_placement::Op::Leave(node).into(), None),
+        )
+        .await?;
+        check_may_leave(view, node)?; // A move to it may have begun in between. None can begin now.
+    }
+    change(view, Change::Remove { node }).await
+}
+
+/// A node must be empty before it leaves. A lost node may leave earlier, and stays in the table until its replicas are replaced.
+fn check_may_leave(view: &NodeContext, node: NodeId) -> Result<(), Status> {
+    let Some(table) = &*view.table.borrow() else {
+        return Err(Status::failed_precondition("the groups are not placed yet"));
+    };
+    let is_draining =
+        table.nodes().get(&node).is_some_and(|node| matches!(node.state, State::Draining | State::Leaving));
+    if is_draining && view.links.view(node).0 == wire::LinkState::Down && node != view.node {
+        return Ok(());
+    }
+    table.check_empty(node).map_err(|refusal| Status::aborted(format!("{refusal}; drain it first")))
+}
+
+async fn change(view: &NodeContext, change: Change) -> Result<wire::ChangeReply, Status> {
+    if view.group != GroupId::FIRST {
+        return Err(Status::invalid_argument(format!(
+            "nodes join and leave through group 1, not group {}",
+            view.group.0
+        )));
+    }
+    let index = within(view, view.limit(CHANGE_MAX), view.handle.control(Control::Change(change))).await?;
+    Ok(wire::ChangeReply { index: index.0 })
+}
+
+/// Transfers leadership to another node.
+pub(super) async fn transfer(
+    view: &NodeContext,
+    request: wire::TransferLeadershipRequest,
+) -> Result<wire::TransferLeadershipReply, Status> {
+    let term = within(view, view.limit(CHANGE_MAX), async {
+        view.handle.control(Control::Transfer(NodeId(request.node))).await?;
+        view.handle.look(|replica, _| replica.raft().term()).await
+    });
+    Ok(wire::TransferLeadershipReply { term: term.await?.0 })
+}
+
+/// Compacts this node's log as far as possible.
+pub(super) async fn snapshot(view: &NodeContext) -> Result<wire::SnapshotReply, Status> {
+    let start = || view.handle.look(|replica, _| replica.raft().log().start().index);
+    let (before, now) = within(view, view.limit(CHANGE_MAX), async {
+        let before = start().await?;
+        match view.handle.control(Control::Compact).await {
+            // There is nothing to compact.
+            Err(RequestError::Refused(Refused::NotNow(_))) | Ok(_) => {}
+            Err(error) => return Err(error),
+        }
+        Ok((before, start().await?))
+    })
+    .await?;
+    Ok(wire::SnapshotReply { first: now.next().0, cut: now.0 - before.0 })
+}
+
+/// What the leader's replica knows about the members.
+struct MemberView {
+    applied: u64,
+    term: u64,
+    leader: NodeId,
+    last: Index,
+    changed_at: Index,
+    settled: bool,
+    membership: Membership,
+    followers: Vec<(NodeId, PeerView)>,
+    snapshot_bytes: u64,
+}
+
+impl MemberView {
+    fn of(replica: &Replica) -> Result<MemberView, Refused> {
+        let raft = replica.raft();
+        if raft.role() != RoleKind::Leader {
+            return Err(Refused::NotLeader { leader: raft.leader() });
+        }
+        let (log, membership) = (raft.log(), raft.membership().clone());
+        Ok(MemberView {
+            applied: replica.machine().applied(),
+            term: raft.term().0,
+            leader: raft.id(),
+            last: log.last().0,
+            changed_at: log.membership_index(),
+            settled: log.membership_index() <= raft.commit() && !membership.is_joint(),
+            membership,
+            followers: raft.followers().collect(),
+            snapshot_bytes: raft.snapshot().map_or(0, |s| s.bytes),
+        })
+    }
+
+    fn to_wire(&self, view: &NodeContext) -> wire::MembersReply {
+        let members = self.membership.members().into_iter().map(|node| self.member(node, view, &view.links)).collect();
+        wire::MembersReply {
+            index: self.applied,
+            term: self.term,
+            leader: self.leader.0,
+            changed_at: self.changed_at.0,
+            settled: self.settled,
+            last: self.last.0,
+            members,
+        }
+    }
+
+    fn member(&self, node: NodeId, view: &NodeContext, links: &Links) -> wire::Member {
+        let Membership { voters, learners, storages, .. } = &self.membership;
+        let learner = learners.get(&node);
+        let role = match learner {
+            _ if voters.contains(&node) => MemberRole::Voter,
+            // Also one that stays as a learner once the change is complete.
+            _ if self.membership.is_voter(node) => MemberRole::Outgoing,
+            _ => MemberRole::Learner,
+        };
+        let storage = storages.get(&node).copied().or_else(|| learner?.storage);
+        let address = view.book.find(node).unwrap_or_default();
+        let is_own = node == self.leader;
+        let progress = self.followers.iter().find(|(n, _)| *n == node).map(|(_, p)| p);
+        wire::Member {
+            node: node.0,
+            name: if address.name.is_empty() { node.to_string() } else { address.name },
+            peer: address.peer,
+            api: address.api,
+            role: role.into(),
+            promote: learner.is_some_and(|l| l.promote),
+            storage_id: storage.map(|s| s.to_string()).unwrap_or_default(),
+            match_index: if is_own { self.last.0 } else { progress.map_or(0, |p| p.matched.0) },
+            heard_ms: if is_own { Some(0) } else { links.view(node).1.map(|ago| ago.as_millis() as u64) },
+            damaged: progress.is_some_and(|p| p.damaged),
+            snapshot: progress.and_then(|p| snapshot_progress(p, self.snapshot_bytes)),
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! The admin service: status, log ranges, faults, and changes of the cluster (see [`membership`]).
+
+mod backup;
+pub(super) mod membership;
+mod observe;
+mod observer_slots;
+
+use std::sync::Arc;
+
+use raftdeck_raft::{EntryKind, Index};
+use raftdeck_replica::{
+    codec::message::entry_to_wire,
+    group::{Command, Op},
+    status::{add_figures, named_queues, page_of_queues},
+};
+use raftdeck_shared::wire::{self, admin_server::Admin, operator_request::Request as Asked};
+use tonic::{Request, Response, Status};
+
+use self::{
+    backup::{Backups, Parts},
+    observe::{Events, Readers},
+};
+use super::{
+    call::{audit, confine},
+    etcd::Store,
+    state_db::StateDb,
+};
+use crate::{
+    access::{Caller, Resource},
+    context::NodeContext,
+    faults::FaultError,
+    handle::RequestError,
+};
+
+const LOG_ROWS_MAX: u32 = 1000;
+
+const AUDIT_ROWS_MAX: u32 = 1000;
+
+/// Most bytes of log entries with payloads in one reply. An entry that is larger comes alone, and still fits a message.
+const LOG_BYTES_MAX: usize = 2 << 20;
+
+#[derive(Debug)]
+pub(super) struct AdminService {
+    view: Arc<NodeContext>,
+    backups: Backups,
+    readers: Readers,
+    keys: Store,
+}
+
+impl AdminService {
+    pub(super) fn new(view: Arc<NodeContext>, state_db: StateDb, keys: Store) -> AdminService {
+        AdminService {
+            backups: Backups::new(Arc::clone(&view), state_db),
+            readers: Readers::new(Arc::clone(&view)),
+            view,
+            keys,
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Admin for AdminService {
+    async fn status(&self, request: Request<wire::StatusRequest>) -> Result<Response<wire::NodeStatus>, Status> {
+        let mut status = self.view.status().await.map_err(|e| stopping(&e))?;
+        let principal = Caller::of(&request).principal;
+        if let Some(after) = request.into_inner().queues_after {
+            let only = principal.queues().cloned();
+            let look = self.view.handle.look(move |replica, _| {
+                let jobs = &replica.machine().service().jobs;
+                let mut queues = match only {
+                    Some(only) => named_queues(jobs, only.iter().filter(|name| name.as_str() > after.as_str())),
+                    None => page_of_queues(jobs, &after),
+                };
+                add_figures(&mut queues, replica, crate::clock::wall_ms());
+                queues
+            });
+            status.queues = look.await.map_err(|e| stopping(&e))?;
+        }
+        confine::confine_status(&mut status, &principal);
+        Ok(Response::new(status))
+    }
+
+    type ObserveStream = Events;
+
+    async fn observe(&self, request: Request<wire::ObserveRequest>) -> Result<Response<Self::ObserveStream>, Status> {
+        let caller = Caller::of(&request);
+        let permit = caller.take(Resource::Observers, 1)?;
+        self.readers.begin(request.into_inner(), caller.address, permit).map(Response::new)
+    }
+
+    async fn log_range(
+        &self,
+        request: Request<wire::LogRangeRequest>,
+    ) -> Result<Response<wire::LogRangeReply>, Status> {
+        let wire::LogRangeRequest { from, limit, with_payload } = request.into_inner();
+        if limit > LOG_ROWS_MAX {
+            return Err(Status::invalid_argument(format!(
+                "{limit} log entries were asked for, the limit is {LOG_ROWS_MAX}"
+            )));
+        }
+        let from = Index(from);
+        let bytes_max = if with_payload { LOG_BYTES_MAX } else { usize::MAX };
+        let look = self.view.handle.look(move |replica, _| {
+            let log = replica.raft().log();
+            let (first, (last, _)) = (log.start().index.next(), log.last());
+            (first, last, log.batch(from.max(first), limit as usize, bytes_max))
+        });
+        let (first, last, entries) = look.await.map_err(|e| stopping(&e))?;
+        let hides_keys = self.view.handle.key_auth().is_enabled;
+        let rows = entries
+            .into_iter()
+            .map(|entry| {
+                let is_secret = is_secret(&entry.kind, hides_keys);
+                let summary = if is_secret { "operations on keys or their users".into() } else { summary(&entry.kind) };
+                let wire::LogEntry { index, term, kind, payload, membership: _ } = entry_to_wire(entry);
+                let payload_bytes = payload.len() as u64;
+                let payload = if with_payload && !is_secret { payload } else { bytes::Bytes::new() };
+                wire::LogRow { index, term, kind, summary, payload_bytes, payload }
+            })
+            .collect();
+        Ok(Response::new(wire::LogRangeReply { first: first.0, last: last.0, rows }))
+    }
+
+    async fn inject_fault(&self, request: Request<wire::InjectFaultRequest>) -> Result<Response<wire::Fault>, Status> {
+        let (caller, request) = (Caller::of(&request), request.into_inner());
+        if self.view.faults.enabled() {
+            // Before it is injected, because a kill ends the process.
+            audit::record(&self.view, &caller, request.spec.map(Asked::InjectFault), &Ok(()));
+        }
+        let injected = self.view.faults.inject(request);
+        injected.map(Response::new).map_err(|error| match error {
+            FaultError::NotEnabled => Status::permission_denied(error.to_string()),
+            FaultError::Invalid(_) => Status::invalid_argument(error.to_string()),
+        })
+    }
+
+    async fn heal_faults(
+        &self,
+        request: Request<wire::HealFaultsRequest>,
+    ) -> Result<Response<wire::HealFaultsReply>, Status> {
+        audit::record(&self.view, &Caller::of(&request), Asked::HealFaults(true), &Ok(()));
+        let healed = self.view.faults.heal(&request.into_inner());
+        Ok(Response::new(wire::HealFaultsReply { healed }))
+    }
+
+    async fn audit(&self, request: Request<wire::AuditRequest>) -> Result<Response<wire::AuditReply>, Status> {
+        let limit = match request.into_inner().limit {
+            limit @ 1..=AUDIT_ROWS_MAX => limit as usize,
+            limit => {
+                return Err(Status::invalid_argument(format!(
+                    "{limit} requests were asked for, expected 1 to {AUDIT_ROWS_MAX}"
+                )));
+            }
+        };
+        let view = Arc::clone(&self.view);
+        let read = tokio::task::spawn_blocking(move || view.audit.last(limit)).await;
+        let requests = read.map_err(|ended| Status::internal(ended.to_string()))?;
+        let requests = requests.map_err(|error| Status::data_loss(format!("the audit log cannot be read: {error}")))?;
+        Ok(Response::new(wire::AuditReply { requests }))
+    }
+
+    type BackupStream = Parts;
+
+    async fn backup(&self, request: Request<wire::BackupRequest>) -> Result<Response<Parts>, Status> {
+        let begun = self.backups.begin(*request.get_ref());
+        audit::record(&self.view, &Caller::of(&request), Asked::Backup(true), &begun);
+        begun.map(Response::new)
+    }
+
+    async fn summarize_keys(
+        &self,
+        request: Request<wire::SummarizeKeysRequest>,
+    ) -> Result<Response<wire::KeysSummary>, Status> {
+        self.keys.summarize(&request).await.map(Response::new)
+    }
+
+    async fn members(&self, _: Request<wire::MembersRequest>) -> Result<Response<wire::MembersReply>, Status> {
+        membership::members(&self.view).await.map(Response::new)
+    }
+
+    async fn add_member(
+        &self,
+        request: Request<wire::AddMemberRequest>,
+    ) -> Result<Response<wire::ChangeReply>, Status> {
+        let caller = Caller::of(&request);
+        let wire::AddMemberRequest { node, name, peer, api, .. } = request.get_ref().clone();
+        let asked = Asked::AddMember(wire::MemberAddress { node, name, peer, api });
+        let begun = membership::add(&self.view, request.into_inner()).await;
+        audit::record(&self.view, &caller, asked, &begun);
+        begun.map(Response::new)
+    }
+
+    async fn remove_member(
+        &self,
+        request: Request<wire::RemoveMemberRequest>,
+    ) -> Result<Response<wire::ChangeReply>, Status> {
+        let (caller, asked) = (Caller::of(&request), Asked::RemoveMember(request.get_ref().node));
+        let begun = membership::remove(&self.view, request.into_inner()).await;
+        audit::record(&self.view, &caller, asked, &begun);
+        begun.map(Response::new)
+    }
+
+    async fn transfer_leadership(
+        &self,
+        request: Request<wire::TransferLeadershipRequest>,
+    ) -> Result<Response<wire::TransferLeadershipReply>, Status> {
+        let (caller, asked) = (Caller::of(&request), Asked::TransferTo(request.get_ref().node));
+        let done = membership::transfer(&self.view, request.into_inner()).await;
+        audit::record(&self.view, &caller, asked, &done);
+        done.map(Response::new)
+    }
+
+    async fn snapshot(&self, request: Request<wire::SnapshotRequest>) -> Result<Response<wire::SnapshotReply>, Status> {
+        let done = membership::snapshot(&self.view).await;
+        audit::record(&self.view, &Caller::of(&request), Asked::Snapshot(true), &done);
+        done.map(Response::new)
+    }
+}
+
+fn stopping(error: &RequestError) -> Status {
+    Status::unavailable(error.to_string())
+}
+
+/// Whether an entry has the hash of a password, or keys that not every reader of the log may see.
+fn is_secret(kind: &EntryKind, hides_keys: bool) -> bool {
+    let EntryKind::Command(bytes) = kind else { return false };
+    let mut calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
+    calls
+        .any(|call| matches!(call.op, Op::Keys(op) if hides_keys || matches!(op.split().1, raftdeck_keys::Op::Auth(_))))
+}
+
+fn summary(kind: &EntryKind) -> String {
+    let bytes = match kind {
+        EntryKind::Noop => return "a leader's first entry".into(),
+        EntryKind::Membership(m) if m.is_joint() => return "membership: joint".into(),
+        EntryKind::Membership(m) => {
+            return format!("membership: {} voters, {} learners", m.voters.len(), m.learners.len());
+        }
+        EntryKind::Command(bytes) => bytes,
+    };
+    match Command::decode(bytes) {
+        Err(error) => error.to_string(),
+        Ok(Command { calls, .. }) => match &calls[..] {
+            [first] => first.op.to_string(),
+            [first, last] if last.op.records_origin() => first.op.to_string(),
+            [first, rest @ ..] => format!("{} and {} more calls", first.op, rest.len()),
+            [] => "no calls".into(),
+        },
+    }
+}

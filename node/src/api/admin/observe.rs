@@ -1,0 +1,243 @@
+//! Streams of statuses and observations, for consoles and `watch`.
+//!
+//! All of this runs on the thread that also sends heartbeats. So the number of readers is limited, they share the statuses that
+//! are made, and the more there are, the less often each gets a message.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use raftdeck_shared::{
+    describe::kind,
+    wire::{self, observe_event::Event},
+};
+use tokio::{
+    sync::{Mutex, mpsc},
+    time::{Instant, MissedTickBehavior, interval_at, sleep_until},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use super::observer_slots::{OBSERVERS_MAX, Places};
+use crate::{
+    access::Permit,
+    clock::wall_ms,
+    context::NodeContext,
+    handle::{Pulse, RequestError},
+    legacy,
+    telemetry::observer::Page,
+};
+
+/// The readers together get at most one status, and one message with observations, in this time.
+const MESSAGE_EVERY: Duration = Duration::from_millis(10);
+
+/// With more readers than this, each gets only the newest [`CROWDED_PAGE_MAX`] observations at a time, and loses the others.
+const CROWDED_FROM: u32 = 16;
+const CROWDED_PAGE_MAX: u64 = 128;
+const CROWDED_MESSAGE_EVERY: Duration = Duration::from_millis(40);
+
+/// Shortest interval between two statuses. A status is sent when something changed, and at least every second unless there are very many readers.
+const STATUS_EVERY: Duration = Duration::from_millis(100);
+const STATUS_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
+
+/// A status that was made for one reader is also sent to others that need one within this time.
+const STATUS_SHARED_FOR: Duration = Duration::from_millis(20);
+
+/// Longest time without a message, to within one of the intervals above. A reader could not distinguish an idle node
+/// that sends nothing from one that has stopped.
+const STILL_HERE_EVERY: Duration = wire::STILL_HERE_EVERY.saturating_sub(STATUS_EVERY);
+
+/// Shortest interval between two messages with observations: a busy node makes thousands a second, and a message for
+/// each would cost both ends more than its content. After a pause, the first observation is sent at once.
+const OBSERVATIONS_EVERY: Duration = Duration::from_millis(20);
+
+/// Most observations in one message.
+const PAGE_MAX: usize = 512;
+
+/// Most messages that wait for a slow reader. Beyond that, it loses the oldest observations.
+const WAITING_MAX: usize = 8;
+
+pub(super) type Events = ReceiverStream<Result<wire::ObserveEvent, Status>>;
+
+/// The readers of this node.
+#[derive(Debug)]
+pub(super) struct Readers(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    view: Arc<NodeContext>,
+    places: Places,
+    last: Mutex<Option<Made>>,
+}
+
+/// A status, and when it was made.
+#[derive(Clone, Debug)]
+struct Made {
+    at: Instant,
+    /// The status has at least this.
+    pulses: Vec<Pulse>,
+    status: wire::NodeStatus,
+}
+
+impl Readers {
+    pub(super) fn new(view: Arc<NodeContext>) -> Readers {
+        Readers(Arc::new(Shared { view, places: Places::default(), last: Mutex::default() }))
+    }
+
+    /// Begins a stream, which ends when its reader disconnects or loses its place.
+    pub(super) fn begin(
+        &self,
+        request: wire::ObserveRequest,
+        client: Option<SocketAddr>,
+        permit: Option<Permit>,
+    ) -> Result<Events, Status> {
+        let full = || Status::resource_exhausted(format!("this node has {OBSERVERS_MAX} observers, the limit"));
+        let mut place = self.0.places.take(client).ok_or_else(full)?;
+        let (events, outgoing) = mpsc::channel(WAITING_MAX);
+        let (view, readers, position) = (Arc::clone(&self.0.view), Arc::clone(&self.0), self.0.count() - 1);
+        let reader =
+            Reader { view, readers, _permit: permit, request, events: events.clone(), sent_at: Instant::now() };
+        tokio::spawn(async move {
+            tokio::select! {
+                () = reader.run(position) => {}
+                () = place.lost() => drop(events.send(Err(full())).await), // Fails if the reader has gone.
+            }
+        });
+        Ok(ReceiverStream::new(outgoing))
+    }
+}
+
+impl Shared {
+    /// Shortest interval between two messages of a kind to one reader.
+    fn pause(&self) -> Duration {
+        self.count() * if self.count() > CROWDED_FROM { CROWDED_MESSAGE_EVERY } else { MESSAGE_EVERY }
+    }
+
+    fn count(&self) -> u32 {
+        self.places.count().max(1) as u32
+    }
+
+    /// A status shows all groups, so it changes with the pulse of any.
+    fn pulses(&self) -> Vec<Pulse> {
+        self.view.handles.iter().map(|handle| *handle.pulse().borrow()).collect()
+    }
+
+    /// A recent status with everything up to observation `seen`.
+    async fn status(&self, seen: u64) -> Result<Made, RequestError> {
+        let mut last = self.last.lock().await;
+        let is_new = |made: &&Made| made.at.elapsed() < STATUS_SHARED_FOR && made.status.observation_seq >= seen;
+        if let Some(made) = last.as_ref().filter(is_new) {
+            return Ok(made.clone());
+        }
+        let made = Made { at: Instant::now(), pulses: self.pulses(), status: self.view.status().await? };
+        *last = Some(made.clone());
+        Ok(made)
+    }
+}
+
+/// One stream of observations.
+struct Reader {
+    view: Arc<NodeContext>,
+    readers: Arc<Shared>,
+    _permit: Option<Permit>,
+    request: wire::ObserveRequest,
+    events: mpsc::Sender<Result<wire::ObserveEvent, Status>>,
+    /// When the last message was sent. Observations that were filtered out do not count.
+    sent_at: Instant,
+}
+
+impl Reader {
+    /// Sends events until the reader disconnects. A slow reader never delays the node: it loses observations.
+    /// `position` counts the readers before this one: it staggers the messages of readers that connect at the same time.
+    async fn run(mut self, position: u32) {
+        let mut newest = self.view.observer.newest();
+        let same_boot = self.request.boot_id == self.view.observer.boot_id();
+        let mut next = match self.request.from_seq {
+            Some(seq) if same_boot => seq.clamp(1, *newest.borrow() + 1),
+            // The reader knows an earlier run of this node, and no observation of this one.
+            Some(_) => 1,
+            None => *newest.borrow_and_update() + 1,
+        };
+        let mut pulses = Vec::new();
+        // Past observations are sent now: on an idle node, the next one may be far away.
+        if !self.send_status(Event::Snapshot, next, &mut pulses).await || !self.send_observations(&mut next).await {
+            return;
+        }
+        let begun = Instant::now();
+        let mut clock = interval_at(begun + STATUS_EVERY * position / OBSERVERS_MAX as u32, STATUS_EVERY);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut status_at = begun + self.readers.pause() * position / self.readers.count();
+        let mut next_at = status_at;
+        loop {
+            tokio::select! {
+                changed = async { sleep_until(next_at).await; newest.changed().await } => {
+                    let last = *newest.borrow();
+                    if changed.is_err() || !self.skip_if_crowded(&mut next, last).await || !self.send_observations(&mut next).await {
+                        return;
+                    }
+                    next_at = Instant::now() + OBSERVATIONS_EVERY.max(self.readers.pause());
+                }
+                _ = clock.tick() => {
+                    let is_due = pulses != self.readers.pulses() || status_at.elapsed() >= STATUS_AT_LEAST_EVERY;
+                    if is_due && status_at.elapsed() >= self.readers.pause() {
+                        status_at = Instant::now();
+                        if !self.send_status(Event::Status, next, &mut pulses).await {
+                            return;
+                        }
+                    } else if self.sent_at.elapsed() >= STILL_HERE_EVERY && !self.send(Event::StillHere(wall_ms())).await {
+                        return;
+                    }
+                }
+                () = self.events.closed() => return,
+            }
+        }
+    }
+
+    /// Sends a status with everything before observation `next`.
+    async fn send_status(&mut self, wrap: fn(wire::NodeStatus) -> Event, next: u64, pulses: &mut Vec<Pulse>) -> bool {
+        let Ok(Made { pulses: of, status, .. }) = self.readers.status(next - 1).await else { return false };
+        *pulses = of;
+        self.send(wrap(status)).await
+    }
+
+    /// Skips all but the newest observations up to `last` if there are many readers, and tells the reader how many it lost.
+    async fn skip_if_crowded(&mut self, next: &mut u64, last: u64) -> bool {
+        let surplus = (last + 1).saturating_sub(*next + CROWDED_PAGE_MAX);
+        if surplus == 0 || self.readers.count() <= CROWDED_FROM {
+            return true;
+        }
+        *next += surplus;
+        self.send(Event::Dropped(surplus)).await
+    }
+
+    async fn send_observations(&mut self, next: &mut u64) -> bool {
+        loop {
+            let Page { dropped, observations } = self.view.observer.page(*next, PAGE_MAX);
+            if dropped > 0 && !self.send(Event::Dropped(dropped)).await {
+                return false;
+            }
+            *next += dropped;
+            if observations.is_empty() {
+                return true;
+            }
+            *next += observations.len() as u64;
+            if observations.len() == PAGE_MAX {
+                tokio::task::yield_now().await; // A reader of the whole ring must not delay heartbeats.
+            }
+            let topics = &self.request.topics;
+            let is_wanted = |o: &wire::Observation| {
+                // Observations of the process have no group.
+                [0, self.view.group.0].contains(&o.group)
+                    && (topics.is_empty() || o.what.as_ref().is_some_and(|what| topics.contains(&kind(what).1.into())))
+            };
+            let wanted = observations.into_iter().filter(is_wanted);
+            let list: Vec<_> = wanted.filter_map(|o| legacy::for_reader(o, &self.request)).collect();
+            if !list.is_empty() && !self.send(Event::Observations(wire::Observations { list })).await {
+                return false;
+            }
+        }
+    }
+
+    async fn send(&mut self, event: Event) -> bool {
+        self.sent_at = Instant::now();
+        self.events.send(Ok(wire::ObserveEvent { event: Some(event) })).await.is_ok()
+    }
+}

@@ -1,0 +1,106 @@
+//! The errors of all services: one code and one text for each reason.
+//!
+//! | code | meaning |
+//! |---|---|
+//! | FAILED_PRECONDITION | not done: another node, or this one a moment later, may do it |
+//! | RESOURCE_EXHAUSTED | not done: there is no room now |
+//! | ABORTED | not done: its entry was replaced; clients send it again |
+//! | OUT_OF_RANGE | not done: the state of a job or of the cluster does not allow it |
+//! | PERMISSION_DENIED | not done: this user may not do it |
+//! | UNIMPLEMENTED | not done: a member of the cluster must be upgraded first |
+//! | UNKNOWN | the outcome is unknown: it may be done, or be done later |
+
+use std::time::Duration;
+
+use raftdeck_jobs::SessionRefusal;
+use raftdeck_raft::NodeId;
+use raftdeck_replica::group::{Refused, low_disks};
+use raftdeck_shared::{
+    client::{LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER},
+    groups::{EPOCH_HEADER, GROUP_HEADER, GROUPS_HEADER},
+};
+use tonic::{
+    Code, Status,
+    metadata::{MetadataMap, MetadataValue},
+};
+
+use crate::{address_book::AddressBook, context::NodeContext, handle::RequestError};
+
+/// The status of a request that has no reply.
+pub(crate) fn refused(view: &NodeContext, error: &RequestError) -> Status {
+    let mut status = status(view, error);
+    if view.handles.len() > 1 {
+        let epoch = view.table.borrow().as_ref().and_then(|table| Some(table.groups().get(&view.group)?.epoch.0));
+        let headers = status.metadata_mut();
+        headers.insert(GROUP_HEADER, view.group.0.into());
+        headers.insert(GROUPS_HEADER, view.handles.len().into());
+        headers.insert(EPOCH_HEADER, epoch.unwrap_or(0).into());
+    }
+    status
+}
+
+fn status(view: &NodeContext, error: &RequestError) -> Status {
+    let book = &view.book;
+    match error {
+        RequestError::Refused(Refused::NotLeader { leader }) => not_leader(book, view.node, view.redirect(*leader)),
+        RequestError::Refused(Refused::NoMajority | Refused::Transferring { .. } | Refused::AskAgain(_)) => {
+            Status::failed_precondition(error.to_string())
+        }
+        RequestError::Refused(Refused::Superseded | Refused::NotNow(_)) => Status::aborted(error.to_string()),
+        RequestError::Refused(Refused::ForeignLease { .. }) => Status::permission_denied(error.to_string()),
+        RequestError::Refused(Refused::Invalid(why)) => Status::invalid_argument(why),
+        RequestError::Refused(Refused::OlderRelease(_)) => Status::unimplemented(error.to_string()),
+        RequestError::Refused(Refused::LowDisks(disks)) => {
+            Status::resource_exhausted(low_disks(disks, |node| book.name_of(*node)))
+        }
+        RequestError::Refused(Refused::NoMemory(used)) => {
+            Status::resource_exhausted(used.describe(book.name_of(used.node)))
+        }
+        RequestError::Refused(Refused::Overloaded { .. } | Refused::Full { .. }) | RequestError::QueueFull => {
+            Status::resource_exhausted(error.to_string())
+        }
+        RequestError::Refused(Refused::Unknown) | RequestError::Stopping => Status::unknown(error.to_string()),
+    }
+}
+
+fn not_leader(book: &AddressBook, here: NodeId, leader: Option<NodeId>) -> Status {
+    let mut header = MetadataMap::new();
+    let members: Vec<String> = book.members().into_iter().map(|member| member.api).collect();
+    if let Ok(members) = members.join(",").parse() {
+        header.insert(MEMBERS_HEADER, members);
+    }
+    let here = book.name_of(here);
+    let message = match leader.and_then(|id| book.find(id)) {
+        Some(leader) => {
+            if let Ok(address) = leader.api.parse() {
+                header.insert(LEADER_HEADER, address);
+            }
+            format!("{here} is not the leader, {} is", leader.name)
+        }
+        None => format!("{here} knows no leader"),
+    };
+    Status::with_metadata(Code::FailedPrecondition, message, header)
+}
+
+/// The status of a request that was not confirmed within its time limit.
+pub(crate) fn unconfirmed(within: Duration) -> Status {
+    let within = within.as_millis();
+    Status::unknown(format!("no majority confirmed the request within {within} ms; its outcome is unknown"))
+}
+
+/// The status of a read on a node that stops.
+pub(crate) fn stopping() -> Status {
+    Status::unavailable("the node is stopping")
+}
+
+/// The status of a call that its session does not allow. A header names the reason.
+pub(crate) fn session_refused(refusal: SessionRefusal) -> Status {
+    let reason = match refusal {
+        SessionRefusal::Expired { .. } => SESSION_EXPIRED,
+        SessionRefusal::Overtaken { .. } => "overtaken",
+        SessionRefusal::Reused { .. } => "reused",
+    };
+    let mut header = MetadataMap::new();
+    header.insert(SESSION_HEADER, MetadataValue::from_static(reason));
+    Status::with_metadata(Code::FailedPrecondition, refusal.to_string(), header)
+}

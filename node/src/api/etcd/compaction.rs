@@ -1,0 +1,85 @@
+//! Compacts the history of the keys, says in the log when the store is full, and turns pieces on. Only the leader does.
+
+use std::time::Duration;
+
+use raftdeck_keys::{Keys, Op, Sender, limits::ALMOST_FULL_BYTES};
+use raftdeck_replica::group::MemoryUse;
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tracing::{info, warn};
+
+use super::{leader::carry_out, store::Store};
+
+const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+
+/// The same, while a store without pieces grows.
+const GROWTH_LOOKED_AT_EVERY: Duration = Duration::from_millis(20);
+
+/// Members of an older release cannot read an operation with a sender.
+fn as_node(store: &Store) -> Store {
+    store.for_sender(if store.handle().key_auth().is_enabled { Sender::Node } else { Sender::Anonymous })
+}
+
+/// Turns pieces on as soon as the store needs them and all members can read that entry. Ends then, or with the node.
+pub(super) async fn turn_pieces_on(store: Store) {
+    let mut revisions = store.handle().revision();
+    loop {
+        let _ = timeout(LOOKED_AT_EVERY, revisions.changed()).await;
+        sleep(GROWTH_LOOKED_AT_EVERY).await;
+        if !store.leads() {
+            continue;
+        }
+        let looked = store.handle().look(|replica, _| {
+            // A member that is down may run an older release. Time is skipped only once it is known that none does.
+            let (keys, all_can_read) = (&replica.machine().service().keys, replica.machine().skipped().is_some());
+            (keys.has_pieces(), keys.wanted_pieces().filter(|_| all_can_read))
+        });
+        let Ok((false, wanted)) = looked.await else { return };
+        if let Some(op) = wanted
+            && carry_out(store.handle(), op.sent_by(&Sender::Node), None).await.is_err()
+        {
+            sleep(LOOKED_AT_EVERY).await;
+        }
+    }
+}
+
+/// Ends with the node.
+pub(super) async fn run(store: Store) {
+    let keep = store.view.cluster.keys.keep_changes;
+    let mut clock = interval(LOOKED_AT_EVERY);
+    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut is_full = false;
+    loop {
+        clock.tick().await;
+        if !store.leads() {
+            continue;
+        }
+        let Ok(full) = store.full().await else { return };
+        let look =
+            store.handle().look(move |replica, _| due(&replica.machine().service().keys, keep, replica.memory_use()));
+        let Ok(revision) = look.await else { return };
+        if let Some(revision) = revision
+            && as_node(&store).run(Op::Compact { revision }).await.is_ok()
+        {
+            info!("the history of the keys begins at revision {revision} now");
+        }
+        match &full {
+            Some(why) if !is_full => warn!("keys are refused: {why}"),
+            None if is_full => info!("keys are accepted again"),
+            _ => {}
+        }
+        is_full = full.is_some();
+    }
+}
+
+/// Returns the revision to compact at, if the history is twice as long as it is to be, or the store is almost full.
+fn due(keys: &Keys, keep: u64, memory: MemoryUse) -> Option<i64> {
+    let old_changes = (keys.change_count() - keys.len()) as u64;
+    // A short history stays, however much memory the jobs take.
+    let is_tight = |percent| memory.reaches_percent(percent) && keys.bytes() >= memory.limit / 32;
+    let keep = match () {
+        () if is_tight(100) => 1,
+        () if is_tight(75) || keys.bytes() >= ALMOST_FULL_BYTES => keep.min(old_changes / 2).max(1),
+        () => keep,
+    };
+    keys.revision_before(keep).filter(|revision| old_changes / 2 >= keep && *revision > keys.compacted())
+}

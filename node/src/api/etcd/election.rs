@@ -1,0 +1,91 @@
+//! Elections among clients.
+
+use futures_util::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use raftdeck_keys::{Action, Delete, LeaseId, Put, Span, Txn};
+use raftdeck_shared::etcd::v3electionpb::{self as pb, election_server::Election};
+use tonic::{Code, Request, Response, Status};
+
+use super::{
+    convert::key_value,
+    lock_queue::{Place, all, is_same},
+    store::Store,
+};
+
+fn key_of(leader: Option<pb::LeaderKey>) -> Result<pb::LeaderKey, Status> {
+    leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))
+}
+
+#[tonic::async_trait]
+impl Election for Store {
+    async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Result<Response<pb::CampaignResponse>, Status> {
+        let store = self.enter(&request).await?;
+        let pb::CampaignRequest { name, lease, value } = request.into_inner();
+        let (revision, place) = Place::take(&store, &name, lease, value).await?.hold(&name).await?;
+        let leader = pb::LeaderKey { name, key: place.key.clone(), rev: place.created, lease: place.lease };
+        Ok(Response::new(pb::CampaignResponse { header: store.header(revision), leader: Some(leader) }))
+    }
+
+    async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Result<Response<pb::ProclaimResponse>, Status> {
+        let store = self.enter(&request).await?;
+        let pb::ProclaimRequest { leader, value } = request.into_inner();
+        let pb::LeaderKey { key, rev, lease, .. } = key_of(leader)?;
+        let put = Put { key: key.clone(), value, lease: LeaseId(lease), ..Put::default() };
+        let txn = Txn { compares: vec![is_same(&key, rev)], success: vec![Action::Put(put)], failure: Vec::new() };
+        match store.transact(txn).await? {
+            (revision, true) => Ok(Response::new(pb::ProclaimResponse { header: store.header(revision) })),
+            (_, false) => Err(Status::unknown("election: not leader")),
+        }
+    }
+
+    async fn leader(&self, request: Request<pb::LeaderRequest>) -> Result<Response<pb::LeaderResponse>, Status> {
+        let store = self.enter(&request).await?;
+        let (revision, leader) = store.first(&request.into_inner().name, 0).await?;
+        let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
+        Ok(Response::new(pb::LeaderResponse { header: store.header(revision), kv: Some(key_value(leader)) }))
+    }
+
+    type ObserveStream = BoxStream<'static, Result<pb::LeaderResponse, Status>>;
+
+    async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
+        let store = self.enter(&request).await?;
+        let name = request.into_inner().name;
+        // The last change that was sent, and the revision up to which the keys are known.
+        let leaders = stream::try_unfold((0, 0), move |(sent, seen)| {
+            let (store, name) = (store.clone(), name.clone());
+            async move {
+                let mut seen = seen;
+                loop {
+                    let next = if seen > 0 { store.next_change(all(&name), seen).await? } else { None };
+                    // Read the leader as of that change, or the current one if that revision is compacted.
+                    let (revision, leader) = match (next, store.first(&name, next.unwrap_or(0)).await) {
+                        (Some(_), Err(compacted)) if compacted.code() == Code::OutOfRange => {
+                            store.first(&name, 0).await?
+                        }
+                        (Some(next), found) => (next, found?.1),
+                        (None, found) => found?,
+                    };
+                    seen = revision;
+                    if let Some(leader) = leader.filter(|leader| leader.modified != sent) {
+                        let sent = leader.modified;
+                        let response =
+                            pb::LeaderResponse { header: store.header(revision), kv: Some(key_value(leader)) };
+                        return Ok(Some((response, (sent, seen))));
+                    }
+                }
+            }
+        });
+        Ok(Response::new(leaders.boxed()))
+    }
+
+    async fn resign(&self, request: Request<pb::ResignRequest>) -> Result<Response<pb::ResignResponse>, Status> {
+        let store = self.enter(&request).await?;
+        let pb::LeaderKey { key, rev, .. } = key_of(request.into_inner().leader)?;
+        let compares = vec![is_same(&key, rev)];
+        let success = vec![Action::Delete(Delete { span: Span::one(key), ..Delete::default() })];
+        let (revision, ..) = store.transact(Txn { compares, success, failure: Vec::new() }).await?;
+        Ok(Response::new(pb::ResignResponse { header: store.header(revision) }))
+    }
+}

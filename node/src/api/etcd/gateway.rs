@@ -1,0 +1,274 @@
+//! The services as JSON over HTTP, for clients without gRPC.
+//!
+//! A request becomes the same call that a gRPC client would make, and passes the same checks. Messages are converted by their
+//! descriptors, so there is nothing to write for a new call but its path.
+
+use std::{convert::Infallible, sync::LazyLock};
+
+use axum::{
+    Router,
+    body::{Body, Bytes, to_bytes},
+    extract::{Path, State},
+    http::{HeaderMap, Request as HttpRequest, StatusCode, header::CONTENT_TYPE, uri::PathAndQuery},
+    response::{IntoResponse, Response},
+    routing::{get, post},
+};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use prost::{Message as _, bytes::Buf as _};
+use prost_reflect::{
+    DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
+};
+use raftdeck_shared::wire::DESCRIPTORS;
+use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+use tonic::{
+    Code, Request, Status, Streaming,
+    client::Grpc,
+    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    service::Routes,
+};
+
+use super::{VERSION, errors::stopped, store::Store};
+use crate::{
+    access::Caller,
+    status::metrics::{self, Source},
+};
+
+/// Most bytes of a request: values are a third longer in JSON.
+const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// A larger reply is converted to JSON on another thread, so that it does not delay heartbeats.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+
+/// Most messages in a request to a stream. The parser scans the body again after each.
+const MESSAGES_MAX: usize = 32;
+
+/// The calls, by their path behind `/v3/`.
+const CALLS: &[(&str, &str, &str)] = &[
+    ("kv/range", "etcdserverpb.KV", "Range"),
+    ("kv/put", "etcdserverpb.KV", "Put"),
+    ("kv/deleterange", "etcdserverpb.KV", "DeleteRange"),
+    ("kv/txn", "etcdserverpb.KV", "Txn"),
+    ("kv/compaction", "etcdserverpb.KV", "Compact"),
+    ("watch", "etcdserverpb.Watch", "Watch"),
+    ("lease/grant", "etcdserverpb.Lease", "LeaseGrant"),
+    ("lease/revoke", "etcdserverpb.Lease", "LeaseRevoke"),
+    ("kv/lease/revoke", "etcdserverpb.Lease", "LeaseRevoke"),
+    ("lease/keepalive", "etcdserverpb.Lease", "LeaseKeepAlive"),
+    ("lease/timetolive", "etcdserverpb.Lease", "LeaseTimeToLive"),
+    ("kv/lease/timetolive", "etcdserverpb.Lease", "LeaseTimeToLive"),
+    ("lease/leases", "etcdserverpb.Lease", "LeaseLeases"),
+    ("kv/lease/leases", "etcdserverpb.Lease", "LeaseLeases"),
+    ("cluster/member/list", "etcdserverpb.Cluster", "MemberList"),
+    ("maintenance/alarm", "etcdserverpb.Maintenance", "Alarm"),
+    ("maintenance/status", "etcdserverpb.Maintenance", "Status"),
+    ("maintenance/defragment", "etcdserverpb.Maintenance", "Defragment"),
+    ("maintenance/hash", "etcdserverpb.Maintenance", "Hash"),
+    ("maintenance/hashkv", "etcdserverpb.Maintenance", "HashKV"),
+    ("maintenance/transfer-leadership", "etcdserverpb.Maintenance", "MoveLeader"),
+    ("maintenance/snapshot", "etcdserverpb.Maintenance", "Snapshot"),
+    ("auth/enable", "etcdserverpb.Auth", "AuthEnable"),
+    ("auth/disable", "etcdserverpb.Auth", "AuthDisable"),
+    ("auth/status", "etcdserverpb.Auth", "AuthStatus"),
+    ("auth/authenticate", "etcdserverpb.Auth", "Authenticate"),
+    ("auth/user/add", "etcdserverpb.Auth", "UserAdd"),
+    ("auth/user/get", "etcdserverpb.Auth", "UserGet"),
+    ("auth/user/list", "etcdserverpb.Auth", "UserList"),
+    ("auth/user/delete", "etcdserverpb.Auth", "UserDelete"),
+    ("auth/user/changepw", "etcdserverpb.Auth", "UserChangePassword"),
+    ("auth/user/grant", "etcdserverpb.Auth", "UserGrantRole"),
+    ("auth/user/revoke", "etcdserverpb.Auth", "UserRevokeRole"),
+    ("auth/role/add", "etcdserverpb.Auth", "RoleAdd"),
+    ("auth/role/get", "etcdserverpb.Auth", "RoleGet"),
+    ("auth/role/list", "etcdserverpb.Auth", "RoleList"),
+    ("auth/role/delete", "etcdserverpb.Auth", "RoleDelete"),
+    ("auth/role/grant", "etcdserverpb.Auth", "RoleGrantPermission"),
+    ("auth/role/revoke", "etcdserverpb.Auth", "RoleRevokePermission"),
+    ("lock/lock", "v3lockpb.Lock", "Lock"),
+    ("lock/unlock", "v3lockpb.Lock", "Unlock"),
+    ("election/campaign", "v3electionpb.Election", "Campaign"),
+    ("election/proclaim", "v3electionpb.Election", "Proclaim"),
+    ("election/leader", "v3electionpb.Election", "Leader"),
+    ("election/observe", "v3electionpb.Election", "Observe"),
+    ("election/resign", "v3electionpb.Election", "Resign"),
+];
+
+static POOL: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS.as_slice()).expect("the descriptors of proto/ are valid"));
+
+#[derive(Clone)]
+struct Gateway {
+    grpc: Routes,
+    store: Store,
+}
+
+/// Adds the paths of the gateway to those of the services that it calls.
+pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Routes {
+    let gateway = Gateway { grpc: grpc.clone(), store };
+    let paths = Router::new()
+        .route("/v3/{*call}", post(call))
+        .route("/version", get(async || json_body(&json!({ "etcdserver": VERSION, "etcdcluster": "3.5.0" }))))
+        .route("/health", get(health))
+        .route("/readyz", get(health))
+        .route("/metrics", get(move || async move { metrics::answer(&source, "/metrics").await }))
+        .route("/livez", get(async || "ok"))
+        .with_state(gateway);
+    grpc.into_axum_router().merge(paths).into()
+}
+
+/// Whether the node knows a leader, and there is no alarm.
+async fn health(State(gateway): State<Gateway>) -> Response {
+    let has_leader = gateway.store.handle().pulse().borrow().leader.is_some();
+    let is_healthy = has_leader
+        && gateway.store.look(|keys| keys.alarms().next().is_none()).await.is_ok_and(|is| is)
+        && matches!(gateway.store.full().await, Ok(None));
+    let code = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (code, json_body(&json!({ "health": is_healthy.to_string() }))).into_response()
+}
+
+fn json_body(value: &Value) -> impl IntoResponse + use<> {
+    ([(CONTENT_TYPE, "application/json")], value.to_string())
+}
+
+async fn call(State(gateway): State<Gateway>, Path(path): Path<String>, request: HttpRequest<Body>) -> Response {
+    gateway.call(&path, request).await.unwrap_or_else(|status| {
+        let code = match status.code() {
+            Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
+            Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+            Code::PermissionDenied => StatusCode::FORBIDDEN,
+            Code::NotFound => StatusCode::NOT_FOUND,
+            Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+            Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+            Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        (code, json_body(&error(&status))).into_response()
+    })
+}
+
+/// Releases of etcd differ in where the text is.
+fn error(status: &Status) -> Value {
+    json!({ "error": status.message(), "message": status.message(), "code": i32::from(status.code()) })
+}
+
+impl Gateway {
+    async fn call(&self, path: &str, request: HttpRequest<Body>) -> Result<Response, Status> {
+        let found = CALLS.iter().find(|(known, ..)| *known == path);
+        let method = found.and_then(|(_, service, method)| {
+            POOL.get_service_by_name(service)?.methods().find(|known| known.name() == *method)
+        });
+        let method = method.ok_or_else(|| Status::unimplemented(format!("there is no call /v3/{path}")))?;
+        let rpc = format!("/{}/{}", method.parent_service().full_name(), method.name());
+        let caller = request.extensions().get::<Caller>().cloned();
+        let caller = caller.ok_or_else(|| Status::unauthenticated("the caller is unknown"))?;
+        caller.check(&rpc)?;
+        let headers = request.headers().clone();
+        let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
+        let body = body.map_err(|_| Status::invalid_argument("etcdserver: request is too large"))?;
+        let mut call = Request::new(stream::iter(read(&method, &body)?));
+        call.extensions_mut().insert(caller);
+        add_headers(&mut call, &headers);
+        let mut grpc = Grpc::new(self.grpc.clone()).max_decoding_message_size(usize::MAX);
+        let Ok(()) = grpc.ready().await;
+        let rpc = PathAndQuery::try_from(rpc).map_err(|error| Status::internal(error.to_string()))?;
+        let mut replies = grpc.streaming(call, rpc, Dynamic).await?.into_inner();
+        if method.is_server_streaming() {
+            return Ok(lines(method.output(), replies));
+        }
+        let reply = replies.message().await?.ok_or_else(|| Status::internal("a call without a reply"))?;
+        let json = to_json(method.output(), reply).await?;
+        Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
+    }
+}
+
+/// The messages of a request: one, or several for a stream.
+fn read(method: &MethodDescriptor, body: &[u8]) -> Result<Vec<DynamicMessage>, Status> {
+    let mut messages = Vec::new();
+    let mut rest = serde_json::Deserializer::from_slice(if body.is_empty() { b"{}" } else { body });
+    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    while messages.len() < MESSAGES_MAX {
+        let message = DynamicMessage::deserialize_with_options(method.input(), &mut rest, &options);
+        messages.push(message.map_err(|error| Status::invalid_argument(error.to_string()))?);
+        if !method.is_client_streaming() || rest.end().is_ok() {
+            return Ok(messages);
+        }
+    }
+    Err(Status::invalid_argument(format!("expected at most {MESSAGES_MAX} messages in a request")))
+}
+
+fn add_headers<T>(call: &mut Request<T>, headers: &HeaderMap) {
+    let token = headers.get("authorization").and_then(|token| token.to_str().ok()?.parse().ok());
+    if let Some(token) = token {
+        call.metadata_mut().insert("token", token);
+    }
+}
+
+/// One reply a line, as long as there are more.
+fn lines(descriptor: MessageDescriptor, replies: Streaming<Bytes>) -> Response {
+    let replies = replies.and_then(move |reply| to_json(descriptor.clone(), reply));
+    let lines = replies.map(|json| {
+        let line = match json {
+            Ok(json) => [&b"{\"result\":"[..], &json, b"}\n"].concat(),
+            Err(status) => format!("{}\n", json!({ "error": error(&status) })).into_bytes(),
+        };
+        Ok::<_, Infallible>(line)
+    });
+    ([(CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response()
+}
+
+async fn to_json(descriptor: MessageDescriptor, reply: Bytes) -> Result<Vec<u8>, Status> {
+    if reply.len() <= INLINE_BYTES_MAX {
+        return convert(descriptor, reply);
+    }
+    spawn_blocking(|| convert(descriptor, reply)).await.map_err(|_| stopped())?
+}
+
+fn convert(descriptor: MessageDescriptor, reply: Bytes) -> Result<Vec<u8>, Status> {
+    let message = DynamicMessage::decode(descriptor, reply).map_err(|error| Status::internal(error.to_string()))?;
+    let mut json = Vec::new();
+    let options = SerializeOptions::new().use_proto_field_name(true);
+    let written = message.serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options);
+    written.expect("messages have no value that JSON cannot hold");
+    Ok(json)
+}
+
+/// Encodes requests by their descriptors, and leaves replies encoded.
+struct Dynamic;
+
+impl Codec for Dynamic {
+    type Encode = DynamicMessage;
+    type Decode = Bytes;
+    type Encoder = Writer;
+    type Decoder = Reader;
+
+    fn encoder(&mut self) -> Writer {
+        Writer
+    }
+
+    fn decoder(&mut self) -> Reader {
+        Reader
+    }
+}
+
+struct Writer;
+
+impl Encoder for Writer {
+    type Item = DynamicMessage;
+    type Error = Status;
+
+    fn encode(&mut self, message: DynamicMessage, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        message.encode(buffer).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+struct Reader;
+
+impl Decoder for Reader {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}

@@ -1,0 +1,106 @@
+//! Leases.
+
+use futures_util::{StreamExt as _, stream::BoxStream};
+use raftdeck_keys::{LeaseId, Op, Outcome};
+use raftdeck_shared::etcd::etcdserverpb::{self as pb, lease_server::Lease};
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{bulky::respond, convert::unexpected, store::Store};
+use crate::clock::wall_ms;
+
+/// Most renewals of a stream that wait for the leader at the same time.
+const RENEWALS_MAX: usize = 256;
+
+impl Store {
+    /// Grants a lease. One that is shorter than an election would end whenever a leader fails.
+    pub(super) async fn grant(&self, lease: i64, ttl_s: i64) -> Result<pb::LeaseGrantResponse, Status> {
+        let least_s = (self.view.cluster.timing.election_max_ms * 3).div_ceil(2000);
+        let ttl_s = ttl_s.max(least_s.try_into().unwrap_or(i64::MAX));
+        let lease = if lease == 0 { random_id() } else { lease };
+        let reply = self.run(Op::Grant { lease: LeaseId(lease), ttl_s }).await?;
+        let Ok(Outcome::Granted { ttl_s }) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
+        Ok(pb::LeaseGrantResponse { header: self.header(reply.revision), id: lease, ttl: ttl_s, error: String::new() })
+    }
+
+    async fn renew(&self, lease: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
+        let reply = self.run(Op::Renew { lease: LeaseId(lease) }).await?;
+        let Ok(Outcome::Renewed { ttl_s }) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
+        Ok(pb::LeaseKeepAliveResponse { header: self.header(reply.revision), id: lease, ttl: ttl_s })
+    }
+}
+
+/// A positive number that no other lease has.
+fn random_id() -> i64 {
+    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+    i64::try_from((high ^ low.rotate_left(32)) >> 1).unwrap_or(1).max(1)
+}
+
+#[tonic::async_trait]
+impl Lease for Store {
+    async fn lease_grant(
+        &self,
+        request: Request<pb::LeaseGrantRequest>,
+    ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
+        let store = self.enter(&request).await?;
+        let pb::LeaseGrantRequest { ttl, id } = request.into_inner();
+        store.grant(id, ttl).await.map(Response::new)
+    }
+
+    async fn lease_revoke(
+        &self,
+        request: Request<pb::LeaseRevokeRequest>,
+    ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
+        let store = self.enter(&request).await?;
+        let reply = store.run(Op::Revoke { lease: LeaseId(request.into_inner().id) }).await?;
+        Ok(Response::new(pb::LeaseRevokeResponse { header: store.header(reply.revision) }))
+    }
+
+    type LeaseKeepAliveStream = BoxStream<'static, Result<pb::LeaseKeepAliveResponse, Status>>;
+
+    async fn lease_keep_alive(
+        &self,
+        request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
+    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
+        let store = self.enter(&request).await?;
+        let renewals = request.into_inner().map(move |request| {
+            let store = store.clone();
+            async move { store.renew(request?.id).await }
+        });
+        Ok(Response::new(renewals.buffered(RENEWALS_MAX).boxed()))
+    }
+
+    async fn lease_time_to_live(
+        &self,
+        request: Request<pb::LeaseTimeToLiveRequest>,
+    ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+        let store = self.enter(&request).await?;
+        let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
+        let lease = LeaseId(id);
+        let reply = store.run(if keys { Op::Lease { lease } } else { Op::LeaseTime { lease } }).await?;
+        let header = store.header(reply.revision);
+        let Ok(Outcome::Lease(lease)) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
+        let response = match lease {
+            None => pb::LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() },
+            Some(lease) => pb::LeaseTimeToLiveResponse {
+                header,
+                id,
+                ttl: i64::try_from(lease.ends_ms.saturating_sub(wall_ms()) / 1000).unwrap_or(i64::MAX).min(lease.ttl_s),
+                granted_ttl: lease.ttl_s,
+                keys: lease.keys,
+            },
+        };
+        Ok(respond(response.keys.len(), response))
+    }
+
+    async fn lease_leases(
+        &self,
+        request: Request<pb::LeaseLeasesRequest>,
+    ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+        let store = self.enter(&request).await?;
+        let reply = store.run(Op::Leases).await?;
+        let header = store.header(reply.revision);
+        let Ok(Outcome::Leases(leases)) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
+        let leases: Vec<_> = leases.into_iter().map(|lease| pb::LeaseStatus { id: lease.0 }).collect();
+        Ok(respond(leases.len(), pb::LeaseLeasesResponse { header, leases }))
+    }
+}

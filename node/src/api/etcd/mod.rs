@@ -1,0 +1,112 @@
+//! The services of etcd's protocol, for existing clients. They own no state: all of it is in the keys of the group.
+//!
+//! Every node serves them. What the leader must decide is passed on to it, as a call that takes effect once.
+//! A handler that uses keys begins with `Store::enter`, which establishes its sender.
+//!
+//! | file | content |
+//! |---|---|
+//! | `store` | what the services share: operations on keys, whichever node leads |
+//! | `leader` | carries out an operation on the node that leads |
+//! | `reader` | reads the keys of this node in pieces |
+//! | `bulky` | encodes large responses on another thread |
+//! | `convert`, `errors` | conversions between messages and the values of the store |
+//! | `kv`, `lease`, `cluster` | the services for keys, leases, members and maintenance |
+//! | `watch`, `feed` | watches, and the newest changes for them |
+//! | `lock`, `election`, `queue` | locks and elections, and the queue behind both |
+//! | `auth`, `login` | the service for users and roles; passwords and tokens |
+//! | `snapshot`, `bolt` | exports the keys in the file format of etcd |
+//! | `gateway` | the same services as JSON over HTTP |
+//! | `compaction` | forgets old versions of keys; turns pieces on |
+//! | `summary` | locks, keys, leases and watches for the console |
+
+mod auth;
+mod bolt;
+mod bulky;
+mod cluster;
+mod compaction;
+mod convert;
+mod election;
+mod errors;
+mod feed;
+mod forwarded;
+mod gateway;
+mod kv;
+mod leader;
+mod lease;
+mod lock;
+mod lock_queue;
+mod login;
+mod reader;
+mod snapshot;
+mod store;
+mod summary;
+mod watch;
+
+use std::sync::Arc;
+
+use raftdeck_shared::{
+    client::Client,
+    etcd::{
+        etcdserverpb::{
+            auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer, lease_server::LeaseServer,
+            maintenance_server::MaintenanceServer, watch_server::WatchServer,
+        },
+        v3electionpb::election_server::ElectionServer,
+        v3lockpb::lock_server::LockServer,
+    },
+};
+use tokio::{net::TcpListener, sync::watch as signal};
+use tonic::service::Routes;
+
+use crate::{
+    access::Gate,
+    context::NodeContext,
+    net::listener::{self, Services},
+    status::metrics::Source,
+};
+
+pub(crate) use self::{leader::carry_out, store::Store};
+
+/// The release of etcd whose behaviour this is. Kubernetes looks at it before it uses a feature.
+const VERSION: &str = "3.5.21";
+
+/// Creates the store and starts its background tasks, which end with the node.
+pub(crate) fn start(view: Arc<NodeContext>, client: Client) -> Store {
+    let store = Store::new(view, client);
+    tokio::spawn(feed::run(Arc::clone(&store.feed), store.handle().clone()));
+    tokio::spawn(compaction::run(store.clone()));
+    tokio::spawn(compaction::turn_pieces_on(store.clone()));
+    store
+}
+
+/// The gRPC services.
+pub(crate) fn services(store: &Store) -> Routes {
+    let routes = Routes::default()
+        .add_service(KvServer::new(store.clone()))
+        .add_service(WatchServer::new(store.clone()))
+        .add_service(LeaseServer::new(store.clone()))
+        .add_service(ClusterServer::new(store.clone()))
+        .add_service(MaintenanceServer::new(store.clone()))
+        .add_service(AuthServer::new(store.clone()))
+        .add_service(LockServer::new(store.clone()))
+        .add_service(ElectionServer::new(store.clone()));
+    bulky::layer(routes)
+}
+
+/// Serves the port for clients of etcd: gRPC, and JSON over HTTP. Ends as the api listener does.
+pub(crate) async fn serve(
+    listener: TcpListener,
+    store: Store,
+    metrics: Source,
+    gate: Gate,
+    stop: signal::Receiver<bool>,
+) {
+    let services = Services {
+        server: listener::for_clients(),
+        routes: vec![gateway::add_routes(services(&store), store, metrics).prepare()],
+        reserved_for: "/etcdserverpb.Maintenance/",
+        gate,
+        takes_http1: true,
+    };
+    listener::serve(listener, services, stop).await;
+}

@@ -1,0 +1,374 @@
+//! The access of the services to a group's keys: it identifies the sender, reads locally, and forwards writes to the leader.
+
+use std::{
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use raftdeck_keys::{
+    Action, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Sender, limits::REQUEST_BYTES_MAX,
+};
+use raftdeck_machine::{decode, digest, encode};
+use raftdeck_placement::Table;
+use raftdeck_raft::GroupId;
+use raftdeck_replica::group::Refused;
+use raftdeck_shared::{
+    client::{Client, ClientError, LEADER_HEADER},
+    etcd::etcdserverpb::ResponseHeader,
+    wire::{self, EtcdCall, operator_request},
+};
+use tokio::{
+    sync::{Mutex, Semaphore},
+    time::{Instant, sleep, timeout},
+};
+use tonic::{Code, Request, Status};
+
+use super::{
+    errors::{no_leader, refused, stopped, timed_out, too_many},
+    feed::Feed,
+    leader::carry_out,
+    login::{Credentials, Logins},
+    reader,
+};
+use crate::{
+    access::Caller,
+    api::call::audit,
+    context::NodeContext,
+    handle::{Control, Handle, Pulse, RequestError},
+};
+
+/// Time limit of a request, with the elections in between.
+pub(super) const REQUEST_MAX: Duration = Duration::from_secs(5);
+
+/// Time that a write waits for large operations of others.
+const PIECES_MAX: Duration = Duration::from_secs(60);
+
+/// Time that a call waits for a leader before it fails or continues without one.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Streams that require a leader end after this long without one.
+const NO_LEADER_MAX: Duration = Duration::from_secs(3);
+
+/// With this header, a request fails if the node knows no leader.
+const NEEDS_LEADER: &str = "hasleader";
+
+/// The keys of the group, as one sender may use them.
+#[derive(Clone, Debug)]
+pub(crate) struct Store {
+    shared: Arc<Shared>,
+    pub(super) sender: Sender,
+}
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(super) view: Arc<NodeContext>,
+    pub(super) feed: Arc<Feed>,
+    /// Finds the leader.
+    client: Client,
+    cluster_id: u64,
+    pub(super) logins: Logins,
+    /// Permits one snapshot at a time.
+    pub(super) snapshots: Arc<Semaphore>,
+    /// The numbers of the last round of [`Store::catch_up`] that has started, and of the last that has succeeded.
+    started_round: AtomicU64,
+    finished_round: Mutex<u64>,
+}
+
+impl Deref for Store {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
+impl Store {
+    pub(super) fn new(view: Arc<NodeContext>, client: Client) -> Store {
+        let cluster_id = digest(&view.cluster.cluster_id);
+        let (logins, snapshots) = (Logins::new(view.cluster.keys.token_ttl_s), Arc::new(Semaphore::new(1)));
+        let (feed, started_round, finished_round) = Default::default();
+        let shared = Shared { view, feed, client, cluster_id, logins, snapshots, started_round, finished_round };
+        Store { shared: Arc::new(shared), sender: Sender::Anonymous }
+    }
+
+    pub(super) fn handle(&self) -> &Handle {
+        &self.view.handle
+    }
+
+    pub(super) fn for_sender(&self, sender: Sender) -> Store {
+        Store { shared: Arc::clone(&self.shared), sender }
+    }
+
+    /// Returns the store for the sender of a request. Refuses an invalid token, and a request that needs a leader if there is none.
+    pub(super) fn enter<T>(&self, request: &Request<T>) -> impl Future<Output = Result<Store, Status>> {
+        // The future must not hold the request, because a stream is not `Sync`.
+        let (needs_leader, credentials) = (needs_leader(request), Credentials::of(request));
+        async move {
+            if !self.has_replica(self.view.table.borrow().as_ref()) {
+                return Err(self.no_replica());
+            }
+            if needs_leader {
+                let mut pulse = self.handle().pulse();
+                let elected = timeout(self.view.limit(LEADER_WAIT_MAX), pulse.wait_for(|pulse| pulse.leader.is_some()));
+                elected.await.map(drop).map_err(|_| no_leader())?;
+            }
+            if let Some(first) = self.guarding_group() {
+                let auth = first.key_auth();
+                let sender = self.logins.identify(&credentials, &auth).ok_or(Refusal::InvalidToken);
+                sender.and_then(|sender| auth.rights(&sender)?.check_root()).map_err(refused)?;
+                return Ok(self.for_sender(Sender::Anonymous));
+            }
+            let identify = || self.logins.identify(&credentials, &self.handle().key_auth());
+            if let Some(sender) = identify() {
+                return Ok(self.for_sender(sender));
+            }
+            // The user may be newer than the state of this node.
+            Box::pin(self.try_catch_up()).await;
+            let is_enabled = self.handle().key_auth().is_enabled;
+            let sender = identify().or((!is_enabled).then_some(Sender::Anonymous));
+            sender.map(|sender| self.for_sender(sender)).ok_or_else(|| refused(Refusal::InvalidToken))
+        }
+    }
+
+    /// Returns group 1 if it has authentication and this group has none. Only its root may use this group's keys then.
+    pub(super) fn guarding_group(&self) -> Option<&Handle> {
+        let is_open = self.view.group != GroupId::FIRST && !self.handle().key_auth().is_enabled;
+        self.view.handles.first().filter(|first| is_open && first.key_auth().is_enabled)
+    }
+
+    /// Whether this node has the keys of this group. Every node has those of group 1.
+    fn has_replica(&self, table: Option<&Table>) -> bool {
+        let NodeContext { group, node, .. } = *self.view;
+        group == GroupId::FIRST || table.is_some_and(|table| table.groups()[&group].replicas.contains(&node))
+    }
+
+    /// The error that sends a client to another node. A header names one.
+    fn no_replica(&self) -> Status {
+        let mut status =
+            Status::unavailable(format!("this node has no replica of group {}, and so no leader", self.view.group.0));
+        let other = self.view.redirect(None).and_then(|node| self.view.book.find(node)?.api.parse().ok());
+        if let Some(address) = other {
+            status.metadata_mut().insert(LEADER_HEADER, address);
+        }
+        status
+    }
+
+    /// Waits until the replica has moved to another node. A watch would wait in vain from then on.
+    pub(super) async fn moved_away(&self) -> Status {
+        let _ = self.view.table.subscribe().wait_for(|table| !self.has_replica(table.as_ref())).await; // The sender is in the view.
+        self.no_replica()
+    }
+
+    /// Like [`Store::enter`], for a call that needs the role `root` and is not checked as an operation.
+    pub(super) async fn enter_as_root<T>(&self, request: &Request<T>) -> Result<Store, Status> {
+        self.try_catch_up().await;
+        let store = self.enter(request).await?;
+        store.check(|rights| rights.check_root())?;
+        Ok(store)
+    }
+
+    /// Checks the rights of the sender as this node knows them.
+    pub(super) fn check(&self, check: impl FnOnce(&Rights<'_>) -> Result<(), Refusal>) -> Result<(), Status> {
+        self.handle().key_auth().rights(&self.sender).and_then(|rights| check(&rights)).map_err(refused)
+    }
+
+    /// Records an administrative call in the audit log, unless it was refused.
+    pub(super) fn audit<T>(&self, caller: &Caller, method: &str, arguments: Vec<String>, outcome: &Result<T, Status>) {
+        if outcome
+            .as_ref()
+            .err()
+            .is_none_or(|status| status.code() == Code::Unavailable && status.message() != no_leader().message())
+        {
+            let call = EtcdCall {
+                method: method.into(),
+                arguments,
+                user: self.sender.name().unwrap_or_default().escape_debug().to_string(),
+            };
+            audit::record(&self.view, caller, operator_request::Request::Etcd(call), &Ok(()));
+        }
+    }
+
+    /// Carries out an operation. A read is linearizable, and a write takes effect once, also if a leader fails meanwhile.
+    pub(super) async fn run(&self, op: Op) -> Result<Reply, Status> {
+        if op.only_reads() {
+            self.catch_up().await?;
+            return self.read_here(op).await;
+        }
+        let op = self.prepare(op)?;
+        // Permissions are enforced on apply. This early check keeps large denied operations out of the log.
+        let check = || {
+            self.check(|rights| match op.split().1 {
+                Op::Do(action) => rights.check_action(action),
+                Op::Auth(_) => rights.check_root(),
+                _ => Ok(()),
+            })
+        };
+        if check().is_err() {
+            Box::pin(self.catch_up()).await?;
+            check()?;
+        }
+        if let Op::Do(Action::Delete(Delete { span, .. })) = op.split().1
+            && span.single().is_none()
+        {
+            let span = span.clone();
+            self.look(move |keys| keys.check_delete(&span)).await?.map_err(refused)?;
+        }
+        let until = Instant::now() + PIECES_MAX;
+        loop {
+            let here = if self.leads() { self.run_here(op.clone()).await? } else { None };
+            let reply = match here {
+                Some(reply) => reply,
+                None => Box::pin(self.forward(&op)).await?.0,
+            };
+            match reply.outcome {
+                Err(Refusal::Busy) if Instant::now() < until => {} // The leader lets it wait for its turn.
+                Ok(Outcome::Begun { index }) => return accepted(Box::pin(self.reply_to(index)).await?),
+                _ => return accepted(reply),
+            }
+        }
+    }
+
+    /// Waits for the end of the operation that an entry began, for as long as this node applies entries.
+    async fn reply_to(&self, index: u64) -> Result<Reply, Status> {
+        let mut pulse = self.handle().pulse();
+        loop {
+            let Pulse { applied, keys_under_way, .. } = *pulse.borrow();
+            if applied >= index && keys_under_way != Some(index) {
+                return self.look(move |keys| keys.reply_to(index).cloned()).await?.ok_or_else(timed_out);
+            }
+            let advanced = timeout(self.view.limit(REQUEST_MAX), pulse.wait_for(|pulse| pulse.applied > applied));
+            advanced.await.map_err(|_| timed_out())?.map_err(|_| stopped())?;
+        }
+    }
+
+    /// Answers a read from the state of this node, which may be behind the leader.
+    pub(super) async fn read_here(&self, op: Op) -> Result<Reply, Status> {
+        let op = self.prepare(op)?;
+        accepted(reader::read(self.handle(), op).await.map_err(|_| stopped())?)
+    }
+
+    /// Calls a function with the keys of this node. It checks no permission.
+    pub(super) async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Keys) -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        self.handle().look(|replica, _| look(&replica.machine().service().keys)).await.map_err(|_| stopped())
+    }
+
+    /// Why the store takes no more keys, if it does not.
+    pub(super) async fn full(&self) -> Result<Option<String>, Status> {
+        let look = self.handle().look(|replica, _| {
+            let grant = Op::Grant { lease: LeaseId::NONE, ttl_s: 1 };
+            (replica.machine().service().keys.full(), replica.lacks_memory(&grant.into(), || 0))
+        });
+        let (full, memory) = look.await.map_err(|_| stopped())?;
+        Ok(full.or_else(|| memory.map(|used| used.describe(self.view.book.name_of(used.node)))))
+    }
+
+    fn prepare(&self, op: Op) -> Result<Op, Status> {
+        op.validate().map_err(refused)?;
+        if op.weight_bytes() > REQUEST_BYTES_MAX {
+            return Err(Status::invalid_argument("etcdserver: request is too large"));
+        }
+        Ok(op.sent_by(&self.sender))
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.handle().pulse().borrow().leads
+    }
+
+    /// The reply of this node; `None` if it certainly did nothing, and another node may lead.
+    async fn run_here(&self, op: Op) -> Result<Option<Reply>, Status> {
+        let unknown = || Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure");
+        match timeout(self.view.limit(REQUEST_MAX), carry_out(self.handle(), op, None)).await {
+            Ok(Ok(reply)) => Ok(reply.ok()), // It has no session that could refuse it.
+            Ok(Err(RequestError::Refused(Refused::Unknown) | RequestError::Stopping)) | Err(_) => Err(unknown()),
+            Ok(Err(RequestError::Refused(Refused::Overloaded { .. }) | RequestError::QueueFull)) => Err(too_many()),
+            Ok(Err(RequestError::Refused(_))) => Ok(None),
+        }
+    }
+
+    /// Sends an operation to the leader. Returns its reply, and the last index that the leader has applied.
+    async fn forward(&self, op: &Op) -> Result<(Reply, u64), Status> {
+        let operation = encode(op, 64 + op.weight_bytes()).into();
+        let reply =
+            self.client.call(wire::KeysRequest { operation, session: None }, self.view.limit(REQUEST_MAX)).await;
+        let reply = reply.map_err(|error| match error {
+            ClientError::NotDone(_) => no_leader(),
+            ClientError::Refused { code: Code::ResourceExhausted, .. } => too_many(),
+            ClientError::Refused { code, message } => Status::new(code, message),
+            ClientError::Unknown(_) => timed_out(),
+        })?;
+        let decoded =
+            decode(&reply.reply).map_err(|error| Status::internal(format!("the reply of the leader: {error}")));
+        Ok((decoded?, reply.applied))
+    }
+
+    pub(super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
+        let raft_term = self.handle().pulse().borrow().term;
+        Some(ResponseHeader { cluster_id: self.cluster_id, member_id: self.view.node.0, revision, raft_term })
+    }
+
+    /// The revision of this node, which may be behind that of the leader.
+    pub(super) fn revision(&self) -> i64 {
+        *self.handle().revision().borrow()
+    }
+
+    /// Waits until this node has applied everything that any node has acknowledged so far (Raft's read index).
+    ///
+    /// One round runs at a time, and serves all callers that came before it started.
+    pub(super) async fn catch_up(&self) -> Result<(), Status> {
+        let round_at_arrival = self.started_round.load(Ordering::SeqCst);
+        let caught_up = async {
+            let mut finished = self.finished_round.lock().await;
+            if *finished <= round_at_arrival {
+                let round = self.started_round.fetch_add(1, Ordering::SeqCst) + 1;
+                Box::pin(self.reach_leader()).await?;
+                *finished = round;
+            }
+            Ok(())
+        };
+        timeout(self.view.limit(REQUEST_MAX), caught_up).await.map_err(|_| no_leader())?
+    }
+
+    async fn reach_leader(&self) -> Result<(), Status> {
+        if self.leads() && self.handle().control(Control::Read).await.is_ok() {
+            return Ok(());
+        }
+        // Any read will do, even a refused one. A leader of an older release sends only the revision.
+        let (reply, applied) = self.forward(&Op::Lease { lease: LeaseId::NONE }).await?;
+        self.handle().pulse().wait_for(|pulse| pulse.applied >= applied).await.map_err(|_| stopped())?;
+        self.handle().revision().wait_for(|own| *own >= reply.revision).await.map(drop).map_err(|_| stopped())
+    }
+
+    /// Like [`Store::catch_up`]. Without a leader, the caller continues with what this node has.
+    pub(super) async fn try_catch_up(&self) {
+        let _ = timeout(self.view.limit(LEADER_WAIT_MAX), self.catch_up()).await;
+    }
+
+    /// Waits until there was no leader for some time.
+    pub(super) async fn leader_lost(&self) {
+        let mut pulse = self.handle().pulse();
+        loop {
+            if pulse.wait_for(|pulse| pulse.leader.is_none()).await.is_err() {
+                return; // The node stops.
+            }
+            tokio::select! {
+                _ = pulse.wait_for(|pulse| pulse.leader.is_some()) => {}
+                () = sleep(self.view.limit(NO_LEADER_MAX)) => return,
+            }
+        }
+    }
+}
+
+pub(super) fn needs_leader<T>(request: &Request<T>) -> bool {
+    request.metadata().get(NEEDS_LEADER).is_some_and(|value| value == "true")
+}
+
+fn accepted(reply: Reply) -> Result<Reply, Status> {
+    if let Err(refusal) = reply.outcome { Err(refused(refusal)) } else { Ok(reply) }
+}

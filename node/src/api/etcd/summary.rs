@@ -1,0 +1,24 @@
+//! Serves the summary of the keys to the console.
+
+use raftdeck_replica::key_summary::{LOOKED_AT_MAX, summarize_keys};
+use raftdeck_shared::wire::KeysSummary;
+use tonic::{Request, Status};
+
+use super::Store;
+use crate::clock::wall_ms;
+
+impl Store {
+    /// While authentication is enabled, only root gets rows. Other callers get the counts.
+    pub(crate) async fn summarize<T>(&self, request: &Request<T>) -> Result<KeysSummary, Status> {
+        let store = self.enter(request).await?;
+        let (watched, watchers) = self.feed.watched(LOOKED_AT_MAX);
+        let mut all = self.look(move |keys| summarize_keys(keys, &watched, watchers, wall_ms())).await?;
+        if store.check(|rights| rights.check_root()).is_err() {
+            all.more_locks += all.locks.drain(..).len() as u64;
+            all.more_keys += all.keys.drain(..).len() as u64;
+            all.more_leases += all.leases.drain(..).len() as u64;
+            (all.watches, all.more_watchers) = (Vec::new(), watchers as u64);
+        }
+        Ok(all)
+    }
+}

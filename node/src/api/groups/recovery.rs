@@ -1,0 +1,50 @@
+//! The two steps by which an operator continues a group that has lost its quorum. [`raftdeck_replica::group::recovery`] decides.
+
+use raftdeck_placement::Recovery;
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_replica::group::recovery::{Order, Source};
+use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
+use tonic::Status;
+
+use crate::{
+    api::{call::refusal::refused, jobs::service::JobsService},
+    clock::wall_ms,
+    handle::Control,
+};
+
+impl JobsService {
+    pub(super) fn recovery_of(&self, request: &RecoverRequest) -> Result<Recovery, Status> {
+        let (group, count) = (GroupId(request.group), self.groups.len());
+        if group.position() >= count {
+            return Err(Status::invalid_argument(format!("group {}: expected 1 to {count}", group.0)));
+        }
+        let table = self.view.table.borrow();
+        let nodes = table.iter().flat_map(|table| table.nodes().keys().copied());
+        let silent = nodes.filter(|node| !request.answering.contains(&node.0)).collect();
+        Ok(Recovery { group, node: NodeId(request.node), generation: request.generation, silent })
+    }
+
+    /// Has no time limit, because it copies the state database.
+    pub(super) async fn continue_group(&self, request: &RecoverRequest) -> Result<RecoverReply, Status> {
+        let recovery = self.recovery_of(request)?;
+        if recovery.node != self.view.node {
+            return Err(Status::invalid_argument(format!("this is {}, not {}", self.view.node, recovery.node)));
+        }
+        let source = match RecoverySource::try_from(request.source) {
+            Ok(RecoverySource::Replica) => Source::Replica,
+            Ok(RecoverySource::SetAside) => Source::SetAside,
+            Ok(RecoverySource::Empty) => Source::Empty,
+            Err(_) => return Err(Status::invalid_argument(format!("source {}: expected 0 to 2", request.source))),
+        };
+        let handle = &self.view.handles[recovery.group.position()];
+        let last = handle
+            .control(Control::Recover(Box::new(Order {
+                recovery,
+                source,
+                unix_ms: wall_ms(),
+                is_trial: request.trial,
+            })))
+            .await;
+        Ok(RecoverReply { last: last.map_err(|error| refused(&self.view, &error))?.0 })
+    }
+}

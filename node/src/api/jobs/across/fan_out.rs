@@ -1,0 +1,238 @@
+//! Serves the operations of a caller that names no group: this node sends them to their groups and merges the replies.
+//!
+//! The session of such a caller is open in every group under one id. Each group runs its part of a call once, so a call that is
+//! sent again, to any node, completes what is missing. A group that was down when the session was opened says that it has expired,
+//! and the caller opens another.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use raftdeck_jobs::{Op, SessionId};
+use raftdeck_machine::{Operation as _, SessionOwner};
+use raftdeck_raft::GroupId;
+use raftdeck_shared::{
+    client::{SESSION_HEADER, parts},
+    groups::{GROUPS_HEADER, GroupSet, Scope},
+    operations::OperationRequest as _,
+    wire::{self, answer::Outcome, call::Request},
+};
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+use super::{
+    forward::{LEADER_MAX, is_not_done},
+    inquiry::{Inquiry, Prospect},
+};
+use crate::{
+    access::{Caller, Resource},
+    api::jobs::{lookups::OTHER_GROUP_MAX, service::JobsService, stream},
+};
+
+/// Time for each of the steps of an event, after which a group gets it later.
+const EVENT_STEP_MAX: Duration = Duration::from_millis(600);
+
+impl JobsService {
+    /// Opens a session in all groups that answer.
+    pub(crate) async fn open_shared_session(&self, caller: &Caller) -> Result<u64, Status> {
+        let owner = caller.principal.user().map_or(SessionOwner::NONE, |user| SessionOwner::named(user));
+        let session = SessionId::shared(owner, uuid::Uuid::new_v4().as_u64_pair().1);
+        // Also in group 1: all nodes are its members, so it knows whether one runs an older release.
+        let inquiry = Inquiry::JoinSession(session);
+        let joins = GroupId::all(self.groups.len())
+            .map(|group| self.inquire::<bool>(group, None, &inquiry, self.limit(OTHER_GROUP_MAX)));
+        let joined = join_all(Vec::from_iter(joins)).await;
+        if joined.iter().any(|joined| joined.as_ref().is_err_and(|status| status.code() == Code::Unimplemented)) {
+            return Err(self.session_without_group());
+        }
+        if joined.iter().any(|joined| matches!(joined, Ok(false))) {
+            return Err(Status::aborted("the id of the session is in use"));
+        }
+        joined
+            .into_iter()
+            .skip(1)
+            .reduce(Result::or)
+            .expect("a group has queues")
+            .map(|_| session.0)
+            .map_err(without_count)
+    }
+
+    /// Carries out an operation in the groups that it concerns.
+    pub(crate) async fn fan_out(&self, mut request: Request, caller: &Caller) -> Result<Outcome, Status> {
+        let session = *request.session();
+        if session.is_some_and(|call| !SessionId(call.id).is_shared()) {
+            return Err(self.session_without_group());
+        }
+        // What is wrong with any part is refused before a group has done its own.
+        let (_, ask, _) = stream::prepare(self, request.clone(), caller)?;
+        let _bytes = caller.take(Resource::RequestBytes, ask.op.weight_bytes())?;
+        if let (Request::Claim(asked), Op::Claim(confined)) = (&mut request, ask.op) {
+            asked.queues = confined.queues.iter().map(ToString::to_string).collect();
+        }
+        let (count, turn) = (self.groups.len(), self.turn(session));
+        let outcome = match (Scope::of(&request, count), request) {
+            (Err(_), Request::SubmitBulk(bulk)) => self.submit_parts(bulk, turn, caller).await,
+            (Err(why), _) => Err(Status::invalid_argument(why)),
+            (Ok(Scope::Any(groups)), request) => {
+                self.send(groups.in_turn(turn).next().expect("no scope is empty"), request, caller).await
+            }
+            (Ok(Scope::Each(groups) | Scope::Split(groups)), request) => match (groups.only(), request) {
+                (Some(group), request) => self.send(group, request, caller).await,
+                (None, Request::Claim(claim)) => self.claim_in(groups, claim, turn, caller).await.map(Outcome::Claim),
+                (None, request @ Request::Heartbeat(_)) => self.renew_in(groups, &request, caller).await,
+                (None, Request::Event(event)) => self.happen_in(groups, event, caller).await,
+                (None, request @ Request::ChangeSchedule(_)) => self.change_schedule_in(groups, request, caller).await,
+                (None, request) => self.send_to_each(groups, &request, caller).await,
+            },
+        };
+        outcome.map_err(without_count)
+    }
+
+    /// These operations change nothing when they are done again, so a caller whose session has expired in one group may repeat them.
+    async fn send_to_each(&self, groups: GroupSet, request: &Request, caller: &Caller) -> Result<Outcome, Status> {
+        let count = self.groups.len();
+        let sends = groups.iter().map(|group| self.send(group, parts::part(request, group, count), caller));
+        let outcomes = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(sends)).await));
+        let mut errors = outcomes.iter().filter_map(|(_, outcome)| outcome.as_ref().err());
+        if let Some(refusal) = errors.find(|status| status.metadata().contains_key(SESSION_HEADER)) {
+            return Err(refusal.clone());
+        }
+        // A worker repeats its registration, and must not stop because one group is down.
+        let is_down = |status: &Status| is_not_done(status) || is_unknown(status);
+        let may_miss = matches!(request, Request::Register(_)) && outcomes.iter().any(|(_, outcome)| outcome.is_ok());
+        let outcomes = outcomes.into_iter().filter(|(_, outcome)| !(may_miss && outcome.as_ref().is_err_and(is_down)));
+        Ok(parts::sum(request, count, all_done(outcomes.collect(), false)?))
+    }
+
+    /// A worker must not give up the jobs of all groups because one is down. The leases of that one get no outcome.
+    async fn renew_in(&self, groups: GroupSet, request: &Request, caller: &Caller) -> Result<Outcome, Status> {
+        let count = self.groups.len();
+        let parts = Vec::from_iter(groups.iter().map(|group| (group, parts::part(request, group, count))));
+        let sends = parts.iter().map(|(group, part)| async {
+            let sent = timeout(self.limit(OTHER_GROUP_MAX), self.send(*group, part.clone(), caller)).await;
+            sent.unwrap_or_else(|_| Err(Status::unknown(format!("group {} does not answer", group.0))))
+        });
+        let outcomes = join_all(Vec::from_iter(sends)).await;
+        let may_miss = outcomes.iter().any(Result::is_ok);
+        let filled = parts.iter().zip(outcomes).map(|((_, part), outcome)| match (part, outcome) {
+            (Request::Heartbeat(part), Err(status)) if may_miss && (is_not_done(&status) || is_unknown(&status)) => {
+                let renewals = vec![wire::LeaseRenewal::default(); part.leases.len()];
+                Ok(Outcome::Heartbeat(wire::HeartbeatLeasesReply { renewals, ..Default::default() }))
+            }
+            (_, outcome) => outcome,
+        });
+        Ok(parts::sum(request, count, filled.collect::<Result<_, _>>()?))
+    }
+
+    /// Only the group that has the schedule finds it. No other is waited for.
+    async fn change_schedule_in(&self, groups: GroupSet, request: Request, caller: &Caller) -> Result<Outcome, Status> {
+        let mut sends: FuturesUnordered<_> =
+            groups.iter().map(|group| self.send(group, request.clone(), caller)).collect();
+        let mut errors = Vec::new();
+        while let Some(outcome) = sends.next().await {
+            match outcome {
+                Ok(outcome) => return Ok(outcome),
+                Err(status) => errors.push(status),
+            }
+        }
+        let weight = |status: &Status| (is_unknown(status), status.code() != Code::NotFound, !is_not_done(status));
+        Err(errors.into_iter().max_by_key(weight).expect("no scope is empty"))
+    }
+
+    /// A group that does not answer gets the event through the outbox of one that does.
+    async fn happen_in(&self, groups: GroupSet, event: wire::EventRequest, caller: &Caller) -> Result<Outcome, Status> {
+        let request = &Request::Event(event.clone());
+        let asks = groups.iter().map(|group| self.prospect(group, request.clone(), caller, self.limit(EVENT_STEP_MAX)));
+        let prospects = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(asks)).await));
+        if let Some((group, _)) = prospects.iter().find(|(_, prospect)| matches!(prospect, Ok(Prospect::Refused))) {
+            self.send(*group, request.clone(), caller).await?;
+        }
+        let up: GroupSet = prospects.iter().filter(|(_, prospect)| prospect.is_ok()).map(|(group, _)| *group).collect();
+        if up.iter().next().is_none() {
+            return Err(prospects.into_iter().find_map(|(_, prospect)| prospect.err()).expect("no scope is empty"));
+        }
+        let sends =
+            up.iter().map(|group| timeout(self.limit(EVENT_STEP_MAX), self.send(group, request.clone(), caller)));
+        let sent = up.iter().zip(join_all(Vec::from_iter(sends)).await);
+        let (done, outcomes): (Vec<_>, Vec<_>) =
+            sent.filter_map(|(group, sent)| Some((group, sent.ok()?.ok()?))).unzip();
+        let missing = Vec::from_iter(groups.iter().filter(|group| !done.contains(group)).map(|group| group.0));
+        let keeper =
+            done.first().ok_or_else(|| Status::unknown("no group has confirmed the event; its outcome is unknown"))?;
+        if !missing.is_empty() {
+            let keep = Inquiry::KeepEvent { event: event.name.into(), groups: missing };
+            let partly = |status: Status| {
+                Status::unknown(format!("done in {}; {}", GroupSet::from_iter(done.clone()), status.message()))
+            };
+            self.inquire::<()>(*keeper, None, &keep, self.limit(LEADER_MAX)).await.map_err(partly)?;
+        }
+        Ok(parts::sum(request, self.groups.len(), outcomes))
+    }
+
+    /// Submits a bulk with jobs of several groups. No group gets its part until all have said that they would take theirs.
+    async fn submit_parts(
+        &self,
+        bulk: wire::SubmitBulkRequest,
+        turn: usize,
+        caller: &Caller,
+    ) -> Result<Outcome, Status> {
+        let group_of =
+            |job| Ok(GroupSet::of_new_job(job, self.groups.len())?.in_turn(turn).next().expect("a job has a group"));
+        let homes: Vec<GroupId> =
+            bulk.jobs.iter().map(group_of).collect::<Result<_, String>>().map_err(Status::invalid_argument)?;
+        let groups = GroupSet::from_iter(homes.iter().copied());
+        let part = |group| {
+            let jobs = bulk.jobs.iter().zip(&homes).filter(|(_, home)| **home == group).map(|(job, _)| job.clone());
+            Request::SubmitBulk(wire::SubmitBulkRequest { jobs: jobs.collect(), session: bulk.session })
+        };
+        let asks = groups.iter().map(|group| self.prospect(group, part(group), caller, self.limit(LEADER_MAX)));
+        let prospects: Vec<Prospect> = join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
+        let is_begun = prospects.contains(&Prospect::Done);
+        let mut outcomes = Vec::new();
+        // The group that would refuse says why.
+        for (group, _) in groups.iter().zip(prospects).filter(|(_, prospect)| *prospect == Prospect::Refused) {
+            outcomes.push((group, self.send(group, part(group), caller).await));
+            if outcomes.iter().any(|(_, outcome)| outcome.is_err()) {
+                return Err(all_done(outcomes, is_begun).expect_err("one has failed"));
+            }
+        }
+        let rest: GroupSet = groups.iter().filter(|group| outcomes.iter().all(|(sent, _)| sent != group)).collect();
+        let sends = rest.iter().map(|group| self.send(group, part(group), caller));
+        outcomes.extend(rest.iter().zip(join_all(Vec::from_iter(sends)).await));
+        outcomes.sort_by_key(|(group, _)| *group);
+        let made = all_done(outcomes, is_begun)?
+            .into_iter()
+            .filter_map(wire::SubmitBulkRequest::reply)
+            .flat_map(|reply| reply.jobs);
+        let mut places = Vec::from_iter(0..homes.len());
+        places.sort_by_key(|place| homes[*place]);
+        let mut jobs = Vec::from_iter(places.into_iter().zip(made));
+        jobs.sort_by_key(|(place, _)| *place);
+        Ok(Outcome::SubmitBulk(wire::SubmitBulkReply { jobs: jobs.into_iter().map(|(_, job)| job).collect() }))
+    }
+}
+
+/// Returns the replies of all groups. If one has failed while another may have done its part, the outcome is unknown.
+fn all_done(outcomes: Vec<(GroupId, Result<Outcome, Status>)>, is_begun: bool) -> Result<Vec<Outcome>, Status> {
+    let is_begun = is_begun || outcomes.iter().any(|(_, outcome)| outcome.is_ok());
+    let errors = outcomes.iter().filter_map(|(group, outcome)| Some((group.0, outcome.as_ref().err()?)));
+    match errors.max_by_key(|(_, status)| is_unknown(status)) {
+        Some((group, status)) if is_begun => {
+            Err(Status::unknown(format!("done in some groups only; in group {group}: {}", status.message())))
+        }
+        Some((_, status)) => Err(status.clone()),
+        None => Ok(outcomes.into_iter().flat_map(|(_, outcome)| outcome).collect()),
+    }
+}
+
+fn is_unknown(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::Unknown | Code::Unavailable | Code::Internal | Code::DeadlineExceeded | Code::Cancelled
+    )
+}
+
+/// A client of release 0.2.0 takes the cluster for one group once it has a session. It must not learn otherwise halfway.
+fn without_count(mut status: Status) -> Status {
+    status.metadata_mut().remove(GROUPS_HEADER);
+    status
+}

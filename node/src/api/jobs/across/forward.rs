@@ -1,0 +1,121 @@
+//! Passes a request to the leader of a group, in the name of its caller, and serves such requests of other nodes.
+//!
+//! The first node has authenticated the caller, and ends the call if the user changes. The leader trusts that node, and treats the
+//! request as if the caller had sent it: with its role, its queues, its leases and its address in the audit log.
+
+use std::time::Duration;
+
+use prost::Message;
+use raftdeck_raft::GroupId;
+use raftdeck_shared::{
+    calls,
+    client::{CLAIM_WAIT_MAX, Client, ClientError, SESSION_HEADER},
+    wire::{self, answer::Outcome, call, forward_request::Method},
+};
+use tonic::{Code, Status};
+
+use crate::{
+    access::Caller,
+    api::jobs::service::{JobsService, OPERATION_MAX},
+};
+
+/// How long a node looks for the leader of a group before it tells the caller that nothing was done.
+pub(crate) const LEADER_MAX: Duration = Duration::from_millis(1500);
+
+impl JobsService {
+    /// Returns a client that reads from all groups in the name of a caller.
+    pub(crate) fn client_for(&self, caller: &Caller) -> Client {
+        GroupId::all(self.groups.len()).for_each(|group| drop(self.client_of(group, None, false)));
+        self.peers.client.on_behalf_of(caller.origin())
+    }
+
+    /// Returns a client of one group. It first asks the node that this one takes for the leader.
+    pub(super) fn client_of(&self, group: GroupId, caller: Option<&Caller>, waits: bool) -> Client {
+        let client = if waits { &self.peers.waiting } else { &self.peers.client };
+        let client = caller
+            .map_or_else(|| client.in_group(group), |caller| client.on_behalf_of(caller.origin()).in_group(group));
+        if let Some(served) = self.groups.get(group.position()) {
+            let leader = served.view.handle.pulse().borrow().leader;
+            if let Some(leader) = served.view.redirect(leader).and_then(|node| served.view.book.find(node)) {
+                client.expect_leader(&leader.api);
+            }
+        }
+        client
+    }
+
+    /// Carries out an operation in one group, here or at its leader.
+    pub(super) async fn send(
+        &self,
+        group: GroupId,
+        request: call::Request,
+        caller: &Caller,
+    ) -> Result<Outcome, Status> {
+        let service = self.in_group(group)?;
+        if service.must_lead().is_ok() {
+            match service.call(request.clone(), caller).await {
+                Err(status) if is_not_done(&status) => {}
+                outcome => return outcome,
+            }
+        }
+        let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
+        let grace = self.limit(OPERATION_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
+        let call = wire::Call { number: 0, group: group.0, request: Some(request) };
+        let client = self.client_of(group, Some(caller), wait_ms > 0);
+        match client.forward(Method::Call, &call, self.limit(LEADER_MAX), grace).await {
+            Ok(wire::Answer { outcome: Some(Outcome::Failure(failure)), .. }) => Err(calls::status(failure)),
+            Ok(answer) => answer.outcome.ok_or_else(|| Status::unknown("an answer without an outcome")),
+            // The leader runs an older release, so the caller must go there itself.
+            Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
+                service.call(call.request.expect("it was set above"), caller).await
+            }
+            Err(ClientError::Unknown(reason)) => Err(Status::unknown(format!("group {}: {reason}", group.0))),
+            Err(error) => Err(not_done(error)),
+        }
+    }
+
+    /// Serves a request that another node has passed on.
+    pub(crate) async fn serve_forwarded(&self, request: wire::ForwardRequest, node: Caller) -> Result<Vec<u8>, Status> {
+        let (service, method) = (self.in_group(GroupId(request.group))?, request.method());
+        let caller = &node.on_behalf_of(request.origin)?;
+        let message = request.message;
+        Ok(match method {
+            Method::Call => {
+                let request = decode::<wire::Call>(message)?.request;
+                let request = request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
+                let outcome = match service.call(request, caller).await {
+                    Err(status) if is_not_done(&status) => return Err(status),
+                    outcome => outcome.unwrap_or_else(|status| Outcome::Failure(calls::failure(&status))),
+                };
+                wire::Answer { number: 0, outcome: Some(outcome) }.encode_to_vec()
+            }
+            Method::AwaitJobs => {
+                wire::AwaitJobsReply { available: service.until_claimable(decode(message)?, caller).await? }
+                    .encode_to_vec()
+            }
+            Method::Get => service.read_job(decode(message)?, caller).await?.encode_to_vec(),
+            Method::List => service.list_jobs(decode(message)?, caller).await?.encode_to_vec(),
+            Method::Limits => service.read_limits(decode(message)?).await?.encode_to_vec(),
+            Method::Workers => service.read_workers(decode(message)?).await?.encode_to_vec(),
+            Method::Schedules => service.read_schedules(decode(message)?).await?.encode_to_vec(),
+            Method::Inquiry => service.answer_inquiry(&decode::<Vec<u8>>(message)?, caller).await?.encode_to_vec(),
+            Method::Unspecified => return Err(Status::unimplemented("this node does not know the call")),
+        })
+    }
+}
+
+pub(super) fn decode<T: Message + Default>(message: impl bytes::Buf) -> Result<T, Status> {
+    T::decode(message).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+/// Whether nothing was done, and another attempt may succeed.
+pub(super) fn is_not_done(status: &Status) -> bool {
+    matches!(status.code(), Code::FailedPrecondition | Code::Aborted) && !status.metadata().contains_key(SESSION_HEADER)
+}
+
+/// The status of a read, or of a request that may be repeated, which a group has not answered.
+pub(super) fn not_done(error: ClientError) -> Status {
+    match error {
+        ClientError::Refused { code, message } => Status::new(code, message),
+        ClientError::NotDone(reason) | ClientError::Unknown(reason) => Status::failed_precondition(reason),
+    }
+}

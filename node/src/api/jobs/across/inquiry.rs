@@ -1,0 +1,201 @@
+//! What a node asks the leader of another group, and how that one answers. Each inquiry may be repeated.
+
+use std::time::Duration;
+
+use prost::Message as _;
+use raftdeck_jobs::{JobId, Name, Op, Parcel, Relay, Reply, SessionCall, SessionId, Trim, limits::SESSION_TTL_MS};
+use raftdeck_machine::{At, decode, encode};
+use raftdeck_raft::GroupId;
+use raftdeck_replica::group::Machine;
+use raftdeck_shared::wire::{self, call, forward_request::Method};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::time::{Instant, timeout};
+use tonic::Status;
+
+use super::{
+    dependencies,
+    forward::{self, is_not_done, not_done},
+};
+use crate::{
+    access::Caller,
+    api::jobs::{service::JobsService, stream},
+    clock::wall_ms,
+};
+
+/// New inquiries are added at the end: the place of one is its number between nodes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Inquiry {
+    /// Answered with a `Parent` for each.
+    Parents(Vec<JobId>),
+    /// The oldest holder of a lock, if the token holds it.
+    Lock {
+        lock: Name,
+        token: i64,
+    },
+    /// Whether the group has a schedule of this name.
+    Schedule(Name),
+    /// A job with what it waits for.
+    Tree {
+        job: JobId,
+        depth: u32,
+    },
+    /// The jobs that wait for a job of another group.
+    Children(JobId),
+    /// The [`Prospect`] of an encoded `wire::Call`.
+    Prospect(Vec<u8>),
+    /// The finished jobs that the group keeps.
+    Kept {
+        surplus: u64,
+    },
+    Trim(Trim),
+    /// Answered with false if another session has the id.
+    JoinSession(SessionId),
+    KeepEvent {
+        event: Name,
+        groups: Vec<u64>,
+    },
+    Receive(Parcel),
+}
+
+/// What would become of a call in a group. A call for several groups goes to them in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Prospect {
+    /// Its session has run it there.
+    Done,
+    Refused,
+    Ready,
+    /// It is a claim, and would get no job.
+    Idle,
+}
+
+impl JobsService {
+    /// Asks the leader of a group. A failure counts as "not done".
+    pub(crate) async fn inquire<T: DeserializeOwned>(
+        &self,
+        group: GroupId,
+        caller: Option<&Caller>,
+        inquiry: &Inquiry,
+        within: Duration,
+    ) -> Result<T, Status> {
+        let (inquiry, service, started) = (encode(inquiry, 64), self.in_group(group)?, Instant::now());
+        let mut answer = None;
+        if service.must_lead().is_ok() {
+            let here = timeout(within, service.answer_inquiry(&inquiry, caller.unwrap_or(&Caller::nobody()))).await;
+            answer = here.ok().filter(|answer| !answer.as_ref().is_err_and(is_not_done));
+        }
+        let answer: Result<Vec<u8>, Status> = match answer {
+            Some(answer) => answer,
+            None => {
+                let (client, left) = (self.client_of(group, caller, false), within.saturating_sub(started.elapsed()));
+                client.forward(Method::Inquiry, &inquiry, left, Duration::ZERO).await.map_err(not_done)
+            }
+        };
+        self.peers.set_silent(group, answer.as_ref().is_err_and(is_not_done));
+        let answer = answer.map_err(|status| match is_not_done(&status) {
+            true => Status::failed_precondition(format!("group {} does not answer: {}", group.0, status.message())),
+            false => status,
+        });
+        decode(&answer?).map_err(|error| Status::internal(error.to_string()))
+    }
+
+    pub(super) async fn prospect(
+        &self,
+        group: GroupId,
+        request: call::Request,
+        caller: &Caller,
+        within: Duration,
+    ) -> Result<Prospect, Status> {
+        let call = wire::Call { number: 0, group: group.0, request: Some(request) };
+        self.inquire(group, Some(caller), &Inquiry::Prospect(call.encode_to_vec()), within).await
+    }
+
+    /// Boxed, because an answer may need further inquiries.
+    pub(super) fn answer_inquiry<'a>(
+        &'a self,
+        inquiry: &'a [u8],
+        caller: &'a Caller,
+    ) -> futures_util::future::BoxFuture<'a, Result<Vec<u8>, Status>> {
+        Box::pin(async move {
+            let inquiry = decode(inquiry).map_err(|error| Status::invalid_argument(error.to_string()))?;
+            self.must_lead()?;
+            let principal = caller.principal.clone();
+            Ok(match inquiry {
+                Inquiry::Parents(ids) => {
+                    self.until_readable(0).await?;
+                    encode(&self.parents(&ids).await?, 64)
+                }
+                Inquiry::Lock { lock, token } => {
+                    self.read_confirmed(move |machine| machine.service().keys.oldest_holder(&lock, token)).await?
+                }
+                Inquiry::Schedule(name) => encode(&self.use_of_name(name).await?, 8),
+                Inquiry::Tree { job, depth } => {
+                    self.read_confirmed(move |machine| {
+                        dependencies::tree(&machine.service().jobs, &principal, job, depth)
+                    })
+                    .await?
+                }
+                Inquiry::Children(parent) => {
+                    self.read_confirmed(move |machine| {
+                        dependencies::shown(machine.service().jobs.children(parent), &principal)
+                    })
+                    .await?
+                }
+                Inquiry::Prospect(call) => encode(&self.own_prospect(forward::decode(&call[..])?, caller).await?, 8),
+                Inquiry::Kept { surplus } => {
+                    encode(&self.read_state_db(move |conn, store| store.kept(conn, surplus)).await?, 64)
+                }
+                Inquiry::Trim(trim) => encode(&self.decide_own(Op::Trim(trim)).await.map(drop)?, 8),
+                Inquiry::JoinSession(session) => {
+                    let reply =
+                        self.decide_own(Op::JoinSession(SessionId::shared(session.owner(), session.0))).await?.reply;
+                    encode(&matches!(reply, Reply::SessionOpened { .. }), 8)
+                }
+                Inquiry::KeepEvent { event, groups } => {
+                    encode(&self.decide_own(Op::Relay(Relay::Keep { event, groups })).await.map(drop)?, 8)
+                }
+                Inquiry::Receive(parcel) => encode(&self.receive(parcel).await?, 8),
+            })
+        })
+    }
+
+    async fn read_confirmed<T: Serialize + Send + 'static>(
+        &self,
+        read: impl FnOnce(&Machine) -> T + Send + 'static,
+    ) -> Result<Vec<u8>, Status> {
+        self.until_readable(0).await?;
+        Ok(encode(&self.read_machine(read).await?, 64))
+    }
+
+    async fn own_prospect(&self, call: wire::Call, caller: &Caller) -> Result<Prospect, Status> {
+        let request = call.request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
+        let (_, ask, _) = stream::prepare(self, request, caller)?;
+        self.until_readable(0).await?;
+        let checked = match &ask.op {
+            Op::SubmitWith(submit) if submit.needs_check() => Some(self.check(submit).await?),
+            _ => None,
+        };
+        let (parents, has_lock) = checked.map(|checked| (checked.parents, checked.lock.is_some())).unwrap_or_default();
+        let cluster = self.view.cluster.clone();
+        self.read_machine(move |machine| {
+            let (state, at) = (machine.service(), At { index: machine.applied(), now_ms: machine.now_ms() });
+            let is_known = |handler: &str| cluster.knows_handler(handler) || state.jobs.has_handler(handler);
+            let is_session = |is: fn(&Machine, SessionCall) -> bool| ask.session.map(|call| is(machine, call));
+            let idle_ms = ask.session.and_then(|call| machine.idle_ms(call.session));
+            match &ask.op {
+                _ if is_session(Machine::has_run) == Some(true) => Prospect::Done,
+                _ if is_session(Machine::is_new_call) == Some(false) => Prospect::Refused,
+                Op::Claim(claim) if !state.jobs.claimable(claim) => Prospect::Idle,
+                Op::Claim(_) => Prospect::Ready,
+                // A session ends only with the next entry, and an idle group writes none.
+                _ if idle_ms.is_some_and(|idle_ms| idle_ms + wall_ms().saturating_sub(at.now_ms) >= SESSION_TTL_MS) => {
+                    Prospect::Refused
+                }
+                op if !op.new_jobs().all(|job| is_known(&job.handler)) => Prospect::Refused,
+                op if state.jobs.would_refuse(op, &parents, at) => Prospect::Refused,
+                op if !has_lock && state.fenced(op, at).is_some() => Prospect::Refused,
+                _ => Prospect::Ready,
+            }
+        })
+        .await
+    }
+}

@@ -1,0 +1,92 @@
+//! Carries parcels from the outbox of one group to the log of another. `node/jobs/src/courier.rs` decides what is sent.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use raftdeck_jobs::{Courier, MESSAGES_MAX, Parcel, REMIND_EVERY_MS};
+use raftdeck_machine::encode;
+use raftdeck_raft::GroupId;
+use raftdeck_shared::wire;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+use tracing::debug;
+
+use super::{forward::not_done, inquiry::Inquiry};
+use crate::api::jobs::service::{JobsService, OPERATION_MAX};
+
+/// Pause between a change of the group and the next look into its outbox.
+const LOOK_AFTER: Duration = Duration::from_millis(20);
+
+/// Pause after a delivery has failed.
+const PAUSE: Duration = Duration::from_millis(500);
+
+impl JobsService {
+    /// Sends the parcels of this group whenever this node leads it. Ends with the node.
+    pub(crate) async fn send_forever(self) {
+        let (mut pulse, started, groups) = (self.handle().pulse(), Instant::now(), self.groups.len() as u64);
+        let (mut deliveries, mut courier) = (FuturesUnordered::new(), Courier::default());
+        loop {
+            if pulse.borrow_and_update().leads {
+                let now_ms = started.elapsed().as_millis() as u64;
+                let look = self.read_jobs(move |jobs, _| (courier.take(jobs, groups, now_ms), courier));
+                let Ok((parcels, changed)) = look.await else { return };
+                courier = changed;
+                deliveries.extend(parcels.into_iter().map(|(to, parcel)| self.deliver(GroupId(to), parcel)));
+            }
+            let changed = async {
+                let _ = timeout(Duration::from_millis(REMIND_EVERY_MS), pulse.changed()).await;
+                let leads = pulse.has_changed().and(pulse.wait_for(|pulse| pulse.leads).await.map(drop));
+                sleep(LOOK_AFTER).await;
+                leads
+            };
+            tokio::select! {
+                Some(to) = deliveries.next() => courier.ended(to),
+                changed = changed => if changed.is_err() {
+                    return;
+                },
+            }
+        }
+    }
+
+    async fn deliver(&self, to: GroupId, parcel: Parcel) -> u64 {
+        let delivery = async {
+            self.send_parcel(to, &parcel, self.limit(OPERATION_MAX)).await?;
+            match parcel.receipt() {
+                Some(receipt) => self.decide_own(receipt).await.map(drop),
+                None => Ok(()),
+            }
+        };
+        if let Err(status) = delivery.await {
+            debug!("commands for group {} stay in the outbox: {}", to.0, status.message());
+            sleep(PAUSE).await;
+        }
+        to.0
+    }
+
+    /// Returns when the receiver has committed the parcel.
+    pub(crate) async fn send_parcel(&self, to: GroupId, parcel: &Parcel, within: Duration) -> Result<(), Status> {
+        match parcel {
+            // In the form that release 0.2.0 knows.
+            Parcel::Commands(messages) | Parcel::Reminders(messages) => {
+                let request = wire::DeliverRequest { messages: encode(messages, 256).into() };
+                self.client_of(to, None, false).deliver(request, within).await.map_err(not_done)
+            }
+            Parcel::Events(_) => self.inquire(to, None, &Inquiry::Receive(parcel.clone()), within).await,
+        }
+    }
+
+    /// Carries out a parcel in the group that it is for.
+    pub(crate) async fn receive(&self, parcel: Parcel) -> Result<(), Status> {
+        let Some(to) = parcel.to(self.groups.len() as u64) else {
+            return Err(Status::invalid_argument(format!("expected at most {MESSAGES_MAX} commands for one group")));
+        };
+        let service = self.in_group(GroupId(to))?;
+        service.until_readable(0).await?;
+        let mut arrival = service.read_jobs(move |jobs, applied| jobs.arrival(parcel, applied)).await?;
+        arrival.lookups = service.completed(std::mem::take(&mut arrival.lookups)).await?;
+        match arrival.op() {
+            Some(op) => service.decide_own(op).await.map(drop),
+            None => Ok(()),
+        }
+    }
+}

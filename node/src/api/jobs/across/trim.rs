@@ -1,0 +1,46 @@
+//! Holds all groups together to `keep_finished`. The leader of group 1 collects what they keep, and `node/jobs/src/ops/trim.rs`
+//! chooses what they delete. A group that does not answer is not counted, so the others keep more for a while.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use raftdeck_jobs::{Kept, Trim};
+use raftdeck_shared::groups::GroupSet;
+use tokio::time::sleep;
+
+use super::inquiry::Inquiry;
+use crate::api::jobs::{lookups::OTHER_GROUP_MAX, service::JobsService};
+
+/// Pause between two rounds.
+const EVERY: Duration = Duration::from_secs(2);
+
+impl JobsService {
+    /// Ends with the node.
+    pub(crate) async fn trim_forever(self) {
+        let (mut pulse, keep) = (self.handle().pulse(), self.view.cluster.jobs.keep_finished);
+        let groups = GroupSet::all(self.groups.len());
+        while pulse.has_changed().is_ok() && pulse.wait_for(|pulse| pulse.leads).await.is_ok() {
+            sleep(EVERY).await;
+            let asked = Trim::surplus(&self.kept_in(groups, 0).await, keep);
+            if asked == 0 {
+                continue;
+            }
+            let kept = self.kept_in(groups, asked).await;
+            let Some(trim) = Trim::choose(&kept, keep, asked) else { continue };
+            let has_older = |kept: &Kept| kept.oldest_ms.first().is_some_and(|oldest| *oldest < trim.before_ms);
+            let inquiry = Inquiry::Trim(trim);
+            let older = groups.iter().zip(&kept).filter(|(_, kept)| has_older(kept));
+            join_all(Vec::from_iter(
+                older.map(|(group, _)| self.inquire::<()>(group, None, &inquiry, self.limit(OTHER_GROUP_MAX))),
+            ))
+            .await;
+        }
+    }
+
+    async fn kept_in(&self, groups: GroupSet, surplus: u64) -> Vec<Kept> {
+        let inquiry = Inquiry::Kept { surplus };
+        let asks =
+            Vec::from_iter(groups.iter().map(|group| self.inquire(group, None, &inquiry, self.limit(OTHER_GROUP_MAX))));
+        join_all(asks).await.into_iter().map(Result::unwrap_or_default).collect()
+    }
+}

@@ -1,0 +1,47 @@
+//! Waits until a claim would get a job. The answer is only a hint, so it needs neither the log nor a majority.
+
+use std::{sync::Arc, time::Duration};
+
+use raftdeck_jobs::Op;
+use raftdeck_replica::group::Refused;
+use raftdeck_shared::wire;
+use tokio::time::{Instant, sleep_until, timeout_at};
+use tonic::Status;
+
+use super::{operations, service::JobsService};
+use crate::{access::Caller, api::call::refusal::stopping};
+
+/// Shortest time between two looks at the replica, so that idle workers cost a busy group little.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+impl JobsService {
+    /// Returns false if the wait of the claim has ended.
+    pub(super) async fn until_claimable(
+        &self,
+        request: wire::AwaitJobsRequest,
+        caller: &Caller,
+    ) -> Result<bool, Status> {
+        let wire::AwaitJobsRequest { claim, after_index } = request;
+        let claim = claim.ok_or_else(|| Status::invalid_argument("the request has no claim"))?;
+        let (terms, ask) = operations::prepare(self, claim, caller)?;
+        let Op::Claim(claim) = ask.op else { unreachable!("the request is a claim") };
+        let (claim, end) = (Arc::new(claim), Instant::now() + terms.wait.unwrap_or_default());
+        let mut pulse = self.handle().pulse();
+        loop {
+            let (now, claim, next_look) = (*pulse.borrow_and_update(), Arc::clone(&claim), Instant::now() + LOOK_EVERY);
+            if !now.leads || !now.in_touch {
+                let refused = if now.leads { Refused::NoMajority } else { Refused::NotLeader { leader: now.leader } };
+                return Err(self.status(&refused.into()));
+            }
+            let look = self.handle().look(move |replica, _| replica.machine().service().jobs.claimable(&claim));
+            if now.applied > after_index && look.await.map_err(|_| stopping())? {
+                return Ok(true);
+            }
+            match timeout_at(end, pulse.changed()).await {
+                Ok(Err(_)) => return Err(stopping()),
+                Ok(Ok(())) if Instant::now() < end => sleep_until(next_look).await,
+                _ => return Ok(false),
+            }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Operations for which the leader reads first: retries, and submits that name parents or a lock. `node/jobs/src/lookup.rs` and
+//! `node/jobs/src/ops/submit_checked.rs` decide what follows from the readings.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::join_all;
+use raftdeck_jobs::{JobId, LockReading, Lookup, Op, Parcel, Parent, Reply, SubmitChecked, SubmitWith};
+use raftdeck_raft::GroupId;
+use raftdeck_replica::group::Applied;
+use tonic::{Code, Status};
+
+use super::{across::inquiry::Inquiry, service::JobsService};
+use crate::handle::Ask;
+
+/// Most parents that are looked up while the replica waits.
+const LOOKUPS_MAX: usize = 256;
+
+/// Time for another group to answer. A client waits two seconds for a node.
+pub(super) const OTHER_GROUP_MAX: Duration = Duration::from_secs(1);
+
+impl JobsService {
+    /// Whether the leader reads something before it proposes this operation.
+    pub(super) fn reads_first(&self, op: &Op) -> bool {
+        match op {
+            Op::Retry(_) => true,
+            Op::SubmitWith(submit) => submit.needs_check(),
+            Op::SetSchedule(_) => self.groups.len() > 2,
+            _ => false,
+        }
+    }
+
+    /// Carries out such an operation, and reads again if a reading is outdated. The caller sets the time limit.
+    pub(super) async fn read_and_propose(&self, ask: Ask) -> Result<Applied, Status> {
+        loop {
+            let applied = match &ask.op {
+                Op::Retry(retry) => {
+                    self.propose(Ask { op: self.look_up(retry.job).await?.retry(), ..ask.clone() }).await?
+                }
+                Op::SubmitWith(submit) => self.submit_checked(submit, &ask).await?,
+                Op::SetSchedule(set) => self.set_unique_schedule(&set.name, &ask).await?,
+                _ => self.propose(ask.clone()).await?,
+            };
+            if !applied.reply.is_outdated() {
+                return Ok(applied);
+            }
+        }
+    }
+
+    async fn submit_checked(&self, submit: &SubmitWith, ask: &Ask) -> Result<Applied, Status> {
+        let checked = self.check(submit).await?;
+        let has_lock = checked.lock.is_some();
+        let live = checked.parents.iter().filter(|(_, parent)| **parent == Parent::Live).map(|(id, _)| *id);
+        let live = Vec::from_iter(live.filter(|id| id.group() != self.view.group.0));
+        let applied = match self.propose(Ask { op: Op::SubmitChecked(checked), ..ask.clone() }).await {
+            // A member is older. The submit works as it did in that release.
+            Err(status) if status.code() == Code::Unimplemented && !has_lock => self.propose(ask.clone()).await?,
+            applied => applied?,
+        };
+        if !live.is_empty() && matches!(applied.reply, Reply::Submitted(Ok(_))) {
+            self.watch_now(live).await;
+        }
+        Ok(applied)
+    }
+
+    /// Sends watches ahead of the outbox. If this group fails after the reply, the parents may be deleted before it is back.
+    async fn watch_now(&self, parents: Vec<JobId>) {
+        let watches =
+            self.read_jobs(move |jobs, _| Vec::from_iter(parents.iter().filter_map(|id| jobs.watch(*id)))).await;
+        let watches = watches.unwrap_or_default();
+        let parcels = watches.chunk_by(|a, b| a.to() == b.to()).flat_map(|same| same.chunks(LOOKUPS_MAX));
+        let send = async |watches: &[raftdeck_jobs::Message]| {
+            self.send_parcel(
+                GroupId(watches[0].to()),
+                &Parcel::Reminders(watches.to_vec()),
+                self.limit(OTHER_GROUP_MAX) / 2,
+            )
+            .await
+        };
+        join_all(Vec::from_iter(parcels.map(send))).await;
+    }
+
+    /// Reads the parents and the lock of a submit.
+    pub(super) async fn check(&self, submit: &SubmitWith) -> Result<SubmitChecked, Status> {
+        self.must_lead()?;
+        let ids = Vec::from_iter(submit.parents());
+        let reads = ids.chunk_by(|a, b| a.group() == b.group()).map(|same| self.parents_anywhere(same));
+        let mut parents = BTreeMap::new();
+        for read in join_all(Vec::from_iter(reads)).await {
+            parents.extend(read?);
+        }
+        Ok(SubmitChecked { submit: submit.clone(), parents, lock: self.read_lock(submit).await? })
+    }
+
+    /// Reads parents that are in one group. Returns none if that is another group, and it does not answer.
+    async fn parents_anywhere(&self, ids: &[JobId]) -> Result<Vec<(JobId, Parent)>, Status> {
+        let group = GroupId(ids[0].group());
+        if self.groups.len() == 1 || group == self.view.group {
+            return self.parents(ids).await;
+        }
+        Ok(self
+            .inquire(group, None, &Inquiry::Parents(ids.to_vec()), self.limit(OTHER_GROUP_MAX))
+            .await
+            .unwrap_or_default())
+    }
+
+    /// Reads parents in this group.
+    pub(super) async fn parents(&self, ids: &[JobId]) -> Result<Vec<(JobId, Parent)>, Status> {
+        let mut parents = Vec::new();
+        for ids in ids.chunks(LOOKUPS_MAX).map(<[JobId]>::to_vec) {
+            let lookups =
+                self.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up_parent(*id, applied)).collect());
+            let lookups = self.completed(lookups.await?).await?;
+            parents.extend(lookups.iter().map(|lookup| (lookup.id(), lookup.parent())));
+        }
+        Ok(parents)
+    }
+
+    /// Asks group 1 for the lock of a fence, unless this group has it.
+    async fn read_lock(&self, submit: &SubmitWith) -> Result<Option<LockReading>, Status> {
+        let Some((lock, token)) = submit.fences().pop_first().filter(|_| self.groups.len() > 1) else {
+            return Ok(None);
+        };
+        let own = lock.clone();
+        let look =
+            self.read_machine(move |machine| (machine.service().keys.holds_lock(&own, token), machine.applied()));
+        let (false, index) = look.await? else { return Ok(None) };
+        let inquiry = Inquiry::Lock { lock: lock.clone(), token };
+        let oldest: Option<i64> = match self.inquire(GroupId::FIRST, None, &inquiry, self.limit(OTHER_GROUP_MAX)).await
+        {
+            Err(status) if status.code() == Code::Unimplemented => None, // Its leader is older.
+            oldest => oldest?,
+        };
+        Ok(oldest.map(|oldest| LockReading { oldest, index }))
+    }
+
+    pub(super) async fn look_up(&self, id: JobId) -> Result<Lookup, Status> {
+        let lookup = self.read_jobs(move |jobs, applied| jobs.look_up(id, applied)).await?;
+        Ok(self.completed(vec![lookup]).await?.remove(0))
+    }
+
+    /// Adds the records that only the state database has.
+    pub(super) async fn completed(&self, mut lookups: Vec<Lookup>) -> Result<Vec<Lookup>, Status> {
+        if lookups.iter().all(Lookup::is_complete) {
+            return Ok(lookups);
+        }
+        self.read_state_db(move |conn, store| {
+            lookups.iter_mut().try_for_each(|lookup| lookup.complete(|id| store.job(conn, id)))?;
+            Ok(lookups)
+        })
+        .await
+    }
+}

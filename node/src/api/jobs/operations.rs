@@ -1,0 +1,307 @@
+//! The operations on jobs: how a request on the wire becomes an operation of the state machine, and how the machine's
+//! reply becomes a reply on the wire.
+//!
+//! There is one `impl` of [`Serve`] for each operation. An operation may arrive as a request of its own (`jobs`) or as
+//! a call on a stream (`calls`); both use [`prepare`] and [`answer`].
+
+use std::time::Duration;
+
+use raftdeck_jobs::{
+    AckBatch, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, Delete, FailBatch, Heartbeat, JobId, JobState,
+    LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
+    Settled, Snooze,
+};
+use raftdeck_raft::Index;
+use raftdeck_replica::group::Applied;
+use raftdeck_shared::{client::CLAIM_WAIT_MAX, operations::OperationRequest, wire};
+use tonic::Status;
+
+use super::{
+    convert::{
+        ack, choice, claimed_to_wire, failure, known_state, lease, renewal_to_wire, settled_to_wire, submitted_to_wire,
+    },
+    options,
+    service::JobsService,
+};
+use crate::{
+    access::Caller,
+    api::call::{confine, refusal::session_refused},
+    handle::Ask,
+};
+
+/// An operation that this node carries out.
+pub(super) trait Serve: OperationRequest {
+    /// What the call and its reply depend on beside the operation itself.
+    fn terms(&self) -> Terms {
+        Terms::default()
+    }
+
+    /// Converts the request. Limits are checked afterwards, by [`Op::validate`].
+    fn into_op(self) -> Result<Op, Status>;
+
+    /// Converts the machine's reply.
+    fn to_reply(terms: Terms, index: Index, reply: Reply) -> Result<Self::Reply, Status>;
+}
+
+/// The part of a request that is needed for its reply.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Terms {
+    /// How long a claim may wait for a job.
+    pub(super) wait: Option<Duration>,
+    /// How long each job of a claim is leased.
+    pub(super) lease_ms: u64,
+    /// The job that the operation is about, if the reply states how that job ended.
+    pub(super) job: Option<JobId>,
+}
+
+/// Checks a request and converts it.
+///
+/// # Errors
+/// A limit is exceeded, or the request is beyond what the caller may use.
+pub(super) fn prepare<O: Serve>(
+    service: &JobsService,
+    mut request: O,
+    caller: &Caller,
+) -> Result<(Terms, Ask), Status> {
+    let terms = request.terms();
+    let session =
+        caller.logged(service.session(request.session().take(), caller.principal.user().map(|user| &**user)))?;
+    let op = request.into_op()?;
+    op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+    options::check_parents(&op, service.groups.len())?;
+    let mut ask = Ask { op, session, wait: terms.wait, user: None };
+    caller.logged(confine::confine(&mut ask, &caller.principal))?;
+    Ok((terms, ask))
+}
+
+/// Converts the outcome of a request.
+///
+/// # Errors
+/// The machine refused it.
+pub(super) fn answer<O: Serve>(terms: Terms, applied: Applied) -> Result<O::Reply, Status> {
+    match applied.reply {
+        Reply::SessionRefused(refusal) => Err(session_refused(refusal)),
+        reply => O::to_reply(terms, applied.index, reply),
+    }
+}
+
+/// The field of a reply that states how a finished job ended, if the machine no longer knows it: some time after a job
+/// has finished, only the state database does.
+pub(super) fn missing_state(reply: &mut Reply) -> Option<&mut Option<JobState>> {
+    match reply {
+        Reply::Cancelled(Ok(CancelOutcome::AlreadyFinished { state }))
+        | Reply::Retried(Err(RetryRefusal::Finished { state, .. })) => Some(state).filter(|state| state.is_none()),
+        _ => None,
+    }
+}
+
+pub(super) fn unexpected(reply: &Reply) -> Status {
+    Status::internal(format!("the state machine replied to another operation: {reply:?}"))
+}
+
+impl Serve for wire::SubmitRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        let job = self.job.ok_or_else(|| Status::invalid_argument("the request has no job"))?;
+        options::submit(vec![job])
+    }
+
+    fn to_reply(_: Terms, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
+        let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
+        let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
+        Ok(wire::SubmitReply { job: jobs.first().map(submitted_to_wire) })
+    }
+}
+
+impl Serve for wire::SubmitBulkRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        options::submit(self.jobs)
+    }
+
+    fn to_reply(_: Terms, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
+        let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
+        let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
+        Ok(wire::SubmitBulkReply { jobs: jobs.iter().map(submitted_to_wire).collect() })
+    }
+}
+
+impl Serve for wire::ClaimRequest {
+    fn terms(&self) -> Terms {
+        let wait = Duration::from_millis(self.wait_ms).min(CLAIM_WAIT_MAX);
+        Terms { wait: Some(wait), lease_ms: self.lease_ms, ..Terms::default() }
+    }
+
+    fn into_op(self) -> Result<Op, Status> {
+        let names = |names: Vec<String>| names.into_iter().map(Name::from).collect();
+        let wire::ClaimRequest { worker, queues, handlers, max_jobs, lease_ms, wait_ms: _, session: _ } = self;
+        Ok(Op::Claim(Claim {
+            worker: worker.into(),
+            queues: names(queues),
+            handlers: names(handlers),
+            max_jobs,
+            lease_ms,
+        }))
+    }
+
+    fn to_reply(terms: Terms, index: Index, reply: Reply) -> Result<wire::ClaimReply, Status> {
+        let Reply::Claimed(jobs) = reply else { return Err(unexpected(&reply)) };
+        let jobs = jobs.into_iter().map(|job| claimed_to_wire(job, terms.lease_ms)).collect();
+        Ok(wire::ClaimReply { jobs, index: index.0 })
+    }
+}
+
+impl Serve for wire::HeartbeatLeasesRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        let leases = self.leases.into_iter().map(|l| lease(Some(l))).collect::<Result<_, _>>()?;
+        Ok(Op::Heartbeat(Heartbeat { leases, lease_ms: self.lease_ms }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::HeartbeatLeasesReply, Status> {
+        let quiet = matches!(reply, Reply::QuietHeartbeats(_));
+        let (Reply::Heartbeats(renewals) | Reply::QuietHeartbeats(renewals)) = reply else {
+            return Err(unexpected(&reply));
+        };
+        let renewals = renewals.into_iter().map(renewal_to_wire).collect();
+        Ok(wire::HeartbeatLeasesReply { renewals, index: index.0, quiet })
+    }
+}
+
+impl Serve for wire::AckRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::Ack(AckBatch { acks: self.acks.into_iter().map(ack).collect::<Result<_, _>>()? }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
+        let Reply::Acked(settled) = reply else { return Err(unexpected(&reply)) };
+        Ok(settle_reply(index, settled))
+    }
+}
+
+impl Serve for wire::FailRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::Fail(FailBatch { failures: self.failures.into_iter().map(failure).collect::<Result<_, _>>()? }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
+        let Reply::Failed(settled) = reply else { return Err(unexpected(&reply)) };
+        Ok(settle_reply(index, settled))
+    }
+}
+
+impl Serve for wire::ReleaseRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        let release = Release { leases: self.leases.into_iter().map(|l| lease(Some(l))).collect::<Result<_, _>>()? };
+        Ok(if self.delay_ms == 0 {
+            Op::Release(release)
+        } else {
+            Op::Snooze(Snooze { release, delay_ms: self.delay_ms })
+        })
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
+        let Reply::Released(settled) = reply else { return Err(unexpected(&reply)) };
+        Ok(settle_reply(index, settled))
+    }
+}
+
+fn settle_reply(index: Index, settled: Vec<Result<Settled, LeaseRefusal>>) -> wire::SettleReply {
+    wire::SettleReply { settled: settled.into_iter().map(settled_to_wire).collect(), index: index.0 }
+}
+
+impl Serve for wire::CancelRequest {
+    fn terms(&self) -> Terms {
+        Terms { job: Some(JobId(self.id)), ..Terms::default() }
+    }
+
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::Cancel(Cancel { job: JobId(self.id) }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::CancelReply, Status> {
+        let Reply::Cancelled(outcome) = reply else { return Err(unexpected(&reply)) };
+        let state = match outcome.map_err(|refusal| Status::not_found(refusal.to_string()))? {
+            CancelOutcome::Cancelled => Some(JobState::Cancelled),
+            CancelOutcome::Requested => Some(JobState::Running),
+            CancelOutcome::AlreadyFinished { state } => state,
+        };
+        Ok(wire::CancelReply { state: state.map_or(0, |state| state.number().into()), index: index.0 })
+    }
+}
+
+impl Serve for wire::RetryRequest {
+    fn terms(&self) -> Terms {
+        Terms { job: Some(JobId(self.id)), ..Terms::default() }
+    }
+
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::Retry(Retry { job: JobId(self.id) }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::RetryReply, Status> {
+        let Reply::Retried(outcome) = reply else { return Err(unexpected(&reply)) };
+        let (state, refused) = match &outcome {
+            Ok(RetryOutcome::Available | RetryOutcome::AlreadyAvailable) => (Some(JobState::Available), String::new()),
+            Err(refusal @ RetryRefusal::Running { .. }) => (Some(JobState::Running), refusal.to_string()),
+            Err(refusal @ RetryRefusal::Finished { state, .. }) => (*state, refusal.to_string()),
+            // The service reads the job again before it answers.
+            Err(refusal @ RetryRefusal::Outdated { .. }) => return Err(Status::aborted(refusal.to_string())),
+            Err(refusal @ RetryRefusal::UnknownJob { .. }) => return Err(Status::not_found(refusal.to_string())),
+        };
+        let changed = outcome == Ok(RetryOutcome::Available);
+        Ok(wire::RetryReply { state: state.map_or(0, |state| state.number().into()), index: index.0, changed, refused })
+    }
+}
+
+impl Serve for wire::ChangeJobRequest {
+    fn terms(&self) -> Terms {
+        Terms { job: Some(JobId(self.id)), ..Terms::default() }
+    }
+
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::ChangeJob(ChangeJob { job: JobId(self.id), change: choice(&self.change)? }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::ChangeJobReply, Status> {
+        match reply {
+            Reply::JobChanged(Ok(state)) => Ok(wire::ChangeJobReply { state: state.number().into(), index: index.0 }),
+            Reply::JobChanged(Err(refusal @ ChangeRefusal::Unknown(_))) => Err(Status::not_found(refusal.to_string())),
+            Reply::JobChanged(Err(refusal)) => Err(Status::out_of_range(refusal.to_string())),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl Serve for wire::PauseQueueRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::PauseQueue(PauseQueue { queue: self.queue.into(), paused: self.paused }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::PauseQueueReply, Status> {
+        let Reply::QueuePaused(outcome) = reply else { return Err(unexpected(&reply)) };
+        let PauseOutcome { changed } = outcome.map_err(|refusal| Status::out_of_range(refusal.to_string()))?;
+        Ok(wire::PauseQueueReply { changed, index: index.0 })
+    }
+}
+
+impl Serve for wire::PurgeRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        let state = (self.state != 0).then(|| known_state(self.state)).transpose()?;
+        let queue = Some(Name::from(self.queue)).filter(|queue| !queue.is_empty());
+        Ok(Op::Purge(Purge { queue, state, older_than_ms: self.older_than_ms }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::PurgeReply, Status> {
+        let Reply::Purged { before_ms } = reply else { return Err(unexpected(&reply)) };
+        Ok(wire::PurgeReply { before_ms, index: index.0 })
+    }
+}
+
+impl Serve for wire::DeleteRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::Delete(Delete { jobs: self.ids.into_iter().map(JobId).collect() }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::DeleteReply, Status> {
+        let Reply::Deleted { unfinished } = reply else { return Err(unexpected(&reply)) };
+        Ok(wire::DeleteReply { unfinished: unfinished.into_iter().map(|job| job.0).collect(), index: index.0 })
+    }
+}

@@ -1,0 +1,102 @@
+//! The limits of queues, and events: their operations and reads.
+
+use std::collections::BTreeMap;
+
+use raftdeck_jobs::{Happen, JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SetLimits};
+use raftdeck_raft::Index;
+use raftdeck_shared::wire;
+use tonic::Status;
+
+use super::{
+    operations::{Serve, Terms, unexpected},
+    service::JobsService,
+};
+use crate::api::call::refusal::stopping;
+
+/// Most keys, and most running jobs, that are looked at while the replica waits.
+const LOOKED_AT_MAX: usize = 10_000;
+
+/// Most waits in a reply, and most jobs that each names.
+const WAITS_MAX: usize = 200;
+const BEHIND_MAX: usize = 5;
+
+impl Serve for wire::EventRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::Happen(Happen { event: self.name.into() }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::EventReply, Status> {
+        let Reply::Happened { waiting } = reply else { return Err(unexpected(&reply)) };
+        Ok(wire::EventReply { waiting, index: index.0 })
+    }
+}
+
+impl Serve for wire::SetLimitsRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        let limits = self.limits.ok_or_else(|| Status::invalid_argument("the request has no limits"))?;
+        let rate = |rate: Option<wire::Rate>| rate.map(|wire::Rate { jobs, period_ms }| Rate { jobs, period_ms });
+        Ok(Op::SetLimits(SetLimits {
+            queue: limits.queue.into(),
+            limits: QueueLimits {
+                running: limits.running,
+                rate: rate(limits.rate),
+                running_per_key: limits.running_per_key,
+                rate_per_key: rate(limits.rate_per_key),
+                waiting: limits.waiting,
+            },
+        }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::SetLimitsReply, Status> {
+        let Reply::LimitsSet(outcome) = reply else { return Err(unexpected(&reply)) };
+        let LimitsOutcome { changed } = outcome.map_err(|refusal| Status::out_of_range(refusal.to_string()))?;
+        Ok(wire::SetLimitsReply { changed, index: index.0 })
+    }
+}
+
+impl JobsService {
+    pub(super) async fn read_limits(&self, request: wire::LimitsRequest) -> Result<wire::LimitsReply, Status> {
+        self.until_readable(request.min_index).await?;
+        let look = self.handle().look(|replica, _| {
+            let jobs = &replica.machine().service().jobs;
+            let queues = jobs.limited_queues().map(|(queue, limits)| to_wire(queue, limits)).collect();
+            wire::LimitsReply { queues, applied: replica.machine().applied(), waits: waits(jobs) }
+        });
+        look.await.map_err(|_| stopping())
+    }
+}
+
+/// The jobs that limits hold back, by queue and by key, with the jobs that they wait for.
+fn waits(jobs: &Jobs) -> Vec<wire::Wait> {
+    let begun = || jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(LOOKED_AT_MAX);
+    let mut running: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    for job in begun().filter(|job| job.state == JobState::Running) {
+        running.entry(&job.queue).or_default().push(job.id.0);
+    }
+    let queues = jobs.limited_queues().filter(|(queue, _)| jobs.withheld(queue) > 0).map(|(queue, limits)| {
+        let is_full =
+            limits.running.is_some_and(|limit| jobs.queue_counts(queue).get(JobState::Running) >= limit.into());
+        let behind =
+            running.get(queue).filter(|_| is_full).into_iter().flatten().rev().take(BEHIND_MAX).copied().collect();
+        wire::Wait { queue: queue.into(), waiting: jobs.withheld(queue), behind, ..Default::default() }
+    });
+    let keys = jobs.lines().take(LOOKED_AT_MAX).filter_map(|(queue, key, line)| {
+        let next = Some(line.waiting.first()?.0);
+        let behind =
+            line.running.iter().chain(&line.open).chain(&line.failed).take(BEHIND_MAX).map(|job| job.0).collect();
+        Some(wire::Wait { queue: queue.into(), key: key.into(), waiting: line.waiting.len() as u64, next, behind })
+    });
+    queues.chain(keys).take(WAITS_MAX).collect()
+}
+
+fn to_wire(queue: &str, limits: &QueueLimits) -> wire::QueueLimits {
+    let rate = |rate: Option<Rate>| rate.map(|Rate { jobs, period_ms }| wire::Rate { jobs, period_ms });
+    wire::QueueLimits {
+        queue: queue.into(),
+        running: limits.running,
+        rate: rate(limits.rate),
+        running_per_key: limits.running_per_key,
+        rate_per_key: rate(limits.rate_per_key),
+        waiting: limits.waiting,
+    }
+}

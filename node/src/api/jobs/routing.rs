@@ -1,0 +1,113 @@
+//! Finds the group of a call, and keeps jobs and sessions out of the wrong groups.
+//!
+//! These refusals depend on the request alone, so every node gives the same one to every attempt.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use raftdeck_machine::{SessionCall, SessionId, SessionOwner, digest};
+use raftdeck_raft::GroupId;
+use raftdeck_shared::{
+    groups::{GROUP_HEADER, GROUPS_HEADER, GroupSet, ROUTES_HEADER, Scope},
+    operations::OperationRequest as _,
+    wire::{self, call},
+};
+use tonic::{Request, Status};
+
+use super::service::JobsService;
+
+/// Spreads the jobs that any partition may take.
+static TURN: AtomicUsize = AtomicUsize::new(0);
+
+impl JobsService {
+    /// Returns the group that the header of a request names. The listener has chosen this service by it.
+    pub(super) fn named<T>(&self, request: &Request<T>) -> Option<GroupId> {
+        (self.groups.len() == 1 || request.metadata().contains_key(GROUP_HEADER)).then_some(self.view.group)
+    }
+
+    /// Whether this node passes a request to its groups, because the caller does not find them itself.
+    pub(super) fn passes_on<T>(&self, request: &Request<T>) -> bool {
+        self.named(request).is_none() && !request.metadata().contains_key(ROUTES_HEADER)
+    }
+
+    /// Chooses among partitions. All attempts at a call of a session get the same.
+    pub(super) fn turn(&self, call: Option<wire::SessionCall>) -> usize {
+        call.map_or_else(|| TURN.fetch_add(1, Ordering::Relaxed), |call| digest(&(call.id, call.seq)) as usize)
+    }
+
+    /// Returns the group that carries out an operation.
+    pub(super) fn group_for(&self, named: Option<GroupId>, request: &mut call::Request) -> Result<GroupId, Status> {
+        if named.is_none() && request.session().is_some() {
+            return Err(self.session_without_group());
+        }
+        if self.groups.len() == 1 || matches!(request, call::Request::Keys(_)) {
+            return Ok(named.unwrap_or(GroupId::FIRST));
+        }
+        self.choose(named, Scope::of(request, self.groups.len()).map_err(Status::invalid_argument)?)
+    }
+
+    /// Returns the service that reads a queue, or all queues if the name is empty. A named group answers with what it has.
+    pub(super) fn for_read<T>(&self, request: &Request<T>, queue: &str) -> Result<JobsService, Status> {
+        self.for_groups(
+            request,
+            self.named(request).map_or_else(|| GroupSet::of_queue(queue, self.groups.len()), GroupSet::from),
+        )
+    }
+
+    /// Returns the service for a request that concerns these groups.
+    pub(super) fn for_groups<T>(&self, request: &Request<T>, groups: GroupSet) -> Result<JobsService, Status> {
+        self.in_group(self.choose(self.named(request), Scope::Each(groups))?)
+    }
+
+    fn choose(&self, named: Option<GroupId>, scope: Scope) -> Result<GroupId, Status> {
+        let chosen = match (named, scope) {
+            (_, Scope::Split(groups)) => Err(format!("the call has jobs of {groups}; send one call for each group")),
+            (Some(named), Scope::Any(groups) | Scope::Each(groups)) if groups.contains(named) => Ok(named),
+            (Some(named), Scope::Any(groups) | Scope::Each(groups)) => {
+                Err(format!("the call names group {}, but belongs to {groups}", named.0))
+            }
+            (None, Scope::Each(groups)) => groups
+                .only()
+                .ok_or_else(|| format!("the call concerns {groups}; send it to each with the header {GROUP_HEADER}")),
+            (None, Scope::Any(groups)) => {
+                // One that this node leads, or else redirects might never end.
+                let follows = |group: &GroupId| !self.groups[group.position()].view.handle.pulse().borrow().leads;
+                Ok(groups.in_turn(TURN.fetch_add(1, Ordering::Relaxed)).min_by_key(follows).expect("no scope is empty"))
+            }
+        };
+        chosen.map_err(|why| self.misrouted(why))
+    }
+
+    pub(super) fn session_without_group(&self) -> Status {
+        let count = self.groups.len();
+        self.misrouted(format!("a session belongs to one of the {count} groups; expected the header {GROUP_HEADER}"))
+    }
+
+    fn misrouted(&self, why: String) -> Status {
+        let mut status = Status::invalid_argument(why);
+        status.metadata_mut().insert(GROUPS_HEADER, self.groups.len().into());
+        status
+    }
+
+    /// Converts the session of a call by `user`.
+    pub(crate) fn session(
+        &self,
+        call: Option<wire::SessionCall>,
+        user: Option<&str>,
+    ) -> Result<Option<SessionCall>, Status> {
+        let Some(wire::SessionCall { id, seq }) = call else { return Ok(None) };
+        let session = Some(SessionId(id)).filter(|id| id.is_shared()).unwrap_or(SessionId(id ^ self.session_mask()));
+        if self.groups.len() > 1 && session.owner() != user.map_or(SessionOwner::NONE, SessionOwner::named) {
+            let group = self.view.group.0;
+            return Err(Status::permission_denied(format!(
+                "session {id} was not opened by this user in group {group}"
+            )));
+        }
+        Ok(Some(SessionCall { session, seq }))
+    }
+
+    /// The bits in which the id of a session on the wire differs from that in the log. Two groups may open sessions at the same
+    /// index. These bits are among those of the owner, so in any other group the session does not belong to its caller.
+    pub(super) fn session_mask(&self) -> u64 {
+        (self.view.group.0 - 1) << 40
+    }
+}

@@ -1,0 +1,345 @@
+//! Calls on a stream: many operations share one connection, one queue and one task.
+//!
+//! The calls of a frame are checked and handed to the replica in one go, and its replies come back over one queue. No
+//! task, timer or channel is made for a single call. Answers that are ready at the same time leave as one frame.
+//!
+//! Laws:
+//! - every call is answered once, unless the stream breaks: by its outcome or, at its deadline, by "unknown";
+//! - at most [`CALLS_MAX`] calls are pending; until there is room, no further frame is read.
+
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use raftdeck_jobs::SessionId;
+use raftdeck_machine::Operation as _;
+use raftdeck_raft::GroupId;
+use raftdeck_replica::group::{self, Applied};
+use raftdeck_shared::{
+    calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
+    operations::OperationRequest as _,
+    wire::{self, answer::Outcome, call, operator_request::Request},
+};
+use tokio::{
+    sync::mpsc,
+    time::{MissedTickBehavior, interval},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+
+use super::{
+    operations::{self, Serve, Terms},
+    service::{JobsService, OPERATION_MAX},
+};
+use crate::{
+    access::{Caller, Permit, Resource},
+    api::call::{
+        audit::{self, request_of},
+        refusal::unconfirmed,
+    },
+    handle::Ask,
+};
+
+/// Interval at which calls past their deadline are looked for.
+const DEADLINES_EVERY: Duration = Duration::from_millis(500);
+
+/// Most outcomes that wait to be put into frames: those of all pending calls, and of some that are past their deadline.
+const OUTCOMES_MAX: usize = 2 * CALLS_MAX;
+
+/// A frame with more calls takes milliseconds.
+const LARGE_FRAME_CALLS: usize = 256;
+
+/// The answers of a stream.
+pub(super) type Answers = ReceiverStream<Result<wire::AnswerFrame, Status>>;
+
+/// Converts the outcome of a call. There is one function for each operation.
+pub(super) type Convert = fn(Terms, Applied) -> Result<Outcome, Status>;
+
+/// A call without an answer.
+struct Pending {
+    service: Arc<JobsService>,
+    terms: Terms,
+    convert: Convert,
+    deadline: Instant,
+    within: Duration,
+    /// If it is a request of an operator.
+    asked: Option<Request>,
+    _bytes: Option<Permit>,
+}
+
+/// Serves a stream until its end. `named` is the group in its header.
+pub(super) fn serve(
+    service: JobsService,
+    named: Option<GroupId>,
+    caller: Caller,
+    calls: Streaming<wire::CallFrame>,
+) -> Answers {
+    let (frames, answers) = mpsc::channel(FRAMES_WAITING_MAX);
+    tokio::spawn(async move {
+        let ended = tokio::select! {
+            biased;
+            status = caller.changed() => Err(status),
+            ended = CallStream::new(service, named, caller.clone()).run(calls, &frames) => ended,
+        };
+        if let Err(status) = ended {
+            let _ = frames.send(Err(status)).await; // Fails if the client has gone.
+        }
+    });
+    ReceiverStream::new(answers)
+}
+
+/// Lets the streams of a node take one large frame between two turns of all other tasks, however many arrive at once.
+async fn wait_for_turn(calls: usize) {
+    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    if calls > LARGE_FRAME_CALLS {
+        let _turn = TURN.lock().await;
+        tokio::task::yield_now().await;
+    }
+}
+
+/// The server's end of one stream.
+struct CallStream {
+    service: JobsService,
+    named: Option<GroupId>,
+    caller: Caller,
+    pending: BTreeMap<u64, Pending>,
+    /// Both ends of the queue over which the replica answers.
+    replies: mpsc::Sender<(u64, group::Outcome)>,
+    outcomes: mpsc::Receiver<(u64, group::Outcome)>,
+    /// Calls and answers that need a look into the state database, or other groups.
+    lookups: FuturesUnordered<BoxFuture<'static, (u64, Result<Outcome, Status>)>>,
+    /// Answers to send.
+    ready: Vec<wire::Answer>,
+}
+
+impl CallStream {
+    fn new(service: JobsService, named: Option<GroupId>, caller: Caller) -> CallStream {
+        let (replies, outcomes) = mpsc::channel(OUTCOMES_MAX);
+        let (pending, lookups, ready) = (BTreeMap::new(), FuturesUnordered::new(), Vec::new());
+        CallStream { service, named, caller, pending, replies, outcomes, lookups, ready }
+    }
+
+    fn pending_count(&self) -> usize {
+        self.pending.len() + self.lookups.len()
+    }
+
+    async fn run(
+        mut self,
+        mut calls: Streaming<wire::CallFrame>,
+        frames: &mpsc::Sender<Result<wire::AnswerFrame, Status>>,
+    ) -> Result<(), Status> {
+        let mut deadlines = interval(DEADLINES_EVERY);
+        deadlines.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut is_open = true;
+        while is_open || self.pending_count() > 0 || !self.ready.is_empty() {
+            tokio::select! {
+                biased;
+                Some((number, outcome)) = self.outcomes.recv() => self.decided(number, outcome),
+                Some((number, outcome)) = self.lookups.next() => self.answer(number, outcome),
+                frame = calls.message(), if is_open && self.pending_count() < CALLS_MAX => match frame? {
+                    Some(frame) => {
+                        wait_for_turn(frame.calls.len()).await;
+                        self.take(frame.calls)?;
+                    }
+                    None => is_open = false,
+                },
+                _ = deadlines.tick(), if !self.pending.is_empty() => self.answer_late(),
+                // The connection is broken: a claim that waits must not get a job any more.
+                () = frames.closed() => return Ok(()),
+            }
+            while let Ok((number, outcome)) = self.outcomes.try_recv() {
+                self.decided(number, outcome);
+            }
+            while let Some(Some((number, outcome))) = self.lookups.next().now_or_never() {
+                self.answer(number, outcome);
+            }
+            while !self.ready.is_empty() {
+                let rest = self.ready.split_off(self.ready.len().min(FRAME_ANSWERS_MAX));
+                let answers = std::mem::replace(&mut self.ready, rest);
+                if frames.send(Ok(wire::AnswerFrame { answers })).await.is_err() {
+                    return Ok(()); // The client has gone.
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Hands the calls of a frame to the replicas of their groups.
+    fn take(&mut self, mut calls: Vec<wire::Call>) -> Result<(), Status> {
+        if calls.len() > CALLS_MAX {
+            let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
+            return Err(Status::invalid_argument(message));
+        }
+        calls.retain_mut(|call| {
+            if let Some(request) = self.for_all_groups(call) {
+                let (service, caller, number) = (self.service.clone(), self.caller.clone(), call.number);
+                self.lookups.push(Box::pin(async move { (number, service.fan_out(request, &caller).await) }));
+                return false;
+            }
+            let named = if call.group == 0 { self.named } else { Some(GroupId(call.group)) };
+            let group =
+                call.request.as_mut().map_or(Ok(GroupId::FIRST), |request| self.service.group_for(named, request));
+            group.map(|group| call.group = group.0).map_err(|status| self.answer(call.number, Err(status))).is_ok()
+        });
+        while let Some(&wire::Call { group, .. }) = calls.first() {
+            let others = calls.extract_if(.., |call| call.group != group).collect();
+            let own = std::mem::replace(&mut calls, others);
+            match self.service.in_group(GroupId(group)) {
+                Ok(service) => self.take_for(&Arc::new(service), own),
+                Err(status) => own.into_iter().for_each(|call| self.answer(call.number, Err(status.clone()))),
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the request out of a call that names no group. A client of release 0.2.0 names group 1 in such a call.
+    fn for_all_groups(&self, call: &mut wire::Call) -> Option<call::Request> {
+        let names_none = |request: &mut call::Request| match call.group {
+            _ if matches!(request, call::Request::Keys(_)) => false,
+            0 => true,
+            group => group == GroupId::FIRST.0 && request.session().is_some_and(|call| SessionId(call.id).is_shared()),
+        };
+        if self.named.is_some() { None } else { call.request.take_if(names_none) }
+    }
+
+    fn take_for(&mut self, service: &Arc<JobsService>, calls: Vec<wire::Call>) {
+        let is_limited = self.caller.principal.queues().is_some();
+        let now = Instant::now();
+        let mut asks = Vec::with_capacity(calls.len());
+        for wire::Call { number, request, .. } in calls {
+            let request = match request {
+                Some(call::Request::Keys(request)) => {
+                    self.pass_to_keys(Arc::clone(service), number, request);
+                    continue;
+                }
+                request => request,
+            };
+            match self.prepare(service, number, request) {
+                Err(status) => self.answer(number, Err(status)),
+                // The leader reads something first.
+                Ok((terms, ask, convert)) if service.reads_first(&ask.op) || (is_limited && terms.job.is_some()) => {
+                    let (service, caller) = (Arc::clone(service), self.caller.clone());
+                    self.lookups.push(Box::pin(async move {
+                        let applied = service.carry_out(terms, ask, &caller).await;
+                        (number, applied.and_then(|applied| convert(terms, applied)))
+                    }));
+                }
+                Ok((terms, ask, convert)) => match self.caller.take(Resource::RequestBytes, ask.op.weight_bytes()) {
+                    Err(status) => self.answer(number, Err(status)),
+                    Ok(bytes) => {
+                        let within = service.limit(OPERATION_MAX) + terms.wait.unwrap_or_default();
+                        let (asked, deadline) = (request_of(&ask.op), now + within);
+                        self.pending.insert(
+                            number,
+                            Pending {
+                                service: Arc::clone(service),
+                                terms,
+                                convert,
+                                deadline,
+                                within,
+                                asked,
+                                _bytes: bytes,
+                            },
+                        );
+                        asks.push((number, ask));
+                    }
+                },
+            }
+        }
+        let numbers: Vec<u64> = asks.iter().map(|(number, _)| *number).collect();
+        if let Err(error) = service.handle().request_all(asks, &self.replies) {
+            for number in numbers {
+                self.pending.remove(&number);
+                self.answer(number, Err(service.status(&error)));
+            }
+        }
+    }
+
+    /// Begins an operation on keys, which another node passes on.
+    fn pass_to_keys(&mut self, service: Arc<JobsService>, number: u64, request: wire::KeysRequest) {
+        let is_allowed = self.caller.check("/raftdeck.v1.Jobs/Keys");
+        self.lookups.push(Box::pin(async move {
+            let outcome = async {
+                is_allowed?;
+                service.keys(request).await
+            };
+            (number, outcome.await)
+        }));
+    }
+
+    fn prepare(
+        &self,
+        service: &JobsService,
+        number: u64,
+        request: Option<call::Request>,
+    ) -> Result<(Terms, Ask, Convert), Status> {
+        let request = request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
+        if self.pending.contains_key(&number) {
+            return Err(Status::invalid_argument(format!("call {number} is already pending")));
+        }
+        prepare(service, request, &self.caller)
+    }
+
+    /// Answers a call that the replica has decided, unless it was answered at its deadline.
+    fn decided(&mut self, number: u64, outcome: group::Outcome) {
+        let Some(Pending { service, terms, convert, asked, .. }) = self.pending.remove(&number) else { return };
+        let outcome = outcome.map_err(|refused| service.status(&refused.into()));
+        audit::record(&self.service.view, &self.caller, asked, &outcome);
+        let mut applied = match outcome {
+            Ok(applied) => applied,
+            Err(status) => return self.answer(number, Err(status)),
+        };
+        if operations::missing_state(&mut applied.reply).is_none() {
+            return self.answer(number, convert(terms, applied));
+        }
+        self.lookups.push(Box::pin(async move {
+            let applied = service.complete(terms, applied).await;
+            (number, applied.and_then(|applied| convert(terms, applied)))
+        }));
+    }
+
+    fn answer(&mut self, number: u64, outcome: Result<Outcome, Status>) {
+        let outcome = outcome.unwrap_or_else(|status| Outcome::Failure(failure(&status)));
+        self.ready.push(wire::Answer { number, outcome: Some(outcome) });
+    }
+
+    /// Answers the calls whose deadline has passed.
+    fn answer_late(&mut self) {
+        let now = Instant::now();
+        let late: Vec<_> = self.pending.extract_if(.., |_, pending| pending.deadline <= now).collect();
+        for (number, pending) in late {
+            let outcome = Err(unconfirmed(pending.within));
+            audit::record(&self.service.view, &self.caller, pending.asked, &outcome);
+            self.answer(number, outcome);
+        }
+    }
+}
+
+macro_rules! prepare {
+    ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
+        /// Checks and converts a call of any operation.
+        pub(super) fn prepare(
+            service: &JobsService,
+            request: call::Request,
+            caller: &Caller,
+        ) -> Result<(Terms, Ask, Convert), Status> {
+            match request {
+                $(call::Request::$variant(request) => {
+                    caller.check(concat!("/raftdeck.v1.Jobs/", stringify!($variant)))?;
+                    prepare_as(service, request, caller)
+                })*
+                call::Request::Keys(_) => Err(Status::invalid_argument("expected an operation on jobs, got one on keys")),
+            }
+        }
+    };
+}
+
+raftdeck_shared::operations!(prepare);
+
+fn prepare_as<O: Serve>(service: &JobsService, request: O, caller: &Caller) -> Result<(Terms, Ask, Convert), Status> {
+    let (terms, ask) = operations::prepare(service, request, caller)?;
+    Ok((terms, ask, |terms, applied| operations::answer::<O>(terms, applied).map(O::into_outcome)))
+}

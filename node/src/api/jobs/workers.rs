@@ -1,0 +1,95 @@
+//! Workers: their registrations, their reports, and their list.
+
+use raftdeck_jobs::{Op, Progress, Quiet, Register, Reply, Report, ReportRefusal, Worker, WorkerRefusal};
+use raftdeck_machine::Skipped;
+use raftdeck_raft::Index;
+use raftdeck_shared::wire;
+use tonic::Status;
+
+use super::{
+    convert::lease,
+    operations::{Serve, Terms, unexpected},
+    service::JobsService,
+};
+use crate::api::call::refusal::stopping;
+
+/// Together, these keep the list within one message.
+const LISTED_MAX: usize = 1000;
+const HANDLERS_LISTED_MAX: usize = 20;
+
+impl Serve for wire::RegisterRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::Register(Register {
+            worker: self.worker.into(),
+            handlers: self.handlers.into_iter().map(Into::into).collect(),
+            labels: self.labels.into_iter().map(|label| (label.name.into(), label.capacity)).collect(),
+            stopping: self.stopping,
+        }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::WorkerReply, Status> {
+        match reply {
+            Reply::Worker(Ok(quiet)) => Ok(wire::WorkerReply { quiet, index: index.0 }),
+            Reply::Worker(Err(refusal @ WorkerRefusal::Unknown(_))) => Err(Status::not_found(refusal.to_string())),
+            Reply::Worker(Err(refusal)) => Err(Status::out_of_range(refusal.to_string())),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl Serve for wire::QuietRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::Quiet(Quiet { worker: self.worker.into(), quiet: self.quiet }))
+    }
+
+    fn to_reply(terms: Terms, index: Index, reply: Reply) -> Result<wire::WorkerReply, Status> {
+        wire::RegisterRequest::to_reply(terms, index, reply)
+    }
+}
+
+impl Serve for wire::ReportRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        let wire::Progress { steps, done, total, log } = self.progress.unwrap_or_default();
+        let steps = steps.into_iter().map(|step| (step.name.into(), step.value)).collect();
+        Ok(Op::Report(Report { lease: lease(self.lease)?, progress: Box::new(Progress { steps, done, total, log }) }))
+    }
+
+    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::ReportReply, Status> {
+        match reply {
+            Reply::Reported(Ok(())) => Ok(wire::ReportReply { index: index.0 }),
+            Reply::Reported(Err(ReportRefusal::Lease(refusal))) => Err(Status::not_found(refusal.to_string())),
+            Reply::Reported(Err(refusal)) => Err(Status::out_of_range(refusal.to_string())),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl JobsService {
+    pub(super) async fn read_workers(&self, request: wire::WorkersRequest) -> Result<wire::WorkersReply, Status> {
+        self.until_readable(request.min_index).await?;
+        let look = self.handle().look(move |replica, _| {
+            let workers = replica.machine().service().jobs.workers();
+            let alive = workers.filter(|(_, worker, running)| *running > 0 || !worker.stopping);
+            let skipped = replica.machine().skipped().unwrap_or_default();
+            wire::WorkersReply {
+                workers: alive.take(LISTED_MAX).map(|worker| to_wire(worker, skipped)).collect(),
+                applied: replica.machine().applied(),
+            }
+        });
+        look.await.map_err(|_| stopping())
+    }
+}
+
+fn to_wire((name, worker, running): (&str, &Worker, u32), skipped: Skipped) -> wire::Worker {
+    let labels =
+        worker.labels.iter().map(|(name, capacity)| wire::Label { name: name.to_string(), capacity: *capacity });
+    wire::Worker {
+        name: name.into(),
+        handlers: worker.handlers.iter().take(HANDLERS_LISTED_MAX).map(ToString::to_string).collect(),
+        labels: labels.collect(),
+        quiet: worker.quiet,
+        stopping: worker.stopping,
+        running,
+        seen_at_ms: skipped.to_log(worker.seen_ms),
+    }
+}

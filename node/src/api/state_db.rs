@@ -1,0 +1,17 @@
+//! The state database of a group, as the services read it.
+
+use std::sync::Arc;
+
+use raftdeck_replica::storage::{Files, StateStore};
+use tokio_rusqlite::Connection;
+
+/// The state database, for reads.
+#[derive(Clone, Debug)]
+pub struct StateDb {
+    /// The thread that has it open.
+    pub thread: Connection,
+    /// Its queries.
+    pub store: StateStore,
+    /// The directory that it is in.
+    pub files: Arc<dyn Files>,
+}

@@ -1,0 +1,97 @@
+//! The parts of a node that its services use.
+
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU64},
+    },
+    time::{Duration, Instant},
+};
+
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_replica::{group::founding::Standing, status::BusiestQueues};
+use raftdeck_shared::{
+    client::{Credentials, Dial, admin},
+    cluster::ClusterFile,
+    wire,
+};
+use tokio::time::timeout;
+
+use crate::{
+    access::audit_log::Audit,
+    address_book::AddressBook,
+    faults::Faults,
+    handle::{Handle, SharedTable},
+    net::transport::Links,
+    resources::{free_space::FreeSpace, memory::Budget},
+    telemetry::{latency::Latencies, observer::Observer, problems::Problems},
+};
+
+/// Time for another node to send its status.
+const STATUS_WITHIN: Duration = Duration::from_secs(1);
+
+/// The parts of a node that its services use, with one group selected.
+#[derive(Clone, Debug)]
+pub struct NodeContext {
+    pub cluster: Arc<ClusterFile>,
+    pub node: NodeId,
+    /// Of the data directory.
+    pub storage_id: String,
+    pub started: Instant,
+    pub budget: Budget,
+    pub observer: Arc<Observer>,
+    pub book: Arc<AddressBook>,
+    pub links: Arc<Links>,
+    pub faults: Arc<Faults>,
+    pub free_space: Arc<FreeSpace>,
+    pub latencies: Arc<Latencies>,
+    pub audit: Arc<Audit>,
+    pub problems: Arc<Problems>,
+    /// For connections to other nodes.
+    pub credentials: Credentials,
+    /// The number of jobs that this node's executor runs.
+    pub executing: Arc<AtomicU64>,
+    pub is_stopping: Arc<AtomicBool>,
+    /// It stops, and its executor has not ended yet.
+    pub finishes_jobs: Arc<AtomicBool>,
+    pub table: SharedTable,
+    pub standing: tokio::sync::watch::Sender<Standing>,
+    /// One for each group.
+    pub handles: Arc<[Handle]>,
+    /// The selected group, to which the fields below belong.
+    pub group: GroupId,
+    pub handle: Handle,
+    pub busiest: Arc<Mutex<BusiestQueues>>,
+}
+
+impl NodeContext {
+    /// A time limit that follows the timing of the cluster. `default` is that for the default timing.
+    pub(crate) fn limit(&self, default: Duration) -> Duration {
+        self.cluster.timing.stretch(default)
+    }
+
+    /// Asks another node for its status.
+    pub(crate) async fn status_of(&self, node: NodeId) -> Option<wire::NodeStatus> {
+        let dial = Dial::within(self.limit(STATUS_WITHIN)).to(node, self.book.is_remote_allowed());
+        let (channel, round_trip) = self.credentials.connect(&self.book.find(node)?.api, dial).await.ok()?;
+        let limit = dial.limit(round_trip.unwrap_or_default());
+        let status =
+            timeout(limit, admin(channel).status(wire::StatusRequest::default())).await.ok()?.ok()?.into_inner();
+        (status.node == node.0 && status.cluster_id == self.cluster.cluster_id).then_some(status)
+    }
+
+    /// Returns the node that a client should ask instead of this one, which believes that `leader` leads.
+    pub(crate) fn redirect(&self, leader: Option<NodeId>) -> Option<NodeId> {
+        let table = self.table.borrow();
+        let row = table.as_ref().and_then(|table| table.groups().get(&self.group));
+        match row.filter(|row| !row.replicas.contains(&self.node) && !self.handle.pulse().borrow().in_touch) {
+            // This node has no replica of the group. Any node that has one knows the leader.
+            Some(row) => [&row.leader]
+                .into_iter()
+                .chain(&row.replicas)
+                .copied()
+                .find(|node| self.links.view(*node).0 == wire::LinkState::Up),
+            None => leader,
+        }
+    }
+}

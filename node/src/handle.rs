@@ -1,0 +1,329 @@
+//! Sends requests and messages from the rest of the process to the task that owns the replica.
+//!
+//! Messages of peers and requests of clients have separate queues, both bounded. If there are too many requests, their
+//! queue is full and they are refused, but heartbeats are not delayed. The state that other tasks wait for, such as the
+//! applied index, is published as a [`Pulse`], so that they need not poll.
+
+use std::{sync::Arc, time::Duration};
+
+use raftdeck_access::Users;
+use raftdeck_jobs::{Op, SessionCall};
+use raftdeck_keys::Auth;
+use raftdeck_placement::Table;
+use raftdeck_raft::{Envelope, Index, NodeId};
+use raftdeck_replica::group::{self, Applied, Change, Outcome, Refused, Replica, Reply};
+use raftdeck_shared::wire::DiskSpace;
+use thiserror::Error;
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// Most requests that wait for the replica; more are refused.
+const REQUESTS_MAX: usize = 4096;
+
+/// Most messages of peers that wait for the replica. While the queue is full, nothing is read from the peers' streams.
+const MESSAGES_MAX: usize = 1024;
+
+/// A function that reads the replica. It also gets the index up to which the state database is written.
+pub(crate) type Look = Box<dyn FnOnce(&Replica, Index) + Send>;
+
+/// The placement table as this node knows it; `None` with one group. The driver of group 1 publishes it.
+pub type SharedTable = watch::Sender<Option<Table>>;
+
+/// A request to the task that owns the replica.
+pub(crate) enum Request {
+    Do(Ask, Caller),
+    /// An operation on keys or users.
+    Other(group::Op, Option<SessionCall>, Caller),
+    Control(Control, oneshot::Sender<Result<Index, Refused>>),
+    Look(Look),
+}
+
+/// An operation on jobs, as it is requested.
+#[derive(Clone, Debug)]
+pub struct Ask {
+    pub op: Op,
+    /// The call of a client session that this is: it runs once, however often it is requested.
+    pub session: Option<SessionCall>,
+    /// How long a claim may wait for a job.
+    pub wait: Option<Duration>,
+    /// The user that asks: it may use only its own leases.
+    pub user: Option<Arc<str>>,
+}
+
+/// The receiver of an outcome.
+#[derive(Debug)]
+pub(crate) enum Caller {
+    One(oneshot::Sender<Outcome>),
+    /// A stream of many calls, and the number of this one.
+    Stream(u64, mpsc::Sender<(u64, Outcome)>),
+    /// Of an operation on keys or users.
+    Other(oneshot::Sender<Outcome<Reply>>),
+}
+
+impl Caller {
+    /// Sends the outcome. It is lost if the caller no longer waits or its queue is full.
+    pub(crate) fn answer(self, outcome: Outcome<Reply>) {
+        match self {
+            Caller::One(caller) => drop(caller.send(outcome.map(Applied::of_jobs))),
+            Caller::Stream(number, callers) => drop(callers.try_send((number, outcome.map(Applied::of_jobs)))),
+            Caller::Other(caller) => drop(caller.send(outcome)),
+        }
+    }
+
+    pub(crate) fn is_gone(&self) -> bool {
+        match self {
+            Caller::One(caller) => caller.is_closed(),
+            Caller::Stream(_, callers) => callers.is_closed(),
+            Caller::Other(caller) => caller.is_closed(),
+        }
+    }
+}
+
+/// A request that is not an operation on jobs.
+#[derive(Clone, Debug)]
+pub enum Control {
+    /// Wait until a linearizable read may be answered.
+    Read,
+    /// Transfer leadership to this node.
+    Transfer(NodeId),
+    /// Change the membership.
+    Change(Change),
+    /// Compact the log as far as possible.
+    Compact,
+    /// Continue the group from this node.
+    Recover(Box<group::recovery::Order>),
+}
+
+/// An event of the transport.
+#[derive(Debug)]
+pub(crate) enum FromPeer {
+    /// A message, with the unix time in milliseconds that the peer's clock showed when it was sent.
+    Message(Envelope, u64),
+    /// Whether the peer is low on disk space.
+    DiskSpace(NodeId, Option<DiskSpace>),
+    /// The newest format of log entries that the peer reads, and its memory for jobs and keys; 0 if it does not say.
+    Hello(NodeId, u32, u64),
+    LinkLost(NodeId),
+    Gone(NodeId),
+}
+
+/// The state of the replica that other tasks wait for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pulse {
+    /// The newest applied index.
+    pub applied: u64,
+    /// The state database has everything up to this index.
+    pub persisted: u64,
+    /// This node leads.
+    pub leads: bool,
+    /// The leader, as far as this node knows.
+    pub leader: Option<NodeId>,
+    /// The present term.
+    pub term: u64,
+    /// This node hears its leader, or as leader a majority: what it has applied is not far behind.
+    pub in_touch: bool,
+    /// The replica is empty or damaged, or waits for its vote: a majority cannot count on it yet.
+    pub is_refilling: bool,
+    /// The entry that began an operation on keys which continues in pieces.
+    pub keys_under_way: Option<u64>,
+}
+
+/// Why a request has no answer.
+#[derive(Clone, Debug, Error)]
+pub enum RequestError {
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    /// The replica never saw it.
+    #[error("more than {REQUESTS_MAX} requests are waiting")]
+    QueueFull,
+    /// The outcome is unknown.
+    #[error("the node is stopping")]
+    Stopping,
+}
+
+/// Sends requests to the task that owns the replica.
+#[derive(Clone, Debug)]
+pub struct Handle {
+    requests: mpsc::Sender<Request>,
+    peers: mpsc::Sender<FromPeer>,
+    pulse: watch::Receiver<Pulse>,
+    revision: watch::Receiver<i64>,
+    users: watch::Receiver<Users>,
+    key_auth: watch::Receiver<Auth>,
+    /// The queue of large operations on keys that wait for the one under way.
+    pub(crate) keys_turn: std::sync::Arc<tokio::sync::Mutex<()>>,
+}
+
+impl std::fmt::Debug for Request {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Request::Do(ask, _) => f.debug_tuple("Do").field(ask).finish(),
+            Request::Other(op, session, _) => f.debug_tuple("Other").field(op).field(session).finish(),
+            Request::Control(control, _) => f.debug_tuple("Control").field(control).finish(),
+            Request::Look(_) => f.write_str("Look"),
+        }
+    }
+}
+
+impl Handle {
+    /// Requests an operation and waits until it is applied here. There is no time limit: the caller must set one. A
+    /// claim gets no job when its caller has stopped waiting.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn request(&self, ask: Ask) -> Result<Applied, RequestError> {
+        let (answer, answered) = oneshot::channel();
+        self.ask(Request::Do(ask, Caller::One(answer)))?;
+        answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
+    }
+
+    /// As [`Handle::request`], an operation on keys or users. The machine itself replies if the session does not allow the call.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn request_other(
+        &self,
+        op: group::Op,
+        session: Option<SessionCall>,
+    ) -> Result<Applied<Reply>, RequestError> {
+        let (answer, answered) = oneshot::channel();
+        self.ask(Request::Other(op, session, Caller::Other(answer)))?;
+        answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
+    }
+
+    /// Requests many operations. Their outcomes are sent to `to`, each with its number; an outcome is lost if `to` is
+    /// full.
+    ///
+    /// # Errors
+    /// None of them was requested.
+    pub fn request_all(&self, asks: Vec<(u64, Ask)>, to: &mpsc::Sender<(u64, Outcome)>) -> Result<(), RequestError> {
+        let places = self.requests.try_reserve_many(asks.len()).map_err(|e| match e {
+            mpsc::error::TrySendError::Full(()) => RequestError::QueueFull,
+            mpsc::error::TrySendError::Closed(()) => RequestError::Stopping,
+        })?;
+        for (place, (number, ask)) in places.zip(asks) {
+            place.send(Request::Do(ask, Caller::Stream(number, to.clone())));
+        }
+        Ok(())
+    }
+
+    /// Requests something other than an operation on jobs. Returns the log index at which it was done. There is no time
+    /// limit: the caller must set one.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn control(&self, control: Control) -> Result<Index, RequestError> {
+        let (answer, answered) = oneshot::channel();
+        self.ask(Request::Control(control, answer))?;
+        answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
+    }
+
+    fn ask(&self, request: Request) -> Result<(), RequestError> {
+        self.requests.try_send(request).map_err(|e| match e {
+            mpsc::error::TrySendError::Full(_) => RequestError::QueueFull,
+            mpsc::error::TrySendError::Closed(_) => RequestError::Stopping,
+        })
+    }
+
+    /// Calls `look` with the replica and the index up to which the state database is written, and returns its result.
+    ///
+    /// # Errors
+    /// The node is stopping.
+    pub async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Replica, Index) -> T + Send + 'static,
+    ) -> Result<T, RequestError> {
+        let (answer, answered) = oneshot::channel();
+        let look: Look = Box::new(move |replica, persisted| {
+            let _ = answer.send(look(replica, persisted)); // The caller may have given up.
+        });
+        self.requests.send(Request::Look(look)).await.map_err(|_| RequestError::Stopping)?;
+        answered.await.map_err(|_| RequestError::Stopping)
+    }
+
+    /// Delivers a message of a peer, with the time that its clock showed. Waits while the queue is full.
+    pub async fn deliver(&self, message: Envelope, unix_ms: u64) {
+        let _ = self.peers.send(FromPeer::Message(message, unix_ms)).await; // Fails only when the node stops.
+    }
+
+    /// Reports whether a peer is low on disk space.
+    pub async fn disk_space_read(&self, peer: NodeId, low: Option<DiskSpace>) {
+        let _ = self.peers.send(FromPeer::DiskSpace(peer, low)).await; // As above.
+    }
+
+    /// Reports the newest format of log entries that a peer reads, and its memory for jobs and keys.
+    pub async fn hello_read(&self, peer: NodeId, format: u32, state_bytes: u64) {
+        let _ = self.peers.send(FromPeer::Hello(peer, format, state_bytes)).await; // As above.
+    }
+
+    /// Reports that the messages on their way to a peer are lost.
+    pub async fn link_lost(&self, peer: NodeId) {
+        let _ = self.peers.send(FromPeer::LinkLost(peer)).await; // As above.
+    }
+
+    /// As [`Handle::link_lost`]: the peer, or its host, has closed the connection.
+    pub async fn peer_gone(&self, peer: NodeId) {
+        let _ = self.peers.send(FromPeer::Gone(peer)).await; // As above.
+    }
+
+    /// Watches the state that other tasks wait for.
+    #[must_use]
+    pub fn pulse(&self) -> watch::Receiver<Pulse> {
+        self.pulse.clone()
+    }
+
+    /// The users as this node knows them now. Do not hold them across an await.
+    #[must_use]
+    pub fn users(&self) -> watch::Ref<'_, Users> {
+        self.users.borrow()
+    }
+
+    /// The users and roles of the keys as this node knows them now. Do not hold them across an await.
+    #[must_use]
+    pub fn key_auth(&self) -> watch::Ref<'_, Auth> {
+        self.key_auth.borrow()
+    }
+
+    /// Watches the users.
+    #[must_use]
+    pub fn watch_users(&self) -> watch::Receiver<Users> {
+        self.users.clone()
+    }
+
+    /// Watches the revision of the keys that this node has.
+    #[must_use]
+    pub fn revision(&self) -> watch::Receiver<i64> {
+        self.revision.clone()
+    }
+}
+
+/// The other ends of a [`Handle`].
+#[derive(Debug)]
+pub struct Inbox {
+    pub(crate) requests: mpsc::Receiver<Request>,
+    pub(crate) peers: mpsc::Receiver<FromPeer>,
+    pub(crate) pulse: watch::Sender<Pulse>,
+    pub(crate) revision: watch::Sender<i64>,
+    pub(crate) users: watch::Sender<Users>,
+    pub(crate) key_auth: watch::Sender<Auth>,
+}
+
+/// A handle, and what the driver needs to serve it.
+#[must_use]
+pub fn channel() -> (Handle, Inbox) {
+    let (requests, requests_inbox) = mpsc::channel(REQUESTS_MAX);
+    let (peers, peers_inbox) = mpsc::channel(MESSAGES_MAX);
+    let (pulse, pulse_outbox) = watch::channel(Pulse::default());
+    let (revision, revision_outbox) = watch::channel(0);
+    let (users, users_outbox) = watch::channel(Users::default());
+    let (key_auth, key_auth_outbox) = watch::channel(Auth::default());
+    let handle = Handle {
+        requests,
+        peers,
+        pulse: pulse_outbox,
+        revision: revision_outbox,
+        users: users_outbox,
+        key_auth: key_auth_outbox,
+        keys_turn: Default::default(),
+    };
+    (handle, Inbox { requests: requests_inbox, peers: peers_inbox, pulse, revision, users, key_auth })
+}

@@ -1,0 +1,69 @@
+//! The body of a request or a reply, which ends when the permissions of its user change.
+//!
+//! A call is authorized when its headers arrive, but its client can hold the request back for any time, and a stream has no end.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use http_body::{Body as HttpBody, Frame, SizeHint};
+use tonic::{
+    Status,
+    body::Body,
+    codegen::{Bytes, http::HeaderMap},
+};
+
+use super::slots::Call;
+use crate::access::{Caller, Entered};
+
+#[derive(Debug)]
+pub(super) struct RequestBody {
+    pub(super) body: Body,
+    pub(super) caller: Caller,
+}
+
+impl HttpBody for RequestBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        self.caller.check_unchanged()?;
+        Poll::Ready(frame)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct ReplyBody {
+    pub(super) body: Body,
+    /// The call counts as open until its reply is dropped. `None` if the reply is sent whatever happens to the user.
+    pub(super) call: Option<(Call, Entered)>,
+}
+
+impl HttpBody for ReplyBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if matches!(&frame, Some(Ok(frame)) if frame.is_data())
+            && let Some((_, entered)) = &self.call
+            && let Err(status) = entered.caller.check_unchanged()
+        {
+            let mut trailers = HeaderMap::new();
+            status.add_header(&mut trailers)?;
+            self.body = Body::empty();
+            return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

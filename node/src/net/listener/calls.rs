@@ -1,0 +1,94 @@
+//! Checks and counts the calls of a connection, and refuses those for which there is no place.
+
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use futures_util::future::BoxFuture;
+use raftdeck_shared::{groups::GROUP_HEADER, ids::GroupId};
+use tonic::{
+    Status,
+    body::Body,
+    codegen::{
+        Service,
+        http::{Request, Response},
+    },
+    service::Routes,
+};
+
+use super::{
+    body::{ReplyBody, RequestBody},
+    slots::Place,
+};
+use crate::access::Caller;
+
+/// The one call whose reply is sent although its user has changed: it may have made that change.
+const CHANGE_USER: &str = "/raftdeck.v1.Access/ChangeUser";
+
+/// The services, as one connection calls them.
+#[derive(Clone, Debug)]
+pub(super) struct Counted {
+    pub(super) routes: Vec<Routes>,
+    pub(super) place: Arc<Place>,
+    pub(super) caller: Caller,
+    /// See [`super::Services::reserved_for`].
+    pub(super) reserved_for: &'static str,
+}
+
+impl Service<Request<Body>> for Counted {
+    type Response = Response<ReplyBody>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(())) // Routes are always ready.
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let entered = match self.caller.enter(&mut request) {
+            Ok(entered) => entered,
+            Err(status) => return refuse(status),
+        };
+        let (header, groups) = (request.headers().get(GROUP_HEADER), self.routes.len());
+        let group = header.map_or("1", |header| header.to_str().unwrap_or_default());
+        let Some(routes) = group.parse().ok().and_then(|id| self.routes.get_mut(GroupId(id).position())) else {
+            return refuse(no_group(group, groups));
+        };
+        let path = request.uri().path();
+        let call = match self.place.begin_call(path.starts_with(self.reserved_for)) {
+            Ok(call) => call,
+            Err(busy) => {
+                return refuse(Status::resource_exhausted(format!("{busy} connections have calls, the limit")));
+            }
+        };
+        let checks_reply = path != CHANGE_USER;
+        if entered.caller.principal.user().is_some() {
+            request = request.map(|body| Body::new(RequestBody { body, caller: entered.caller.clone() }));
+        }
+        #[cfg(feature = "otel")]
+        let span = crate::telemetry::traces::begin(&request);
+        let reply = routes.call(request);
+        Box::pin(async move {
+            let reply = tokio::select! {
+                biased;
+                reply = reply => reply?,
+                // A claim that waits must not get a job any more.
+                status = entered.caller.changed(), if checks_reply => status.into_http(),
+            };
+            #[cfg(feature = "otel")]
+            crate::telemetry::traces::end(span, &reply);
+            Ok(reply.map(|body| ReplyBody { body, call: checks_reply.then_some((call, entered)) }))
+        })
+    }
+}
+
+fn refuse(status: Status) -> <Counted as Service<Request<Body>>>::Future {
+    let response = status.into_http::<Body>().map(|body| ReplyBody { body, call: None });
+    Box::pin(async { Ok(response) })
+}
+
+pub(crate) fn no_group(group: impl std::fmt::Display, groups: usize) -> Status {
+    Status::not_found(format!("there is no group {group:.20}; expected 1 to {groups}"))
+}

@@ -1,0 +1,174 @@
+//! The state of the links to peers: whether a link is up, cut or down, and when a peer was heard last.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use raftdeck_raft::NodeId;
+use raftdeck_shared::{
+    client::NotConnected,
+    cluster::Timing,
+    plain::plain,
+    wire::{
+        LinkState, MessageError, MessageRefused, PeerConnected, PeerDisconnected, Problem, ProblemCause,
+        observation::What,
+    },
+};
+use tracing::{info, warn};
+
+use crate::{
+    address_book::AddressBook,
+    faults::Faults,
+    resources::free_space::FreeSpace,
+    telemetry::{
+        latency::{Histogram, Latency},
+        observer::Observer,
+    },
+};
+
+/// Pause between two measurements of a round trip: by then, the answers to earlier heartbeats have come.
+const MEASURED_EVERY: Duration = Duration::from_secs(1);
+
+/// A peer that is unreachable for so long does not just restart.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
+
+/// The log repeats why a peer is unreachable after this time, and after a shorter one if the cause has changed.
+const WARN_EVERY: Duration = Duration::from_secs(300);
+const OTHER_CAUSE_EVERY: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+struct Link {
+    up: bool,
+    /// Since when connections fail.
+    failing_since: Option<Instant>,
+    warned: Option<(Instant, ProblemCause)>,
+    problem: Option<Problem>,
+    heard_at: Option<Instant>,
+    /// When the last heartbeat left whose round trip is measured, and whether its answer has come.
+    asked: Option<(Instant, bool)>,
+    round_trips: Latency,
+}
+
+/// The state of the links to peers.
+#[derive(Debug)]
+pub struct Links {
+    pub(super) faults: Arc<Faults>,
+    pub(super) observer: Arc<Observer>,
+    pub(super) free_space: Arc<FreeSpace>,
+    timing: Timing,
+    links: Mutex<BTreeMap<NodeId, Link>>,
+}
+
+impl Links {
+    /// All links are down.
+    #[must_use]
+    pub fn new(faults: Arc<Faults>, observer: Arc<Observer>, free_space: Arc<FreeSpace>, timing: Timing) -> Links {
+        Links { faults, observer, free_space, timing, links: Mutex::default() }
+    }
+
+    /// The state of a link, and the time since its last message.
+    #[must_use]
+    pub fn view(&self, peer: NodeId) -> (LinkState, Option<Duration>) {
+        let links = self.links.lock().expect("no holder panics");
+        let (up, heard_at) = links.get(&peer).map_or((false, None), |link| (link.up, link.heard_at));
+        drop(links);
+        let state = match (self.faults.is_cut(peer), up) {
+            (true, _) => LinkState::Cut,
+            (false, true) => LinkState::Up,
+            (false, false) => LinkState::Down,
+        };
+        (state, heard_at.map(|at| at.elapsed()))
+    }
+
+    /// How long a peer took to answer heartbeats.
+    pub(crate) fn round_trips(&self, peer: NodeId) -> Histogram {
+        self.links.lock().expect("no holder panics").entry(peer).or_default().round_trips.histogram()
+    }
+
+    /// A heartbeat leaves.
+    pub(super) fn asked(&self, peer: NodeId) {
+        let mut links = self.links.lock().expect("no holder panics");
+        let asked = &mut links.entry(peer).or_default().asked;
+        if asked.is_none_or(|(at, _)| at.elapsed() >= MEASURED_EVERY) {
+            *asked = Some((Instant::now(), false));
+        }
+    }
+
+    /// The answer to a heartbeat came.
+    pub(super) fn answered(&self, peer: NodeId) {
+        let mut links = self.links.lock().expect("no holder panics");
+        let link = links.entry(peer).or_default();
+        if let Some((at, has_answer @ false)) = &mut link.asked {
+            *has_answer = true;
+            link.round_trips.record([at.elapsed()], None);
+        }
+    }
+
+    pub(super) fn heard(&self, peer: NodeId) {
+        self.links.lock().expect("no holder panics").entry(peer).or_default().heard_at = Some(Instant::now());
+    }
+
+    /// Why a peer stays unreachable, or that it is too far.
+    pub(crate) fn problem(&self, peer: NodeId) -> Option<Problem> {
+        self.links.lock().expect("no holder panics").get(&peer)?.problem.clone()
+    }
+
+    /// An attempt to connect has failed.
+    pub(super) fn failed(&self, peer: NodeId, book: &AddressBook, why: &NotConnected) {
+        let mut links = self.links.lock().expect("no holder panics");
+        let link = links.entry(peer).or_default();
+        let failing = link.failing_since.get_or_insert_with(Instant::now).elapsed();
+        let address = book.find(peer).unwrap_or_default();
+        // The text may be that of the peer.
+        let detail = format!("{}: {}", address.peer, plain(&why.detail));
+        let pause = |cause| if cause == why.cause { WARN_EVERY } else { OTHER_CAUSE_EVERY };
+        if failing < UNREACHABLE_AFTER {
+            link.problem = None;
+            return;
+        }
+        if link.warned.is_none_or(|(at, cause)| at.elapsed() >= pause(cause)) {
+            link.warned = Some((Instant::now(), why.cause));
+            warn!("{} is unreachable for {} s, at {detail}; {}", address.name, failing.as_secs(), why.cause.remedy());
+        }
+        link.problem = Some(Problem { cause: why.cause.into(), node: peer.0, detail });
+    }
+
+    pub(super) fn connected(&self, peer: NodeId, round_trip: Option<Duration>) {
+        let election_ms = self.timing.election_min_ms;
+        let too_far = round_trip.map(|time| time.as_millis()).filter(|ms| 2 * ms >= election_ms.into()).map(|ms| {
+            let detail = format!("a round trip takes {ms} ms, and election_min_ms is {election_ms}");
+            warn!("{peer} is too far: {detail}; {}", ProblemCause::TooFar.remedy());
+            Problem { cause: ProblemCause::TooFar.into(), node: peer.0, detail }
+        });
+        let mut links = self.links.lock().expect("no holder panics");
+        let link = links.entry(peer).or_default();
+        (link.failing_since, link.warned, link.problem) = (None, None, too_far);
+        drop(links);
+        if self.set(peer, true) {
+            info!("connected to {peer}");
+            self.observer.record(What::PeerConnected(PeerConnected { peer: peer.0 }));
+        }
+    }
+
+    /// An empty error: the link was closed because the peer is no longer a member.
+    pub(super) fn disconnected(&self, peer: NodeId, error: String) {
+        if self.set(peer, false) {
+            info!("disconnected from {peer}: {error}");
+            self.observer.record(What::PeerDisconnected(PeerDisconnected { peer: peer.0, error }));
+        }
+    }
+
+    /// A message of a peer is invalid, and is treated as lost.
+    pub(super) fn refused(&self, peer: NodeId, why: &str) {
+        let (error, text) = (MessageError::Malformed.into(), why.to_owned());
+        self.observer.record(What::MessageRefused(MessageRefused { peer: peer.0, error, number: 0, text }));
+    }
+
+    /// Returns whether that is a change.
+    fn set(&self, peer: NodeId, up: bool) -> bool {
+        let mut links = self.links.lock().expect("no holder panics");
+        std::mem::replace(&mut links.entry(peer).or_default().up, up) != up
+    }
+}

@@ -1,0 +1,232 @@
+//! The peer listener: accepts the streams of other nodes.
+
+use std::{
+    collections::VecDeque,
+    convert::Infallible,
+    pin::Pin,
+    sync::{Arc, Mutex},
+};
+
+use futures_util::{Stream, StreamExt as _, stream};
+use raftdeck_raft::{NodeId, StorageId};
+use raftdeck_replica::codec::{membership, message::decode};
+use raftdeck_shared::{
+    cluster::{check_address, check_name},
+    wire::{
+        self, DiskSpace,
+        peer_frame::Frame,
+        peer_server::{Peer, PeerServer},
+        raft_message::Body,
+    },
+};
+use tokio::{
+    net::TcpListener,
+    sync::{oneshot, watch},
+    time::sleep,
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming, service::Routes, transport::Server};
+use tracing::{debug, warn};
+
+use super::{FRAME_BYTES_MAX, Me, PROTOCOL, links::Links};
+use crate::{
+    access::{Caller, Gate, Principal, Tls},
+    address_book::AddressBook,
+    faults::Way,
+    handle::Handle,
+    net::listener::{self, Services},
+    telemetry::observer::Moment,
+};
+
+/// Most streams whose peer has not sent its hello. The oldest makes room for a new one, so that such streams never take
+/// the places of the members, which send it at once.
+const UNKNOWN_STREAMS_MAX: usize = 64;
+
+/// Accepts the streams of other nodes.
+#[derive(Debug)]
+pub struct Receiver {
+    pub me: Me,
+    /// Identifies this run of the process.
+    pub boot_id: String,
+    /// Learns the addresses of nodes that connect.
+    pub book: Arc<AddressBook>,
+    pub links: Arc<Links>,
+    /// One for each group.
+    pub handles: Arc<[Handle]>,
+    pub unknown: UnknownStreams,
+}
+
+/// The streams whose peer has not sent its hello, the oldest first.
+#[derive(Debug, Default)]
+pub struct UnknownStreams(Mutex<VecDeque<oneshot::Sender<Infallible>>>);
+
+impl UnknownStreams {
+    /// Adds a stream, until the receiver is dropped. The receiver ends if the stream has to make room.
+    fn add(&self) -> oneshot::Receiver<Infallible> {
+        let (stays, ends) = oneshot::channel();
+        let mut streams = self.0.lock().expect("no holder panics");
+        streams.retain(|stream| !stream.is_closed());
+        if streams.len() >= UNKNOWN_STREAMS_MAX {
+            streams.pop_front();
+        }
+        streams.push_back(stays);
+        ends
+    }
+}
+
+/// Serves the peer listener until the process ends.
+pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Receiver) {
+    let (gate, silent_max) = (Gate::for_nodes(tls, &receiver.handles), receiver.me.answer_within);
+    let service =
+        PeerServer::new(receiver).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
+    let server = Server::builder()
+        .http2_keepalive_interval(Some(silent_max))
+        .http2_keepalive_timeout(Some(silent_max))
+        .initial_stream_window_size(4 << 20)
+        .initial_connection_window_size(8 << 20)
+        .max_concurrent_streams(16);
+    let (_never, stop) = watch::channel(false);
+    let routes = vec![Routes::new(service).prepare()];
+    let services = Services { server, routes, reserved_for: "/raftdeck.v1.Peer/", gate, takes_http1: false };
+    listener::serve(listener, services, stop).await;
+}
+
+#[tonic::async_trait]
+impl Peer for Receiver {
+    type ExchangeStream = Pin<Box<dyn Stream<Item = Result<wire::HelloReply, Status>> + Send>>;
+
+    async fn exchange(
+        &self,
+        request: Request<Streaming<wire::PeerFrame>>,
+    ) -> Result<Response<Self::ExchangeStream>, Status> {
+        let caller = Caller::of(&request);
+        let mut frames = request.into_inner();
+        let first = tokio::select! {
+            biased;
+            first = frames.message() => first?,
+            _ = self.unknown.add() => return Err(Status::resource_exhausted("too many streams without a hello")),
+            () = sleep(self.me.answer_within) => return Err(Status::deadline_exceeded("timed out waiting for a hello")),
+        };
+        let Some(wire::PeerFrame { frame: Some(Frame::Hello(hello)) }) = first else {
+            return Err(Status::invalid_argument("expected a hello in the first frame"));
+        };
+        let from = self.check(&hello, &caller)?;
+        for handle in &*self.handles {
+            handle.hello_read(from, hello.log_format, hello.state_bytes_max).await;
+        }
+        let storage = membership::storage_id(&hello.storage_id).map_err(Status::invalid_argument)?;
+        let reply = wire::HelloReply {
+            node: self.me.node.0,
+            storage_id: self.me.storage_id.clone(),
+            boot_id: self.boot_id.clone(),
+        };
+        // The answer stream lives as long as the reader: its end tells the peer that this node is gone.
+        let (alive, gone) = tokio::sync::mpsc::channel(1);
+        let (links, handles, me) = (Arc::clone(&self.links), Arc::clone(&self.handles), self.me.node);
+        tokio::spawn(async move {
+            if let Err(why) = read(frames, (from, storage, me), &links, &handles).await {
+                debug!("stream of {from} ended: {why}");
+            }
+            drop(alive);
+        });
+        let answers = stream::once(async { Ok(reply) }).chain(ReceiverStream::new(gone));
+        Ok(Response::new(Box::pin(answers)))
+    }
+}
+
+impl Receiver {
+    fn check(&self, hello: &wire::Hello, caller: &Caller) -> Result<NodeId, Status> {
+        let from = NodeId(hello.from);
+        let error = if hello.protocol != PROTOCOL {
+            format!("expected protocol {PROTOCOL}, got {}", hello.protocol)
+        } else if hello.cluster_id != self.me.cluster_id {
+            format!("this is cluster {}, not {}", self.me.cluster_id, hello.cluster_id)
+        } else if hello.groups.max(1) != self.me.groups {
+            format!("this cluster has {} groups, not {}", self.me.groups, hello.groups.max(1))
+        } else if NodeId(hello.to) != self.me.node {
+            format!("this is {}, not {}", self.me.node, NodeId(hello.to))
+        } else if from == NodeId(0) || from == self.me.node {
+            format!("{from} is not another node")
+        } else if let Principal::Node(node) = caller.principal
+            && node != from
+        {
+            format!("{node} says that it is {from}")
+        } else {
+            match self.book.heard(from, hello.sender.as_ref().filter(|says| is_address(says))) {
+                Ok(()) => return Ok(from),
+                Err(error) => error.to_string(),
+            }
+        };
+        let address = caller.address.map_or_else(String::new, |address| format!(" of {address}"));
+        warn!("refused a stream{address}: {error}");
+        Err(Status::failed_precondition(error))
+    }
+}
+
+/// Whether an address is valid; messages of a node without one are still accepted.
+fn is_address(says: &wire::MemberAddress) -> bool {
+    check_name("node name", &says.name).is_ok() && check_address(&says.peer).is_ok() && check_address(&says.api).is_ok()
+}
+
+/// Passes one peer's messages to the replicas. If a replica is slow, the stream waits, and with it the peer's queue.
+async fn read(
+    mut frames: Streaming<wire::PeerFrame>,
+    (from, storage, me): (NodeId, StorageId, NodeId),
+    links: &Links,
+    handles: &[Handle],
+) -> Result<(), Status> {
+    // The other stream of this peer may have said something else.
+    let mut low_disk = Some(DiskSpace::default());
+    while let Some(frame) = frames.message().await? {
+        let Some(Frame::Batch(batch)) = frame.frame else {
+            return Err(Status::invalid_argument("expected a batch of messages"));
+        };
+        if links.faults.stops(Way::In, from, batch.messages.len()) {
+            continue;
+        }
+        links.heard(from);
+        links.observer.merge(Moment { at_ms: batch.at_ms, logical: batch.logical });
+        // Release 0.1 sends only its hybrid clock.
+        let clock_ms = if batch.clock_ms == 0 { batch.at_ms } else { batch.clock_ms };
+        if std::mem::replace(&mut low_disk, batch.low_disk) != batch.low_disk {
+            for handle in handles {
+                handle.disk_space_read(from, batch.low_disk).await;
+            }
+        }
+        if batch.messages.iter().any(|message| matches!(message.body, Some(Body::HeartbeatReply(_)))) {
+            links.answered(from);
+        }
+        for message in batch.messages {
+            match decode(message, storage) {
+                Ok((group, envelope))
+                    if (envelope.from, envelope.to) == (from, me) && group.position() < handles.len() =>
+                {
+                    handles[group.position()].deliver(envelope, clock_ms).await;
+                }
+                Ok(_) => links.refused(from, "it is for another group or node, or from another node"),
+                Err(why) => links.refused(from, why),
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn the_oldest_stream_without_a_hello_makes_room() {
+        let streams = UnknownStreams::default();
+        let mut waiting: VecDeque<_> = (0..UNKNOWN_STREAMS_MAX).map(|_| streams.add()).collect();
+        assert_eq!(waiting.iter_mut().filter_map(|stream| stream.now_or_never()).count(), 0);
+        drop(waiting.pop_back()); // It has said hello.
+        waiting.push_back(streams.add());
+        assert!((&mut waiting[0]).now_or_never().is_none());
+        waiting.push_back(streams.add());
+        assert!((&mut waiting[0]).now_or_never().is_some());
+        assert_eq!(waiting.iter_mut().skip(1).filter_map(|stream| stream.now_or_never()).count(), 0);
+    }
+}

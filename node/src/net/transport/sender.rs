@@ -1,0 +1,294 @@
+//! Keeps a stream open to one peer and sends its queued messages.
+//!
+//! Link faults take effect here: a cut drops a whole frame, the others delay, drop or duplicate single messages before
+//! they get into a frame ([`DelayLine`]).
+
+use std::{sync::Arc, time::Duration};
+
+use raftdeck_raft::NodeId;
+use raftdeck_replica::group::LOG_FORMAT;
+use raftdeck_shared::{
+    client::{Credentials, Dial, NotConnected},
+    wire::{self, ProblemCause, peer_client::PeerClient, peer_frame::Frame, raft_message::Body},
+};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep_until, timeout},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+use tracing::debug;
+
+use super::{FRAME_BYTES_MAX, Me, PROTOCOL, delay_line::DelayLine, links::Links};
+use crate::{
+    address_book::AddressBook,
+    clock::wall_ms,
+    faults::{Fate, Way},
+    handle::Handle,
+};
+
+const RETRY_MIN: Duration = Duration::from_millis(25);
+/// Short: a node that comes back must hear its leader before its election timeout.
+const RETRY_MAX: Duration = Duration::from_millis(150);
+
+/// Most messages in a frame.
+const FRAME_MESSAGES_MAX: usize = 256;
+
+/// Bytes of payload after which a frame is full.
+const FRAME_FULL_BYTES: usize = 2 << 20;
+
+/// Most frames that wait for the connection. Few, because they can no longer be dropped.
+const FRAMES_WAITING_MAX: usize = 4;
+
+type Messages = mpsc::Receiver<wire::RaftMessage>;
+
+/// Sends the messages of a queue to a peer, and connects again whenever the link breaks, until the queue is closed. Each
+/// attempt looks up the peer's address again.
+pub(super) async fn run(
+    me: Me,
+    (peer, book): (NodeId, Arc<AddressBook>),
+    links: Arc<Links>,
+    handles: Arc<[Handle]>,
+    mut waiting: Messages,
+) {
+    let mut retry = RETRY_MIN;
+    loop {
+        let why = match connect(&me, peer, &book).await {
+            Ok((frames, answers, round_trip)) => {
+                retry = RETRY_MIN;
+                links.connected(peer, round_trip);
+                // Messages sent without a link are lost; the peer may have restarted.
+                for handle in &*handles {
+                    handle.link_lost(peer).await;
+                }
+                let why = send_until_broken(peer, &links, None, &mut waiting, frames, answers).await;
+                for handle in &*handles {
+                    handle.peer_gone(peer).await;
+                }
+                why
+            }
+            Err(why) => {
+                links.failed(peer, &book, &why);
+                why.detail
+            }
+        };
+        debug!("no link to {peer}: {why}");
+        links.disconnected(peer, why);
+        if !discard_for(&mut waiting, retry).await {
+            return;
+        }
+        retry = (retry * 2).min(RETRY_MAX);
+    }
+}
+
+/// As [`run`], for chunks of snapshots: connects when the first one waits. A lost chunk does not count as a lost link; the
+/// peer asks for it again.
+pub(super) async fn run_chunks(
+    me: Me,
+    (peer, book): (NodeId, Arc<AddressBook>),
+    links: Arc<Links>,
+    mut waiting: Messages,
+) {
+    let mut first = waiting.recv().await;
+    while let Some(chunk) = first.take() {
+        let why = match connect(&me, peer, &book).await {
+            Ok((frames, answers, _)) => {
+                send_until_broken(peer, &links, Some(chunk), &mut waiting, frames, answers).await
+            }
+            Err(why) => why.detail,
+        };
+        debug!("no snapshot connection to {peer}: {why}");
+        if !discard_for(&mut waiting, RETRY_MAX).await {
+            return;
+        }
+        first = waiting.recv().await;
+    }
+}
+
+/// An open stream: frames to the peer, its answers, and the round trip unless it is on loopback. The peer answers only the hello;
+/// the end of the answers shows that the peer is gone.
+type Open = (mpsc::Sender<wire::PeerFrame>, Streaming<wire::HelloReply>, Option<Duration>);
+
+/// Opens a stream to the peer's current address, and checks the node at its other end.
+async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<Open, NotConnected> {
+    let address =
+        book.find(peer).ok_or_else(|| NotConnected::new(ProblemCause::Unspecified, "its address is unknown"))?;
+    let dial = Dial::within(me.answer_within).to(peer, book.is_remote_allowed());
+    let (channel, round_trip) = me.credentials.connect(&address.peer, dial).await?;
+    let mut client =
+        PeerClient::new(channel).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
+    let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
+    let hello = wire::Hello {
+        log_format: LOG_FORMAT,
+        groups: me.groups,
+        state_bytes_max: me.state_bytes_max,
+        cluster_id: me.cluster_id.clone(),
+        from: me.node.0,
+        to: peer.0,
+        storage_id: me.storage_id.clone(),
+        protocol: PROTOCOL,
+        sender: Some(me.address.clone()),
+    };
+    frames.try_send(frame(Frame::Hello(hello))).expect("the queue is new");
+    let (limit, started) = (dial.limit(round_trip.unwrap_or_default()), Instant::now());
+    let opening = async {
+        let mut answers = client.exchange(ReceiverStream::new(outgoing)).await?.into_inner();
+        Ok((answers.message().await?, answers))
+    };
+    let has_tls = !matches!(me.credentials, Credentials::None);
+    let opened = timeout(limit, opening).await.map_err(|_| NotConnected::silent(limit))?;
+    match opened.map_err(|status| NotConnected::of_first_call(&status, has_tls))? {
+        // A busy thread makes each measurement longer, never shorter.
+        (Some(reply), answers) if reply.node == peer.0 => {
+            Ok((frames, answers, round_trip.min(Some(started.elapsed()))))
+        }
+        (Some(reply), _) => {
+            Err(NotConnected::new(ProblemCause::OtherCluster, format!("{} answers", NodeId(reply.node))))
+        }
+        (None, _) => Err(NotConnected::new(ProblemCause::Unspecified, "the peer closed the stream at once")),
+    }
+}
+
+/// Sends messages until the link breaks, and returns the error; empty if the peer is no longer a member.
+async fn send_until_broken(
+    peer: NodeId,
+    links: &Links,
+    mut first: Option<wire::RaftMessage>,
+    waiting: &mut Messages,
+    frames: mpsc::Sender<wire::PeerFrame>,
+    mut answers: Streaming<wire::HelloReply>,
+) -> String {
+    let faults = &links.faults;
+    let mut changed = faults.changed();
+    let mut line = DelayLine::new();
+    let why = loop {
+        let messages = tokio::select! {
+            first = next(&mut first, waiting) => match first {
+                Some(first) => apply_link_fault(peer, links, gather(first, waiting), &mut line),
+                None => break String::new(),
+            },
+            () = line.due() => {
+                let due = line.take_due(Instant::now(), FRAME_MESSAGES_MAX, FRAME_FULL_BYTES);
+                for (fault, delay) in due.delays {
+                    faults.count(fault, |done| {
+                        done.delayed += 1;
+                        done.delayed_us += u64::try_from(delay.as_micros()).unwrap_or(u64::MAX);
+                    });
+                }
+                due.messages
+            }
+            _ = changed.changed() => {
+                if !faults.has_link_fault(peer) {
+                    line.open(Instant::now());
+                }
+                continue;
+            }
+            end = answers.message() => break describe_end(&end),
+        };
+        if messages.is_empty() {
+            continue;
+        }
+        tokio::select! {
+            sent = send(peer, links, messages, &frames) => if let Err(why) = sent { break why },
+            end = answers.message() => break describe_end(&end),
+        }
+    };
+    line.lose_all().for_each(|fault| faults.count(fault, |done| done.dropped += 1));
+    why
+}
+
+/// The first message, or the next one in the queue.
+async fn next(first: &mut Option<wire::RaftMessage>, waiting: &mut Messages) -> Option<wire::RaftMessage> {
+    match first.take() {
+        Some(message) => Some(message),
+        None => waiting.recv().await,
+    }
+}
+
+/// Returns the messages to send now: all of them, unless the link has a fault or older messages are still delayed.
+fn apply_link_fault(
+    peer: NodeId,
+    links: &Links,
+    messages: Vec<wire::RaftMessage>,
+    line: &mut DelayLine<wire::RaftMessage>,
+) -> Vec<wire::RaftMessage> {
+    let now = Instant::now();
+    let (fault, fates) = match links.faults.fates(peer, messages.len()) {
+        Some(fates) => fates,
+        None if line.is_empty() => return messages,
+        None => {
+            line.open(now);
+            (0, vec![Fate::UNHARMED; messages.len()])
+        }
+    };
+    for (message, fate) in messages.into_iter().zip(fates) {
+        let bytes = payload_bytes(&message);
+        if !line.push(now, (message, bytes), fault, fate) {
+            links.faults.count(fault, |done| done.dropped += 1);
+        }
+    }
+    Vec::new()
+}
+
+/// Sends messages as one frame, or drops them if the link is cut.
+async fn send(
+    peer: NodeId,
+    links: &Links,
+    messages: Vec<wire::RaftMessage>,
+    frames: &mpsc::Sender<wire::PeerFrame>,
+) -> Result<(), String> {
+    if links.faults.stops(Way::Out, peer, messages.len()) {
+        return Ok(());
+    }
+    if messages.iter().any(|message| matches!(message.body, Some(Body::HeartbeatRequest(_)))) {
+        links.asked(peer);
+    }
+    let now = links.observer.now();
+    let clock_ms = links.faults.clock(wall_ms());
+    let low_disk = links.free_space.low();
+    let batch = wire::MessageBatch { messages, at_ms: now.at_ms, logical: now.logical, clock_ms, low_disk };
+    frames.send(frame(Frame::Batch(batch))).await.map_err(|_| "the stream ended".into())
+}
+
+/// The first message and those behind it in the queue, as many as fit a frame.
+fn gather(first: wire::RaftMessage, waiting: &mut Messages) -> Vec<wire::RaftMessage> {
+    let mut bytes = payload_bytes(&first);
+    let mut messages = vec![first];
+    while messages.len() < FRAME_MESSAGES_MAX && bytes < FRAME_FULL_BYTES {
+        let Ok(next) = waiting.try_recv() else { break };
+        bytes += payload_bytes(&next);
+        messages.push(next);
+    }
+    messages
+}
+
+fn payload_bytes(message: &wire::RaftMessage) -> usize {
+    match &message.body {
+        Some(Body::AppendRequest(r)) => r.entries.iter().map(|e| e.payload.len()).sum(),
+        Some(Body::SnapshotChunk(r)) => r.data.len(),
+        Some(_) | None => 0,
+    }
+}
+
+fn frame(frame: Frame) -> wire::PeerFrame {
+    wire::PeerFrame { frame: Some(frame) }
+}
+
+/// Describes how the answers of the peer ended.
+fn describe_end(end: &Result<Option<wire::HelloReply>, tonic::Status>) -> String {
+    match end {
+        Ok(_) => "the peer closed the stream".into(),
+        Err(_) => "the connection broke".into(),
+    }
+}
+
+/// Drops queued messages, which are out of date once the link is back. Returns false when the queue is closed.
+async fn discard_for(waiting: &mut Messages, time: Duration) -> bool {
+    let until = Instant::now() + time;
+    loop {
+        tokio::select! {
+            message = waiting.recv() => if message.is_none() { return false },
+            () = sleep_until(until) => return true,
+        }
+    }
+}

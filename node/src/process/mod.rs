@@ -1,0 +1,7 @@
+//! The life of the process: its command line, its start and its end.
+
+pub(crate) mod check;
+pub mod cli;
+pub mod node;
+pub(crate) mod planned_stop;
+pub(crate) mod service_manager;

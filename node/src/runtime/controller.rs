@@ -1,0 +1,86 @@
+//! Runs the controller of `raftdeck_placement` while this node leads group 1. It brings the inputs, and decides nothing.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use raftdeck_placement::{Epoch, Op, Patience, Report, Survey};
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_replica::first_table;
+use raftdeck_shared::wire::GroupStatus;
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+use tracing::info;
+
+use crate::context::NodeContext;
+
+const SURVEY_EVERY: Duration = Duration::from_millis(200);
+
+/// Ends with the node. `view` is that of group 1.
+pub(crate) async fn run(view: Arc<NodeContext>) {
+    let mut pulse = view.handle.pulse();
+    while let Ok(term) = pulse.wait_for(|pulse| pulse.leads).await.map(|pulse| pulse.term) {
+        tokio::select! {
+            _ = pulse.wait_for(|pulse| !pulse.leads || pulse.term != term) => {}
+            () = lead(&view) => return,
+        }
+    }
+}
+
+async fn lead(view: &NodeContext) {
+    let timing = view.cluster.timing;
+    let dead_after_ms = u64::from(view.cluster.groups.replace_after_s) * 1000;
+    let patience = Patience { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
+    let mut since = Instant::now();
+    // The last survey that showed nothing to do. Planning takes too long to repeat it for nothing.
+    let mut settled = None;
+    loop {
+        let led_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let cluster = Arc::clone(&view.cluster);
+        let look = view.handle.look(move |replica, _| {
+            let (raft, placement) = (replica.raft(), &replica.machine().service().placement);
+            let creation = || placement.creation(first_table::first_table(&cluster).ok()?, raft.membership());
+            placement.table().map(|table| Survey::of(raft, table, led_ms, patience)).ok_or_else(creation)
+        });
+        let op = match look.await {
+            Err(_) => return,
+            Ok(Err(creation)) => creation,
+            Ok(Ok(None)) => None,
+            Ok(Ok(Some(mut survey))) => {
+                ask_nodes(view, &mut survey).await;
+                decide(survey, &mut settled).await
+            }
+        };
+        if let Some(op) = op {
+            info!("controller: {op}");
+            let _ = view.handle.request_other(op.into(), None).await; // After a refusal, the next survey tries again.
+        }
+        let started = Instant::now();
+        sleep(SURVEY_EVERY).await;
+        if started.elapsed() >= SURVEY_EVERY + Duration::from_millis(timing.election_min_ms) {
+            since = Instant::now(); // This process was stopped, so the silence of the others means nothing.
+        }
+    }
+}
+
+async fn decide(survey: Survey, settled: &mut Option<Survey>) -> Option<Op> {
+    if settled.as_ref() == Some(&survey) {
+        return None;
+    }
+    let (op, survey) = spawn_blocking(move || (survey.decide(), survey)).await.ok()?;
+    *settled = op.is_none().then_some(survey);
+    op
+}
+
+async fn ask_nodes(view: &NodeContext, survey: &mut Survey) {
+    let answers = join_all(survey.to_ask().into_iter().map(|node| view.status_of(node))).await;
+    for status in answers.into_iter().flatten() {
+        survey.add(NodeId(status.node), first_table::zone(&status.zone), status.groups.iter().filter_map(report));
+    }
+}
+
+fn report(status: &GroupStatus) -> Option<(GroupId, Report)> {
+    let report = Report { epoch: Epoch(status.settled_epoch?), has_moved: status.has_moved };
+    Some((GroupId(status.id), report))
+}

@@ -1,0 +1,333 @@
+//! The metrics of a node: their names, what they are, and their values. `config/` has rules and a dashboard for them.
+//!
+//! Names that etcd has, too, begin with `raftdeck_server`, `raftdeck_disk` or `raftdeck_network` and mean the same.
+
+use std::{fmt, sync::atomic::Ordering, time::UNIX_EPOCH};
+
+use prometheus_client::{
+    collector::Collector,
+    encoding::{DescriptorEncoder, NoLabelSet, prometheus_text::encode},
+    metrics::MetricType,
+    registry::Registry,
+};
+use raftdeck_jobs::{JobState, Name};
+use raftdeck_raft::NodeId;
+use raftdeck_replica::status::HANDLERS_MAX;
+use raftdeck_shared::wire::{GroupStatus, LinkState, Memory, NodeStatus, Role};
+
+use super::{Source, process};
+use crate::{clock::wall_ms, context::NodeContext, handle::RequestError, telemetry::latency::Histogram};
+
+/// The name of the line for all queues that have none of their own. No queue can have it.
+const OTHER_QUEUES: &str = "(others)";
+
+/// Everything that is needed for an answer.
+#[derive(Debug)]
+struct Scrape {
+    status: NodeStatus,
+    counts: [(&'static str, &'static str, u64); 3],
+    /// The name of each gauge of the keys, its help, and its value.
+    keys: [(&'static str, &'static str, f64); 3],
+    /// Logins of etcd clients by their gRPC code.
+    logins: [(&'static str, u64); 2],
+    fsync: Histogram,
+    commit: Histogram,
+    /// For each peer its name, whether it is connected, and its round trips.
+    peers: Vec<(String, bool, Histogram)>,
+    led: Vec<Led>,
+    certificate_expires: Option<f64>,
+}
+
+/// The jobs of a group that this node leads.
+#[derive(Debug)]
+struct Led {
+    /// The label of the group, if there are several.
+    group: Option<String>,
+    status: NodeStatus,
+    /// For each queue and handler, the attempts that were completed and those that failed.
+    ended: Vec<(Name, Name, [u64; 2])>,
+}
+
+impl Led {
+    async fn of(view: &NodeContext, status: NodeStatus) -> Result<Led, RequestError> {
+        let queues: Vec<Name> = status.queues.iter().map(|queue| queue.name.as_str().into()).collect();
+        let look = move |jobs: &raftdeck_jobs::Jobs| {
+            let figures = queues.iter().flat_map(|queue| {
+                let figures = jobs.figures(queue, wall_ms(), HANDLERS_MAX).into_iter();
+                figures.map(|figures| (queue.clone(), figures.handler, figures.ever))
+            });
+            figures.collect()
+        };
+        let ended = view.handle.look(move |replica, _| look(&replica.machine().service().jobs)).await?;
+        Ok(Led { group: (view.handles.len() > 1).then(|| view.group.0.to_string()), status, ended })
+    }
+
+    fn labels<'a>(&'a self, queue: &'a str, others: &[(&'static str, &'a str)]) -> Labels<'a> {
+        let group = self.group.as_deref().map(|group| ("group", group));
+        [&[("queue", queue)], others, group.as_slice()].concat()
+    }
+}
+
+/// The metrics, as Prometheus reads them.
+///
+/// # Errors
+/// The node is stopping.
+pub(super) async fn text(Source { groups, tls }: &Source) -> Result<String, RequestError> {
+    let (view, mut led) = (&groups[0], Vec::new());
+    let status = view.status().await?;
+    if status.role() == Role::Leader {
+        led.push(Led::of(view, status.clone()).await?);
+    }
+    for (view, own) in groups.iter().zip(&status.groups).skip(1) {
+        if own.leader == status.node {
+            led.push(Led::of(view, view.status().await?).await?);
+        }
+    }
+    let keys = view.handle.look(|replica, _| {
+        let keys = &replica.machine().service().keys;
+        [
+            ("raftdeck_keys", "Coordination keys", keys.len() as f64),
+            ("raftdeck_keys_revision", "The revision of the last change of a key", keys.revision() as f64),
+            ("raftdeck_keys_bytes", "The size of the keys and their history", keys.bytes() as f64),
+        ]
+    });
+    let (keys, counts) = (keys.await?, &view.observer.counts);
+    let logins = [("OK", &counts.logins), ("InvalidArgument", &counts.failed_logins)];
+    let peers = status.peers.iter().map(|peer| {
+        let is_up = peer.link() == LinkState::Up;
+        (view.book.name_of(NodeId(peer.node)), is_up, view.links.round_trips(NodeId(peer.node)))
+    });
+    let scrape = Scrape {
+        counts: counts.all(),
+        keys,
+        logins: logins.map(|(code, count)| (code, count.load(Ordering::Relaxed))),
+        fsync: view.latencies.fsync.histogram(),
+        commit: view.latencies.commit.histogram(),
+        peers: peers.collect(),
+        led,
+        certificate_expires: tls
+            .as_ref()
+            .and_then(|tls| Some(tls.expires().duration_since(UNIX_EPOCH).ok()?.as_secs_f64())),
+        status,
+    };
+    let (mut registry, mut text) = (Registry::default(), String::new());
+    registry.register_collector(Box::new(scrape));
+    encode(&mut text, &registry).expect("a string has room");
+    Ok(text)
+}
+
+type Labels<'a> = Vec<(&'static str, &'a str)>;
+
+struct Out<'a>(DescriptorEncoder<'a>);
+
+impl Out<'_> {
+    /// Writes a metric with a line for each set of labels.
+    fn family<'a>(
+        &mut self,
+        kind: MetricType,
+        name: &str,
+        help: &str,
+        lines: impl IntoIterator<Item = (Labels<'a>, f64)>,
+    ) -> fmt::Result {
+        let mut lines = lines.into_iter().peekable();
+        if lines.peek().is_none() {
+            return Ok(());
+        }
+        let mut family = self.0.encode_descriptor(name, help, None, kind)?;
+        for (labels, value) in lines {
+            let mut line = family.encode_family(&labels)?;
+            match kind {
+                MetricType::Counter => line.encode_counter::<NoLabelSet, f64, f64>(&value, None)?,
+                _ => line.encode_gauge(&value)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn gauges<'a>(
+        &mut self,
+        name: &str,
+        help: &str,
+        lines: impl IntoIterator<Item = (Labels<'a>, f64)>,
+    ) -> fmt::Result {
+        self.family(MetricType::Gauge, name, help, lines)
+    }
+
+    fn gauge(&mut self, name: &str, help: &str, value: f64) -> fmt::Result {
+        self.gauges(name, help, [(Vec::new(), value)])
+    }
+
+    fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+        self.family(MetricType::Counter, name, help, [(Vec::new(), value as f64)])
+    }
+
+    fn histograms<'a>(
+        &mut self,
+        name: &str,
+        help: &str,
+        lines: impl IntoIterator<Item = (Labels<'a>, &'a Histogram)>,
+    ) -> fmt::Result {
+        let mut family = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
+        for (labels, Histogram { seconds, buckets }) in lines {
+            let count = buckets.iter().map(|(_, count)| count).sum();
+            family.encode_family(&labels)?.encode_histogram::<NoLabelSet>(*seconds, count, buckets, None)?;
+        }
+        Ok(())
+    }
+}
+
+impl Collector for Scrape {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut out = Out(encoder);
+        self.server(&mut out)?;
+        self.disk_and_network(&mut out)?;
+        self.keys.iter().try_for_each(|(name, help, value)| out.gauge(name, help, *value))?;
+        // Tools look for logins under the name that etcd gives them.
+        let logins =
+            self.logins.map(|(code, count)| (vec![("grpc_code", code), ("grpc_method", "Authenticate")], count as f64));
+        out.family(MetricType::Counter, "grpc_server_handled", "Logins of etcd clients", logins)?;
+        self.memory(&mut out)?;
+        self.groups(&mut out)?;
+        self.jobs(&mut out)?;
+        for (name, help, kind, value) in process::figures() {
+            out.family(kind, name, help, [(Vec::new(), value)])?;
+        }
+        Ok(())
+    }
+}
+
+fn flag(is_set: bool) -> f64 {
+    f64::from(u8::from(is_set))
+}
+
+impl Scrape {
+    fn server(&self, out: &mut Out<'_>) -> fmt::Result {
+        let status = &self.status;
+        let leads = status.role() == Role::Leader;
+        let about = vec![("cluster", &*status.cluster_id), ("node", &*status.name), ("version", &*status.version)];
+        out.gauges("raftdeck_build_info", "The node and its release", [(about, 1.0)])?;
+        out.gauge("raftdeck_server_has_leader", "Whether the node knows a leader", flag(status.leader != 0))?;
+        out.gauge("raftdeck_server_is_leader", "Whether the node leads", flag(leads))?;
+        out.gauge("raftdeck_server_term", "The term", status.term as f64)?;
+        for (name, help, count) in self.counts {
+            out.counter(name, help, count)?;
+        }
+        out.counter("raftdeck_server_proposals_committed", "The last committed entry of the log", status.commit)?;
+        out.counter("raftdeck_server_proposals_applied", "The last applied entry of the log", status.applied)?;
+        let pending = status.last.saturating_sub(status.commit) as f64;
+        out.gauge("raftdeck_server_proposals_pending", "Entries that are not committed yet", pending)?;
+        out.gauge(
+            "raftdeck_server_damaged",
+            "Whether the disk lost data, and is being refilled",
+            flag(status.damaged),
+        )?;
+        let ahead = status.clock_ahead_ms as f64 / 1000.0;
+        out.gauge("raftdeck_server_clock_ahead_seconds", "How far the clock is ahead of those of a majority", ahead)?;
+        out.gauge(
+            "raftdeck_faults_active",
+            "Faults that were injected and have not ended",
+            status.faults.len() as f64,
+        )?;
+        out.gauge("raftdeck_executor_jobs", "Jobs that the node runs", status.executing as f64)?;
+        let expires = self.certificate_expires.map(|at| (Vec::new(), at));
+        out.gauges("raftdeck_certificate_expires_timestamp_seconds", "When the node's certificate expires", expires)?;
+        if leads {
+            let lags =
+                self.peers.iter().zip(&status.peers).map(|((name, ..), peer)| {
+                    (vec![("to", &**name)], status.last.saturating_sub(peer.match_index) as f64)
+                });
+            out.gauges("raftdeck_server_follower_lag_entries", "Entries that a follower does not have yet", lags)?;
+            let reached = self.reached(&status.voters);
+            out.gauge("raftdeck_server_voters", "Members with a vote", status.voters.len() as f64)?;
+            out.gauge("raftdeck_server_voters_reached", "Members with a vote that the leader reaches", reached as f64)?;
+        }
+        Ok(())
+    }
+
+    fn memory(&self, out: &mut Out<'_>) -> fmt::Result {
+        let budget = self.status.memory.unwrap_or_default().budget_bytes;
+        out.gauge("raftdeck_memory_budget_bytes", "The memory that the node may use", budget as f64)?;
+        let lines = |figure: fn(Memory) -> u64| {
+            self.led.iter().map(move |led| {
+                let labels = Vec::from_iter(led.group.as_deref().map(|group| ("group", group)));
+                (labels, figure(led.status.memory.unwrap_or_default()) as f64)
+            })
+        };
+        out.gauges("raftdeck_memory_used_bytes", "Memory of jobs and keys, by the leader", lines(|of| of.used_bytes))?;
+        let help = "With so much memory of jobs and keys, new ones are refused";
+        out.gauges("raftdeck_memory_limit_bytes", help, lines(|of| of.limit_bytes))
+    }
+
+    fn disk_and_network(&self, out: &mut Out<'_>) -> fmt::Result {
+        let disk = self.status.disk_space.unwrap_or_default();
+        out.gauge("raftdeck_disk_free_bytes", "Free space of the disk", disk.free_bytes as f64)?;
+        let limit = "With less free space, the node is low on disk space";
+        out.gauge("raftdeck_disk_free_limit_bytes", limit, disk.limit_bytes as f64)?;
+        let fsync = "How long writes of the log take, with their fsync";
+        out.histograms("raftdeck_disk_wal_fsync_duration_seconds", fsync, [(Vec::new(), &self.fsync)])?;
+        let commit = "How long entries take from their proposal to their commit, on the leader";
+        out.histograms("raftdeck_server_commit_duration_seconds", commit, [(Vec::new(), &self.commit)])?;
+        let up = self.peers.iter().map(|(name, is_up, _)| (vec![("to", &**name)], flag(*is_up)));
+        out.gauges("raftdeck_network_peer_up", "Whether the connection to another node is open", up)?;
+        let trips = self.peers.iter().map(|(name, _, trips)| (vec![("to", &**name)], trips));
+        let help = "How long followers take to answer a heartbeat, measured by the leader once a second";
+        out.histograms("raftdeck_network_peer_round_trip_time_seconds", help, trips)
+    }
+
+    /// How many of these nodes this one reaches, itself included.
+    fn reached(&self, nodes: &[u64]) -> usize {
+        let peers = self.status.peers.iter().filter(|peer| peer.link() == LinkState::Up).map(|peer| peer.node);
+        peers.chain([self.status.node]).filter(|node| nodes.contains(node)).count()
+    }
+
+    /// With several groups: a line for each replica of this node.
+    fn groups(&self, out: &mut Out<'_>) -> fmt::Result {
+        let node = self.status.node;
+        let own = self.status.groups.iter().filter(|group| group.replicas.contains(&node));
+        let own: Vec<_> = own.map(|group| (group.id.to_string(), group)).collect();
+        let mut gauge = |name, help, value: &dyn Fn(&GroupStatus) -> f64| {
+            out.gauges(name, help, own.iter().map(|(id, group)| (vec![("group", &**id)], value(group))))
+        };
+        gauge("raftdeck_group_has_leader", "Whether the replica knows a leader", &|g| flag(g.leader != 0))?;
+        gauge("raftdeck_group_is_leader", "Whether the replica leads", &|g| flag(g.leader == node))?;
+        gauge("raftdeck_group_term", "The term", &|g| g.term as f64)?;
+        gauge("raftdeck_group_commit_index", "The last committed entry of the log", &|g| g.commit as f64)?;
+        gauge("raftdeck_group_damaged", "Whether the replica is being refilled", &|g| flag(g.damaged))?;
+        gauge("raftdeck_group_moving", "Whether a replica of the group is moving", &|g| flag(g.moving.is_some()))?;
+        gauge("raftdeck_group_replicas", "Replicas of the group", &|g| g.replicas.len() as f64)?;
+        gauge("raftdeck_group_replicas_reached", "Replicas that the node reaches", &|g| {
+            self.reached(&g.replicas) as f64
+        })
+    }
+
+    fn jobs(&self, out: &mut Out<'_>) -> fmt::Result {
+        let [mut states, mut ended, mut waits, mut runs, mut waiting]: [Vec<(Labels<'_>, f64)>; 5] = Default::default();
+        let seconds = |ms: u64| ms as f64 / 1000.0;
+        for led in &self.led {
+            let queues = led.status.queues.iter().map(|queue| (&*queue.name, queue));
+            for (name, queue) in queues.chain(led.status.other_queues.iter().map(|others| (OTHER_QUEUES, others))) {
+                let line =
+                    |state: JobState| (led.labels(name, &[("state", state.as_str())]), queue.count(state) as f64);
+                states.extend(JobState::ALL.map(line));
+                for figures in &queue.handlers {
+                    let handler = ("handler", &*figures.handler);
+                    let line = |percentile, ms| (led.labels(name, &[handler, ("percentile", percentile)]), seconds(ms));
+                    waits.extend([line("50", figures.wait_p50_ms), line("99", figures.wait_p99_ms)]);
+                    runs.extend([line("50", figures.run_p50_ms), line("99", figures.run_p99_ms)]);
+                    let since = figures.waiting_since_ms.map_or(0, |since| led.status.at_ms.saturating_sub(since));
+                    waiting.push((led.labels(name, &[handler]), seconds(since)));
+                }
+            }
+            for (queue, handler, [completed, failed]) in &led.ended {
+                let labels =
+                    |outcome| led.labels(queue.as_str(), &[("handler", handler.as_str()), ("outcome", outcome)]);
+                ended.extend([(labels("completed"), *completed as f64), (labels("failed"), *failed as f64)]);
+            }
+        }
+        out.gauges("raftdeck_jobs", "Jobs in each state", states)?;
+        out.family(MetricType::Counter, "raftdeck_job_attempts", "Attempts that ended, by their outcome", ended)?;
+        out.gauges("raftdeck_job_wait_seconds", "How long jobs waited for a worker, in the last two minutes", waits)?;
+        out.gauges("raftdeck_job_run_seconds", "How long attempts ran, in the last two minutes", runs)?;
+        out.gauges("raftdeck_job_oldest_waiting_seconds", "How long the oldest available job has waited", waiting)
+    }
+}

@@ -1,0 +1,120 @@
+//! The status of a node: one message with its state, for the console and the command line.
+
+pub mod health;
+pub mod metrics;
+pub mod problems;
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use futures_util::future::try_join_all;
+use raftdeck_raft::NodeId;
+use raftdeck_replica::{
+    group::{MemoryUse, Replica},
+    status::{add_figures, add_table, group_status, page_of_queues, replica_status},
+};
+use raftdeck_shared::wire;
+
+use crate::{clock::wall_ms, context::NodeContext, handle::RequestError};
+
+impl NodeContext {
+    /// The current status.
+    ///
+    /// # Errors
+    /// The node is stopping.
+    pub async fn status(&self) -> Result<wire::NodeStatus, RequestError> {
+        let (tick_ms, budget_bytes) = (self.cluster.timing.tick_ms, self.budget.bytes);
+        let (observed, busiest) = (self.observer.newest(), Arc::clone(&self.busiest));
+        // Read together with the replica, so that a reader knows which observations the status includes.
+        let look = move |replica: &Replica, remembered| {
+            let mut status =
+                replica_status(replica, remembered, tick_ms, &mut busiest.lock().expect("no holder panics"));
+            add_figures(&mut status.queues, replica, wall_ms());
+            let MemoryUse { bytes: used_bytes, limit: limit_bytes, .. } = replica.memory_use();
+            let memory = Some(wire::Memory { budget_bytes, used_bytes, limit_bytes });
+            wire::NodeStatus { observation_seq: *observed.borrow(), memory, ..status }
+        };
+        let mut status = self.handle.look(look).await?;
+        status.node = self.node.0;
+        status.name = self.book.name_of(self.node);
+        status.cluster_id.clone_from(&self.cluster.cluster_id);
+        status.boot_id = self.observer.boot_id().to_owned();
+        status.storage_id.clone_from(&self.storage_id);
+        status.pid = std::process::id();
+        status.version = env!("CARGO_PKG_VERSION").to_owned();
+        status.unoptimized = cfg!(debug_assertions);
+        status.at_ms = wall_ms();
+        status.uptime_ms = millis(self.started.elapsed());
+        status.disk_space = Some(self.free_space.now());
+        status.commit_latency = self.latencies.commit.figures().filter(|_| status.role() == wire::Role::Leader);
+        status.fsync_latency = self.latencies.fsync.figures();
+        status.faults_enabled = self.faults.enabled();
+        status.faults = self.faults.active();
+        status.ended_faults = self.faults.ended();
+        status.executing = self.executing.load(Ordering::Relaxed);
+        status.finishing_jobs = self.finishes_jobs.load(Ordering::Relaxed);
+        status.known = self.book.known();
+        if self.handles.len() > 1 {
+            let standing = self.table.borrow().is_some().then(|| Arc::new(self.standing.borrow().clone()));
+            let looks = self.handles.iter().map(|handle| {
+                let standing = standing.clone();
+                handle.look(move |replica, _| wire::GroupStatus {
+                    emptied: standing.as_ref().is_some_and(|standing| standing.is_emptied(replica)),
+                    wanted_generation: standing.map_or(0, |standing| standing.lineage.generation(replica.group())),
+                    ..group_status(replica)
+                })
+            });
+            status.groups = try_join_all(looks).await?;
+            status.zone = self.cluster.by_id(self.node).map(|node| node.zone.clone()).unwrap_or_default();
+            if let Some(table) = &*self.table.borrow() {
+                add_table(&mut status, table);
+            }
+            // Links belong to nodes, so the status of any group has all of them.
+            for &node in status.groups[0].voters.iter().chain(&status.groups[0].learners) {
+                if node != self.node.0 && status.peers.iter().all(|peer| peer.node != node) {
+                    status.peers.push(wire::PeerStatus { node, ..Default::default() });
+                }
+            }
+        }
+        status.problems = self.problems.all();
+        for peer in &mut status.peers {
+            status.problems.extend(self.links.problem(NodeId(peer.node)));
+            let (link, heard) = self.links.view(NodeId(peer.node));
+            peer.link = link.into();
+            peer.heard_ms = heard.map(millis);
+        }
+        Ok(status)
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_jobs::{Command, Machine, NewJob, Op, Submit};
+
+    use super::*;
+
+    #[test]
+    fn the_busiest_of_thousands_of_queues_are_found() {
+        let mut machine = Machine::new();
+        let job = |queue: String| NewJob { queue: queue.into(), handler: "h".into(), ..NewJob::default() };
+        let mut jobs: Vec<NewJob> = (0..5_000).map(|order| job(format!("order-{order:05}"))).collect();
+        jobs.extend((0..3).map(|_| job("order-04500-busy".into())));
+        machine.apply(1, &Command::of(1, Op::Submit(Submit { jobs }), None));
+        let mut busiest = BusiestQueues::default();
+        for _ in 0..3 {
+            assert_eq!(busiest.look(machine.service()).len(), QUEUES_MAX);
+        }
+        assert_eq!(busiest.look(machine.service())[0], "order-04500-busy");
+        let (mut pages, mut after) = (0, String::new());
+        while let Some(last) = page_of_queues(machine.service(), &after).pop() {
+            (pages, after) = (pages + 1, last.name);
+        }
+        assert_eq!(pages, 26);
+    }
+}

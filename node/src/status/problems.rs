@@ -1,0 +1,62 @@
+//! Looks for problems of this node that an operator should mend, for its log and its status. Those of links are in `transport`.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use raftdeck_raft::{NodeId, RoleKind};
+use raftdeck_shared::{
+    cluster::Address,
+    wire::{MB, ProblemCause},
+};
+use tokio::{net::lookup_host, task::spawn_blocking, time::sleep};
+
+use crate::context::NodeContext;
+
+const LOOKED_FOR_EVERY: Duration = Duration::from_secs(2);
+
+/// From here on, a group is near its memory limit.
+const NEAR_PERCENT: u64 = 90;
+
+/// Ends with the node.
+pub(crate) async fn watch(view: Arc<NodeContext>, data: PathBuf) {
+    loop {
+        let folder = data.clone();
+        let Ok(set_aside) = spawn_blocking(move || set_aside(&folder)).await else { return };
+        view.problems.set(ProblemCause::SetAside, set_aside.map(|detail| (view.node, detail)));
+        view.problems.set(ProblemCause::Memory, near_memory_limit(&view).await);
+        sleep(LOOKED_FOR_EVERY).await;
+    }
+}
+
+/// A name that resolves to loopback is a mistake only if other nodes are on other machines.
+pub(crate) async fn check_loopback_name(view: Arc<NodeContext>, (name, bound): (Address, SocketAddr)) {
+    let found = join_all(view.book.known().into_iter().map(|other| lookup_host(other.peer))).await;
+    if found.into_iter().flatten().flatten().any(|address| !address.ip().is_loopback()) {
+        let detail = format!("{} resolves to loopback on its own machine, so it listens on {bound} only", name.host());
+        view.problems.set(ProblemCause::LoopbackName, Some((view.node, detail)));
+    }
+}
+
+fn set_aside(data: &Path) -> Option<String> {
+    let files =
+        fs::read_dir(data).ok()?.flatten().filter(|file| file.file_name().to_string_lossy().contains(".damaged"));
+    let bytes = files.filter_map(|file| Some(file.metadata().ok()?.len())).reduce(|sum, bytes| sum + bytes)?;
+    Some(format!("its data directory has {} MB in files *.damaged that it has set aside", bytes.div_ceil(MB)))
+}
+
+async fn near_memory_limit(view: &NodeContext) -> Option<(NodeId, String)> {
+    for (group, handle) in (1..).zip(&*view.handles).filter(|(_, handle)| handle.pulse().borrow().leads) {
+        let used = handle.look(|replica, _| (replica.raft().role() == RoleKind::Leader).then(|| replica.memory_use()));
+        if let Some(used) = used.await.ok().flatten().filter(|used| used.reaches_percent(NEAR_PERCENT)) {
+            let group = if view.handles.len() > 1 { format!("in group {group}, ") } else { String::new() };
+            return Some((used.node, group + &used.describe(view.book.name_of(used.node))));
+        }
+    }
+    None
+}

@@ -1,0 +1,63 @@
+//! Counters for metrics that cannot be derived from the status of a node.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use raftdeck_jobs::{
+    LeaseRefusal,
+    Reply::{Acked, Failed, Heartbeats, Released},
+};
+use raftdeck_replica::group::{Outcome, Refused, Reply};
+
+/// How often something has happened since the start of the process.
+#[derive(Debug, Default)]
+pub(crate) struct Counts {
+    leader_changes: AtomicU64,
+    failed_proposals: AtomicU64,
+    stale_leases: AtomicU64,
+    /// Calls of etcd's `Authenticate` with a right password, and with a wrong one.
+    pub(crate) logins: AtomicU64,
+    pub(crate) failed_logins: AtomicU64,
+}
+
+impl Counts {
+    /// Another node leads.
+    pub(crate) fn leader_changed(&self) {
+        self.leader_changes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// A request has ended.
+    pub(crate) fn ended(&self, outcome: &Outcome<Reply>) {
+        fn stale<T>(leases: &[Result<T, LeaseRefusal>]) -> usize {
+            leases.iter().filter(|lease| matches!(lease, Err(LeaseRefusal::StaleLease { .. }))).count()
+        }
+        let stale = match outcome {
+            Ok(applied) => match &applied.reply {
+                Reply::Jobs(Acked(leases) | Failed(leases) | Released(leases)) => stale(leases),
+                Reply::Jobs(Heartbeats(leases)) => stale(leases),
+                _ => 0,
+            },
+            Err(Refused::Superseded | Refused::Unknown) => {
+                self.failed_proposals.fetch_add(1, Ordering::Relaxed);
+                0
+            }
+            Err(_) => 0,
+        };
+        if stale > 0 {
+            self.stale_leases.fetch_add(stale as u64, Ordering::Relaxed);
+        }
+    }
+
+    /// The name of each count, what it is, and its value.
+    pub(crate) fn all(&self) -> [(&'static str, &'static str, u64); 3] {
+        [
+            ("raftdeck_server_leader_changes_seen", "Changes to another leader", &self.leader_changes),
+            (
+                "raftdeck_server_proposals_failed",
+                "Operations that were lost, or may be, with the leadership",
+                &self.failed_proposals,
+            ),
+            ("raftdeck_stale_leases", "Heartbeats and results of workers that had lost the job", &self.stale_leases),
+        ]
+        .map(|(name, help, count)| (name, help, count.load(Ordering::Relaxed)))
+    }
+}

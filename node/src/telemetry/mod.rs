@@ -1,0 +1,8 @@
+//! What a node records about itself as it runs: observations, counters, latencies, problems and traces.
+
+pub(crate) mod counters;
+pub mod latency;
+pub mod observer;
+pub(crate) mod problems;
+#[cfg(feature = "otel")]
+pub mod traces;

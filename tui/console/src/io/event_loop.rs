@@ -1,0 +1,331 @@
+//! The event loop: receives messages, updates the model, runs the commands that `update` returns, and draws if something
+//! changed.
+
+use std::{
+    collections::BTreeSet,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+use anyhow::bail;
+use crossterm::event::{self, Event, KeyCode, KeyEvent, MouseEventKind};
+use raftdeck_control::signals::Signals;
+use ratatui::{buffer::Buffer, layout::Rect};
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    sync::{mpsc, oneshot},
+    time::{Instant, sleep_until, timeout},
+};
+
+use super::{
+    rpc::Rpc,
+    screenshot,
+    streams::{Clock, EventSender},
+    terminal::Screen,
+};
+use crate::{
+    history::{recording::Writer, simulation::Stretch},
+    model::{
+        FRAME, Model, NEWS_EVERY,
+        msg::{Body, Cmd, Msg},
+    },
+    update::{playback, update},
+    views,
+    world::{
+        World,
+        fact::{NodeMsg, Slot},
+        node::Node,
+    },
+};
+
+/// Size of the queue of messages. If it is full, observations are dropped and counted.
+pub(crate) const QUEUE_MAX: usize = 4096;
+
+pub(crate) const KEYS_MAX: usize = 256;
+
+/// Lines per notch of the mouse wheel.
+const WHEEL: isize = 3;
+
+/// Reads the terminal on its own thread, because a read cannot be interrupted. The thread ends with the process, or when the
+/// terminal is closed: then `_gone` is dropped.
+pub(crate) fn read_keys(queue: &mpsc::Sender<Msg>, clock: Clock, _gone: oneshot::Sender<()>) {
+    while let Ok(event) = event::read() {
+        let body = match event {
+            Event::Key(key) => Body::Key(key),
+            Event::Paste(text) => Body::Paste(text),
+            Event::Resize(columns, rows) => Body::Resize(columns, rows),
+            Event::Mouse(mouse) if mouse.kind == MouseEventKind::ScrollUp => Body::Wheel(-WHEEL),
+            Event::Mouse(mouse) if mouse.kind == MouseEventKind::ScrollDown => Body::Wheel(WHEEL),
+            Event::FocusGained | Event::FocusLost | Event::Mouse(_) => continue,
+        };
+        if queue.blocking_send(Msg { at: clock.now(), body }).is_err() {
+            return;
+        }
+    }
+}
+
+/// Listens for the signal that continues a suspended process.
+pub(crate) fn continued() -> io::Result<Signal> {
+    signal(SignalKind::from_raw(rustix::process::Signal::CONT.as_raw()))
+}
+
+/// Waits for something not before this time.
+async fn after<T>(time: Instant, something: impl Future<Output = T>) -> T {
+    sleep_until(time).await;
+    something.await
+}
+
+/// Receives the next scene of the simulation. Without a simulation, never returns.
+async fn next(stretches: &mut Option<mpsc::Receiver<Stretch>>) -> Option<Stretch> {
+    match stretches {
+        Some(stretches) => stretches.recv().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Returns true if a message will change the screen. A status that repeats the one before changes nothing: the screen is as of
+/// the time in its header.
+pub(crate) fn changes_screen(model: &Model, body: &Body) -> bool {
+    let Body::Node(slot, news) = body else { return true };
+    // While the past is shown, messages change only the present.
+    if model.playback.is_some() {
+        return false;
+    }
+    let before = model.live.node(*slot).filter(|node| node.live()).and_then(Node::last_status);
+    match (news, before) {
+        (NodeMsg::Status(status), Some(before)) => !status.has_only_aged(before),
+        _ => true,
+    }
+}
+
+/// Returns the newest statuses and the queued messages, in the order in which the model takes them. A status comes before the
+/// observations: if it counts some that are still queued, it waits for them. But it must not come before the message that opens
+/// its stream: it would be taken for a status of the stream before, and of the process before.
+pub(crate) fn in_order(live: &World, statuses: Vec<Msg>, queue: Vec<Msg>) -> Vec<Msg> {
+    let begun = |msg: &Msg| match &msg.body {
+        Body::Node(slot, NodeMsg::Snapshot(_)) => Some(*slot),
+        _ => None,
+    };
+    let begun: BTreeSet<Slot> = queue.iter().filter_map(begun).collect();
+    let is_open = |slot: &Slot| !begun.contains(slot) && live.node(*slot).is_some_and(Node::connected);
+    let is_before = |msg: &Msg| matches!(&msg.body, Body::Node(slot, _) if is_open(slot));
+    let (before, behind): (Vec<Msg>, Vec<Msg>) = statuses.into_iter().partition(is_before);
+    before.into_iter().chain(queue).chain(behind).collect()
+}
+
+pub(crate) struct EventLoop {
+    pub(crate) model: Model,
+    pub(crate) screen: Screen,
+    /// None if the console shows a recording or a simulation.
+    pub(crate) rpc: Option<Rpc>,
+    /// The scenes of a simulation.
+    pub(crate) stretches: Option<mpsc::Receiver<Stretch>>,
+    pub(crate) inbox: mpsc::Receiver<Msg>,
+    /// The operator's keys have their own queue, so that they never wait behind messages of nodes.
+    pub(crate) keys: mpsc::Receiver<Msg>,
+    pub(crate) sender: EventSender,
+    pub(crate) signals: Signals,
+    pub(crate) continued: Signal,
+    pub(crate) input_gone: oneshot::Receiver<()>,
+    pub(crate) writer: Option<Writer>,
+}
+
+impl EventLoop {
+    /// Keys are handled at once. Messages of nodes are taken together, at intervals of [`NEWS_EVERY`], so that the loop does
+    /// not run for each of them.
+    pub(crate) async fn run(mut self) -> anyhow::Result<()> {
+        let (mut last_frame, mut last_taken) = (Instant::now(), Instant::now());
+        self.draw()?;
+        let mut changed = false;
+        loop {
+            let (mut batch, mut queue) = (Vec::new(), Vec::new());
+            let mut urgent = false;
+            let due = last_taken + NEWS_EVERY;
+            let redraw_after = self.model.redraw_after();
+            tokio::select! {
+                Some(msg) = self.keys.recv() => batch.push(msg),
+                Some(msg) = after(due, self.inbox.recv()) => queue.push(msg),
+                () = after(due, self.sender.newest.changed()) => {}
+                Some(stretch) = next(&mut self.stretches), if playback::needs_simulation(&self.model) => {
+                    batch.push(self.msg(Body::Stretch(Box::new(stretch))));
+                }
+                () = sleep_until(last_frame + redraw_after.unwrap_or_default()), if redraw_after.is_some() => {
+                    batch.push(self.msg(Body::Tick));
+                }
+                () = sleep_until(last_frame + NEWS_EVERY), if changed => {}
+                _ = self.continued.recv() => {
+                    self.screen.resume()?;
+                    urgent = true;
+                }
+                _ = self.signals.next() => return Ok(()),
+                _ = &mut self.input_gone => bail!("the terminal's input ended"),
+            }
+            last_taken = Instant::now();
+            let statuses = self.sender.newest.take();
+            while queue.len() < QUEUE_MAX + KEYS_MAX
+                && let Ok(msg) = self.keys.try_recv().or_else(|_| self.inbox.try_recv())
+            {
+                queue.push(msg);
+            }
+            batch.extend(in_order(&self.model.live, statuses, queue));
+            if self.model.playing() && !batch.iter().any(|msg| matches!(msg.body, Body::Tick)) {
+                batch.push(self.msg(Body::Tick));
+            }
+            for mut msg in batch {
+                // An earlier size no longer matters: a frame of the present one may already be on the screen.
+                if let Body::Resize(columns, rows) = &mut msg.body {
+                    let size = self.screen.size()?;
+                    (*columns, *rows) = (size.width, size.height);
+                }
+                if cfg!(debug_assertions) {
+                    panic_if_asked(&msg.body);
+                }
+                urgent |= matches!(msg.body, Body::Key(_) | Body::Paste(_) | Body::Resize(_, _) | Body::Wheel(_));
+                changed |= changes_screen(&self.model, &msg.body);
+                for cmd in update(&mut self.model, msg) {
+                    if cmd == Cmd::Quit {
+                        return Ok(());
+                    }
+                    self.execute(cmd).await?;
+                }
+            }
+            changed |= self.simulate();
+            if let Some(rpc) = &self.rpc {
+                rpc.read_keys(self.model.keys_every());
+            }
+            self.sender.select(self.model.live.selected);
+            self.record();
+            let every = if self.model.playing() { FRAME } else { NEWS_EVERY };
+            if urgent || (changed && last_frame.elapsed() >= every) {
+                self.draw()?;
+                last_frame = Instant::now();
+                changed = false;
+            }
+        }
+    }
+
+    /// Draws a frame. The next keys refer to it.
+    fn draw(&mut self) -> io::Result<()> {
+        let mut area = Rect::ZERO;
+        self.screen.draw(|frame| {
+            area = frame.area();
+            views::draw(&self.model, frame);
+        })?;
+        self.model.drawn(area.width, area.height);
+        Ok(())
+    }
+
+    /// Takes the scenes that are needed now, for at most the time of a frame, because keys come first.
+    fn simulate(&mut self) -> bool {
+        let until = Instant::now() + FRAME;
+        let mut any = false;
+        while playback::needs_simulation(&self.model)
+            && Instant::now() < until
+            && let Some(stretch) = self.stretches.as_mut().and_then(|stretches| stretches.try_recv().ok())
+        {
+            let msg = self.msg(Body::Stretch(Box::new(stretch)));
+            update(&mut self.model, msg);
+            any = true;
+        }
+        any
+    }
+
+    fn msg(&self, body: Body) -> Msg {
+        Msg { at: self.sender.clock.now(), body }
+    }
+
+    async fn execute(&mut self, cmd: Cmd) -> io::Result<()> {
+        match cmd {
+            Cmd::Suspend => self.suspend().await?,
+            Cmd::Repaint => self.screen.repaint()?,
+            Cmd::Mouse(on) => self.screen.mouse(on)?,
+            Cmd::Copy(text) => {
+                self.screen.copy(&text)?;
+                to_tmux(text);
+            }
+            Cmd::Dump => {
+                let mut buffer = Buffer::empty(self.screen.size()?);
+                views::render(&self.model, buffer.area, &mut buffer);
+                let theme = self.model.skin.theme;
+                let written = screenshot::write(buffer, theme, Path::new("."), self.sender.clock.now().unix_ms);
+                self.notice(written.map(|path| format!("screen written to {}, .ansi and .svg", path.display())));
+            }
+            Cmd::Record(true) => {
+                let path = PathBuf::from(format!("raftdeck-{}.jsonl", self.sender.clock.now().unix_ms));
+                match Writer::begin(&path, &self.model.live, &self.model.history) {
+                    Ok(writer) => {
+                        self.model.recording = Some(path.display().to_string());
+                        self.writer = Some(writer);
+                        self.notice(Ok(format!("recording to {}; R ends it", path.display())));
+                    }
+                    Err(e) => self.notice(Err(e)),
+                }
+            }
+            Cmd::Record(false) => {
+                if let Some(writer) = self.writer.take() {
+                    let path = raftdeck_control::text::shell_path(&writer.path);
+                    self.notice(Ok(format!("recorded; to replay: raftdeck replay {path}")));
+                }
+            }
+            cmd => {
+                if let Some(rpc) = &self.rpc {
+                    rpc.start(cmd);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn notice(&mut self, outcome: io::Result<String>) {
+        let msg = self.msg(Body::Notice(outcome.map_err(|e| e.to_string())));
+        update(&mut self.model, msg);
+    }
+
+    /// Writes to the recording. An error (the disk is full) ends the recording, not the console.
+    fn record(&mut self) {
+        if let Some(Err(e)) = self.writer.as_mut().map(|writer| writer.follow(&self.model.history)) {
+            self.writer = None;
+            self.model.recording = None;
+            self.notice(Err(io::Error::other(format!("the recording ends here: {e}"))));
+        }
+    }
+
+    /// Suspends the process until the shell resumes it. Without job control, returns at once.
+    async fn suspend(&mut self) -> io::Result<()> {
+        self.screen.suspend()?;
+        // The time is over: the process was not stopped.
+        let _ = timeout(Duration::from_secs(1), self.continued.recv()).await;
+        self.screen.resume()
+    }
+}
+
+/// Panics on f12 if `RAFTDECK_TEST_PANIC` is set: in the loop (`here`) or on another thread. Only in debug builds, for the test
+/// that a panic restores the terminal.
+fn panic_if_asked(body: &Body) {
+    let Body::Key(KeyEvent { code: KeyCode::F(12), .. }) = body else { return };
+    match std::env::var("RAFTDECK_TEST_PANIC").as_deref() {
+        Ok("here") => panic!("asked to"),
+        Ok(_) => drop(std::thread::spawn(|| panic!("asked to")).join()),
+        Err(_) => {}
+    }
+}
+
+/// Inside tmux, also puts the text into its paste buffer: whether tmux forwards OSC 52 depends on the user's settings.
+fn to_tmux(text: String) {
+    if std::env::var_os("TMUX").is_none() {
+        return;
+    }
+    tokio::task::spawn_blocking(move || {
+        let mut load = Command::new("tmux");
+        load.args(["load-buffer", "-"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        // An error needs no message: the terminal already has the text.
+        if let Ok(mut child) = load.spawn() {
+            if let Some(mut pipe) = child.stdin.take() {
+                let _ = pipe.write_all(text.as_bytes());
+            }
+            let _ = child.wait();
+        }
+    });
+}

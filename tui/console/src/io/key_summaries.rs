@@ -1,0 +1,49 @@
+//! Polls the keys of a node while the console needs them. Each node is asked, because each has its own watches.
+
+use std::{sync::Arc, time::Duration};
+
+use raftdeck_shared::{
+    client::{Channel, admin, describe},
+    wire::SummarizeKeysRequest,
+};
+use tokio::{sync::watch, time::timeout};
+
+use super::streams::EventSender;
+use crate::{
+    model::msg::{Body, Msg},
+    world::fact::{KeysRead, Slot},
+};
+
+const CALL_MAX: Duration = Duration::from_secs(2);
+
+/// Sends each summary that differs from the one before, until the console ends.
+pub(super) async fn poll(
+    slot: Slot,
+    channel: Channel,
+    mut every: watch::Receiver<Option<Duration>>,
+    sender: EventSender,
+) {
+    let (mut last, mut group) = (None, sender.group.subscribe());
+    loop {
+        let pause = *every.borrow_and_update();
+        let read = if pause.is_some() { Some(read(channel.clone(), &sender).await) } else { None };
+        if group.borrow_and_update().has_changed() {
+            last = None;
+            continue;
+        }
+        if read != last {
+            last.clone_from(&read);
+            // The queue is closed once the console has ended.
+            let _ = sender.queue.send(Msg { at: sender.clock.now(), body: Body::Keys(slot, read) }).await;
+        }
+        if let Ok(Err(_)) = timeout(pause.unwrap_or(Duration::MAX), every.changed()).await {
+            return;
+        }
+    }
+}
+
+async fn read(channel: Channel, sender: &EventSender) -> KeysRead {
+    let reply = timeout(CALL_MAX, admin(channel).summarize_keys(sender.request(SummarizeKeysRequest {}))).await;
+    let reply = reply.map_err(|_| format!("no answer within {} s", CALL_MAX.as_secs()))?;
+    reply.map(|summary| Arc::new(summary.into_inner())).map_err(|status| describe(&status))
+}

@@ -1,0 +1,19 @@
+//! All input and output of the console: the event loop, the network, the terminal and files.
+//!
+//! `event_loop` drives the model; `streams` receives what nodes report, `keys` polls their keys, and `rpc` calls them;
+//! `simulator` replaces them with a simulation. `lesson` runs a lesson.
+//! `headless` is a console without a terminal; `screenshot` and `svg` write its screen to files.
+
+pub(crate) mod config;
+pub(crate) mod event_loop;
+mod frame;
+pub mod headless;
+mod key_summaries;
+pub(crate) mod lesson;
+pub(crate) mod rpc;
+pub(crate) mod screenshot;
+pub mod settings;
+pub(crate) mod simulator;
+pub mod streams;
+pub(crate) mod svg;
+pub(crate) mod terminal;

@@ -1,0 +1,119 @@
+//! A simulated cluster as a source of the console. The simulator runs on its own thread, and its frames become the same
+//! facts that real nodes report over the network.
+//!
+//! Law: the simulation is ahead by a bounded number of frames at most, and waits while the console takes none. So the
+//! console controls its time.
+
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow,
+    sync::{Arc, Mutex},
+    thread,
+};
+
+use raftdeck_scenario::observer::{Ending, Frame, NodeView, Observer, Update};
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{Fault, FaultSpec, LinkFault, fault_spec},
+};
+use tokio::sync::mpsc;
+
+use crate::{
+    history::simulation::{Simulation, Stretch},
+    style::{text::clean, theme::Tone},
+    world::{
+        fact::{Fact, NEVER, NodeMsg, Record, Slot, Time},
+        status::Status,
+    },
+};
+
+/// The greatest number of frames that wait for the console.
+const AHEAD_MAX: usize = 256;
+
+/// The address of a simulated node.
+const NOWHERE: &str = "simulated";
+
+/// The name of the simulator's thread. A panic there is caught, and shown as a broken law.
+pub(crate) const THREAD: &str = "simulation";
+
+impl Simulation {
+    /// Starts the simulator. It ends when the receiver is dropped.
+    pub(crate) fn start(&self) -> std::io::Result<mpsc::Receiver<Stretch>> {
+        let (queue, receiver) = mpsc::channel(AHEAD_MAX);
+        let of = self.clone();
+        thread::Builder::new().name(THREAD.into()).spawn(move || of.send_to(&queue))?;
+        Ok(receiver)
+    }
+
+    fn send_to(&self, queue: &mpsc::Sender<Stretch>) {
+        let converter = Arc::new(Mutex::new(Converter::default()));
+        let (shared, out) = (Arc::clone(&converter), queue.clone());
+        let observer: Observer = Arc::new(move |frame| {
+            let stretch = shared.lock().expect("no holder panics").convert(frame);
+            if out.blocking_send(stretch).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        if let Some(ending) = (self.run)(&observer) {
+            let last = converter.lock().expect("no holder panics").end(ending, &self.again);
+            // The receiver is gone if the console was closed.
+            let _ = queue.blocking_send(last);
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Converter {
+    slots: BTreeMap<NodeId, Slot>,
+    at_ms: u64,
+}
+
+impl Converter {
+    fn convert(&mut self, frame: Frame) -> Stretch {
+        self.at_ms = frame.at_us / 1000;
+        let facts = frame.updates.into_iter().filter_map(|update| self.fact(update)).collect();
+        self.stretch(facts, None)
+    }
+
+    fn end(&self, ending: Ending, again: &str) -> Stretch {
+        let words = clean(&ending.message);
+        let facts = match ending.ok {
+            true => vec![Fact::Own(Tone::Good, words)],
+            false => vec![Fact::Broken(words), Fact::Own(Tone::Plain, format!("again: {}", clean(again)))],
+        };
+        self.stretch(facts, Some(ending))
+    }
+
+    fn stretch(&self, facts: Vec<Fact>, ending: Option<Ending>) -> Stretch {
+        // Time of the day is time since the start.
+        let at = Time { run_ms: self.at_ms, unix_ms: self.at_ms };
+        let records = facts.into_iter().map(|fact| Record { at, fact }).collect();
+        Stretch { records, upto_ms: self.at_ms, ending }
+    }
+
+    fn fact(&mut self, update: Update) -> Option<Fact> {
+        let of_node = |id: &NodeId, news| self.slots.get(id).map(|slot| Fact::Node(*slot, news));
+        match update {
+            Update::Joined(id) => {
+                self.slots.insert(id, Slot(self.slots.len()));
+                Some(Fact::Member { id: Some(id), name: id.to_string(), api: NOWHERE.into() })
+            }
+            Update::Up(view) => of_node(&NodeId(view.status.node), NodeMsg::Snapshot(Arc::new(status(view)))),
+            Update::State(view) => of_node(&NodeId(view.status.node), NodeMsg::Status(Arc::new(status(view)))),
+            Update::Down(id, why) => of_node(&id, NodeMsg::Retrying { at_run_ms: NEVER, why: clean(&why) }),
+            Update::Observed(o) => of_node(&NodeId(o.node), NodeMsg::Observed(Arc::new(*o))),
+            Update::Keys(id, keys) => Some(Fact::Keys(*self.slots.get(&id)?, Some(Ok(keys)))),
+            Update::Action(text, action) => Some(Fact::Script { text: clean(&text), action }),
+            Update::Answer(text) => Some(Fact::Own(Tone::Plain, clean(&text))),
+        }
+    }
+}
+
+fn status(view: NodeView) -> Status {
+    let mut status = *view.status;
+    // The label describes what a real node cannot have.
+    let fault = |(peer, label): (Option<NodeId>, String)| {
+        let link = peer.map(|peer| fault_spec::Fault::Link(LinkFault { peer: peer.0, ..LinkFault::default() }));
+        Fault { spec: Some(FaultSpec { fault: link }), label, left_ms: NEVER, ..Fault::default() }
+    };
+    status.faults.extend(view.faults.into_iter().map(fault));
+    Status::from_wire(status)
+}

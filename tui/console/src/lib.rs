@@ -1,0 +1,212 @@
+//! The console: shows a cluster on one screen and runs commands on it.
+//!
+//! ```text
+//!   node tasks --+--> queue --+                              +--> view(&Model) --> screen, at most 30 times a second
+//!   commands ----+            +--> update(&mut Model, Msg)
+//!   keys ------------> queue --+                              +--> commands --> tasks, which answer into the queue
+//! ```
+//!
+//! - `update` is a function of the model and a message that carries its own time; `view` is a function of the model.
+//!   Neither does IO, so a list of messages gives the same screens again.
+//! - Everything that came from outside is kept as facts (`history`), so the console can show the past and replay a recording.
+//! - The loop waits for a message, takes all that are queued, and draws if something changed. It never waits for the network. The
+//!   effect of a key is drawn at once; messages of nodes are taken at most twenty times a second. If nothing changes, nothing is
+//!   drawn, and the header shows the time of the last change.
+//! - A node that is down is shown as down; it never ends the console.
+//!
+//! Folders: `state` is what the nodes reported and what follows from it; `history` is the same at any time, and recordings;
+//! `commands` are those of the operator; `views` draw; `input` has keys, lists and the palette; `io` has the event loop, the
+//! network, the terminal and files.
+
+pub mod history;
+pub mod io;
+pub mod model;
+pub mod style;
+#[cfg(test)]
+mod tests;
+pub(crate) mod update;
+mod views;
+pub mod world;
+
+use std::{io::IsTerminal as _, path::Path};
+
+use anyhow::{Context as _, bail};
+use raftdeck_control::{
+    cluster::{Caller, Target},
+    signals::Signals,
+};
+use raftdeck_scenario::lesson::Lesson;
+use raftdeck_shared::client::Client;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::{
+    history::{
+        recording::{self, Writer},
+        simulation::Stretch,
+    },
+    io::{
+        config,
+        event_loop::{EventLoop, KEYS_MAX, continued, read_keys},
+        rpc::Rpc,
+        settings::model,
+        streams::{EventSender, sender},
+        terminal::Screen,
+    },
+    model::{Model, lesson::Progress, msg::Msg},
+    update::{playback, update},
+    world::fact::{Fact, Slot},
+};
+
+pub use self::{
+    history::simulation::Simulation,
+    io::{headless::Headless, settings::ConsoleArgs},
+    style::theme::Theme,
+};
+
+/// A loop that has not ended this long after a signal is blocked.
+const STUCK_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// Runs the console until the operator quits, or SIGTERM, SIGHUP or SIGINT arrives. Restores the terminal before it returns.
+pub async fn run(target: &Target, console_args: &ConsoleArgs) -> anyhow::Result<()> {
+    need_terminal("raftdeck watch --plain")?;
+    let (sender, inbox) = sender();
+    let rpc = rpc(target, &sender)?;
+    open(model(Some(target), console_args, sender.clock.now()), Some(rpc), None, sender, inbox).await
+}
+
+/// Opens the console on a cluster that was started for a lesson, with the lesson below the views.
+pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) -> anyhow::Result<()> {
+    let (sender, inbox) = sender();
+    let mut model = model(Some(target), console_args, sender.clock.now());
+    model.lesson = Some(Box::new(Progress::new(&lesson)));
+    let mut rpc = rpc(target, &sender)?;
+    let target = Target { caller: Caller::Console, ..target.clone() };
+    let (_interrupt, orders) = io::lesson::start(&target, lesson, sender.clone());
+    rpc.lesson = Some(orders);
+    open(model, Some(rpc), None, sender, inbox).await
+}
+
+pub async fn replay(file: &Path, console_args: &ConsoleArgs) -> anyhow::Result<()> {
+    let records = recording::read(file).map_err(anyhow::Error::msg)?;
+    need_terminal("raftdeck replay FILE --svg PICTURE")?;
+    let (sender, inbox) = sender();
+    let mut model = model(None, console_args, sender.clock.now());
+    playback::open_recording(&mut model, records);
+    open(model, None, None, sender, inbox).await
+}
+
+/// Shows a simulation in the console. The operator controls its time.
+pub async fn simulate(simulation: Simulation, console_args: &ConsoleArgs) -> anyhow::Result<()> {
+    need_terminal("raftdeck sim, in a pipe")?;
+    let (sender, inbox) = sender();
+    let mut model = model(None, console_args, sender.clock.now());
+    let mut stretches = simulation.start().context("cannot simulate")?;
+    let first = stretches.recv().await.context("the simulation did not begin")?;
+    playback::open_simulation(&mut model, simulation, first);
+    open(model, None, Some(stretches), sender, inbox).await
+}
+
+/// Shows a lesson in the simulator.
+pub async fn learn_simulated(
+    simulation: Simulation,
+    lesson: &Lesson,
+    console_args: &ConsoleArgs,
+) -> anyhow::Result<()> {
+    need_terminal("raftdeck learn NAME --print")?;
+    let (sender, inbox) = sender();
+    let mut model = model(None, console_args, sender.clock.now());
+    io::lesson::simulate(&mut model, simulation, lesson).await?;
+    open(model, None, None, sender, inbox).await
+}
+
+/// Records what the nodes report, without a screen, until SIGINT, SIGTERM, SIGHUP or `until` ends it. Returns the number of
+/// facts and of nodes.
+pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()>) -> anyhow::Result<(u64, usize)> {
+    let (sender, mut inbox) = sender();
+    sender.select(target.group);
+    let rpc = rpc(target, &sender)?;
+    let mut signals = Signals::listen().context("cannot listen for signals")?;
+    let mut model = model(Some(target), &ConsoleArgs::default(), sender.clock.now());
+    if let Some(group) = target.group {
+        model.add_fact(Fact::Group(group));
+    }
+    let begun = Writer::begin(file, &model.live, &model.history);
+    let mut writer = begun.with_context(|| format!("cannot write {}", file.display()))?;
+    let mut until = std::pin::pin!(until);
+    loop {
+        let mut batch = Vec::new();
+        tokio::select! {
+            Some(msg) = inbox.recv() => batch.push(msg),
+            () = sender.newest.changed() => {}
+            _ = signals.next() => break,
+            () = &mut until => break,
+        }
+        batch.extend(sender.newest.take());
+        for cmd in batch.into_iter().flat_map(|msg| update(&mut model, msg)) {
+            rpc.start(cmd);
+        }
+        writer.follow(&model.history).with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    Ok((writer.written, model.live.nodes.len()))
+}
+
+/// Returns the page of all keys and its rows, with the changes of the config file; or the mistakes in that file.
+pub fn keys(console_args: &ConsoleArgs) -> Result<(String, Vec<[String; 4]>), Vec<String>> {
+    let config = config::read(console_args.config.as_deref());
+    if config.mistakes.is_empty() { Ok((config.keys.page(), config.keys.table())) } else { Err(config.mistakes) }
+}
+
+pub fn need_terminal(instead: &str) -> anyhow::Result<()> {
+    if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
+        bail!("the console needs a terminal; without one, use: {instead}");
+    }
+    if std::env::var_os("TERM").is_some_and(|terminal| terminal == "dumb") {
+        bail!("the console needs a terminal that can move its cursor, and TERM is dumb; use: {instead}");
+    }
+    Ok(())
+}
+
+/// Opens the channels and starts a task for each node, without waiting for any node.
+fn rpc(target: &Target, sender: &EventSender) -> anyhow::Result<Rpc> {
+    let jobs = Client::with_credentials(target.credentials.clone(), target.addresses())?;
+    let rpc = Rpc::new(jobs, Some(Target { caller: Caller::Console, ..target.clone() }), sender.clone());
+    for (at, api) in target.addresses().enumerate() {
+        rpc.reach(Slot(at), &api);
+    }
+    Ok(rpc)
+}
+
+/// Sets up the terminal and runs the event loop.
+async fn open(
+    model: Model,
+    rpc: Option<Rpc>,
+    stretches: Option<mpsc::Receiver<Stretch>>,
+    sender: EventSender,
+    inbox: mpsc::Receiver<Msg>,
+) -> anyhow::Result<()> {
+    let signals = Signals::listen().context("cannot listen for signals")?;
+    let continued = continued().context("cannot listen for signals")?;
+    let mut screen = Screen::enter().context("cannot take the terminal")?;
+    if model.mouse {
+        screen.mouse(true)?;
+    }
+    let (gone, input_gone) = oneshot::channel();
+    let (queue, keys) = mpsc::channel(KEYS_MAX);
+    let clock = sender.clock;
+    std::thread::spawn(move || read_keys(&queue, clock, gone));
+    let stuck = tokio::spawn(end_if_stuck(Signals::listen().context("cannot listen for signals")?));
+    let ended =
+        EventLoop { model, screen, rpc, stretches, inbox, keys, sender, signals, continued, input_gone, writer: None }
+            .run()
+            .await;
+    stuck.abort();
+    ended
+}
+
+/// If nothing reads the terminal, a write blocks, and the loop cannot handle a signal in the middle of a frame. This ends the
+/// process all the same.
+async fn end_if_stuck(mut signals: Signals) {
+    signals.next().await;
+    tokio::time::sleep(STUCK_AFTER).await;
+    std::process::exit(1);
+}

@@ -1,0 +1,290 @@
+//! The key table: one list for dispatch, the footer, `?`, the `:` palette, the docs page and read-only mode.
+//!
+//! Arrows and vi letters move, and lower-case letters control the console. Commands that break the cluster are on `K` and `x`,
+//! away from them, and ask first. Alt is not used, nor are the keys of tmux, screen and the terminal's flow control (Ctrl-A,
+//! Ctrl-B, Ctrl-S, Ctrl-Q). The config file can give each row other keys, by its name.
+
+use super::{
+    form::{self, FormSpec},
+    view::{Pane, View},
+};
+use crate::world::hidden::Hidden;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// The command of this name on the node under the cursor.
+    OnNode(&'static str),
+    /// The command of this name on the marked jobs.
+    OnJobs(&'static str),
+    Cut,
+    Heal,
+    HealOne,
+    PauseQueue,
+    Form(&'static FormSpec),
+    ShowTab,
+    CloseTab,
+    Mark,
+    MarkAll,
+    /// Show only jobs that have failed for good.
+    Failed,
+    /// Show only jobs like the one under the cursor.
+    Similar,
+    Back,
+    Up,
+    Down,
+    Left,
+    Right,
+    PageUp,
+    PageDown,
+    Oldest,
+    Newest,
+    Every,
+    NextPane,
+    PreviousPane,
+    Go(View),
+    Open,
+    Zoom,
+    Filter,
+    NextFound,
+    PreviousFound,
+    NextNode,
+    /// Select the group that is so many rows further.
+    Group(isize),
+    Sort,
+    Reverse,
+    Hide(Hidden),
+    Pause,
+    Live,
+    Step(Direction),
+    Event(Direction),
+    Jump(Direction),
+    Slower,
+    Faster,
+    Record,
+    Dump,
+    Copy,
+    Mouse,
+    Theme,
+    Repaint,
+    Suspend,
+    Palette,
+    Help,
+    Quit,
+}
+
+impl Action {
+    /// Returns true if the action changes the cluster or its jobs. Such actions are disabled in read-only mode.
+    pub(crate) fn changes_cluster(self) -> bool {
+        matches!(
+            self,
+            Action::OnNode(_)
+                | Action::OnJobs(_)
+                | Action::Cut
+                | Action::Heal
+                | Action::HealOne
+                | Action::PauseQueue
+                | Action::Form(_)
+                | Action::CloseTab
+        )
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Back,
+    Forward,
+}
+
+/// Where a row works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum When {
+    Always,
+    In(View),
+    Pane(Pane),
+    /// Where the cursor is on the node, job, queue or fault that the row is for. By name it works only there as well, because
+    /// elsewhere the cursor is not visible.
+    Cursor(View),
+}
+
+/// The part of the screen's state that decides what a key means.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Place {
+    pub(crate) view: View,
+    pub(crate) focus: Pane,
+    pub(crate) zoom: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Binding {
+    /// For the palette and the config file.
+    pub(crate) name: &'static str,
+    /// As in the config file; the footer and the help show the first.
+    pub(crate) keys: &'static [&'static str],
+    pub(crate) action: Action,
+    pub(crate) help: &'static str,
+    /// The word in the footer; a row without one is only in the help.
+    pub(crate) footer: Option<&'static str>,
+    pub(crate) when: When,
+}
+
+const fn row(
+    when: When,
+    name: &'static str,
+    keys: &'static [&'static str],
+    action: Action,
+    help: &'static str,
+) -> Binding {
+    Binding { name, keys, action, help, footer: None, when }
+}
+
+impl Binding {
+    const fn footer(mut self, word: &'static str) -> Binding {
+        self.footer = Some(word);
+        self
+    }
+}
+
+impl When {
+    /// Returns true if one key press could mean a row for `self` and a row for `other`.
+    pub(crate) fn meets(self, other: When) -> bool {
+        match (self, other) {
+            (When::Always, _) | (_, When::Always) => true,
+            (When::In(a) | When::Cursor(a), When::In(b) | When::Cursor(b)) => a == b,
+            (When::Pane(a), When::Pane(b)) => a == b,
+            (When::In(view) | When::Cursor(view), When::Pane(_))
+            | (When::Pane(_), When::In(view) | When::Cursor(view)) => view == View::Cluster,
+        }
+    }
+
+    pub(crate) fn holds(self, place: Place) -> bool {
+        match self {
+            When::Always => true,
+            When::In(at) => at == place.view,
+            When::Pane(pane) => place.view == View::Cluster && pane == place.focus,
+            // An open job counts as the job under the cursor.
+            When::Cursor(View::Jobs) if place.view == View::Job => true,
+            // The panes of events and groups have no node under a cursor.
+            When::Cursor(View::Cluster) if place.zoom && matches!(place.focus, Pane::Events | Pane::Groups) => false,
+            When::Cursor(at) => at == place.view,
+        }
+    }
+}
+
+/// In the cluster view, with a node under the cursor.
+pub(crate) const NODE: When = When::Cursor(View::Cluster);
+const ANY: When = When::Always;
+const JOB: When = When::Cursor(View::Jobs);
+const JOBS: When = When::In(View::Jobs);
+const FAULT: When = When::Cursor(View::Faults);
+const CLUSTER: When = When::In(View::Cluster);
+const MESSAGES: When = When::In(View::Messages);
+const QUEUE: When = When::Cursor(View::Queues);
+const EVENTS: When = When::Pane(Pane::Events);
+const LOG: When = When::In(View::Log);
+
+/// All rows, in the order of the footer and the help. The first row that fits a key is used.
+pub(crate) const TABLE: &[Binding] = &[
+    row(NODE, "kill", &["K"], Action::OnNode("kill"), "kill the node under the cursor").footer("kill"),
+    row(NODE, "cut", &["x"], Action::Cut, "cut the marked nodes, or the one under the cursor, from the others")
+        .footer("cut"),
+    row(ANY, "heal", &["H"], Action::Heal, "heal all faults on all nodes").footer("heal"),
+    row(NODE, "restart", &["r"], Action::OnNode("restart"), "restart the node under the cursor").footer("restart"),
+    row(ANY, "submit", &["s"], Action::Form(&form::SUBMIT), "submit a job").footer("submit"),
+    row(JOB, "cancel", &["c"], Action::OnJobs("cancel"), "cancel the marked jobs, or the one under the cursor")
+        .footer("cancel"),
+    row(JOB, "retry", &["r"], Action::OnJobs("retry"), "retry the marked jobs now, or the one under the cursor")
+        .footer("retry"),
+    row(NODE, "cut-one-way", &["X"], Action::Form(&form::CUT), "block messages from the marked nodes, but not to them"),
+    row(NODE, "link", &["W"], Action::Form(&form::LINK), "link fault: delay, jitter, loss, duplicates, reordering"),
+    row(NODE, "disk", &["D"], Action::Form(&form::DISK), "disk fault: slow, full, or a failing fsync"),
+    row(NODE, "freeze", &["P"], Action::Form(&form::FREEZE), "freeze a node"),
+    row(NODE, "clock", &["C"], Action::Form(&form::CLOCK), "skew a node's clock"),
+    row(QUEUE, "pause-queue", &["P"], Action::PauseQueue, "pause the queue under the cursor, or resume it")
+        .footer("pause queue"),
+    row(FAULT, "heal-one", &["e"], Action::HealOne, "heal the fault under the cursor").footer("heal one"),
+    row(NODE, "transfer", &["T"], Action::OnNode("transfer"), "make the node under the cursor the leader"),
+    row(CLUSTER, "add", &["A"], Action::Form(&form::ADD), "add a node"),
+    row(NODE, "remove", &[], Action::OnNode("remove"), "remove the node under the cursor (no key: by name only)"),
+    row(NODE, "tab", &["f"], Action::ShowTab, "show the terminal tab of the node under the cursor"),
+    row(NODE, "close-tab", &["F"], Action::CloseTab, "close the terminal tab of a stopped node"),
+    row(ANY, "mark", &["space"], Action::Mark, "mark nodes to cut off, or jobs to cancel or retry").footer("mark"),
+    row(ANY, "open", &["enter"], Action::Open, "open what is under the cursor: log, job, cause of a message")
+        .footer("open"),
+    row(JOBS, "failed", &["f"], Action::Failed, "only jobs that have failed for good, or all again").footer("failed"),
+    row(JOBS, "similar", &["m"], Action::Similar, "only jobs with the state and handler of the one under the cursor")
+        .footer("similar"),
+    row(JOBS, "mark-all", &["a"], Action::MarkAll, "mark all jobs that match the filter, also on other pages")
+        .footer("mark all"),
+    row(JOB, "purge", &["D"], Action::OnJobs("purge"), "delete the marked finished jobs, or the one under the cursor")
+        .footer("delete"),
+    row(ANY, "back", &["esc"], Action::Back, "go back: close, unmark, clear the filter; then the view before"),
+    row(ANY, "up", &["up", "k"], Action::Up, "move up; in Events: scroll back"),
+    row(ANY, "down", &["down", "j"], Action::Down, "move down; in Events: scroll forward"),
+    row(ANY, "left", &["left", "h"], Action::Left, "older log entries; 100 ms back while paused"),
+    row(ANY, "right", &["right", "l"], Action::Right, "newer log entries; 100 ms forward while paused"),
+    row(ANY, "page-up", &["pgup", "ctrl-u"], Action::PageUp, "back by ten lines or twenty log entries"),
+    row(ANY, "page-down", &["pgdn", "ctrl-d"], Action::PageDown, "forward by ten lines or twenty log entries"),
+    row(ANY, "oldest", &["g", "home"], Action::Oldest, "go to the first or oldest"),
+    row(ANY, "newest", &["G", "end"], Action::Newest, "go to the last or newest, and follow"),
+    row(EVENTS, "every", &["e"], Action::Every, "Events: only the important ones, or all").footer("every"),
+    row(MESSAGES, "appends", &["a"], Action::Hide(Hidden::Appends), "hide or show appends and commits")
+        .footer("appends"),
+    row(MESSAGES, "votes", &["v"], Action::Hide(Hidden::Votes), "hide or show votes").footer("votes"),
+    row(MESSAGES, "work", &["w"], Action::Hide(Hidden::Jobs), "hide or show job events").footer("work"),
+    row(
+        ANY,
+        "filter",
+        &["/"],
+        Action::Filter,
+        "filter: words, !words, node:n2 kind:vote term>6 state:running; in a log: search",
+    )
+    .footer("filter"),
+    row(LOG, "next", &["n"], Action::NextFound, "next match").footer("next"),
+    row(LOG, "previous", &["N"], Action::PreviousFound, "previous match"),
+    row(LOG, "next-node", &["tab"], Action::NextNode, "log of the next node").footer("node"),
+    row(ANY, "sort", &["o"], Action::Sort, "sort by the next column"),
+    row(ANY, "reverse", &["O"], Action::Reverse, "reverse the order"),
+    row(CLUSTER, "pane", &["tab"], Action::NextPane, "next pane").footer("pane"),
+    row(CLUSTER, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous pane"),
+    row(CLUSTER, "zoom", &["z"], Action::Zoom, "enlarge the focused pane, and back").footer("zoom"),
+    row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "nodes, logs side by side, links, events, timeline"),
+    row(ANY, "messages", &["2"], Action::Go(View::Messages), "messages between nodes, in causal order"),
+    row(ANY, "election", &["3"], Action::Go(View::Election), "elections: who voted for whom, and why not"),
+    row(ANY, "jobs", &["4"], Action::Go(View::Jobs), "jobs"),
+    row(ANY, "queues", &["5"], Action::Go(View::Queues), "queues with job counts"),
+    row(ANY, "log", &["6"], Action::Go(View::Log), "log of the node under the cursor"),
+    row(ANY, "faults", &["7"], Action::Go(View::Faults), "active faults, and the measured effect of each"),
+    row(ANY, "flow", &["8"], Action::Go(View::Flow), "schedules, limits and the jobs they hold back, workers"),
+    row(ANY, "keys", &["9"], Action::Go(View::Keys), "locks with holders and waiters, keys, watches, leases"),
+    row(
+        ANY,
+        "placement",
+        &["0"],
+        Action::Go(View::Placement),
+        "groups under a hash ring, rendezvous hashing and the table",
+    ),
+    row(ANY, "group-up", &["<"], Action::Group(-1), "select the previous Raft group"),
+    row(ANY, "group-down", &[">"], Action::Group(1), "select the next Raft group"),
+    row(ANY, "pause", &["p"], Action::Pause, "pause and play; the cluster keeps running, a simulation stops")
+        .footer("pause"),
+    row(ANY, "live", &["L"], Action::Live, "back to now; in a simulation to the newest, then to the end"),
+    row(ANY, "step-back", &[","], Action::Step(Direction::Back), "100 ms back"),
+    row(ANY, "step-on", &["."], Action::Step(Direction::Forward), "100 ms forward"),
+    row(ANY, "event-back", &["["], Action::Event(Direction::Back), "previous event"),
+    row(ANY, "event-on", &["]"], Action::Event(Direction::Forward), "next event"),
+    row(ANY, "jump-back", &["{"], Action::Jump(Direction::Back), "previous fault or election"),
+    row(ANY, "jump-on", &["}"], Action::Jump(Direction::Forward), "next fault or election"),
+    row(ANY, "slower", &["-"], Action::Slower, "play slower"),
+    row(ANY, "faster", &["+", "="], Action::Faster, "play faster"),
+    row(ANY, "record", &["R"], Action::Record, "start or stop recording to a file"),
+    row(ANY, "dump", &["S"], Action::Dump, "save this screen as text, ANSI and SVG"),
+    row(ANY, "copy", &["y"], Action::Copy, "copy what is under the cursor, or the last command"),
+    row(ANY, "mouse", &["M"], Action::Mouse, "mouse wheel on or off (while on, shift selects text)"),
+    row(ANY, "theme", &["t"], Action::Theme, "next theme: dark, light, colour-blind safe, mono"),
+    row(ANY, "repaint", &["ctrl-l"], Action::Repaint, "redraw the screen"),
+    row(ANY, "suspend", &["ctrl-z"], Action::Suspend, "suspend; fg returns"),
+    row(ANY, "palette", &[":"], Action::Palette, "run a command by name: `:kill n3`, `:job 17`, `:at 12:04:21`")
+        .footer("command"),
+    row(ANY, "help", &["?"], Action::Help, "this list of keys").footer("help"),
+    row(ANY, "quit", &["q", "ctrl-c"], Action::Quit, "quit").footer("quit"),
+];

@@ -1,0 +1,268 @@
+//! The keys in force: the key table with the changes of the config file, and the spelling of keys.
+
+use std::fmt;
+
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+
+use super::bindings::{Action, Binding, Place, TABLE, When};
+
+/// A key with its modifiers: `K`, `space`, `ctrl-l`, `f1`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Key {
+    code: KeyCode,
+    control: bool,
+}
+
+const NAMED: [(&str, KeyCode); 16] = [
+    ("space", KeyCode::Char(' ')),
+    ("enter", KeyCode::Enter),
+    ("esc", KeyCode::Esc),
+    ("tab", KeyCode::Tab),
+    ("shift-tab", KeyCode::BackTab),
+    ("up", KeyCode::Up),
+    ("down", KeyCode::Down),
+    ("left", KeyCode::Left),
+    ("right", KeyCode::Right),
+    ("pgup", KeyCode::PageUp),
+    ("pgdn", KeyCode::PageDown),
+    ("home", KeyCode::Home),
+    ("end", KeyCode::End),
+    ("del", KeyCode::Delete),
+    ("ins", KeyCode::Insert),
+    ("backspace", KeyCode::Backspace),
+];
+
+impl Key {
+    pub(crate) fn parse(text: &str) -> Result<Key, String> {
+        let (control, name) = text.strip_prefix("ctrl-").map_or((false, text), |rest| (true, rest));
+        let function = || name.strip_prefix('f')?.parse().ok().filter(|n| (1..=12).contains(n)).map(KeyCode::F);
+        let named = NAMED.iter().find(|(word, _)| *word == name).map(|(_, code)| *code);
+        let mut chars = name.chars();
+        let single = match (chars.next(), chars.next()) {
+            (Some(c), None) if !c.is_control() && c != ' ' => Some(KeyCode::Char(c)),
+            _ => None,
+        };
+        match named.or_else(function).or(single) {
+            Some(code) => Ok(Key { code, control }),
+            None => Err(format!(
+                "{text:?} is not a key: expected a character, ctrl-x, f1, space, enter, esc, tab, up, pgdn, .."
+            )),
+        }
+    }
+
+    /// Returns the key of a terminal event.
+    pub(crate) fn event(self) -> KeyEvent {
+        KeyEvent::new(self.code, if self.control { KeyModifiers::CONTROL } else { KeyModifiers::NONE })
+    }
+
+    fn of(event: &KeyEvent) -> Option<Key> {
+        // Shift is part of the character itself; some terminals report it as well. No key uses Alt.
+        let held = event.modifiers.difference(KeyModifiers::SHIFT);
+        let control = held == KeyModifiers::CONTROL;
+        (control || held.is_empty()).then_some(Key { code: event.code, control })
+    }
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.control {
+            f.write_str("ctrl-")?;
+        }
+        match (NAMED.iter().find(|(_, code)| *code == self.code), self.code) {
+            (Some((name, _)), _) => f.write_str(name),
+            (None, KeyCode::Char(c)) => write!(f, "{c}"),
+            (None, KeyCode::F(n)) => write!(f, "f{n}"),
+            (None, other) => write!(f, "{other:?}"),
+        }
+    }
+}
+
+/// A row of the key table with its current keys.
+#[derive(Clone, Debug)]
+pub(crate) struct Row {
+    pub(crate) binding: &'static Binding,
+    pub(crate) keys: Vec<Key>,
+}
+
+impl Row {
+    /// Returns the name of the first key; empty if the row has none.
+    pub(crate) fn label(&self) -> String {
+        self.keys.first().map(Key::to_string).unwrap_or_default()
+    }
+
+    pub(crate) fn labels(&self) -> String {
+        self.keys.iter().map(Key::to_string).collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Keymap {
+    pub(crate) rows: Vec<Row>,
+}
+
+impl Default for Keymap {
+    fn default() -> Keymap {
+        let keys = |binding: &Binding| binding.keys.iter().map(|k| Key::parse(k).expect("the table spells keys right"));
+        Keymap { rows: TABLE.iter().map(|binding| Row { binding, keys: keys(binding).collect() }).collect() }
+    }
+}
+
+impl Keymap {
+    pub(crate) fn named(&self, name: &str) -> Option<&Row> {
+        self.rows.iter().find(|row| row.binding.name == name)
+    }
+
+    /// Returns the first key of an action; empty if it has none.
+    pub(crate) fn label(&self, name: &str) -> String {
+        self.named(name).map(Row::label).unwrap_or_default()
+    }
+
+    /// Returns the row of a key in this place, whether or not it can be used now.
+    pub(crate) fn find(&self, event: &KeyEvent, place: Place) -> Option<&Row> {
+        self.of(event).find(|row| row.binding.when.holds(place))
+    }
+
+    /// Returns all rows of a key, in any place.
+    pub(crate) fn of(&self, event: &KeyEvent) -> impl Iterator<Item = &Row> {
+        let key = Key::of(event);
+        self.rows.iter().filter(move |row| key.is_some_and(|key| row.keys.contains(&key)))
+    }
+
+    /// Returns where a row works, if it does not work here.
+    pub(crate) fn elsewhere(&self, name: &str, when: When, place: Place) -> String {
+        match when {
+            When::Cursor(view) if view == place.view => {
+                format!("Press {} to end the zoom: {name} works next to the nodes", self.label("zoom"))
+            }
+            When::In(view) | When::Cursor(view) => {
+                format!("Press {} for {}: {name} works there", self.label(view.name()), view.name())
+            }
+            When::Pane(pane) => {
+                format!("Press {} until {} is selected: {name} works there", self.label("pane"), pane.title())
+            }
+            When::Always => format!("{name} works everywhere"),
+        }
+    }
+
+    pub(crate) fn set(&mut self, name: &str, keys: Vec<Key>) -> Result<(), String> {
+        // Its name in earlier releases.
+        let name = if name == "pause-node" { "freeze" } else { name };
+        let at = self.rows.iter().position(|row| row.binding.name == name);
+        let at = at.ok_or_else(|| format!("{name:?} is not an action; `raftdeck bindings` lists them"))?;
+        let when = self.rows[at].binding.when;
+        let clash = self
+            .rows
+            .iter()
+            .enumerate()
+            .filter(|(other, row)| *other != at && row.binding.when.meets(when))
+            .find_map(|(_, row)| keys.iter().find(|key| row.keys.contains(key)).map(|key| (key, row.binding.name)));
+        if let Some((key, other)) = clash {
+            return Err(format!("{key} is already the key of {other}; give {other} another key first"));
+        }
+        self.rows[at].keys = keys;
+        Ok(())
+    }
+
+    pub(crate) fn reset(&mut self, name: &str) {
+        let table = Keymap::default();
+        if let (Some(row), Some(first)) = (self.rows.iter_mut().find(|row| row.binding.name == name), table.named(name))
+        {
+            row.keys.clone_from(&first.keys);
+        }
+    }
+
+    /// Returns all keys: their labels, and the name, the help and the place of what they do.
+    pub(crate) fn table(&self) -> Vec<[String; 4]> {
+        let row = |row: &Row| {
+            let Binding { name, help, when, action, .. } = row.binding;
+            let place = match when {
+                When::Always => "",
+                When::In(view) | When::Cursor(view) => view.name(),
+                When::Pane(pane) => pane.title(),
+            };
+            let off = if action.changes_cluster() { " (off with `--read-only`)" } else { "" };
+            [row.labels(), (*name).to_owned(), format!("{help}{off}"), place.to_owned()]
+        };
+        self.rows.iter().map(row).collect()
+    }
+
+    /// Returns the page of all keys, for the docs.
+    pub(crate) fn page(&self) -> String {
+        let rows = self.table().into_iter().map(|[keys, name, help, place]| {
+            format!("| `{}` | {name} | {help} | {place} |\n", keys.replace('|', "\\|"))
+        });
+        format!("| key | name | does | where |\n|---|---|---|---|\n{}", rows.collect::<String>())
+    }
+}
+
+/// The two keys that work in every state, whatever the config says: Ctrl-C and Ctrl-Z.
+pub(crate) fn always(key: &KeyEvent) -> Option<Action> {
+    match key.code {
+        KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => Some(Action::Quit),
+        KeyCode::Char('z') if key.modifiers.contains(KeyModifiers::CONTROL) => Some(Action::Suspend),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::view::{Pane, View};
+
+    const NODES: Place = Place { view: View::Cluster, focus: Pane::Nodes, zoom: false };
+
+    fn press(c: char, modifiers: KeyModifiers) -> KeyEvent {
+        KeyEvent::new(KeyCode::Char(c), modifiers)
+    }
+
+    #[test]
+    fn keys_and_names_are_unique() {
+        let map = Keymap::default();
+        for (at, row) in map.rows.iter().enumerate() {
+            for other in &map.rows[at + 1..] {
+                assert_ne!(row.binding.name, other.binding.name);
+                let shared = row.keys.iter().find(|key| other.keys.contains(key));
+                let can_clash = row.binding.when.meets(other.binding.when);
+                assert!(
+                    !can_clash || shared.is_none(),
+                    "{} and {} share {shared:?}",
+                    row.binding.name,
+                    other.binding.name
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn keys_are_parsed_and_printed() {
+        for text in ["K", "ctrl-l", "space", "f12", "shift-tab", "?", "ctrl-space", "f"] {
+            assert_eq!(Key::parse(text).unwrap().to_string(), text);
+        }
+        for text in ["", "f0", "hyper-x", "ab", "ctrl-", " "] {
+            assert!(Key::parse(text).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn shift_is_ignored_for_letters_and_control_is_not() {
+        let map = Keymap::default();
+        let found = |key: &KeyEvent| map.find(key, NODES).map(|row| row.binding.action);
+        assert_eq!(found(&press('G', KeyModifiers::SHIFT)), Some(Action::Newest));
+        assert_eq!(found(&press('K', KeyModifiers::SHIFT)), Some(Action::OnNode("kill")));
+        assert_eq!(found(&press('k', KeyModifiers::CONTROL)), None);
+        assert_eq!(found(&press('k', KeyModifiers::ALT)), None);
+    }
+
+    #[test]
+    fn a_configured_key_replaces_the_default_and_must_be_free() {
+        let mut map = Keymap::default();
+        map.set("kill", vec![Key::parse("f9").unwrap()]).unwrap();
+        let f9 = KeyEvent::new(KeyCode::F(9), KeyModifiers::NONE);
+        assert_eq!(map.find(&f9, NODES).map(|row| row.binding.action), Some(Action::OnNode("kill")));
+        assert!(map.find(&press('K', KeyModifiers::NONE), NODES).is_none());
+        let clash = map.set("heal", vec![Key::parse("q").unwrap()]).unwrap_err();
+        assert_eq!(clash, "q is already the key of quit; give quit another key first");
+        assert!(map.set("explode", Vec::new()).unwrap_err().starts_with("\"explode\" is not an action"));
+        map.set("kill", vec![Key::parse("e").unwrap()]).expect_err("e is a key of a pane of this view");
+    }
+}

@@ -1,0 +1,264 @@
+//! A lesson beside the views: its pages, and how far its reader is. It has no cluster: the lesson's runner (`io::lesson`) runs the
+//! commands and sends what is to be read.
+//!
+//! The commands of a step run on while the reader reads. So each page keeps the moment that it is about, and the screen shows that
+//! moment until the reader goes on; then time is played up to the next page.
+
+use std::collections::BTreeSet;
+
+use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part, statement::Command};
+use raftdeck_shared::ids::NodeId;
+
+use super::view::{Pane, View};
+use crate::world::fact::{Fact, Record};
+
+/// What the reader wants of the runner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    /// Begin a step, if the cluster is as the step needs it.
+    Begin(usize),
+    /// Run the commands of the step; its first texts were read.
+    Act,
+    /// Put the cluster into the state that a step needs, and begin the step.
+    Restart(usize),
+}
+
+/// What the runner reports.
+#[derive(Clone, Debug)]
+pub enum News {
+    Part(Part),
+    /// A command runs.
+    Acts(String, ActionKind),
+    /// The commands of the step wait for the reader.
+    Ready,
+    /// The step is over.
+    Ended,
+    /// The cluster is not as the step needs it, or a command has failed.
+    Wrong(String),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Text {
+    Say(String),
+    Ask(String, Vec<(char, String)>),
+    /// The right choice, why, and what the reader has guessed.
+    Answer(char, String, Option<char>),
+    Try(String),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Page {
+    pub(crate) step: usize,
+    pub(crate) text: Text,
+    pub(crate) look: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
+    /// The moment that it is about; none for the present.
+    pub(crate) at_ms: Option<u64>,
+    /// When the last commands before it began and had ended.
+    pub(crate) acts: Option<(u64, u64)>,
+    /// What these commands caused is shown event by event.
+    pub(crate) replays: bool,
+}
+
+impl Page {
+    /// The number of words to read.
+    pub(crate) fn words(&self) -> usize {
+        let count = |text: &str| text.split_whitespace().count();
+        match &self.text {
+            Text::Say(text) | Text::Answer(_, text, _) | Text::Try(text) => count(text),
+            Text::Ask(question, choices) => {
+                count(question) + choices.iter().map(|(_, text)| count(text)).sum::<usize>()
+            }
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) enum Phase {
+    #[default]
+    Busy,
+    Ready,
+    Ended,
+    Wrong(String),
+}
+
+/// How far the reader is.
+#[derive(Clone, Debug)]
+pub(crate) struct Progress {
+    pub(crate) title: String,
+    pub(crate) steps: Vec<String>,
+    pub(crate) pages: Vec<Page>,
+    /// The page that is shown; none before the first.
+    pub(crate) at: Option<usize>,
+    pub(crate) phase: Phase,
+    /// The step that runs.
+    pub(crate) step: usize,
+    /// The step has run a command.
+    pub(crate) has_acted: bool,
+    /// The next page is shown as soon as time has come to it.
+    pub(crate) turns: bool,
+    /// Events are gone through until this time.
+    pub(crate) replays_to: Option<u64>,
+    /// The reader explores freely: the console shows the present, and all its keys work.
+    pub(crate) is_free: bool,
+    /// Esc was pressed once.
+    pub(crate) leaves: bool,
+    pub(crate) guess: Option<char>,
+    look: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
+    /// When the commands since the last text began.
+    pub(crate) acts_since: Option<u64>,
+    acts: Option<(u64, u64)>,
+    /// It was simulated to its end before the reader began.
+    pub(crate) is_simulated: bool,
+    /// One of its pages points at the keys view.
+    pub(crate) shows_keys: bool,
+}
+
+impl Progress {
+    pub(crate) fn new(lesson: &Lesson) -> Progress {
+        Progress {
+            title: lesson.title.clone(),
+            steps: lesson.steps.iter().map(|step| step.name.clone()).collect(),
+            pages: Vec::new(),
+            at: None,
+            phase: Phase::Busy,
+            step: 0,
+            has_acted: false,
+            turns: true,
+            replays_to: None,
+            is_free: false,
+            leaves: false,
+            guess: None,
+            look: None,
+            acts_since: None,
+            acts: None,
+            is_simulated: false,
+            shows_keys: lesson.steps.iter().flat_map(|step| &step.lines).any(|line| {
+                matches!(&line.command, Some(Command::Lesson(Part::Look { view, .. })) if view == View::Keys.name())
+            }),
+        }
+    }
+
+    /// A lesson in the simulator, before [`Progress::read`] has taken its lines.
+    pub(crate) fn simulated(lesson: &Lesson) -> Progress {
+        Progress { is_simulated: true, phase: Phase::Ended, has_acted: true, ..Progress::new(lesson) }
+    }
+
+    /// Takes a line of a simulated lesson. Returns false if it is not for the reader, but for the cluster.
+    pub(crate) fn read(&mut self, record: &Record) -> bool {
+        let Fact::Script { text, action } = &record.fact else { return false };
+        let at_ms = record.at.run_ms;
+        match (Part::parse(text), action) {
+            (None, _) if text.is_empty() => {} // Only time passes.
+            (Some(Part::Step(_)), _) => self.step += usize::from(!self.pages.is_empty()),
+            (Some(part), _) => self.add(part, at_ms),
+            (None, ActionKind::Comment | ActionKind::Check) => {}
+            (None, _) => {
+                self.acts_since.get_or_insert(at_ms);
+                return false;
+            }
+        }
+        true
+    }
+
+    pub(crate) fn page(&self) -> Option<&Page> {
+        self.pages.get(self.at?)
+    }
+
+    pub(crate) fn wrong(&self) -> Option<&str> {
+        if let Phase::Wrong(why) = &self.phase { Some(why) } else { None }
+    }
+
+    /// The step that is shown, from 1.
+    pub(crate) fn step(&self) -> usize {
+        self.page().map_or(self.step, |page| page.step) + 1
+    }
+
+    /// Whether the next page has to wait: for a command, or for the time that is played.
+    pub(crate) fn waits(&self) -> bool {
+        self.turns
+    }
+
+    /// Whether each step shows the next event.
+    pub(crate) fn replays(&self) -> bool {
+        self.replays_to.is_some()
+    }
+
+    /// Whether the last page is shown.
+    pub(crate) fn is_over(&self) -> bool {
+        self.at.is_some_and(|at| at + 1 == self.pages.len()) && self.phase == Phase::Ended && !self.replays()
+    }
+
+    pub(crate) fn guess(&self) -> Option<char> {
+        self.guess
+    }
+
+    /// Whether the page points at a node.
+    pub(crate) fn lights(&self, node: Option<NodeId>) -> bool {
+        let look = self.page().and_then(|page| page.look.as_ref()).filter(|_| !self.is_free);
+        look.is_some_and(|(_, _, nodes)| node.is_some_and(|node| nodes.contains(&node)))
+    }
+
+    /// The keys of the lesson, for the footer.
+    pub(crate) fn keys(&self) -> Vec<(String, &'static str)> {
+        let key = |key: &str, what| (key.to_owned(), what);
+        if self.is_free {
+            return vec![key("esc", "back to the lesson")];
+        }
+        if self.wrong().is_some() {
+            return vec![key("r", "restart this step"), key("x", "look around"), key("esc", "leave")];
+        }
+        let next = match (self.replays_to, self.turns) {
+            (Some(_), _) => "next event",
+            (None, true) => "skip",
+            (None, false) => "next",
+        };
+        let has_ended = self.is_over() && self.step() >= self.steps.len();
+        let mut keys = if has_ended { Vec::new() } else { vec![key("space", next)] };
+        if let Some(Page { text: Text::Ask(_, choices), .. }) = self.page() {
+            let letters: Vec<String> = choices.iter().map(|(letter, _)| letter.to_string()).collect();
+            keys.push((letters.join(" "), "guess"));
+        }
+        // `b` goes back, too, but on a question it is a guess.
+        keys.push(key("backspace", "back"));
+        let free = if self.is_simulated { "look around" } else { "try it yourself" };
+        keys.extend([key("s", "replay"), key("x", free), key("esc", "leave"), key("?", "all keys")]);
+        keys
+    }
+}
+
+impl Progress {
+    pub(crate) fn add(&mut self, part: Part, now_ms: u64) {
+        if let Some(since_ms) = self.acts_since.take() {
+            self.acts = Some((since_ms, now_ms));
+        }
+        let text = match part {
+            Part::Title(_) | Part::Simulated(_) | Part::Step(_) => return,
+            Part::Look { view, pane, nodes } => {
+                let view = View::ALL.into_iter().find(|known| known.name() == view).unwrap_or_default();
+                let pane = Pane::ALL.into_iter().find(|known| Some(known.title().to_lowercase()) == pane);
+                self.look = Some((view, pane, nodes.into_iter().collect()));
+                return;
+            }
+            Part::Choice(letter, choice) => {
+                if let Some(Page { text: Text::Ask(_, choices), .. }) = self.pages.last_mut() {
+                    choices.push((letter, choice));
+                }
+                return;
+            }
+            Part::Replay => {
+                if let Some(page) = self.pages.last_mut() {
+                    page.replays = true;
+                }
+                return;
+            }
+            Part::Say(text) => Text::Say(text),
+            Part::Ask(text) => Text::Ask(text, Vec::new()),
+            Part::Answer(letter, why) => Text::Answer(letter, why, None),
+            Part::Try(text) => Text::Try(text),
+        };
+        // As long as the step has not acted, it is about the present.
+        let at_ms = self.has_acted.then_some(now_ms);
+        let page = Page { step: self.step, text, look: self.look.clone(), at_ms, acts: self.acts, replays: false };
+        self.pages.push(page);
+    }
+}

@@ -1,0 +1,108 @@
+//! The messages that the model takes, and the commands that it returns.
+//!
+//! Each message carries its time. So a list of messages is a whole session: given to a new model, it makes the same screens.
+
+use std::sync::Arc;
+
+use crossterm::event::KeyEvent;
+use raftdeck_control::commands::Command;
+use raftdeck_shared::{ids::NodeId, wire};
+
+use super::lesson::{News, Order};
+use crate::{
+    history::simulation::Stretch,
+    world::{
+        fact::{KeysRead, NodeMsg, Slot, Time},
+        schedules::Flow,
+    },
+};
+
+/// Names a command that runs, until its [`Body::Done`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ActId(pub(crate) u64);
+
+#[derive(Clone, Debug)]
+pub struct Msg {
+    pub at: Time,
+    pub body: Body,
+}
+
+#[derive(Clone, Debug)]
+pub enum Body {
+    Key(KeyEvent),
+    Paste(String),
+    /// Lines that the mouse wheel scrolls, up if negative.
+    Wheel(isize),
+    /// The terminal has this many columns and rows.
+    Resize(u16, u16),
+    Node(Slot, NodeMsg),
+    /// A command has ended, with one line to show.
+    Done(ActId, Result<String, String>),
+    Jobs(Result<Arc<wire::ListReply>, String>),
+    Job(Result<Arc<wire::Job>, String>),
+    Flow(Result<Arc<Flow>, String>),
+    Keys(Slot, Option<KeysRead>),
+    /// How many jobs match a request. Nothing if they could not be counted.
+    Counted(wire::ListRequest, Option<Arc<wire::JobSummary>>),
+    /// The last lines of a node's log file.
+    Log(Slot, Result<Vec<String>, String>),
+    /// Something that the console did itself has ended, with one line to show.
+    Notice(Result<String, String>),
+    /// Time has passed, and a value on the screen depends on it.
+    Tick,
+    /// The runner of a lesson reports.
+    Lesson(News),
+    /// A simulation has advanced.
+    Stretch(Box<Stretch>),
+}
+
+/// Something to be done outside of the model. Each command with an [`ActId`] is answered with [`Body::Done`].
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Cmd {
+    Quit,
+    /// Give the terminal back and stop the process, as Ctrl-Z does elsewhere.
+    Suspend,
+    Repaint,
+    /// Write the screen to files.
+    Dump,
+    /// Copy a text to the clipboard.
+    Copy(String),
+    /// Take the mouse, or give it back.
+    Mouse(bool),
+    /// Start to record to a file, or stop.
+    Record(bool),
+    /// Watch the node of a slot at this address.
+    Reach {
+        slot: Slot,
+        api: String,
+    },
+    Run {
+        act: ActId,
+        command: Command,
+    },
+    /// Show the terminal tab of a node, or close it.
+    Tab {
+        act: ActId,
+        node: NodeId,
+        close: bool,
+    },
+    Submit {
+        act: ActId,
+        job: Box<wire::NewJob>,
+    },
+    /// The reader of a lesson goes on.
+    Lesson(Order),
+    /// Answered with [`Body::Jobs`].
+    List(wire::ListRequest),
+    /// Count the jobs of a list. Answered with [`Body::Counted`].
+    Count(wire::ListRequest),
+    /// Answered with [`Body::Job`].
+    Get(u64),
+    /// Answered with [`Body::Flow`].
+    ReadFlow,
+    /// Answered with [`Body::Log`].
+    ReadLog {
+        slot: Slot,
+        id: NodeId,
+    },
+}

@@ -1,0 +1,142 @@
+//! Text in cells: padding, cutting and wrapping it, and short forms of numbers and times.
+//!
+//! Text from nodes and jobs passes [`clean`] before it is kept. It removes control characters ([`plain`]), and characters
+//! that take no cell, because they would shift all cells behind them.
+//!
+//! Law: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
+
+use raftdeck_control::text::{clock as clock_ms, span_ms};
+use raftdeck_shared::plain::plain;
+use ratatui::text::Span;
+
+/// The greatest length of a text.
+pub(crate) const CHARS_MAX: usize = 400;
+
+/// Makes a text from outside safe to draw.
+pub(crate) fn clean(text: &str) -> String {
+    plain(text).chars().filter(|c| cells(*c) > 0).take(CHARS_MAX).collect()
+}
+
+/// Returns the cells that a character takes; 0 if it is not drawn.
+fn cells(c: char) -> usize {
+    // Most characters are these.
+    if matches!(c, ' '..='~') {
+        return 1;
+    }
+    if c.is_control() {
+        return 0;
+    }
+    Span::raw(c.encode_utf8(&mut [0; 4]) as &str).width()
+}
+
+pub(crate) fn width(text: &str) -> usize {
+    Span::raw(text).width()
+}
+
+/// Pads a text to `cells` cells, or cuts it and ends it with `~`.
+pub(crate) fn fit(text: &str, cells: usize, right: bool) -> String {
+    let wide = width(text);
+    if wide <= cells {
+        let pad = " ".repeat(cells - wide);
+        return if right { pad + text } else { format!("{text}{pad}") };
+    }
+    let mut cut = String::new();
+    for c in text.chars() {
+        if width(&cut) + self::cells(c) + 1 > cells {
+            break;
+        }
+        cut.push(c);
+    }
+    if cells > 0 {
+        cut.push('~');
+    }
+    let short = cells - width(&cut).min(cells);
+    cut + &" ".repeat(short)
+}
+
+/// Breaks a text between words into lines of at most `cells` cells.
+pub(crate) fn wrap(text: &str, cells: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split(' ') {
+        let line = lines.last_mut().expect("there is always one");
+        if line.is_empty() {
+            line.push_str(word);
+        } else if width(line) + 1 + width(word) <= cells {
+            line.push(' ');
+            line.push_str(word);
+        } else {
+            lines.push(word.to_owned());
+        }
+    }
+    lines
+}
+
+/// Sorts n2 before n10.
+pub(crate) fn natural(name: &str) -> impl Ord + use<> {
+    let head = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    (head.to_owned(), name.len(), name.to_owned())
+}
+
+/// Shortens a count: `42`, `9120`, `12k`, `3.4M`.
+pub(crate) fn count(n: u64) -> String {
+    match n {
+        0..10_000 => n.to_string(),
+        10_000..1_000_000 => format!("{}k", n / 1000),
+        1_000_000.. => format!("{}.{}M", n / 1_000_000, n % 1_000_000 / 100_000),
+    }
+}
+
+/// Formats a short duration in at most five cells: `0.4ms`, `12ms`, `1.3s`.
+pub(crate) fn span_us(us: u64) -> String {
+    match us.div_ceil(100) {
+        tenths @ 0..100 => format!("{}.{}ms", tenths / 10, tenths % 10),
+        _ => span_ms(us / 1000),
+    }
+}
+
+/// Formats the minute, second and millisecond of a unix time: `04:31.118`.
+pub(crate) fn minute_ms(unix_ms: u64) -> String {
+    clock_ms(unix_ms).split_off(3)
+}
+
+/// Formats a unix time: `12:04:31` UTC.
+pub(crate) fn clock(unix_ms: u64) -> String {
+    clock_ms(unix_ms)[..8].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_characters_from_the_wire_are_removed() {
+        let hostile = "ok\u{1b}[2J\u{7}\u{9b}31m\u{200b}\u{202e}evil\u{fe0f}\u{301}\nnext\tcol\u{ad}";
+        assert_eq!(clean(hostile), "ok[2J31mevil next col");
+        assert_eq!(clean(&"x".repeat(5000)).len(), CHARS_MAX);
+    }
+
+    #[test]
+    fn fit_pads_or_cuts_to_the_exact_width() {
+        assert_eq!(fit("n1", 4, false), "n1  ");
+        assert_eq!(fit("n1", 4, true), "  n1");
+        assert_eq!(fit("follower", 5, false), "foll~");
+        assert_eq!(width(&fit("日本語", 4, false)), 4);
+        assert_eq!(fit("abc", 0, false), "");
+    }
+
+    #[test]
+    fn names_are_sorted_by_their_numbers() {
+        let mut names = ["n10", "n2", "west-3", "n1", "east-12", "east-9"];
+        names.sort_by_key(|name| natural(name));
+        assert_eq!(names, ["east-9", "east-12", "n1", "n2", "n10", "west-3"]);
+    }
+
+    #[test]
+    fn durations_are_formatted_briefly() {
+        for (ms, text) in [(0, "0ms"), (999, "999ms"), (1340, "1.3s"), (42_000, "42s"), (130_000, "2m")] {
+            assert_eq!(span_ms(ms), text);
+        }
+        assert!(span_ms(999_999_999).len() <= 5);
+        assert_eq!([40, 850, 9_901, 12_400, 2_000_000].map(span_us), ["0.1ms", "0.9ms", "9ms", "12ms", "2.0s"]);
+    }
+}

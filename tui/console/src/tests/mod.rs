@@ -1,0 +1,18 @@
+//! Tests of the whole console: messages and keys, screens, random sessions, and a gRPC server.
+
+mod bindings;
+mod commands;
+mod consistency;
+mod display;
+mod fake;
+mod fixture;
+mod fuzz;
+mod groups;
+mod lesson;
+mod live;
+mod lost_messages;
+mod observations;
+mod playback;
+mod screens;
+mod simulated;
+mod simulation;

@@ -1,0 +1,143 @@
+//! Runs the action of a key, or one that was chosen by its name.
+
+use super::{commands, copy, groups, navigation, playback};
+use crate::{
+    history::simulation::Stop,
+    model::{
+        Dialog, Model, Palette, Source,
+        bindings::{Action, Binding, Direction, NODE, When},
+        msg::Cmd,
+        text_field::Field,
+        view::View,
+    },
+    style::theme::{Theme, Tone},
+};
+
+/// Lines of a page, and half the log entries of one.
+const PAGE: isize = 10;
+
+/// Runs an action that was chosen by name, unless its cursor is not on the screen.
+pub(crate) fn by_name(model: &mut Model, binding: &Binding) -> Vec<Cmd> {
+    if matches!(binding.when, When::Cursor(_)) && !binding.when.holds(model.place()) {
+        is_elsewhere(model, binding.name, binding.when);
+        return Vec::new();
+    }
+    act(model, binding.action)
+}
+
+pub(crate) fn is_elsewhere(model: &mut Model, name: &str, when: When) {
+    let said = model.keys.elsewhere(name, when, model.place());
+    model.notify(Tone::Warn, said);
+}
+
+/// Runs an action. If it is refused, shows why.
+pub(crate) fn act(model: &mut Model, action: Action) -> Vec<Cmd> {
+    let done = perform(model, action);
+    commands::or_notify(model, done)
+}
+
+fn perform(model: &mut Model, action: Action) -> Result<Vec<Cmd>, String> {
+    let row = model.keys.rows.iter().find(|row| row.binding.action == action);
+    if let Some(row) = row.filter(|_| action.changes_cluster()) {
+        if model.read_only {
+            return Err(format!("read-only mode: {} is disabled ({})", row.label(), row.binding.help));
+        }
+        commands::check_live(model, row.binding.name)?;
+    }
+    match action {
+        Action::Quit => return Ok(vec![Cmd::Quit]),
+        Action::Suspend => return Ok(vec![Cmd::Suspend]),
+        Action::Repaint => return Ok(vec![Cmd::Repaint]),
+        Action::Dump => return Ok(vec![Cmd::Dump]),
+        Action::Record => return record(model),
+        Action::Copy => return copy::copy(model),
+        Action::Mouse => return Ok(mouse(model)),
+        Action::OnNode(name) => return commands::on_node(model, name),
+        Action::OnJobs(name) => return commands::on_jobs(model, name),
+        Action::Cut => return commands::cut(model),
+        Action::Heal => return commands::ask_words(model, ["heal"]),
+        Action::HealOne => return commands::heal_one(model),
+        Action::PauseQueue => return commands::pause(model),
+        Action::ShowTab => return commands::tab(model, false),
+        Action::CloseTab => return commands::tab(model, true),
+        Action::Form(spec) => commands::open_form(model, spec)?,
+        Action::Help => model.dialog = Some(Dialog::Palette(Palette { help: true, ..Palette::default() })),
+        Action::Palette => model.dialog = Some(Dialog::Palette(Palette::default())),
+        Action::Filter => {
+            // The space separates the next word.
+            let text = model.filter().map_or_else(String::new, |filter| format!("{} ", filter.text.trim_end()));
+            model.dialog = Some(Dialog::Filter(Field::new(&text)));
+        }
+        Action::Go(view) => return Ok(navigation::go(model, view)),
+        Action::Open => return navigation::open(model),
+        Action::NextNode => return Ok(navigation::next_node(model)),
+        Action::Group(by) => groups::step(model, by)?,
+        Action::NextFound => navigation::found(model, Direction::Forward)?,
+        Action::PreviousFound => navigation::found(model, Direction::Back)?,
+        Action::Hide(group) => navigation::toggle(&mut model.browse.hidden, group),
+        Action::Mark if model.view == View::Jobs || NODE.holds(model.place()) => navigation::mark(model),
+        Action::Mark => is_elsewhere(model, "mark", NODE),
+        Action::MarkAll => navigation::mark_all(model)?,
+        Action::Failed => return navigation::failed(model),
+        Action::Similar => return navigation::similar(model),
+        Action::Back => return Ok(navigation::back(model)),
+        Action::Up => return Ok(navigation::rows(model, -1)),
+        Action::Down => return Ok(navigation::rows(model, 1)),
+        Action::PageUp => return Ok(navigation::rows(model, -PAGE)),
+        Action::PageDown => return Ok(navigation::rows(model, PAGE)),
+        Action::Left => navigation::sideways(model, Direction::Back),
+        Action::Right => navigation::sideways(model, Direction::Forward),
+        Action::Oldest => navigation::page(model, isize::MIN),
+        Action::Newest => navigation::page(model, isize::MAX),
+        Action::Every => {
+            model.every = !model.every;
+            model.reading = None;
+        }
+        Action::NextPane => model.focus = model.focus.turned(1, model.shown().has_groups()),
+        Action::PreviousPane => model.focus = model.focus.turned(-1, model.shown().has_groups()),
+        Action::Zoom => model.zoom = !model.zoom,
+        Action::Sort if model.view == View::Jobs => model.browse.jobs_by = model.browse.jobs_by.next(),
+        Action::Reverse if model.view == View::Jobs => model.browse.jobs_reversed = !model.browse.jobs_reversed,
+        Action::Sort => {
+            model.order = model.order.next();
+            let by = model.order.by.name();
+            model.notify(Tone::Plain, format!("nodes sorted by {by}"));
+        }
+        Action::Reverse => model.order.reversed = !model.order.reversed,
+        Action::Pause => playback::pause(model),
+        Action::Live => playback::end(model),
+        Action::Step(way) => playback::step(model, way),
+        Action::Event(way) => playback::jump(model, way, if model.every { Stop::OBSERVATION } else { Stop::EVENT }),
+        Action::Jump(way) => playback::jump(model, way, Stop::TURN),
+        Action::Slower => playback::speed(model, Direction::Back),
+        Action::Faster => playback::speed(model, Direction::Forward),
+        Action::Theme => {
+            let at = Theme::ALL.iter().position(|theme| *theme == model.skin.theme).unwrap_or_default();
+            model.skin.theme = Theme::ALL[(at + 1) % Theme::ALL.len()];
+            model.notify(Tone::Plain, format!("theme {}", model.skin.theme.name()));
+        }
+    }
+    Ok(Vec::new())
+}
+
+fn record(model: &mut Model) -> Result<Vec<Cmd>, String> {
+    if matches!(model.source, Source::Recording) {
+        return Err("this is already a recording".into());
+    }
+    let on = model.recording.is_none();
+    if !on {
+        model.recording = None;
+    }
+    Ok(vec![Cmd::Record(on)])
+}
+
+fn mouse(model: &mut Model) -> Vec<Cmd> {
+    model.mouse = !model.mouse;
+    let said = if model.mouse {
+        "the mouse wheel scrolls; hold shift to select text"
+    } else {
+        "the terminal has the mouse again"
+    };
+    model.notify(Tone::Plain, said);
+    vec![Cmd::Mouse(model.mouse)]
+}

@@ -1,0 +1,160 @@
+//! The keys of an open dialog: question, form and filter. Those of the palette are in [`palette`].
+//!
+//! `y` answers a question with yes, and `n` with no. The focus starts on Cancel. If the question asks for a phrase, these are letters of
+//! it, and Enter does nothing until the phrase is right.
+
+use std::time::Duration;
+
+use crossterm::event::{KeyCode, KeyEvent};
+use raftdeck_control::commands::Preview;
+
+use super::{commands, copy, navigation, palette};
+use crate::{
+    model::{
+        Button, Confirm, Dialog, Model,
+        form::{self, Form},
+        lists,
+        msg::Cmd,
+        text_field::Field,
+    },
+    style::theme::Tone,
+    world::filter::Filter,
+};
+
+/// The durations of a fault that the arrow keys offer.
+const DURATIONS_S: [u64; 6] = [15, 30, 60, 120, 300, 600];
+
+pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Cmd> {
+    let Some(open) = model.dialog.take() else { return Vec::new() };
+    if key.code == KeyCode::Esc {
+        if matches!(open, Dialog::Filter(_)) {
+            model.filters.remove(&model.view);
+            model.reading = None;
+        }
+        return Vec::new();
+    }
+    match open {
+        Dialog::Palette(palette) => palette::key(model, palette, key),
+        Dialog::Filter(field) => {
+            filter_key(model, field, key);
+            Vec::new()
+        }
+        Dialog::Confirm(confirm) => confirm_key(model, *confirm, key),
+        Dialog::Form(form) => form_key(model, form, key),
+    }
+}
+
+pub(crate) fn paste(model: &mut Model, text: &str) {
+    match &mut model.dialog {
+        Some(Dialog::Confirm(confirm)) => confirm.typed.insert(text),
+        Some(Dialog::Form(form)) if !form.entries[form.at].is_flag => form.entries[form.at].text.insert(text),
+        Some(Dialog::Palette(palette)) => palette.field.insert(text),
+        Some(Dialog::Filter(field)) => {
+            field.insert(text);
+            let typed = field.text();
+            filtered(model, &typed);
+        }
+        Some(Dialog::Form(_)) | None => {}
+    }
+}
+
+/// Applies the filter while it is typed. The prompt stays open until the text is a valid filter.
+fn filter_key(model: &mut Model, mut field: Field, key: &KeyEvent) {
+    if key.code == KeyCode::Enter && navigation::set_filter(model, &field.text()).is_ok() {
+        return;
+    }
+    if field.key(key) {
+        filtered(model, &field.text());
+    }
+    model.dialog = Some(Dialog::Filter(field));
+}
+
+/// Applies the typed filter. If the text is not valid, the last filter stays in force and the prompt says why.
+fn filtered(model: &mut Model, text: &str) {
+    if !Filter::is_unfinished(text, lists::fields(model.view)) {
+        let _ = navigation::set_filter(model, text);
+    }
+}
+
+fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<Cmd> {
+    let preview = commands::preview(model, &confirm.command);
+    match key.code {
+        KeyCode::Char('y') if !preview.loses_quorum => return commands::start(model, confirm.command),
+        KeyCode::Char('n') if !preview.loses_quorum => return cancelled(model),
+        KeyCode::Char('c') if !preview.loses_quorum => {
+            model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
+            return copy::copy(model).unwrap_or_default();
+        }
+        KeyCode::Enter => match confirm.chosen(&preview) {
+            Some(Button::Go) => return commands::start(model, confirm.command),
+            Some(Button::Cancel) => return cancelled(model),
+            None => {}
+        },
+        KeyCode::Up | KeyCode::Down => {
+            if let Some(duration) = confirm.command.duration() {
+                let mut durations = DURATIONS_S.into_iter().map(Duration::from_secs);
+                let longer = durations.clone().find(|one| *one > duration);
+                let shorter = durations.rfind(|one| *one < duration);
+                let chosen = if key.code == KeyCode::Up { longer } else { shorter };
+                confirm.command.set_duration(chosen.unwrap_or(duration));
+            }
+        }
+        _ if preview.loses_quorum => {
+            confirm.typed.key(key);
+        }
+        KeyCode::Tab | KeyCode::BackTab | KeyCode::Left | KeyCode::Right => {
+            confirm.button = match confirm.button {
+                Button::Cancel => Button::Go,
+                Button::Go => Button::Cancel,
+            };
+        }
+        _ => {}
+    }
+    model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
+    Vec::new()
+}
+
+fn cancelled(model: &mut Model) -> Vec<Cmd> {
+    model.notify(Tone::Plain, "cancelled: nothing was done");
+    Vec::new()
+}
+
+impl Confirm {
+    /// Returns what Enter would do now; none until the phrase is right.
+    pub(crate) fn chosen(&self, preview: &Preview) -> Option<Button> {
+        match (preview.loses_quorum, self.typed.text().trim()) {
+            (false, _) => Some(self.button),
+            (true, "") => Some(Button::Cancel),
+            (true, typed) => (typed == self.command.phrase()).then_some(Button::Go),
+        }
+    }
+}
+
+fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Cmd> {
+    let count = form.entries.len();
+    let entry = &mut form.entries[form.at];
+    match (key.code, entry.completion()) {
+        (KeyCode::Enter, _) => {
+            let asked = match form.spec {
+                &form::SUBMIT => commands::submit(model, &form),
+                _ => form.command().and_then(|command| commands::ask(model, command)),
+            };
+            match asked {
+                Ok(cmds) => return cmds,
+                Err(why) => form.wrong = why,
+            }
+        }
+        (KeyCode::Tab | KeyCode::Down, _) => form.at = (form.at + 1) % count,
+        (KeyCode::BackTab | KeyCode::Up, _) => form.at = (form.at + count - 1) % count,
+        (KeyCode::Char(_) | KeyCode::Backspace | KeyCode::Delete, _) if entry.is_flag => {
+            let is_set = key.code == KeyCode::Char(' ') && entry.value().is_empty();
+            entry.text = Field::new(if is_set || key.code == KeyCode::Char('y') { "yes" } else { "" });
+        }
+        (KeyCode::Right, Some(completed)) => entry.text = Field::new(&completed),
+        _ => {
+            entry.text.key(key);
+        }
+    }
+    model.dialog = Some(Dialog::Form(form));
+    Vec::new()
+}

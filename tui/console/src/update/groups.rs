@@ -1,0 +1,40 @@
+//! Selects the group that the pictures of Raft show.
+
+use raftdeck_shared::ids::GroupId;
+
+use crate::{
+    model::{Model, Source},
+    world::{fact::Fact, groups::ONE_GROUP},
+};
+
+/// Selects the group that is so many rows further.
+pub(crate) fn step(model: &mut Model, by: isize) -> Result<(), String> {
+    let groups = model.live.worst_groups_first();
+    let at = groups.iter().position(|group| group.id == model.live.group()).ok_or_else(|| none(model))?;
+    select(model, groups[at.saturating_add_signed(by).min(groups.len() - 1)].id)
+}
+
+/// Selects a group by its name or number.
+pub(crate) fn select_named(model: &mut Model, word: &str) -> Result<(), String> {
+    let last = model.live.groups().last().ok_or_else(|| none(model))?.id;
+    let id = word.strip_prefix('g').unwrap_or(word).parse().ok().filter(|id| (1..=last.0).contains(id));
+    select(model, GroupId(id.ok_or_else(|| format!("no group {word:?}: the cluster has g1 to {last}"))?))
+}
+
+fn none(model: &Model) -> &'static str {
+    if model.live.live() == 0 { "no node is reachable" } else { ONE_GROUP }
+}
+
+pub(crate) fn select(model: &mut Model, group: GroupId) -> Result<(), String> {
+    if model.playback.is_some() {
+        let way_out = if matches!(model.source, Source::Cluster) { "; press L first" } else { "" };
+        return Err(format!("only {} was recorded in detail at this moment{way_out}", model.shown().group()));
+    }
+    if group != model.live.group() {
+        model.add_fact(Fact::Group(group));
+        (model.log_held, model.reading, model.browse.message) = (None, None, None);
+        // The cursor goes to a replica, so that the replicas are in view.
+        model.cursor = model.order.of(&model.live, &model.live.overview()).first().map_or(0, |slot| slot.0);
+    }
+    Ok(())
+}

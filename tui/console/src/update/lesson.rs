@@ -1,0 +1,227 @@
+//! Moves through a lesson: takes the keys of its reader, and what its runner reports.
+
+use crossterm::event::{KeyCode, KeyEvent};
+use raftdeck_scenario::part::Part;
+
+use super::playback;
+use crate::{
+    history::simulation::Stop,
+    model::{
+        Model,
+        bindings::Direction,
+        lesson::{News, Order, Phase, Text},
+        msg::Cmd,
+        view::View,
+    },
+    style::theme::Tone,
+    world::fact::Fact,
+};
+
+/// Takes what the runner reports.
+pub(crate) fn take(model: &mut Model, news: News) {
+    let now_ms = model.now.run_ms;
+    let is_replay = matches!(news, News::Part(Part::Replay));
+    if let News::Acts(text, action) = &news {
+        model.add_fact(Fact::Script { text: text.clone(), action: *action });
+    }
+    let Some(lesson) = model.lesson.as_mut() else { return };
+    match news {
+        News::Acts(..) => {
+            // What prepares the cluster belongs to no step.
+            lesson.has_acted = !lesson.pages.is_empty();
+            lesson.acts_since.get_or_insert(now_ms);
+        }
+        News::Ready => lesson.phase = Phase::Ready,
+        News::Ended => lesson.phase = Phase::Ended,
+        News::Wrong(why) => (lesson.phase, lesson.turns) = (Phase::Wrong(why), false),
+        News::Part(part) => lesson.add(part, now_ms),
+    }
+    turn(model);
+    // It may have come after its page was shown.
+    if is_replay && model.lesson.as_ref().is_some_and(|lesson| lesson.at.is_some_and(|at| at + 1 == lesson.pages.len()))
+    {
+        replay(model);
+    }
+}
+
+/// Shows the next page if there is one, and if time has come to it.
+pub(crate) fn turn(model: &mut Model) {
+    let shown_ms = model.playback.as_ref().map(|playback| playback.at_ms());
+    let Some(lesson) = model.lesson.as_mut().filter(|lesson| lesson.turns && !lesson.is_free) else { return };
+    let next = lesson.at.map_or(0, |at| at + 1);
+    let Some(page) = lesson.pages.get(next) else { return };
+    if page.at_ms.is_none_or(|at_ms| shown_ms.is_none_or(|shown_ms| shown_ms >= at_ms)) {
+        show(model, next);
+    }
+}
+
+/// Shows a page with the moment and the place that it is about.
+pub(crate) fn show(model: &mut Model, at: usize) {
+    let Some(lesson) = model.lesson.as_mut() else { return };
+    (lesson.at, lesson.turns, lesson.replays_to, lesson.is_free) = (Some(at), false, None, false);
+    let Some(page) = lesson.pages.get_mut(at) else { return };
+    match &mut page.text {
+        Text::Ask(..) => lesson.guess = None,
+        Text::Answer(_, _, guessed) => *guessed = guessed.or(lesson.guess),
+        Text::Say(_) | Text::Try(_) => {}
+    }
+    let (at_ms, replays, look) = (page.at_ms, page.replays, page.look.clone());
+    if let Some((view, pane, nodes)) = look {
+        model.view = view;
+        model.focus = pane.unwrap_or_default();
+        let first = model.live.nodes.iter().position(|node| node.id.is_some_and(|id| nodes.contains(&id)));
+        model.cursor = first.unwrap_or(model.cursor);
+    }
+    go(model, at_ms);
+    if replays {
+        replay(model);
+    }
+}
+
+/// Shows a moment of the past, or the present.
+fn go(model: &mut Model, at_ms: Option<u64>) {
+    match at_ms {
+        Some(at_ms) => {
+            playback::to(model, at_ms);
+            playback::hold(model);
+        }
+        None => model.playback = None,
+    }
+}
+
+/// Goes back to where the last commands began, or to the first campaign after that if the view is about elections. From there
+/// on, each step shows the next event.
+fn replay(model: &mut Model) {
+    let acts = model.lesson.as_ref().and_then(|lesson| lesson.page()?.acts);
+    let Some((since_ms, until_ms)) = acts else { return };
+    go(model, Some(since_ms));
+    if model.view == View::Election && playback::is_followed(model, Stop::CAMPAIGN, until_ms) {
+        playback::jump(model, Direction::Forward, Stop::CAMPAIGN);
+    }
+    replay_to(model, until_ms);
+}
+
+/// What a step of a replay shows: among messages each one, else only what matters.
+fn step_of(model: &Model) -> Stop {
+    if model.view == View::Messages { Stop::OBSERVATION } else { Stop::EVENT }
+}
+
+/// Sets the end of a replay. There is none if no event is left.
+fn replay_to(model: &mut Model, until_ms: u64) {
+    let is_followed = playback::is_followed(model, step_of(model), until_ms);
+    if let Some(lesson) = &mut model.lesson {
+        lesson.replays_to = is_followed.then_some(until_ms);
+    }
+}
+
+/// Goes on: to the next event, the next page, or the next step.
+pub(crate) fn next(model: &mut Model) -> Vec<Cmd> {
+    let Some(lesson) = model.lesson.as_mut() else { return Vec::new() };
+    if let Some(until_ms) = lesson.replays_to {
+        playback::jump(model, Direction::Forward, step_of(model));
+        replay_to(model, until_ms);
+        return Vec::new();
+    }
+    let next = lesson.at.map_or(0, |at| at + 1);
+    if next < lesson.pages.len() {
+        let at_ms = lesson.pages[next].at_ms;
+        // Once more: do not wait until time has come to it.
+        if std::mem::replace(&mut lesson.turns, true) {
+            show(model, next);
+            return Vec::new();
+        }
+        turn(model);
+        if let Some(at_ms) = at_ms.filter(|_| model.lesson.as_ref().is_some_and(|lesson| lesson.turns)) {
+            playback::play_to(model, at_ms);
+        }
+        return Vec::new();
+    }
+    let order = match lesson.phase {
+        Phase::Ready => Order::Act,
+        Phase::Ended if lesson.step + 1 < lesson.steps.len() => Order::Begin(lesson.step + 1),
+        Phase::Ended => {
+            model.notify(Tone::Good, "The lesson is over. x: try it yourself   esc: leave");
+            return Vec::new();
+        }
+        Phase::Busy | Phase::Wrong(_) => {
+            let waits = lesson.phase == Phase::Busy;
+            lesson.turns = waits;
+            if waits && model.playback.is_some() && !model.playing() {
+                playback::pause(model); // Plays on, up to the present, until there is a page.
+            }
+            return Vec::new();
+        }
+    };
+    begin(model, order)
+}
+
+/// Gives an order, and shows the present until there is something to read.
+fn begin(model: &mut Model, order: Order) -> Vec<Cmd> {
+    let Some(lesson) = model.lesson.as_mut() else { return Vec::new() };
+    (lesson.phase, lesson.turns, lesson.is_free) = (Phase::Busy, true, false);
+    if let Order::Begin(step) | Order::Restart(step) = order {
+        (lesson.step, lesson.has_acted) = (step, false);
+        lesson.pages.retain(|page| page.step != step);
+        lesson.at = lesson.pages.len().checked_sub(1);
+    }
+    model.playback = None;
+    vec![Cmd::Lesson(order)]
+}
+
+/// Handles a key of the lesson. Returns none if the key means what it does without a lesson.
+pub(crate) fn key(model: &mut Model, event: &KeyEvent) -> Option<Vec<Cmd>> {
+    let lesson = model.lesson.as_mut()?;
+    let has_left_once = std::mem::take(&mut lesson.leaves);
+    if !event.modifiers.difference(crossterm::event::KeyModifiers::SHIFT).is_empty() {
+        return None;
+    }
+    if lesson.is_free {
+        if event.code != KeyCode::Esc {
+            return None;
+        }
+        match lesson.at {
+            Some(at) => show(model, at),
+            None => lesson.is_free = false,
+        }
+        return Some(Vec::new());
+    }
+    let is_choice = |letter: char| match lesson.page().map(|page| &page.text) {
+        Some(Text::Ask(_, choices)) => choices.iter().any(|(known, _)| *known == letter),
+        _ => false,
+    };
+    Some(match event.code {
+        KeyCode::Char(' ') => next(model),
+        KeyCode::Char(letter) if is_choice(letter) => {
+            lesson.guess = Some(letter);
+            Vec::new()
+        }
+        KeyCode::Backspace | KeyCode::Char('b') => {
+            if let Some(before) = lesson.at.and_then(|at| at.checked_sub(1)) {
+                show(model, before);
+            }
+            Vec::new()
+        }
+        KeyCode::Char('r') if lesson.wrong().is_some() => {
+            let step = lesson.step;
+            begin(model, Order::Restart(step))
+        }
+        KeyCode::Char('s') => {
+            replay(model);
+            Vec::new()
+        }
+        KeyCode::Char('x') => {
+            lesson.is_free = true;
+            if !lesson.is_simulated {
+                model.playback = None;
+            }
+            Vec::new()
+        }
+        KeyCode::Esc if has_left_once => vec![Cmd::Quit],
+        KeyCode::Esc => {
+            lesson.leaves = true;
+            model.notify(Tone::Warn, "Press esc again to leave the lesson; its cluster is removed");
+            Vec::new()
+        }
+        _ => return None,
+    })
+}

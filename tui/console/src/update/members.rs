@@ -1,0 +1,54 @@
+//! Members that the console was not started with: they joined later, or came back at another address.
+//!
+//! Each node reports the nodes that it knows. A new one gets a row and a connection at once. An address changes only for a node
+//! that cannot be reached at the old one, and only if the leader reports it, or a follower in the newest term if the leader
+//! itself moved. So old information of a node that was cut off changes no address.
+
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{MemberAddress, Role},
+};
+
+use crate::{
+    model::{Model, msg::Cmd},
+    style::theme::Tone,
+    world::{
+        NODES_MAX,
+        fact::{Fact, Slot},
+        node::Node,
+        status::Status,
+    },
+};
+
+/// Takes the members that a node reported with a status. The commands connect to the new ones.
+pub(crate) fn update(model: &mut Model, from: Slot, status: &Status, known: Vec<MemberAddress>) -> Vec<Cmd> {
+    // The members of another cluster do not count.
+    if !model.live.node(from).is_some_and(Node::live) {
+        return Vec::new();
+    }
+    let is_newest = model.live.nodes.iter().filter_map(Node::live_status).all(|s| s.term <= status.term);
+    let mut cmds = Vec::new();
+    for MemberAddress { node, name, api, .. } in
+        known.into_iter().filter(|known| !known.api.is_empty() && known.node != 0)
+    {
+        let is_believed = status.role() == Role::Leader || (is_newest && status.leader == node);
+        let place = model.live.slots().find(|(_, n)| n.id == Some(NodeId(node)));
+        let slot = match place.map(|(slot, n)| (slot, n.api != api && n.failed && !n.live())) {
+            Some((slot, true)) if is_believed => {
+                model.add_fact(Fact::Moved { slot, api: api.clone() });
+                slot
+            }
+            Some(_) => continue,
+            // The node at this address has not reported its id yet.
+            None if model.live.nodes.iter().any(|n| n.api == api) => continue,
+            None if model.live.nodes.len() >= NODES_MAX => continue,
+            None => {
+                model.add_fact(Fact::Own(Tone::Good, format!("console: {name} is a member now, at {api}")));
+                model.add_fact(Fact::Member { id: Some(NodeId(node)), name, api: api.clone() });
+                Slot(model.live.nodes.len() - 1)
+            }
+        };
+        cmds.push(Cmd::Reach { slot, api });
+    }
+    cmds
+}

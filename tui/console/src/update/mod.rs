@@ -1,0 +1,157 @@
+//! Changes the model by one message, and returns the commands to run. It has no clock, no network and no terminal.
+
+pub(crate) mod actions;
+pub(crate) mod command_line;
+pub(crate) mod commands;
+pub(crate) mod copy;
+pub(crate) mod dialog;
+pub(crate) mod fuzzy;
+pub(crate) mod groups;
+pub(crate) mod lesson;
+pub(crate) mod members;
+pub(crate) mod navigation;
+pub(crate) mod palette;
+pub(crate) mod playback;
+
+use std::sync::Arc;
+
+use crossterm::event::{KeyEvent, KeyEventKind};
+
+use self::actions::{act, is_elsewhere};
+use crate::{
+    model::{
+        Model, Source,
+        bindings::{Action, When},
+        is_too_small,
+        keymap::{self, Row},
+        msg::{Body, Cmd, Msg},
+        view::View,
+    },
+    style::theme::Tone,
+    world::{
+        fact::{Fact, NodeMsg, Slot},
+        overview,
+    },
+};
+
+pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Cmd> {
+    let cmds = take(model, msg);
+    if model.view == View::Placement
+        && let Some(new) = model.browse.placement.renewed(model.shown())
+    {
+        model.browse.placement = new;
+    }
+    cmds
+}
+
+fn take(model: &mut Model, msg: Msg) -> Vec<Cmd> {
+    // Senders stamp their messages, so one may be slightly older than the one before.
+    if msg.at.run_ms >= model.now.run_ms {
+        model.now = msg.at;
+    }
+    if matches!(model.source, Source::Cluster) {
+        model.live.advance(model.now);
+    }
+    model.toast.take_if(|toast| toast.until_run_ms <= model.now.run_ms);
+    if model.toast.is_none() && !model.notices.is_empty() {
+        let next = model.notices.remove(0);
+        model.notify(Tone::Bad, next);
+    }
+    playback::advance(model);
+    if !model.is_cursor_placed
+        && let Some(leader) = overview::leader(&model.shown().nodes)
+    {
+        (model.cursor, model.is_cursor_placed) = (leader.0, true);
+    }
+    lesson::turn(model);
+    match msg.body {
+        Body::Key(event) => return key(model, &event),
+        Body::Tick => return navigation::request_data(model),
+        Body::Node(slot, news) => return node(model, slot, news),
+        // What they would change is not on the screen.
+        Body::Wheel(_) | Body::Paste(_) if model.is_cramped => {}
+        Body::Wheel(by) if model.dialog.is_none() => navigation::vertical(model, by),
+        Body::Wheel(_) => {}
+        Body::Paste(text) => dialog::paste(model, &text),
+        // A larger terminal counts once a frame is drawn on it.
+        Body::Resize(columns, rows) => model.is_cramped |= is_too_small(columns, rows),
+        Body::Jobs(Ok(page)) if model.live.jobs.as_ref() == Some(&page) => {}
+        Body::Jobs(Ok(page)) => model.add_fact(Fact::Jobs(page)),
+        Body::Job(Ok(job)) if model.live.job.as_ref() == Some(&job) => {}
+        Body::Job(Ok(job)) => model.add_fact(Fact::Job(job)),
+        Body::Flow(Ok(flow)) => model.browse.flow = Some(flow),
+        Body::Keys(slot, read) => model.add_fact(Fact::Keys(slot, read)),
+        Body::Counted(request, summary) => {
+            model.browse.counted = summary.map(|summary| (request, summary)).or(model.browse.counted.take());
+        }
+        Body::Log(slot, read) => navigation::read(model, slot, read),
+        Body::Lesson(news) => lesson::take(model, news),
+        Body::Stretch(stretch) => playback::take(model, *stretch),
+        Body::Notice(Ok(text)) => model.notify(Tone::Good, text),
+        Body::Notice(Err(why)) | Body::Jobs(Err(why)) | Body::Job(Err(why)) | Body::Flow(Err(why)) => {
+            model.notify(Tone::Bad, why);
+        }
+        Body::Done(act, outcome) => {
+            let (what, is_submit) = model.pending.remove(&act.0).unwrap_or_default();
+            match outcome {
+                Ok(text) => {
+                    model.browse.counted_run_ms = None;
+                    model.notify(Tone::Good, text);
+                }
+                Err(text) => {
+                    let failed = format!("{what} failed: {text}");
+                    model.notify(Tone::Bad, failed.clone());
+                    model.add_fact(if is_submit { Fact::Refused(failed) } else { Fact::Own(Tone::Bad, failed) });
+                }
+            }
+        }
+    }
+    Vec::new()
+}
+
+/// Takes a message about a node. Its status may name members that the console does not know yet.
+fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Cmd> {
+    if model.live.node(slot).is_none() {
+        return Vec::new();
+    }
+    let status = match &mut news {
+        NodeMsg::Snapshot(status) | NodeMsg::Status(status) => {
+            // The history keeps the status without the addresses, which would be a large part of it.
+            let known = Arc::make_mut(status).take_known();
+            Some((Arc::clone(status), known))
+        }
+        _ => None,
+    };
+    model.add_fact(Fact::Node(slot, news));
+    status.map_or_else(Vec::new, |(status, known)| members::update(model, slot, &status, known))
+}
+
+fn key(model: &mut Model, event: &KeyEvent) -> Vec<Cmd> {
+    if event.kind == KeyEventKind::Release {
+        return Vec::new();
+    }
+    model.is_cursor_placed = true;
+    if let Some(action) = keymap::always(event) {
+        return act(model, action);
+    }
+    if model.is_cramped {
+        let row = model.keys.find(event, model.place());
+        return row.filter(|row| row.binding.action == Action::Quit).map_or_else(Vec::new, |_| vec![Cmd::Quit]);
+    }
+    if model.dialog.is_some() {
+        return dialog::key(model, event);
+    }
+    if let Some(cmds) = lesson::key(model, event) {
+        return cmds;
+    }
+    let place = model.place();
+    if let Some(row) = model.keys.find(event, place) {
+        return act(model, row.binding.action);
+    }
+    // If the key works in several other places, name the nearest.
+    let far = |row: &&Row| !row.binding.when.meets(When::In(place.view));
+    if let Some(binding) = model.keys.of(event).min_by_key(far).map(|row| row.binding) {
+        is_elsewhere(model, binding.name, binding.when);
+    }
+    Vec::new()
+}

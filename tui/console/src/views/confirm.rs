@@ -1,0 +1,60 @@
+//! The question before a command runs: what the command does to the quorum, before and after.
+
+use super::canvas::{Canvas, Line, Span, labelled};
+use crate::{
+    model::{Button, Confirm, Model},
+    style::theme::Tone,
+    update::commands,
+};
+
+pub(super) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
+    let preview = commands::preview(model, &confirm.command);
+    let skin = &model.skin;
+    let width = canvas.width().min(84).saturating_sub(4);
+    let text =
+        |label: &str, tone, text: &str| labelled(skin.span(Tone::Dim, label.to_owned()), &skin.span(tone, text), width);
+    let after = if preview.loses_quorum { Tone::Bad } else { Tone::Good };
+    let note = if preview.hits_leader && !preview.loses_quorum { Tone::Warn } else { after };
+    let mut lines = [
+        vec![Line::default()],
+        text("", Tone::Title, &preview.question),
+        vec![Line::default()],
+        text("now    ", Tone::Plain, &preview.now),
+        text("after  ", after, &preview.after),
+        text("       ", note, &preview.note),
+        text("undo   ", Tone::Dim, &preview.undo),
+        vec![Line::default()],
+        text("same as: ", Tone::Dim, &confirm.command.line(&model.flags)),
+    ]
+    .concat();
+    if confirm.command.duration().is_some() {
+        lines.extend(text("", Tone::Dim, "up, down: change how long it lasts"));
+    }
+    lines.push(Line::default());
+    let chosen = confirm.chosen(&preview);
+    let button = |button, text| skin.span(if chosen == Some(button) { Tone::Cursor } else { Tone::Plain }, text);
+    let buttons = [button(Button::Cancel, "[ Cancel ]"), " ".into(), button(Button::Go, "[ Do it ]"), " ".into()];
+    let mut last = Line::default();
+    if preview.loses_quorum {
+        last.extend([
+            Span::raw("type "),
+            skin.span(Tone::Bad, confirm.command.phrase()),
+            Span::raw(" to continue: "),
+            skin.span(Tone::Title, confirm.typed.text()),
+            skin.span(Tone::Cursor, " "),
+            Span::raw("  "),
+        ]);
+    } else {
+        for (key, word) in [("y", "yes  "), ("n", "no  "), ("c", "copy the command")] {
+            last.extend([skin.span(Tone::Key, key), Span::raw(format!(" {word}"))]);
+        }
+    }
+    let gap = width.saturating_sub(last.width() + buttons.iter().map(Span::width).sum::<usize>());
+    last.push_span(" ".repeat(gap));
+    last.extend(buttons);
+    lines.push(last);
+    let mut canvas = canvas.popup("Confirm", width + 4, lines.len() + 2);
+    // If not all lines fit, the last one with the buttons is kept.
+    let cut = lines.len().saturating_sub(canvas.height());
+    canvas.lines(lines.into_iter().skip(cut));
+}

@@ -1,0 +1,96 @@
+//! The events, the newest at the bottom, and below them the laws that are checked all the time.
+
+use super::{
+    canvas::{Canvas, Line, Span, labelled},
+    in_group,
+};
+use crate::{
+    model::{Model, Source, view::Pane},
+    style::{
+        text::{count, fit, minute_ms},
+        theme::Tone,
+    },
+    world::events::shown,
+};
+
+/// The least height at which the checks are shown while no law is broken.
+const CHECKS_FROM: usize = 9;
+
+pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
+    let (world, skin) = (model.shown(), &model.skin);
+    let events = world.wanted(model.every, model.filter());
+    let end = shown(&events, model.reading, |event| event.stamp);
+    let filter = model.filter().map_or(String::new(), |f| format!("/{} ", f.text));
+    let form = if model.every { "every observation" } else { "story" };
+    let (tone, state) = match model.reading {
+        None => (Tone::Dim, format!("{filter}{form}, follows {}", skin.glyphs.live)),
+        Some(_) => (Tone::Warn, format!("{filter}{form}, held: +{} new (G)", events.len() - end)),
+    };
+    let has_checks = canvas.height() >= CHECKS_FROM || !world.checks.broken.is_empty();
+    let mut canvas = canvas.frame(&in_group(model, Pane::Events.title()), tone, &state);
+    let width = canvas.width();
+    let checks = if has_checks { checks(model, width) } else { Vec::new() };
+    let rows = canvas.height().saturating_sub(checks.len());
+    if events.is_empty() && model.filter().is_some() {
+        canvas.text(0, Tone::Dim, " no matching events (esc clears the filter)");
+    } else if world.events.is_empty() {
+        canvas.text(
+            0,
+            Tone::Dim,
+            match (world.live(), &model.source) {
+                (0, _) => " no node answers yet, retrying; `raftdeck up` starts a local cluster",
+                (_, Source::Cluster) if !model.read_only => {
+                    " no events yet: K kills a node, x cuts links, s submits a job"
+                }
+                _ => " no events yet",
+            },
+        );
+    }
+    // From the newest event upwards. If a long event fits only in part, its end is shown.
+    let mut lines: Vec<Line<'_>> = Vec::new();
+    for event in events[..end].iter().rev() {
+        if lines.len() >= rows {
+            break;
+        }
+        let stamp = skin.span(Tone::Dim, format!("{:<10}", minute_ms(event.stamp.at_ms)));
+        lines.extend(labelled(stamp, &skin.span(event.tone, &event.text), width).into_iter().rev());
+    }
+    lines.truncate(rows);
+    canvas.lines(lines.into_iter().rev());
+    canvas.below(rows).lines(checks);
+}
+
+/// Returns what is checked, and how much was compared. A check that has compared nothing yet is not shown as good.
+fn checks(model: &Model, width: usize) -> Vec<Line<'static>> {
+    let skin = &model.skin;
+    let checks = &model.shown().checks;
+    if !checks.broken.is_empty() {
+        let evidence =
+            checks.broken.iter().take(2).map(|e| fit(&format!("{} BROKEN {e}", skin.glyphs.bad), width, false));
+        return evidence.map(|text| skin.span(Tone::Bad, text).into()).collect();
+    }
+    let check = |compared: u64, text: String| {
+        let mark = if compared > 0 { skin.span(Tone::Good, skin.glyphs.good) } else { skin.span(Tone::Dim, "-") };
+        [mark, Span::raw(format!(" {text}  "))]
+    };
+    let (terms, states, entries) = (checks.leaders.len() as u64, checks.states_agreed, checks.entries_agreed);
+    let line = |label, checks: [[Span<'static>; 2]; 2]| {
+        Line::from_iter(std::iter::once(skin.span(Tone::Dim, label)).chain(checks.into_iter().flatten()))
+    };
+    vec![
+        line(
+            "checks ",
+            [
+                check(terms, format!("one leader per term ({})", count(terms))),
+                check(checks.commits_compared, "commit never falls".into()),
+            ],
+        ),
+        line(
+            "       ",
+            [
+                check(states, format!("same index, same state ({})", count(states))),
+                check(entries, format!("committed logs agree ({})", count(entries))),
+            ],
+        ),
+    ]
+}

@@ -1,0 +1,100 @@
+//! The pane of a lesson, below the views: one text at a time, in plain words.
+
+use ratatui::layout::{Constraint::Length, Rect};
+
+use super::{
+    FILL,
+    canvas::{Canvas, Line, Span, labelled},
+    rows,
+};
+use crate::{
+    model::{
+        Model,
+        lesson::{Progress, Text},
+    },
+    style::theme::Tone,
+};
+
+/// Fewest lines of text, so that the views above keep their size from page to page.
+const LINES_MIN: usize = 4;
+
+/// Draws the lesson, if there is one, and returns the area that is left for the views.
+pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) -> Rect {
+    let Some(lesson) = &model.lesson else { return canvas.area };
+    let lines = lines(model, lesson, canvas.width().saturating_sub(4));
+    let height = lines.len().max(if lesson.is_free { 1 } else { LINES_MIN }) + 2;
+    let [views, pane] = rows(canvas.area, [FILL, Length(u16::try_from(height).unwrap_or(u16::MAX))]);
+    let step = lesson.step().min(lesson.steps.len());
+    let title = format!("{}  step {step} of {}: {}", lesson.title, lesson.steps.len(), lesson.steps[step - 1]);
+    let script = Some(model.shown().script.as_str()).filter(|script| !script.is_empty()).unwrap_or("the nodes start");
+    let state = match (lesson.waits(), lesson.replays()) {
+        (true, _) => format!("{script} ..."),
+        (false, true) => "event by event".into(),
+        (false, false) => String::new(),
+    };
+    let mut part = canvas.part(pane).with_frames(Tone::You, Tone::Title);
+    part.frame(&title, Tone::You, &state).lines(lines.into_iter().map(|line| {
+        let mut spans = vec![Span::raw(" ")];
+        spans.extend(line.spans);
+        Line::from(spans)
+    }));
+    views
+}
+
+fn lines(model: &Model, lesson: &Progress, room: usize) -> Vec<Line<'static>> {
+    let skin = &model.skin;
+    let text =
+        |label: &str, tone, text: &str| labelled(skin.span(Tone::You, label.to_owned()), &skin.span(tone, text), room);
+    if let Some(why) = lesson.wrong() {
+        let why = text("", Tone::Bad, &format!("The cluster is not as this step needs it: {why}."));
+        return [why, text("", Tone::Plain, "Press r to put it right and to start the step again.")].concat();
+    }
+    let Some(page) = lesson.page() else { return text("", Tone::Dim, "The cluster starts ...") };
+    match &page.text {
+        Text::Try(what) if lesson.is_simulated => text("Try it on real nodes: ", Tone::Plain, what),
+        Text::Try(what) => text("Try it yourself: ", Tone::Plain, what),
+        _ if lesson.is_free && lesson.is_simulated => {
+            text("", Tone::Plain, "Look at any view and any moment. esc leads back to the lesson.")
+        }
+        _ if lesson.is_free => {
+            text("", Tone::Plain, "The cluster is yours: all keys work. esc leads back to the lesson.")
+        }
+        Text::Say(say) => text("", Tone::Plain, say),
+        Text::Ask(question, choices) => {
+            let mut lines = text("? ", Tone::Title, question);
+            for (letter, choice) in choices {
+                let is_guess = lesson.guess() == Some(*letter);
+                let mark = if is_guess { skin.glyphs.cursor } else { " " };
+                let tone = if is_guess { Tone::Title } else { Tone::Plain };
+                lines.extend(text(&format!("{mark} {letter}) "), tone, choice));
+            }
+            lines
+        }
+        Text::Answer(right, why, guess) => {
+            let (tone, verdict) = match guess {
+                Some(guess) if guess == right => (Tone::Good, format!("{right}) is right. ")),
+                Some(guess) => (Tone::Warn, format!("Not {guess}), but {right}). ")),
+                None => (Tone::Title, format!("{right}) is right. ")),
+            };
+            labelled_first(skin.span(tone, verdict), why, room, |part| skin.span(Tone::Plain, part))
+        }
+    }
+}
+
+/// As [`labelled`], but the lines after the first begin at the margin.
+fn labelled_first(
+    label: Span<'static>,
+    text: &str,
+    room: usize,
+    span: impl Fn(String) -> Span<'static>,
+) -> Vec<Line<'static>> {
+    let wide = label.width();
+    // Non-breaking spaces reserve the width of the label while the text is wrapped.
+    let parts = crate::style::text::wrap(&format!("{}{text}", "\u{a0}".repeat(wide)), room);
+    let mut label = Some(label);
+    let line = |part: String| match label.take() {
+        Some(label) => Line::from(vec![label, span(part.chars().skip(wide).collect())]),
+        None => Line::from(span(part)),
+    };
+    parts.into_iter().map(line).collect()
+}

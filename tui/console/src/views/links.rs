@@ -1,0 +1,113 @@
+//! The links: a row for each node, a column for each peer, as the row's node reports them; and below them the votes of the
+//! newest election.
+
+use raftdeck_control::text::span_ms;
+use raftdeck_shared::wire::LinkState;
+
+use super::{
+    canvas::{Canvas, Line, window},
+    is_lit, votes,
+};
+use crate::{
+    model::{Model, view::Pane},
+    style::{
+        text::{fit, minute_ms, width as cells},
+        theme::Tone,
+    },
+    world::{node::Node, overview::Overview, status::SLOW_MS},
+};
+
+/// Cells of a column with its space.
+const COLUMN: usize = 7;
+
+/// Returns the width at which all nodes of a small cluster are shown.
+pub(super) fn width(model: &Model) -> u16 {
+    let wanted = label(model) + model.shown().nodes.len() * COLUMN + 4;
+    wanted.clamp(46, 120) as u16
+}
+
+fn label(model: &Model) -> usize {
+    model.shown().nodes.iter().map(|n| cells(&n.name)).max().unwrap_or(2).clamp(2, 12) + 3
+}
+
+pub(super) fn draw(model: &Model, overview: &Overview, has_votes: bool, mut canvas: Canvas<'_>) {
+    let (world, skin) = (model.shown(), &model.skin);
+    let label = label(model);
+    // Only whole columns, the one of the node under the cursor among them.
+    let all = world.nodes.len();
+    let room = (canvas.width().saturating_sub(2 + label) / COLUMN).min(all);
+    let peers: Vec<&Node> = world.nodes.iter().skip(window(all, room, model.cursor)).take(room).collect();
+    let state = match all - peers.len() {
+        0 => "row hears column, ms ago".to_owned(),
+        hidden => format!("row hears column; {hidden} of {all} columns not shown"),
+    };
+    let mut canvas = canvas.frame(Pane::Links.title(), Tone::Dim, &state);
+    canvas.text(0, Tone::Dim, &(" ".repeat(label) + &votes::head(&peers, COLUMN)));
+    let (width, height) = (canvas.width(), canvas.height());
+    let rows = all.min(height.saturating_sub(1));
+    let nodes = world.slots().skip(window(all, rows, model.cursor)).take(rows);
+    canvas.below(1).lines(nodes.map(|(slot, node)| {
+        let is_chosen = slot.0 == model.cursor && model.focus == Pane::Links;
+        let name = format!("{}{}", if is_chosen { skin.glyphs.cursor } else { " " }, fit(&node.name, label - 1, false));
+        let links = peers.iter().map(|peer| link(model, overview, node, peer));
+        let links = links.map(|(text, tone)| skin.span(tone, fit(&text, COLUMN - 1, true) + " "));
+        let tone = if is_lit(model, node) { Tone::Cursor } else { Tone::Title };
+        Line::from_iter(std::iter::once(skin.span(tone, name)).chain(links))
+    }));
+    let legend = skin.glyphs.legend(&["cut", "down", "slow", "unknown"]);
+    let mut legend = vec![skin.span(Tone::Dim, format!(" {legend}")).into()];
+    let missed = world.nodes.iter().fold(0_u64, |sum, n| sum.saturating_add(n.dropped));
+    if missed > 0 {
+        legend.push(skin.span(Tone::Warn, format!(" console missed {missed} events")).into());
+    }
+    // The votes are between the table and the legend, as far as there is room, with an empty line before and after them.
+    let end = height.saturating_sub(legend.len()).max(rows + 2);
+    canvas.below(end).lines(legend);
+    if has_votes {
+        let votes = newest_votes(model, &peers, (label, COLUMN), width);
+        canvas.below(rows + 2).lines(votes.into_iter().take(end.saturating_sub(rows + 3)));
+    }
+}
+
+fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String, Tone) {
+    let (world, glyphs) = (model.shown(), &model.skin.glyphs);
+    let (Some(id), Some(other)) = (node.id, peer.id) else { return ("?".into(), Tone::Dim) };
+    if id == other {
+        return (glyphs.missing.into(), Tone::Dim);
+    }
+    if world.gone(node) || world.gone(peer) {
+        return ("gone".into(), Tone::Dim);
+    }
+    let down = (glyphs.down.to_owned(), Tone::Bad);
+    let Some(status) = node.last_status().filter(|_| node.live()).and_then(|s| s.peer(other)) else {
+        return if overview.up(id) { ("?".into(), Tone::Dim) } else { down };
+    };
+    let leader = overview.leader.and_then(|slot| world.node(slot)?.id);
+    match (status.link(), status.heard_ms) {
+        (LinkState::Cut, _) => (glyphs.cut.into(), Tone::Bad),
+        (LinkState::Down, _) => down,
+        (LinkState::Up | LinkState::Unspecified, Some(ms)) if ms <= SLOW_MS => (ms.to_string(), Tone::Plain),
+        // Followers do not exchange messages.
+        (LinkState::Up | LinkState::Unspecified, Some(ms))
+            if leader.is_some_and(|leader| [id, other].contains(&leader))
+                && world.has_replica(node)
+                && world.has_replica(peer) =>
+        {
+            (format!("!{}", span_ms(ms)), Tone::Warn)
+        }
+        (LinkState::Up | LinkState::Unspecified, _) => ("idle".into(), Tone::Dim),
+    }
+}
+
+/// Returns the votes of the newest election in the columns of the links, and the reasons of refusals. Empty if none was seen.
+fn newest_votes(model: &Model, voters: &[&Node], widths: (usize, usize), width: usize) -> Vec<Line<'static>> {
+    let (world, skin) = (model.shown(), &model.skin);
+    let elections = world.elections();
+    let Some(election) = elections.first() else { return Vec::new() };
+    let title = format!(" {} {}", if election.pre { "Pre-votes" } else { "Votes" }, election.term);
+    let when = format!(", {}: row asks column", minute_ms(election.at_ms));
+    let mut lines = vec![vec![skin.span(Tone::Title, title), skin.span(Tone::Dim, when)].into()];
+    lines.extend(election.candidates.keys().map(|of| votes::row(model, (election, *of), voters, widths).into()));
+    lines.extend(votes::refusals(model, election, width));
+    lines
+}

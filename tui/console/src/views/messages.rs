@@ -1,0 +1,107 @@
+//! The messages between the nodes, and the cause of the one under the cursor.
+
+use raftdeck_shared::ids::{NodeId, Term};
+
+use super::{
+    canvas::{Canvas, Line, Span},
+    chart::Chart,
+    in_group,
+};
+use crate::{
+    model::{Model, lists},
+    style::{
+        text::{fit, minute_ms},
+        theme::Tone,
+    },
+    world::{
+        event_text,
+        events::{Stamp, shown},
+        hidden::Hidden,
+        lost::Loss,
+        overview::Overview,
+        trace::{Row, acks},
+    },
+};
+
+const DETAILS: usize = 5;
+
+pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+    let skin = &model.skin;
+    let rows = lists::messages(model);
+    let end = shown(&rows, model.browse.message, |row| row.stamp());
+    let details_height = if canvas.height() > DETAILS + 8 && !rows.is_empty() { DETAILS } else { 0 };
+    let height = canvas.height() - details_height;
+    let start = end.saturating_sub(height.saturating_sub(3));
+    let chart = Chart::new(model, overview, &rows[start..end], true, canvas.width());
+
+    let (all, shown) = (model.shown().nodes.len(), chart.nodes.len());
+    let some = if shown < all { format!("{shown} of {all} nodes  ") } else { String::new() };
+    let filter = model.filter().map_or(String::new(), |f| format!("/{} ", f.text));
+    let hidden = [(Hidden::Appends, "-appends "), (Hidden::Votes, "-votes "), (Hidden::Jobs, "-work ")];
+    let hidden: String = hidden.iter().filter(|(group, _)| model.browse.hidden.contains(group)).map(|h| h.1).collect();
+    let reading = match model.browse.message {
+        None => format!("follows {}", skin.glyphs.live),
+        Some(_) => format!("held: +{} new (G)", rows.len() - end),
+    };
+    let state = format!("{some}{filter}{hidden}{reading}");
+    let title = "Messages  by hybrid time, drawn where they were received";
+    let mut upper = canvas.above(details_height);
+    let mut upper = upper.frame(title, Tone::Dim, &state);
+
+    upper.line(0, chart.head(model, overview));
+    if rows.is_empty() {
+        upper.text(
+            1,
+            Tone::Dim,
+            match (model.shown().live(), model.filter()) {
+                (0, _) => " no node answers yet, retrying",
+                (_, Some(_)) => " no matching messages (esc clears the filter)",
+                (_, None) => " no messages yet: an election, a submit or a fault causes some",
+            },
+        );
+        return;
+    }
+    for (at, shown) in rows[start..end].iter().enumerate() {
+        chart.row(model, *shown, &mut upper.below(1 + at));
+        if model.browse.message.is_some() && start + at + 1 == end {
+            upper.cursor(1 + at);
+        }
+    }
+    if let (DETAILS, Some(shown)) = (details_height, end.checked_sub(1).and_then(|at| rows.get(at))) {
+        details(model, *shown, canvas.below(height));
+    }
+}
+
+fn details(model: &Model, shown: Row<'_>, mut canvas: Canvas<'_>) {
+    let (world, skin) = (model.shown(), &model.skin);
+    let name = |id| world.name(id);
+    let (what, origin, cause) = match shown {
+        Row::Heard(o) | Row::Acks(o) => {
+            let message = |id| format!("message {} of {}", o.message_id, name(id));
+            let from = world.trace().sender(o).map_or("by itself".into(), message);
+            let origin = format!("{from}, {}, seen as {} of {}", Term(o.term), o.seq, name(NodeId(o.node)));
+            let on_disk: Vec<String> = acks(o).iter().map(|node| name(NodeId(*node))).collect();
+            let why = if on_disk.is_empty() { "" } else { ": a majority has them on disk, " };
+            let text = event_text::text(o, &name);
+            (format!("{text}{why}{}", on_disk.join(" ")), origin, world.trace().cause(o))
+        }
+        Row::Lost(lost) => match &lost.what {
+            Loss::Request(asked) => (lost.sentence(&name), "no answer within a second".into(), Some(asked)),
+            Loss::Dropped { .. } => (lost.sentence(&name), "counted by the fault at the sender".into(), None),
+        },
+    };
+    let at = shown.stamp();
+    let cause = cause.map(|cause| {
+        let side = if Stamp::of(cause) <= at { "before" } else { "after" };
+        let (ms, text) = (at.at_ms.abs_diff(cause.at_ms), event_text::text(cause, &name));
+        skin.span(Tone::Plain, format!(" caused by {} {text}, {ms} ms {side}", minute_ms(cause.at_ms)))
+    });
+    let lines = [
+        skin.span(Tone::Plain, format!(" {} {what}", minute_ms(at.at_ms))),
+        skin.span(Tone::Dim, format!(" {origin}")),
+        cause.unwrap_or_else(|| skin.span(Tone::Dim, " no cause was observed")),
+    ];
+    let mut canvas = canvas.frame(&in_group(model, "This one"), Tone::Dim, "enter: its cause");
+    let room = canvas.width().saturating_sub(1);
+    canvas.lines(lines.map(|line| Line::from(Span::styled(fit(&line.content, room, false), line.style))));
+}

@@ -1,0 +1,380 @@
+//! The nodes, one row each. A node that is gone keeps its last row, marked.
+
+use raftdeck_control::{
+    cluster::quorum::{Nodes, Share, is_frozen},
+    text::span_ms,
+};
+use raftdeck_shared::{ids::NodeId, wire::Role};
+use raftdeck_types::JobState;
+
+use super::{
+    SLOW_US, WIDTH_WIDE,
+    canvas::{Canvas, Line, Span, window},
+    in_group, is_lit,
+};
+use crate::{
+    model::{Model, view::Pane},
+    style::{
+        text::{count, fit, natural, span_us, width},
+        theme::Tone,
+    },
+    world::{
+        fact::{NEVER, Slot},
+        fault,
+        node::{Conn, Node},
+        order::Order,
+        overview::Overview,
+        status::Status,
+    },
+};
+
+/// Cells of the election bar.
+const BAR: usize = 8;
+
+/// The greatest width of a column. Only the last one can be wider.
+const COLUMN_MAX: usize = 15;
+
+/// A text and its meaning.
+type Cell = (String, Tone);
+
+struct Column {
+    title: &'static str,
+    /// If not all columns fit, the one with the greatest weight is left out first, one of weight 0 never.
+    weight: u8,
+    /// Its least width. A column does not become narrower when its values do.
+    width: usize,
+    is_number: bool,
+    cell: fn(&Row<'_>) -> Cell,
+}
+
+const fn text(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>) -> Cell) -> Column {
+    Column { title, weight, width, is_number: false, cell }
+}
+
+const fn number(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>) -> Cell) -> Column {
+    Column { title, weight, width, is_number: true, cell }
+}
+
+const ELECTION: &str = "election";
+const FAULT: &str = "fault";
+
+/// On a wide screen, what is wrong with a node is more important than its number of jobs.
+const FAULT_WIDE: usize = 18;
+
+/// The columns in the order of the screen. The last one gets the remaining width.
+const COLUMNS: [Column; 17] = [
+    text("node", 0, 4, |row| (row.node.name.clone(), Tone::Title)),
+    text("role", 0, 9, |row| row.role()),
+    number("term", 0, 4, |row| row.reported(|s| (s.term.to_string(), Tone::Term(s.term)))),
+    text("voted", 7, 5, |row| row.voted()),
+    number("last", 2, 4, |row| row.reported(|s| plain(s.last.to_string()))),
+    number("commit", 1, 6, |row| row.reported(|s| plain(s.commit.to_string()))),
+    number("applied", 6, 7, |row| row.reported(|s| plain(s.applied.to_string()))),
+    number("match", 8, 5, |row| row.progress().map_or_else(none, |(matched, _)| plain(matched.to_string()))),
+    number("lag", 3, 4, |row| row.lag()),
+    number("heard", 4, 5, |row| row.heard()),
+    text(ELECTION, 5, BAR, |row| row.election_bar()),
+    number("", 6, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| span_ms(left)), Tone::Dim)),
+    number("queue", 9, 5, |row| row.reported(|s| plain(count(s.jobs().count(JobState::Available))))),
+    number("run", 10, 3, |row| row.node.last_status().map_or_else(none, |s| plain(count(s.executing)))),
+    number("fsync", 5, 5, |row| row.fsync()),
+    text("conn", 1, 9, |row| row.conn()),
+    text(FAULT, 1, 10, |row| row.fault()),
+];
+
+fn plain(text: String) -> Cell {
+    (text, Tone::Plain)
+}
+
+fn none() -> Cell {
+    ("-".to_owned(), Tone::Dim)
+}
+
+pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+    // The frame and the titles take three rows.
+    let hidden = model.shown().nodes.len().saturating_sub(canvas.height().saturating_sub(3));
+    let (tone, state) = if !model.marked.is_empty() {
+        (Tone::You, format!("{} marked: x cuts them off", model.marked.len()))
+    } else if let Some(change) = change_of_members(model, overview) {
+        (Tone::Warn, change)
+    } else if model.order != Order::default() {
+        (Tone::Dim, format!("by {}{}", model.order.by.name(), if model.order.reversed { ", reversed" } else { "" }))
+    } else if hidden > 0 {
+        (Tone::Dim, format!("{hidden} more, up and down"))
+    } else {
+        (Tone::Dim, String::new())
+    };
+    let mut canvas = canvas.frame(&in_group(model, Pane::Nodes.title()), tone, &state);
+    let rows = listed(model, overview, canvas.height().saturating_sub(1), |_| true);
+    let rows: Vec<Row<'_>> = rows
+        .map(|(slot, node)| Row { model, overview, slot, node, has_replica: model.shown().has_replica(node) })
+        .collect();
+    let columns = columns(&rows, canvas.width());
+    let titles: String =
+        columns.iter().map(|(column, wide)| fit(column.title, *wide, column.is_number) + " ").collect();
+    canvas.text(0, Tone::Dim, &format!("  {titles}"));
+    canvas.below(1).lines(rows.iter().map(|row| line(row, &columns)));
+}
+
+/// Describes a change of members that is under way: the old and the new ones, and what is missing to a majority of each.
+fn change_of_members(model: &Model, overview: &Overview) -> Option<String> {
+    let voters = &overview.network.voters;
+    let reached = overview.network.strongest();
+    let set = |label, nodes: &Nodes| {
+        let names: Vec<String> = nodes.iter().map(|node| model.shown().name(*node)).collect();
+        let share = Share { have: nodes.intersection(&reached).count(), of: nodes.len() };
+        let missing = match share.needed().saturating_sub(share.have) {
+            0 => String::new(),
+            missing => format!(", {missing} MISSING"),
+        };
+        format!("{label} {}: {} of {}{missing}", names.join(" "), share.have, share.of)
+    };
+    (!voters.outgoing.is_empty()).then(|| format!("{}; {}", set("old", &voters.outgoing), set("new", &voters.current)))
+}
+
+/// Returns the columns that fit, each with its width.
+fn columns(rows: &[Row<'_>], room: usize) -> Vec<(&'static Column, usize)> {
+    let wide = |column: &Column| {
+        let widest = rows.iter().map(|row| width(&(column.cell)(row).0)).max().unwrap_or_default();
+        match column.title {
+            FAULT if room >= WIDTH_WIDE.into() => FAULT_WIDE,
+            FAULT => column.width,
+            _ => widest.clamp(column.width, COLUMN_MAX),
+        }
+    };
+    let mut columns: Vec<(&Column, usize)> = COLUMNS.iter().map(|column| (column, wide(column))).collect();
+    let total = |columns: &[(&Column, usize)]| 2 + columns.iter().map(|(_, wide)| wide + 1).sum::<usize>();
+    while total(&columns) > room {
+        let heaviest = (0..columns.len()).max_by_key(|at| columns[*at].0.weight);
+        let Some(heaviest) = heaviest.filter(|at| columns[*at].0.weight > 0) else { break };
+        columns.remove(heaviest);
+    }
+    let left = room.saturating_sub(total(&columns));
+    if let Some((_, wide)) = columns.last_mut() {
+        *wide += left;
+    }
+    columns
+}
+
+fn line(row: &Row<'_>, columns: &[(&Column, usize)]) -> Line<'static> {
+    let (model, skin) = (row.model, &row.model.skin);
+    let is_chosen = row.slot.0 == model.cursor;
+    let under_cursor = |span: Span<'static>| match is_lit(model, row.node) || is_chosen && model.focus != Pane::Events {
+        true => Span { style: span.style.patch(skin.style(Tone::Cursor)), ..span },
+        false => span,
+    };
+    let mark = if model.marked.contains(&row.slot) { skin.glyphs.marked } else { " " };
+    let cursor = if is_chosen { skin.glyphs.cursor } else { " " };
+    let mut line = Line::from(vec![under_cursor(Span::raw(cursor)), under_cursor(skin.span(Tone::You, mark))]);
+    for (column, wide) in columns {
+        let (text, tone) = (column.cell)(row);
+        // The values of a node that does not report are old.
+        let tone = if !row.node.live() && tone == Tone::Plain { Tone::Dim } else { tone };
+        let cell = skin.span(tone, fit(&text, *wide, column.is_number));
+        // The election bar would not be visible under the cursor.
+        line.push_span(if column.title == ELECTION { cell } else { under_cursor(cell) });
+        line.push_span(under_cursor(Span::raw(" ")));
+    }
+    line
+}
+
+/// Returns the nodes that fit into so many rows, in the chosen order, the one under the cursor among them.
+pub(super) fn listed<'a>(
+    model: &'a Model,
+    overview: &Overview,
+    rows: usize,
+    is_wanted: impl Fn(&Node) -> bool,
+) -> impl Iterator<Item = (Slot, &'a Node)> {
+    let mut order = model.order.of(model.shown(), overview);
+    order.retain(|slot| model.shown().node(*slot).is_some_and(&is_wanted));
+    let cursor = order.iter().position(|slot| slot.0 == model.cursor).unwrap_or_default();
+    // The replicas of a group come first, and stay in view for as long as possible.
+    let start =
+        if overview.groups.is_empty() { window(order.len(), rows, cursor) } else { (cursor + 1).saturating_sub(rows) };
+    order.into_iter().skip(start).take(rows).filter_map(|slot| Some((slot, model.shown().node(slot)?)))
+}
+
+/// Returns the mark of a node that leads, is down, or has faults.
+pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
+    let (world, glyphs) = (model.shown(), &model.skin.glyphs);
+    if overview.leader.and_then(|slot| world.node(slot)).is_some_and(|leader| leader.id == node.id) {
+        Some((glyphs.leader, Tone::Good))
+    } else if node.failed && !world.gone(node) {
+        Some((glyphs.down, Tone::Bad))
+    } else if node.last_status().is_some_and(|status| !status.faults.is_empty()) {
+        Some((glyphs.cut, Tone::Bad))
+    } else {
+        None
+    }
+}
+
+/// A node, and what its cells depend on.
+struct Row<'a> {
+    model: &'a Model,
+    overview: &'a Overview,
+    slot: Slot,
+    node: &'a Node,
+    has_replica: bool,
+}
+
+impl Row<'_> {
+    fn reported(&self, cell: impl Fn(&Status) -> Cell) -> Cell {
+        self.replica().map_or_else(none, cell)
+    }
+
+    fn replica(&self) -> Option<&Status> {
+        self.node.last_status().filter(|_| self.has_replica)
+    }
+
+    fn is_gone(&self) -> bool {
+        self.model.shown().gone(self.node)
+    }
+
+    fn role(&self) -> Cell {
+        let glyphs = &self.model.skin.glyphs;
+        let is_connected_to_others = self.node.id.is_some_and(|id| self.overview.up(id));
+        let (text, tone) = match (&self.node.conn, self.node.last_status()) {
+            _ if self.is_gone() => ("gone", Tone::Dim),
+            (Conn::Live, Some(_)) if self.model.shown().removed(self.node) => ("removed", Tone::Dim),
+            (Conn::Live, Some(status)) if is_frozen(status) => ("FROZEN", Tone::Bad),
+            (Conn::Live, Some(_)) if !self.has_replica => ("no replica", Tone::Dim),
+            (Conn::Live, Some(status)) => match status.role() {
+                Role::Leader if self.overview.stale.contains(&self.slot) => ("STALE ldr", Tone::Bad),
+                Role::Leader => return (format!("LEADER {}", glyphs.leader), Tone::Good),
+                Role::Candidate => ("candidate", Tone::Warn),
+                Role::PreCandidate => ("pre-cand.", Tone::Warn),
+                _ if !status.groups.is_empty() && !self.overview.network.voters.contains(status.id()) => {
+                    ("learner", Tone::Plain)
+                }
+                Role::Follower | Role::Unspecified => ("follower", Tone::Plain),
+            },
+            (Conn::Foreign(_), _) => ("foreign", Tone::Bad),
+            (Conn::Silent { .. }, _) => ("silent ?", Tone::Warn),
+            (Conn::Connecting | Conn::Live, None) if !self.node.failed => ("waiting", Tone::Warn),
+            (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) if is_connected_to_others => {
+                ("unseen ?", Tone::Warn)
+            }
+            (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) => {
+                return (format!("down {}", glyphs.down), Tone::Bad);
+            }
+        };
+        (text.to_owned(), tone)
+    }
+
+    fn voted(&self) -> Cell {
+        self.reported(|s| if s.voted_for == 0 { none() } else { plain(self.model.shown().name(NodeId(s.voted_for))) })
+    }
+
+    /// Returns up to which entry the leader knows this node's log to match its own, and how many entries it is behind.
+    fn progress(&self) -> Option<(u64, u64)> {
+        let status = self.replica()?;
+        let leader = self.model.shown().node(self.overview.leader?)?.last_status()?;
+        let matched = leader.peer(status.id())?.match_index;
+        // A new leader does not know yet, so the node's own status has to do.
+        let has = if matched == 0 { status.last } else { matched };
+        Some((matched, leader.last.saturating_sub(has)))
+    }
+
+    fn lag(&self) -> Cell {
+        match self.progress().filter(|_| !self.is_gone()) {
+            None => none(),
+            Some((_, 0)) => plain("0".into()),
+            Some((_, lag)) => (count(lag), Tone::Warn),
+        }
+    }
+
+    /// Returns how long ago the node heard the leader; if it is silent itself, how long ago it was heard.
+    fn heard(&self) -> Cell {
+        self.reported(|status| match status.role() {
+            _ if self.is_gone() => none(),
+            _ if !self.node.live() => (span_ms(self.node.age_ms(self.model.shown().now)), Tone::Warn),
+            Role::Leader => none(),
+            _ => plain(span_ms(status.heard_ms)),
+        })
+    }
+
+    /// Returns the time until the node would start an election, and its timeout.
+    fn until_election(&self) -> Option<(u64, u64)> {
+        let status = self.replica().filter(|s| self.node.live() && s.role() != Role::Leader)?;
+        let timeout = status.election_timeout_ms;
+        (timeout > 0).then(|| (status.election_left_ms.min(timeout), timeout))
+    }
+
+    fn election_bar(&self) -> Cell {
+        let Some((left, timeout)) = self.until_election() else { return none() };
+        let eighths = (left.saturating_mul(8 * BAR as u64) / timeout) as usize;
+        let glyphs = &self.model.skin.glyphs;
+        let bar = (0..BAR).map(|at| glyphs.eighths[eighths.saturating_sub(8 * at).min(8)]).collect();
+        // The last quarter is a warning.
+        (bar, if left < timeout / 4 { Tone::Warn } else { Tone::Dim })
+    }
+
+    fn fsync(&self) -> Cell {
+        self.node.last_status().map_or_else(none, |status| match status.fsync_latency.filter(|_| self.node.live()) {
+            None => none(),
+            Some(latency) if latency.p99_us >= SLOW_US => (span_us(latency.p99_us), Tone::Bad),
+            Some(latency) => plain(span_us(latency.p99_us)),
+        })
+    }
+
+    fn conn(&self) -> Cell {
+        let now = self.model.shown().now;
+        match &self.node.conn {
+            _ if self.is_gone() => none(),
+            Conn::Live => ("live".into(), Tone::Good),
+            Conn::Silent { .. } => (format!("{} ago", span_ms(self.node.age_ms(now))), Tone::Warn),
+            Conn::Connecting => ("connect".into(), Tone::Warn),
+            // A simulated node, which its scenario restarts.
+            Conn::Retrying { at_run_ms: NEVER, .. } => none(),
+            Conn::Retrying { at_run_ms, .. } => {
+                (format!("try {}", span_ms(at_run_ms.saturating_sub(now.run_ms))), Tone::Warn)
+            }
+            Conn::Foreign(_) => ("refused".into(), Tone::Bad),
+        }
+    }
+
+    fn fault(&self) -> Cell {
+        let world = self.model.shown();
+        match (&self.node.conn, &self.node.status) {
+            _ if self.is_gone() => ("left the cluster".into(), Tone::Dim),
+            (Conn::Retrying { why, .. }, _) => (why.strip_prefix("connection ").unwrap_or(why).to_owned(), Tone::Warn),
+            (Conn::Silent { .. }, _) => ("nothing heard".into(), Tone::Warn),
+            (Conn::Foreign(cluster), _) => (format!("belongs to {cluster}"), Tone::Bad),
+            (Conn::Live, Some((status, at))) if !status.faults.is_empty() => {
+                let is_cut = |peer| status.faults.iter().any(|fault| fault::cut(fault) == Some(NodeId(peer)));
+                let mut faults: Vec<String> = status
+                    .faults
+                    .iter()
+                    .map(|fault| match (fault::cut(fault), fault::peer(fault)) {
+                        (Some(peer), _) => world.name(peer),
+                        (None, Some(peer)) => format!("{}: {}", world.name(peer), fault::describe(fault)),
+                        (None, None) => fault::describe(fault),
+                    })
+                    .collect();
+                faults.sort_by_key(|name| natural(name));
+                if status.peers.len() > 1 && status.peers.iter().all(|peer| is_cut(peer.node)) {
+                    faults = vec!["all".into()];
+                }
+                let age = world.now.run_ms.saturating_sub(at.run_ms);
+                let left = match status.faults.iter().map(|fault| fault.left_ms).max() {
+                    None | Some(NEVER) => String::new(),
+                    Some(left_ms) => format!("{} ", span_ms(left_ms.saturating_sub(age))),
+                };
+                (format!("{} {left}{}", self.model.skin.glyphs.cut, faults.join(" ")), Tone::Bad)
+            }
+            (Conn::Live, Some((status, _))) if status.clock_ahead_ms != 0 => {
+                (format!("clock off by {}", span_ms(status.clock_ahead_ms.unsigned_abs())), Tone::Bad)
+            }
+            (Conn::Live, Some((status, _))) if status.disk_space.is_some_and(|space| space.is_low()) => {
+                ("low on disk space".into(), Tone::Bad)
+            }
+            (Conn::Live, Some((status, _)))
+                if status.fsync_latency.is_some_and(|latency| latency.p99_us >= SLOW_US) =>
+            {
+                ("slow disk".into(), Tone::Warn)
+            }
+            (Conn::Live, Some((status, _))) if status.draining.contains(&status.node) => ("draining".into(), Tone::Dim),
+            (Conn::Connecting | Conn::Live, _) => none(),
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! A table of votes: a row for each candidate, a column for each voter.
+
+use std::collections::BTreeMap;
+
+use raftdeck_shared::{describe::refusal, ids::NodeId, wire::VoteRefusal};
+
+use super::canvas::{Line, Span, labelled};
+use crate::{
+    model::Model,
+    style::{
+        text::{fit, natural},
+        theme::Tone,
+    },
+    world::{node::Node, votes::Election},
+};
+
+/// Returns the row of a candidate: its name, and its mark if it won; then the answer of each voter.
+/// `label` is the width of the name, and `column` the width of each answer.
+pub(super) fn row(
+    model: &Model,
+    (election, candidate): (&Election, NodeId),
+    voters: &[&Node],
+    (label, column): (usize, usize),
+) -> Vec<Span<'static>> {
+    let (world, skin) = (model.shown(), &model.skin);
+    let name =
+        format!(" {} {}", world.name(candidate), if election.has_won(candidate) { skin.glyphs.leader } else { "" });
+    let answer = |voter: &&Node| {
+        let vote = voter.id.and_then(|id| Some((id, election.answer(candidate, id)?)));
+        let (mark, tone) = match vote {
+            Some((id, vote)) if vote.refusal() == VoteRefusal::None => match election.is_late(candidate, id) {
+                true => ("late", Tone::Dim),
+                false => ("yes", Tone::Good),
+            },
+            Some(_) => ("no", Tone::Warn),
+            None if voter.failed => (skin.glyphs.down, Tone::Dim),
+            None => (skin.glyphs.missing, Tone::Dim),
+        };
+        skin.span(tone, fit(mark, column - 1, true) + " ")
+    };
+    std::iter::once(skin.span(Tone::Title, fit(&name, label, false))).chain(voters.iter().map(answer)).collect()
+}
+
+/// Returns the header: the name of each voter.
+pub(super) fn head(voters: &[&Node], column: usize) -> String {
+    voters.iter().map(|voter| fit(&voter.name, column - 1, true) + " ").collect()
+}
+
+/// Returns the reason of each refusal, with the voters that gave it.
+pub(super) fn refusals(model: &Model, election: &Election, width: usize) -> Vec<Line<'static>> {
+    let world = model.shown();
+    let mut reasons: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (at, vote) in &election.cast {
+        if let Some(why) = refusal(vote.refusal(), vote.refused_for, &|id| world.name(id)) {
+            let (voters, name) = (reasons.entry(why).or_default(), world.name(NodeId(at.node)));
+            if !voters.contains(&name) {
+                voters.push(name);
+            }
+        }
+    }
+    let line = |(why, mut voters): (String, Vec<String>)| {
+        voters.sort_by_key(|name| natural(name));
+        let text = model.skin.span(Tone::Warn, format!("no from {}: {why}", voters.join(" ")));
+        labelled(" ".into(), &text, width.saturating_sub(1))
+    };
+    reasons.into_iter().flat_map(line).collect()
+}

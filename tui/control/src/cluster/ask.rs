@@ -1,0 +1,164 @@
+//! Requests to one node, each with a time limit.
+//!
+//! The client of `raftdeck_shared` follows the leader. A command about one node must ask that very node, and must not wait for
+//! long. Each request has its own connection, so a node that hangs delays no other request.
+
+use std::time::Duration;
+
+use raftdeck_shared::{
+    client::{self, Channel, Credentials, Dial, NotConnected},
+    groups::GROUP_HEADER,
+    ids::GroupId,
+    wire::{self, admin_client::AdminClient},
+};
+use tonic::{Code, Request, Response, Status};
+
+use crate::text::ms;
+
+pub use raftdeck_shared::client::describe as why;
+
+pub const STATUS_WITHIN: Duration = Duration::from_secs(1);
+
+const FAULT_WITHIN: Duration = Duration::from_secs(2);
+
+/// Time limit for compacting a log: a little more than the node itself takes before it gives up.
+const SNAPSHOT_WITHIN: Duration = Duration::from_secs(6);
+
+/// The admin service of the node at `api` (`HOST:PORT`). Connects when first used.
+pub fn admin(credentials: &Credentials, api: &str) -> Result<AdminClient<Channel>, Status> {
+    credentials.channel(api).map(client::admin).map_err(|error| Status::unauthenticated(error.to_string()))
+}
+
+pub async fn status(credentials: &Credentials, api: &str, within: Duration) -> Result<wire::NodeStatus, Status> {
+    group_status(credentials, api, None, within).await
+}
+
+pub async fn group_status(
+    credentials: &Credentials,
+    api: &str,
+    group: Option<GroupId>,
+    within: Duration,
+) -> Result<wire::NodeStatus, Status> {
+    let request = for_group(Request::new(wire::StatusRequest::default()), group);
+    answer(credentials, api, within, request, |mut admin, request| async move { admin.status(request).await }).await
+}
+
+/// Reads all queues that a node has in a group. A queue may be listed twice.
+pub async fn queues(credentials: &Credentials, api: &str, group: GroupId) -> Result<Vec<wire::QueueStatus>, Status> {
+    let status = |queues_after| {
+        let request = for_group(Request::new(wire::StatusRequest { queues_after }), Some(group));
+        answer(
+            credentials,
+            api,
+            STATUS_WITHIN,
+            request,
+            |mut admin, request| async move { admin.status(request).await },
+        )
+    };
+    // Only a plain status has the paused queues that never had a job.
+    let wire::NodeStatus { mut queues, other_queue_count, .. } = status(None).await?;
+    let mut after = (other_queue_count > 0).then(String::new);
+    while after.is_some() {
+        let page = status(after).await?.queues;
+        after = page.last().map(|queue| queue.name.clone());
+        queues.extend(page);
+    }
+    Ok(queues)
+}
+
+pub async fn inject(
+    credentials: &Credentials,
+    api: &str,
+    fault: wire::fault_spec::Fault,
+    ttl: Duration,
+    label: &str,
+) -> Result<wire::Fault, Status> {
+    let spec = Some(wire::FaultSpec { fault: Some(fault) });
+    let request = wire::InjectFaultRequest { spec, ttl_ms: ms(ttl), label: label.to_owned() };
+    let request = Request::new(request);
+    answer(
+        credentials,
+        api,
+        FAULT_WITHIN,
+        request,
+        |mut admin, request| async move { admin.inject_fault(request).await },
+    )
+    .await
+}
+
+/// Heals these faults of a node, or all if none is named.
+pub async fn heal(credentials: &Credentials, api: &str, ids: Vec<u64>) -> Result<wire::HealFaultsReply, Status> {
+    let request = Request::new(wire::HealFaultsRequest { ids, peers: Vec::new() });
+    answer(
+        credentials,
+        api,
+        FAULT_WITHIN,
+        request,
+        |mut admin, request| async move { admin.heal_faults(request).await },
+    )
+    .await
+}
+
+/// Reads the last requests of operators from the audit log of a node.
+pub async fn audit(credentials: &Credentials, api: &str, limit: u32) -> Result<wire::AuditReply, Status> {
+    let request = Request::new(wire::AuditRequest { limit });
+    answer(credentials, api, FAULT_WITHIN, request, |mut admin, request| async move { admin.audit(request).await })
+        .await
+}
+
+/// Compacts the log of a node as far as possible.
+pub async fn snapshot(
+    credentials: &Credentials,
+    api: &str,
+    group: Option<GroupId>,
+) -> Result<wire::SnapshotReply, Status> {
+    let request = for_group(Request::new(wire::SnapshotRequest {}), group);
+    answer(
+        credentials,
+        api,
+        SNAPSHOT_WITHIN,
+        request,
+        |mut admin, request| async move { admin.snapshot(request).await },
+    )
+    .await
+}
+
+/// Whether the node saw the request and decided against it, so that its message is the answer.
+pub fn refused(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::PermissionDenied
+            | Code::InvalidArgument
+            | Code::FailedPrecondition
+            | Code::Unimplemented
+            | Code::NotFound
+            | Code::Aborted
+            | Code::Unauthenticated
+    )
+}
+
+/// Selects the group of a request.
+pub fn for_group<T>(mut request: Request<T>, group: Option<GroupId>) -> Request<T> {
+    if let Some(group) = group {
+        request.metadata_mut().insert(GROUP_HEADER, group.0.into());
+    }
+    request
+}
+
+/// Connects and makes one call. `within` counts for each of the two, and grows with the distance of the node.
+async fn answer<M, T, F: Future<Output = Result<Response<T>, Status>>>(
+    credentials: &Credentials,
+    api: &str,
+    within: Duration,
+    mut request: Request<M>,
+    call: impl FnOnce(AdminClient<Channel>, Request<M>) -> F,
+) -> Result<T, Status> {
+    let dial = Dial::within(within);
+    let (channel, round_trip) = credentials.connect(api, dial).await?;
+    let limit = dial.limit(round_trip.unwrap_or_default());
+    request.set_timeout(limit);
+    match tokio::time::timeout(limit, call(client::admin(channel), request)).await {
+        Ok(reply) => reply.map(Response::into_inner),
+        Err(_) => Err(Status::deadline_exceeded(NotConnected::silent(limit).detail)),
+    }
+}

@@ -1,0 +1,216 @@
+//! The Raft groups of a cluster, as its nodes describe them.
+//!
+//! The placement comes from the newest copy of the table. A node leads a group only if it says so itself, hears a majority, and
+//! no voter has a higher term.
+
+use std::fmt;
+
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    wire::{GroupStatus, NodeStatus},
+};
+
+use super::quorum::{Network, Nodes, Voters, is_frozen, is_refilling};
+
+/// The state of a group, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    Ok,
+    /// All replicas work, and one is moving to another node.
+    Moving,
+    /// The group has a leader, but a replica is missing.
+    Degraded,
+    Electing,
+    NoQuorum,
+    /// All its replicas have lost their data. It serves nothing until an operator recovers it.
+    Lost,
+}
+
+impl State {
+    pub fn can_commit(self) -> bool {
+        self < State::Electing
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            State::Ok => "ok",
+            State::Moving => "moving",
+            State::Degraded => "degraded",
+            State::Electing => "electing",
+            State::NoQuorum => "no quorum",
+            State::Lost => "lost",
+        })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    pub id: GroupId,
+    pub leader: Option<NodeId>,
+    /// The leader that the placement table names; none until there is a table.
+    pub wanted_leader: Option<NodeId>,
+    pub term: u64,
+    pub commit: u64,
+    /// The committed entries that the slowest voter lacks, of the voters that answer.
+    pub behind: Option<u64>,
+    pub live_jobs: u64,
+    /// During a move, those before it.
+    pub replicas: Nodes,
+    /// The replicas that are down, empty, damaged, or cut off from the leader.
+    pub missing: Nodes,
+    /// From which node to which.
+    pub moving: Option<(NodeId, NodeId)>,
+    pub state: State,
+    /// The voters of this group, and which of them reach each other.
+    pub network: Network,
+}
+
+impl Group {
+    /// Whether a node has a replica of this group, or is getting one.
+    pub fn uses(&self, node: NodeId) -> bool {
+        self.replicas.contains(&node) || self.moving.is_some_and(|(_, to)| to == node)
+    }
+}
+
+/// Returns the groups by id, from the statuses of the nodes that answer. Returns none for a cluster with one group.
+pub fn of<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Vec<Group> {
+    let statuses: Vec<&NodeStatus> = statuses.into_iter().collect();
+    let network = Network::of(Voters::default(), statuses.iter().copied());
+    let count = statuses.iter().map(|status| status.groups.len()).max().unwrap_or(0);
+    GroupId::all(count).filter_map(|id| group(id, &statuses, network.clone())).collect()
+}
+
+/// The group of a node that has only one, and so does not list it.
+pub fn only(status: &NodeStatus) -> GroupStatus {
+    let NodeStatus { term, leader, commit, last, damaged, live_jobs, .. } = *status;
+    let (id, in_touch, voters) = (GroupId::FIRST.0, leader != 0, status.voters.clone());
+    let Voters { current, outgoing } = Voters::of_status(status);
+    let joining = current.difference(&outgoing).filter(|_| !outgoing.is_empty()).map(|node| node.0).collect();
+    let leaving = outgoing.difference(&current).map(|node| node.0).collect();
+    let own = GroupStatus { id, term, leader, in_touch, commit, last, damaged, live_jobs, ..GroupStatus::default() };
+    let NodeStatus { last_term, generation, second_copy, .. } = *status;
+    GroupStatus { voters, joining, leaving, last_term, generation, second_copy, ..own }
+}
+
+fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<Group> {
+    let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Nodes>();
+    let all = || statuses.iter().filter_map(|status| Some((*status, status.groups.get(id.position())?)));
+    let (_, row) = all().max_by_key(|(_, own)| (own.epoch, own.replicas.len()))?;
+    let (_, newest) = all().max_by_key(|(_, own)| (!own.voters.is_empty(), !own.second_copy, own.commit, own.last))?;
+    let replicas = nodes(if row.replicas.is_empty() { &newest.voters } else { &row.replicas });
+    let moving = row.moving.map(|moving| (NodeId(moving.from), NodeId(moving.to)));
+    // A group completes a move before the table shows that.
+    let has_moved = moving.is_some_and(|(_, to)| newest.voters.contains(&to.0));
+    let voters = if has_moved { nodes(&newest.voters) } else { replicas.clone() };
+
+    let is_running = |status: &NodeStatus| voters.contains(&NodeId(status.node)) && !is_frozen(status);
+    let running: Vec<(NodeId, &GroupStatus)> =
+        all().filter(|(status, _)| is_running(status)).map(|(status, own)| (NodeId(status.node), own)).collect();
+    let term = running.iter().map(|(_, own)| own.term).max().unwrap_or(newest.term);
+    let leader = running.iter().find(|(node, own)| own.term == term && own.leader == node.0 && own.in_touch);
+    let leader = leader.map(|(node, _)| *node);
+    let follows = |node: NodeId, own: &GroupStatus| own.in_touch && newest.voters.contains(&node.0);
+    // Empty replicas elect a leader only if all of them take part.
+    let awaits_founder = newest.last == 0 && leader.is_none() && !voters.is_subset(&network.up);
+    let refilling = all().filter(|(_, own)| awaits_founder || is_refilling(own.damaged, own.last, newest.commit));
+    network.refilling = refilling.map(|(status, _)| NodeId(status.node)).collect();
+    let working = running.iter().filter(|(node, _)| !network.refilling.contains(node));
+    let working = working.filter(|(node, own)| leader.is_none() || follows(*node, own));
+    let missing = &voters - &working.map(|(node, _)| *node).collect::<Nodes>();
+
+    // The log says who votes. A replica that the table lists may be a learner, after the loss of its disk.
+    let voting = if newest.last == 0 { voters } else { nodes(&newest.voters) };
+    let is_joint = !newest.joining.is_empty() || !newest.leaving.is_empty();
+    network.voters.outgoing = if is_joint { &voting - &nodes(&newest.joining) } else { Nodes::new() };
+    network.voters.current = &voting - &nodes(&newest.leaving);
+    let answers = |node: &NodeId| all().any(|(status, _)| status.node == node.0);
+    let is_emptied = all().any(|(status, own)| own.emptied && replicas.contains(&NodeId(status.node)));
+    let state = match leader {
+        _ if is_emptied && replicas.iter().all(answers) && all().all(|(_, own)| own.last == 0) => State::Lost,
+        _ if !network.has_quorum() => State::NoQuorum,
+        None => State::Electing,
+        Some(_) if !missing.is_empty() => State::Degraded,
+        Some(_) if moving.is_some() => State::Moving,
+        Some(_) => State::Ok,
+    };
+    Some(Group {
+        id,
+        leader: leader.filter(|_| state < State::NoQuorum),
+        wanted_leader: (row.wanted_leader != 0).then_some(NodeId(row.wanted_leader)),
+        term,
+        commit: newest.commit,
+        behind: running.iter().map(|(_, own)| newest.commit.saturating_sub(own.last)).max(),
+        live_jobs: newest.live_jobs,
+        replicas,
+        missing,
+        moving,
+        state,
+        network,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire::ReplicaMove;
+
+    use super::*;
+
+    /// Changes the statuses of four nodes, of which n1 leads n2 and n3, and returns the state and the leader.
+    fn after(change: impl FnOnce(&mut Vec<NodeStatus>)) -> (State, Option<u64>) {
+        let row = GroupStatus { id: 1, replicas: vec![1, 2, 3], ..GroupStatus::default() };
+        let member = GroupStatus { term: 2, leader: 1, in_touch: true, voters: vec![1, 2, 3], ..row.clone() };
+        let member = GroupStatus { commit: 5, last: 5, ..member };
+        let groups = [member.clone(), member.clone(), member, GroupStatus { term: 9, damaged: true, ..row }];
+        let status = |(group, node)| NodeStatus { node, groups: vec![group], ..NodeStatus::default() };
+        let mut statuses: Vec<NodeStatus> = groups.into_iter().zip(1..).map(status).collect();
+        change(&mut statuses);
+        let group = of(&statuses).remove(0);
+        (group.state, group.leader.map(|node| node.0))
+    }
+
+    #[test]
+    fn the_state_of_a_group_follows_from_its_replicas() {
+        assert_eq!(after(|_| {}), (State::Ok, Some(1)));
+        assert_eq!(after(|nodes| nodes.truncate(2)), (State::Degraded, Some(1)));
+        assert_eq!(after(|nodes| nodes[1].groups[0].damaged = true), (State::Degraded, Some(1)));
+        assert_eq!(after(|nodes| nodes.truncate(1)), (State::NoQuorum, None));
+        assert_eq!(after(|nodes| drop(nodes.remove(0))), (State::Electing, None));
+        assert_eq!(after(|nodes| nodes[1].groups[0].term = 3), (State::Electing, None));
+        let moving = Some(ReplicaMove { group: 1, from: 3, to: 4 });
+        let state = after(|nodes| (nodes[1].groups[0].epoch, nodes[1].groups[0].moving) = (1, moving));
+        assert_eq!(state, (State::Moving, Some(1)));
+    }
+
+    fn empty(node: &mut NodeStatus) {
+        node.groups[0] = GroupStatus { id: 1, voters: vec![1, 2, 3], ..GroupStatus::default() };
+    }
+
+    #[test]
+    fn only_replicas_that_can_vote_make_a_quorum() {
+        assert_eq!(after(|nodes| empty(&mut nodes[2])), (State::Degraded, Some(1)));
+        assert_eq!(after(|nodes| nodes[..2].iter_mut().for_each(empty)), (State::NoQuorum, None));
+        let third_is_down = after(|nodes| {
+            nodes.remove(2);
+            nodes[..2].iter_mut().for_each(empty);
+        });
+        assert_eq!(third_is_down, (State::NoQuorum, None));
+        let third_is_learner = after(|nodes| {
+            nodes.remove(0);
+            nodes[..2].iter_mut().for_each(|node| node.groups[0].voters = vec![1, 2]);
+        });
+        assert_eq!(third_is_learner, (State::NoQuorum, None));
+    }
+
+    #[test]
+    fn two_voters_that_stay_are_a_quorum_during_a_move() {
+        let joint = after(|nodes| {
+            nodes.truncate(2);
+            for own in nodes.iter_mut().map(|node| &mut node.groups[0]) {
+                (own.voters, own.joining, own.leaving) = (vec![1, 2, 3, 4], vec![4], vec![3]);
+            }
+        });
+        assert_eq!(joint, (State::Degraded, Some(1)));
+    }
+}

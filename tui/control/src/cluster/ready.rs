@@ -1,0 +1,148 @@
+//! Waits until started nodes answer and a leader is elected.
+//!
+//! Usually a start fails because a node ends: its port is in use, or its data belongs to another cluster. So the processes are
+//! checked, too, and the error is the one that the node logged.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::join_all;
+use raftdeck_shared::{cluster::NodeEntry, ids::NodeId};
+
+use super::{
+    Row, Target, View, ask,
+    poll::{self, Seen},
+};
+use crate::launch::{
+    folder::{Folder, Started},
+    tab::Terminal,
+};
+
+/// Started nodes answer, and a leader is elected, within this time.
+pub const READY_WITHIN: Duration = Duration::from_secs(15);
+
+/// The answer at the address of a node.
+#[derive(Clone, Debug)]
+pub enum Answer {
+    Silent,
+    /// The node, with this pid.
+    Node(u32),
+    /// Another program or another node; the text describes it.
+    Other(String),
+}
+
+/// Asks for the status at the address of a node.
+pub async fn identify(folder: &Folder, node: &NodeEntry) -> Answer {
+    let Ok(status) = ask::status(&folder.credentials, &node.api.to_string(), ask::STATUS_WITHIN).await else {
+        return Answer::Silent;
+    };
+    if status.cluster_id == folder.file.cluster_id && status.node == node.id.0 {
+        return Answer::Node(status.pid);
+    }
+    let other = format!("node {} of cluster {:?} (pid {})", status.name, status.cluster_id, status.pid);
+    Answer::Other(format!("{}: {} is taken by {other}", node.name, node.api))
+}
+
+/// Records the process of a node that runs, even if it was started by hand.
+pub async fn adopt(folder: &Folder, node: &NodeEntry) {
+    if folder.process(node).is_none()
+        && let Answer::Node(pid) = identify(folder, node).await
+    {
+        folder.adopt(node, pid);
+    }
+}
+
+/// Starts nodes that do not run, in the order of the file.
+fn start_processes<'a>(
+    folder: &Folder,
+    nodes: &[&'a NodeEntry],
+    terminal: Option<&Terminal>,
+) -> Result<Vec<(&'a NodeEntry, Started)>, String> {
+    nodes.iter().map(|node| Ok((*node, folder.start(node, terminal)?))).collect()
+}
+
+/// Starts nodes that do not run, and waits until they answer. There may be no leader yet.
+pub async fn start(folder: &Folder, nodes: &[&NodeEntry], terminal: Option<&Terminal>) -> Result<(), String> {
+    let started = start_processes(folder, nodes, terminal)?;
+    join_all(started.iter().map(|(node, started)| one(folder, node, started))).await.into_iter().collect()
+}
+
+/// Starts nodes that do not run. Waits until all nodes of the folder answer and each group has a leader.
+pub async fn start_all(folder: &Folder, nodes: &[&NodeEntry], terminal: Option<&Terminal>) -> Result<View, String> {
+    let started = start_processes(folder, nodes, terminal)?;
+    let target = Target::of_folder(folder);
+    until(folder, &started, async || {
+        let view = View::gather(&target).await;
+        // Members that run elsewhere are shown, and not waited for.
+        let is_own = |row: &&Row| folder.file.nodes.iter().any(|node| Some(node.id.0) == row.id());
+        let silent = view.rows.iter().filter(is_own).filter(|row| row.status.is_none());
+        let silent: Vec<String> = silent.map(Row::name).collect();
+        match view.leader() {
+            _ if !silent.is_empty() => Seen::NotYet(format!("{} did not answer", silent.join(", "))),
+            None => Seen::NotYet("no leader was elected".to_owned()),
+            Some(_) if !view.network().has_quorum() => Seen::NotYet("no majority has the log".to_owned()),
+            Some(_) => match view.groups().iter().find(|group| group.leader.and(group.wanted_leader).is_none()) {
+                Some(group) => Seen::NotYet(format!("group {} elected no leader", group.id.0)),
+                None => Seen::Done(view),
+            },
+        }
+    })
+    .await
+}
+
+/// Waits until a started node answers.
+pub async fn one(folder: &Folder, node: &NodeEntry, started: &Started) -> Result<(), String> {
+    until(folder, &[(node, started.clone())], async || match identify(folder, node).await {
+        Answer::Node(pid) if pid == started.process.pid => Seen::Done(()),
+        _ => Seen::NotYet(format!("{} did not answer", node.name)),
+    })
+    .await
+}
+
+/// Waits until a node has applied what the leader had committed when this was called, and each of its groups works again.
+pub async fn caught_up(folder: &Folder, name: &str) -> Result<(), String> {
+    let target = Target::of_folder(folder);
+    let (mut committed, mut of_groups) = (None, BTreeMap::new());
+    until(folder, &[], async || {
+        let view = View::gather(&target).await;
+        committed = committed.or_else(|| view.leader().map(|leader| leader.commit));
+        let has_caught_up = view.row(name).ok().and_then(|row| row.status.as_ref()).is_some_and(|status| {
+            let node = NodeId(status.node);
+            let mut groups =
+                view.groups().into_iter().zip(&status.groups).filter(|(group, _)| group.replicas.contains(&node));
+            committed.is_some_and(|committed| status.applied >= committed)
+                && groups.all(|(group, own)| {
+                    let works = group.leader.is_some() && !group.missing.contains(&node);
+                    works && own.commit >= *of_groups.entry(group.id).or_insert(group.commit)
+                })
+        });
+        match has_caught_up {
+            true => Seen::Done(()),
+            false => Seen::NotYet(format!("{name} did not catch up")),
+        }
+    })
+    .await
+}
+
+/// Looks until it is done, or one of the started nodes has ended.
+async fn until<T>(
+    folder: &Folder,
+    started: &[(&NodeEntry, Started)],
+    mut look: impl AsyncFnMut() -> Seen<T>,
+) -> Result<T, String> {
+    // At classroom speed, one election takes seconds.
+    let within = READY_WITHIN.max(5 * Duration::from_millis(folder.file.timing.election_max_ms));
+    poll::until(within, async || {
+        let why = match look().await {
+            Seen::NotYet(why) => why,
+            done => return Ok(done),
+        };
+        if let Some((node, ended)) = started.iter().find(|(_, started)| !started.process.is_alive()) {
+            return Err(match identify(folder, node).await {
+                Answer::Other(words) => words,
+                Answer::Silent | Answer::Node(_) => folder.end_reason(node, ended),
+            });
+        }
+        Ok(Seen::NotYet(format!("{why} within {} s", within.as_secs())))
+    })
+    .await
+}

@@ -1,0 +1,327 @@
+//! The cluster that a command is for.
+//!
+//! The first that is given wins: `--cluster`, `--connect`, `--dir`, `RAFTDECK_CLUSTER`, `RAFTDECK_CONNECT`, `./.raftdeck`. So
+//! the command line comes before the environment.
+
+use std::{
+    path::{Path, PathBuf, absolute},
+    time::Duration,
+};
+
+use clap::Args;
+use raftdeck_shared::{
+    certificate::{AUTHORITIES, Files},
+    client::{Client, Credentials},
+    cluster::{ClusterFile, NodeEntry, check_address},
+    ids::GroupId,
+    plain::plain,
+    wire::MemberAddress,
+};
+
+use crate::{
+    failure::{Failure, print_to_stderr},
+    launch::folder::{CLUSTER_FILE, Folder, credentials},
+};
+
+/// How long a call to the cluster may take, elections included.
+pub const CALL_WITHIN: Duration = Duration::from_secs(10);
+
+/// The folder of a cluster on this machine, unless another one is named.
+pub const DEFAULT_DIR: &str = ".raftdeck";
+
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// Its nodes, as far as they are known before one was asked.
+    pub members: Vec<Member>,
+    /// The file that names them, unless they were given by address.
+    pub file: Option<ClusterFile>,
+    /// The folder that runs them, if it is on this machine: there they can be restarted.
+    pub folder: Option<Folder>,
+    /// The options that name this cluster in any shell: `--dir /home/me/.raftdeck`.
+    pub flags: Vec<String>,
+    pub caller: Caller,
+    /// For connections to the nodes.
+    pub credentials: Credentials,
+    /// The group that all calls go to, if one was selected.
+    pub group: Option<GroupId>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Caller {
+    #[default]
+    CommandLine,
+    /// Nothing may be printed.
+    Console,
+}
+
+impl Caller {
+    /// The label of a fault, which every console shows.
+    pub fn label(self) -> &'static str {
+        match self {
+            Caller::CommandLine => "raftdeck command line",
+            Caller::Console => "console",
+        }
+    }
+}
+
+/// A node to talk to. Only the api address is known of one that no file names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Member {
+    pub name: Option<String>,
+    pub id: Option<u64>,
+    /// Where clients and consoles reach it.
+    pub api: String,
+    /// Where other nodes reach it.
+    pub peer: Option<String>,
+}
+
+impl Member {
+    /// One that other nodes know.
+    pub fn of_address(known: &MemberAddress) -> Member {
+        let (name, peer) = (Some(plain(&known.name)), Some(plain(&known.peer)));
+        Member { name, id: Some(known.node), api: plain(&known.api), peer }
+    }
+}
+
+/// The options that name a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
+#[command(next_help_heading = "Global options")]
+pub struct ClusterArgs {
+    /// Cluster file [env: RAFTDECK_CLUSTER]
+    #[arg(long, global = true, value_name = "FILE")]
+    pub cluster: Option<PathBuf>,
+    /// API addresses of some nodes [env: RAFTDECK_CONNECT]
+    #[arg(long, global = true, value_name = "HOST:PORT,..", value_delimiter = ',')]
+    pub connect: Vec<String>,
+    /// Folder of a local cluster, as `up` creates it [default: ./.raftdeck]
+    #[arg(long, global = true, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
+    /// Client certificate, with its key and ca.crt beside it [env: RAFTDECK_CERT] [default: that of --dir or --cluster]
+    #[arg(long, global = true, value_name = "FILE")]
+    pub cert: Option<PathBuf>,
+    /// Authority to trust when calling with the token in RAFTDECK_TOKEN [env: RAFTDECK_CA] [default: that of --dir or --cluster]
+    #[arg(long, global = true, value_name = "FILE", conflicts_with = "cert")]
+    pub ca: Option<PathBuf>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Found {
+    File(PathBuf),
+    Addresses(Vec<String>),
+    Folder(PathBuf),
+}
+
+impl ClusterArgs {
+    /// Whether the options name a running cluster. The environment does not count.
+    pub fn name_running(&self) -> bool {
+        self.cluster.is_some() || !self.connect.is_empty()
+    }
+
+    fn find(&self, env: &dyn Fn(&str) -> Option<String>) -> Found {
+        if let Some(file) = &self.cluster {
+            Found::File(file.clone())
+        } else if !self.connect.is_empty() {
+            Found::Addresses(self.connect.clone())
+        } else if let Some(dir) = &self.dir {
+            Found::Folder(dir.clone())
+        } else if let Some(file) = env("RAFTDECK_CLUSTER") {
+            Found::File(file.into())
+        } else if let Some(addresses) = env("RAFTDECK_CONNECT") {
+            Found::Addresses(addresses.split(',').map(str::to_owned).collect())
+        } else {
+            Found::Folder(DEFAULT_DIR.into())
+        }
+    }
+
+    /// The cluster file for a command that works on files.
+    pub fn cluster_file(&self, command: &str) -> Result<PathBuf, Failure> {
+        match self.find(&variable) {
+            Found::File(file) => Ok(file),
+            Found::Addresses(_) => Err(not_local(command)),
+            Found::Folder(dir) => Ok(dir.join(CLUSTER_FILE)),
+        }
+    }
+
+    /// The folder for a command that starts or stops processes. The environment does not count.
+    pub fn local_dir(&self, command: &str) -> Result<PathBuf, Failure> {
+        match self.find(&|_| None) {
+            Found::File(file) => Ok(folder_of(&file).ok_or_else(|| not_local(command))?.dir),
+            Found::Addresses(_) => Err(not_local(command)),
+            Found::Folder(dir) => Ok(dir),
+        }
+    }
+}
+
+impl Target {
+    /// The cluster that the command line or the environment names.
+    pub fn find(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
+        let mut target = Target::without_certificate(cluster_args)?;
+        // A token is never an argument, because other users of the machine can read those.
+        if let Some(token) = variable("RAFTDECK_TOKEN").filter(|_| cluster_args.cert.is_none()) {
+            let authorities = target.authorities(cluster_args)?;
+            target.credentials = Credentials::with_token(&authorities, &token)?;
+            target.flags.extend(["--ca".to_owned(), whole(&authorities)]);
+        } else if cluster_args.ca.is_some() {
+            return Err(Failure::Usage("--ca needs a token in RAFTDECK_TOKEN".into()));
+        } else if let Some(path) = cluster_args.cert.clone().or_else(|| variable("RAFTDECK_CERT").map(PathBuf::from)) {
+            target.credentials = Credentials::load(&Files::beside(&path));
+            target.flags.extend(["--cert".to_owned(), whole(&path)]);
+        }
+        // Nodes in containers know each other by names that this machine may not know, and its own ports lead to them.
+        if let (None, Some((host, _))) = (&target.file, target.members.first().and_then(|m| m.api.rsplit_once(':'))) {
+            target.credentials = target.credentials.forwarded_by(host.trim_matches(['[', ']']));
+        }
+        if let Credentials::Unusable(why) = &target.credentials {
+            return Err(why.into());
+        }
+        Ok(target)
+    }
+
+    /// The file with the authorities that a caller with a token trusts.
+    fn authorities(&self, cluster_args: &ClusterArgs) -> Result<PathBuf, Failure> {
+        if let Some(path) = cluster_args.ca.clone().or_else(|| variable("RAFTDECK_CA").map(PathBuf::from)) {
+            return Ok(path);
+        }
+        let Some(tls) = self.file.as_ref().and_then(|file| file.tls.as_ref()) else {
+            return Err(Failure::Usage("RAFTDECK_TOKEN needs a cluster with TLS: name its ca.crt with --ca".into()));
+        };
+        Ok(tls.folder(&cluster_args.cluster_file("a token")?).join(AUTHORITIES))
+    }
+
+    fn without_certificate(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
+        match cluster_args.find(&variable) {
+            Found::File(path) => {
+                let flags = ["--cluster".to_owned(), whole(&path)].into();
+                let file = ClusterFile::load(&path)?;
+                let credentials = credentials(&file, &path);
+                Ok(Target { folder: folder_of(&path), flags, credentials, ..Target::of_file(file) })
+            }
+            Found::Addresses(addresses) => Target::of_addresses(&addresses),
+            Found::Folder(dir) if Folder::exists(&dir) => Ok(Target::of_folder(&Folder::open(&dir)?)),
+            Found::Folder(dir) => {
+                let file = dir.join(CLUSTER_FILE);
+                let how = "start one with `raftdeck up`, or name one with --cluster or --connect";
+                Err(format!("no cluster: {} does not exist; {how}", file.display()).into())
+            }
+        }
+    }
+
+    pub fn of_folder(folder: &Folder) -> Target {
+        let flags = ["--dir".to_owned(), whole(&folder.dir)].into();
+        let credentials = folder.credentials.clone();
+        Target { folder: Some(folder.clone()), flags, credentials, ..Target::of_file(folder.file.clone()) }
+    }
+
+    fn of_file(file: ClusterFile) -> Target {
+        let member = |node: &NodeEntry| Member {
+            name: Some(node.name.clone()),
+            id: Some(node.id.0),
+            api: node.api.to_string(),
+            peer: Some(node.peer.to_string()),
+        };
+        let members = file.nodes.iter().map(member).collect();
+        let (flags, caller, credentials) = (Vec::new(), Caller::default(), Credentials::None);
+        Target { members, file: Some(file), folder: None, flags, caller, credentials, group: None }
+    }
+
+    /// A cluster of which only some api addresses are known.
+    pub fn of_addresses(addresses: &[String]) -> Result<Target, Failure> {
+        let mut members: Vec<Member> = Vec::new();
+        for text in addresses {
+            let api = address(text.trim()).map_err(|message| Failure::Usage(format!("--connect: {message}")))?;
+            let member = Member { api, ..Member::default() };
+            if !members.contains(&member) {
+                members.push(member);
+            }
+        }
+        let apis: Vec<&str> = members.iter().map(|member| member.api.as_str()).collect();
+        let flags = ["--connect".to_owned(), apis.join(",")].into();
+        let (caller, credentials) = (Caller::default(), Credentials::None);
+        Ok(Target { members, file: None, folder: None, flags, caller, credentials, group: None })
+    }
+
+    /// A client that follows the leader.
+    pub fn client(&self) -> Result<Client, Failure> {
+        let client = Client::with_credentials(self.credentials.clone(), self.addresses())?;
+        Ok(self.group.map(|group| client.in_group(group)).unwrap_or(client))
+    }
+
+    /// A client for a command that an operator waits for. It does not wait for nodes that are down, and the command line prints
+    /// what it does wait for.
+    pub fn client_of_caller(&self) -> Result<Client, Failure> {
+        let client = self.client()?;
+        Ok(match self.caller {
+            Caller::CommandLine => client.interactive(print_to_stderr),
+            Caller::Console => client.interactive(|_| {}),
+        })
+    }
+
+    /// The folder of the nodes, for a command that works on their processes.
+    pub fn local(&self, command: &str) -> Result<&Folder, Failure> {
+        self.folder.as_ref().ok_or_else(|| not_local(command))
+    }
+
+    pub fn addresses(&self) -> impl Iterator<Item = String> + '_ {
+        self.members.iter().map(|member| member.api.clone())
+    }
+}
+
+/// An environment variable, unless it is empty.
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// Parses an api address, `HOST:PORT`.
+pub fn address(text: &str) -> Result<String, String> {
+    check_address(text).map(|()| text.to_owned())
+}
+
+fn not_local(command: &str) -> Failure {
+    Failure::Usage(format!("`{command}` works on nodes of this machine: name their folder with --dir"))
+}
+
+/// The folder that a cluster file belongs to, if the nodes run there: their data is beside the file.
+fn folder_of(file: &Path) -> Option<Folder> {
+    let dir = file.parent().filter(|_| file.file_name().is_some_and(|name| name == CLUSTER_FILE))?;
+    let folder = Folder::open(if dir.as_os_str().is_empty() { Path::new(".") } else { dir }).ok()?;
+    folder.file.nodes.iter().any(|node| folder.dir.join(&node.name).is_dir()).then_some(folder)
+}
+
+/// The path from the root, for a shell in another folder.
+fn whole(path: &Path) -> String {
+    absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_take_precedence_over_the_environment() {
+        let env = |name: &str| match name {
+            "RAFTDECK_CLUSTER" => Some("env.toml".to_owned()),
+            _ => Some("h:1,h:2".to_owned()),
+        };
+        let only_connect = |name: &str| (name == "RAFTDECK_CONNECT").then(|| "h:1,h:2".to_owned());
+        let mut cluster_args = ClusterArgs::default();
+        assert_eq!(cluster_args.find(&|_| None), Found::Folder(".raftdeck".into()));
+        assert_eq!(cluster_args.find(&only_connect), Found::Addresses(vec!["h:1".into(), "h:2".into()]));
+        assert_eq!(cluster_args.find(&env), Found::File("env.toml".into()));
+        cluster_args.dir = Some("d".into());
+        assert_eq!(cluster_args.find(&env), Found::Folder("d".into()));
+        cluster_args.connect = vec!["h:3".into()];
+        assert_eq!(cluster_args.find(&env), Found::Addresses(vec!["h:3".into()]));
+        cluster_args.cluster = Some("c.toml".into());
+        assert_eq!(cluster_args.find(&env), Found::File("c.toml".into()));
+    }
+
+    #[test]
+    fn addresses_are_validated_and_deduplicated() {
+        let target = Target::of_addresses(&["localhost:1".into(), " [::1]:2".into(), "localhost:1".into()]).unwrap();
+        assert_eq!(target.addresses().collect::<Vec<_>>(), ["localhost:1", "[::1]:2"]);
+        for bad in ["", "localhost", "localhost:", ":1", "h:99999", "http://h:1", "h:1/x"] {
+            let error = Target::of_addresses(&[bad.to_owned()]).unwrap_err();
+            assert_eq!(error, Failure::Usage(format!("--connect: {bad:?} is not HOST:PORT")), "{bad}");
+        }
+    }
+}

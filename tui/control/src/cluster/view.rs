@@ -1,0 +1,221 @@
+//! The cluster as its nodes describe it, and its leader.
+//!
+//! All nodes are asked at once. Their answers are views of the cluster at slightly different times, and some may be wrong: a
+//! leader that is cut off from the others takes itself for the leader for a while. So [`View::leader_id`] keeps a law: the leader
+//! is that of the **highest term**, and only if a **majority agrees**.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use raftdeck_shared::{
+    client::{Credentials, NotConnected},
+    ids::NodeId,
+    plain::plain,
+    wire::{self, LinkState, NodeStatus, ProblemCause, QueueStatus, Role},
+};
+
+use super::{
+    ask,
+    groups::{self, Group},
+    quorum::{Network, Nodes, Voters},
+    target::{Member, Target},
+};
+use crate::{failure::Failure, node_names::find_node};
+
+#[derive(Clone, Debug)]
+pub struct Row {
+    pub member: Member,
+    /// None: it did not answer.
+    pub status: Option<NodeStatus>,
+}
+
+#[derive(Clone, Debug)]
+pub struct View {
+    /// In the order of the cluster file.
+    pub rows: Vec<Row>,
+    /// Why nodes did not answer, with their api addresses.
+    pub unreached: Vec<(String, NotConnected)>,
+}
+
+impl Row {
+    /// Its name in the cluster file, else in its status, else its address.
+    pub fn name(&self) -> String {
+        let own = self.status.as_ref().map(|status| plain(&status.name)).filter(|name| !name.is_empty());
+        self.member.name.clone().or(own).unwrap_or_else(|| self.member.api.clone())
+    }
+
+    /// Its number, if it is known.
+    pub fn id(&self) -> Option<u64> {
+        self.member.id.or_else(|| self.status.as_ref().map(|status| status.node))
+    }
+}
+
+impl View {
+    /// Asks all nodes at the same time, then the members that they name and the target does not.
+    pub async fn gather(target: &Target) -> View {
+        let timing = target.file.as_ref().map(|file| file.timing).unwrap_or_default();
+        View::gather_within(target, timing.stretch(ask::STATUS_WITHIN)).await
+    }
+
+    /// As [`View::gather`], with so much time for a node to answer.
+    pub async fn gather_within(target: &Target, within: Duration) -> View {
+        let mut view = ask_all(target, &target.members, within).await;
+        let later = ask_all(target, &view.later_members(), within).await;
+        view.rows.extend(later.rows);
+        view.unreached.extend(later.unreached);
+        view
+    }
+
+    /// Returns the target with all members that can be found, also those that joined after its file was written.
+    pub async fn complete(target: Target) -> Target {
+        let view = View::gather(&target).await;
+        Target { members: view.rows.into_iter().map(|row| row.member).collect(), ..target }
+    }
+
+    /// The members that were not asked yet.
+    fn later_members(&self) -> Vec<Member> {
+        let is_asked = |known: &wire::MemberAddress| {
+            self.rows.iter().any(|row| row.id() == Some(known.node) || row.member.api == known.api)
+        };
+        let known = self.newest().into_iter().flat_map(|status| &status.known);
+        let later = known.filter(|known| self.has_member(known.node) == Some(true) && !is_asked(known));
+        later.map(Member::of_address).collect()
+    }
+
+    /// Whether a node is a member; none if no node names the members.
+    pub fn has_member(&self, node: u64) -> Option<bool> {
+        let wire::Membership { voters, outgoing, learners, .. } = self.newest()?.membership.as_ref()?;
+        Some(voters.contains(&node) || outgoing.contains(&node) || learners.iter().any(|l| l.node == node))
+    }
+
+    /// Fails if no node answered.
+    pub fn reached(self) -> Result<View, Failure> {
+        if self.statuses().next().is_some() {
+            return Ok(self);
+        }
+        let tried: Vec<&str> = self.rows.iter().map(|row| row.member.api.as_str()).collect();
+        let obstacles = self.unreached.iter().map(|(_, why)| why).filter(|why| why.cause != ProblemCause::ClosedPort);
+        let why = obstacles.max_by_key(|why| why.is_refusal()).map(|why| match why.cause {
+            ProblemCause::Certificate | ProblemCause::TlsMismatch | ProblemCause::Unspecified => {
+                format!(": {}", plain(&why.detail))
+            }
+            cause => format!(": {}; {}", plain(&why.detail), cause.remedy()),
+        });
+        let why = why.unwrap_or_default();
+        Err(format!("no node reachable: tried {}{why}", tried.join(", ")).into())
+    }
+
+    pub fn row(&self, name: &str) -> Result<&Row, String> {
+        find_node(&self.rows, name, Row::name, Row::id)
+    }
+
+    /// The id of the cluster, from the first node that answered.
+    pub fn cluster_id(&self) -> Option<String> {
+        self.statuses().next().map(|status| plain(&status.cluster_id))
+    }
+
+    pub fn name_of(&self, id: u64) -> String {
+        let row = self.rows.iter().find(|row| row.id() == Some(id));
+        row.map_or_else(|| NodeId(id).to_string(), Row::name)
+    }
+
+    /// The status with the newest log: a membership holds from the moment it is in the log.
+    pub fn newest(&self) -> Option<&NodeStatus> {
+        self.statuses().filter(|status| !status.voters.is_empty()).max_by_key(|status| log_end(status))
+    }
+
+    /// The voters, as the newest log has them; where no node names any, all that are listed.
+    pub fn voters(&self) -> Voters {
+        match self.newest() {
+            Some(status) => Voters::of_status(status),
+            None => Voters { current: self.rows.iter().filter_map(Row::id).map(NodeId).collect(), ..Voters::default() },
+        }
+    }
+
+    /// Which nodes run and can vote, and which links work.
+    pub fn network(&self) -> Network {
+        Network::of_group(self.voters(), self.statuses())
+    }
+
+    /// The leader of the highest term that has one, if a majority agrees (of the nodes asked, if those were fewer than all). A
+    /// leader that was asked must agree too: followers name a dead leader until they start an election.
+    pub fn leader_id(&self) -> Option<u64> {
+        let newest = self.statuses().filter(|status| status.leader != 0).max_by_key(|status| status.term)?;
+        let (term, leader) = (newest.term, newest.leader);
+        let agrees = |status: &&NodeStatus| status.term == term && status.leader == leader;
+        let agree: Nodes = self.statuses().filter(agrees).map(|status| NodeId(status.node)).collect();
+        let is_majority = self.voters().majority(|voter| agree.contains(&voter)) || agree.len() > self.rows.len() / 2;
+        let leads = |status: &NodeStatus| status.term == term && status.role == i32::from(Role::Leader);
+        let asked = self.rows.iter().find(|row| row.id() == Some(leader));
+        let itself = asked.is_none_or(|row| row.status.as_ref().is_some_and(leads));
+        (itself && is_majority).then_some(leader)
+    }
+
+    /// The status of the leader, if it was asked.
+    pub fn leader(&self) -> Option<&NodeStatus> {
+        let leader = self.leader_id()?;
+        self.statuses().find(|status| status.node == leader)
+    }
+
+    /// The groups, if there are several.
+    pub fn groups(&self) -> Vec<Group> {
+        groups::of(self.statuses())
+    }
+
+    /// The same view, in which the nodes of a cluster with one group list that group, too.
+    pub fn listing_groups(mut self) -> View {
+        for status in self.rows.iter_mut().filter_map(|row| row.status.as_mut()).filter(|own| own.groups.is_empty()) {
+            status.groups = vec![groups::only(status)];
+        }
+        self
+    }
+
+    /// The nodes that an operator wants empty, by the newest placement table.
+    pub fn draining(&self) -> &[u64] {
+        self.statuses().max_by_key(|status| status.applied).map_or(&[], |status| &status.draining)
+    }
+
+    pub fn statuses(&self) -> impl Iterator<Item = &NodeStatus> + Clone {
+        self.rows.iter().filter_map(|row| row.status.as_ref())
+    }
+
+    /// The leader, else the node that has applied most.
+    pub fn most_applied(&self) -> Option<&NodeStatus> {
+        self.leader().or_else(|| self.statuses().max_by_key(|status| status.applied))
+    }
+
+    /// The queues by the status of [`View::most_applied`]: the busiest if there are very many.
+    pub fn queues(&self) -> &[QueueStatus] {
+        self.most_applied().map_or(&[], |status| &status.queues)
+    }
+}
+
+/// Term and index of the last entry of a node. The greater of two is that of the newer log.
+pub fn log_end(status: &NodeStatus) -> (u64, u64) {
+    (status.log_tail.last().map_or(status.last_term, |entry| entry.term), status.last)
+}
+
+/// Asks nodes at the same time.
+async fn ask_all(target: &Target, members: &[Member], within: Duration) -> View {
+    let Target { credentials, group, .. } = target;
+    let answers =
+        join_all(members.iter().map(|member| ask::group_status(credentials, &member.api, *group, within))).await;
+    let (mut rows, mut unreached, mut ended) = (Vec::new(), Vec::new(), Vec::new());
+    for (member, answer) in members.iter().zip(answers) {
+        if let Err(status) = &answer {
+            let why = NotConnected::of_first_call(status, !matches!(credentials, Credentials::None));
+            ended.extend(member.id.filter(|_| why.cause == ProblemCause::ClosedPort));
+            unreached.push((member.api.clone(), why));
+        }
+        rows.push(Row { member: member.clone(), status: answer.ok() });
+    }
+    rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| close_links(status, &ended));
+    View { rows, unreached }
+}
+
+/// A node may not have noticed yet that the process of a peer has ended.
+pub fn close_links(status: &mut NodeStatus, ended: &[u64]) {
+    for peer in status.peers.iter_mut().filter(|peer| ended.contains(&peer.node)) {
+        peer.set_link(LinkState::Down);
+    }
+}

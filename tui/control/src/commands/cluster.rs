@@ -1,0 +1,129 @@
+//! What a command needs to know of the cluster. The command line asks all nodes; the console knows it already.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{JobSummary, ListRequest, QueueStatus},
+};
+
+use crate::{
+    cluster::{
+        Target, View,
+        groups::Group,
+        quorum::{Network, Nodes},
+    },
+    failure::Failure,
+    node_names::find_node,
+};
+
+#[derive(Clone, Debug, Default)]
+pub struct Cluster {
+    pub nodes: Vec<Node>,
+    pub network: Network,
+    /// Empty if there is only one.
+    pub groups: Vec<Group>,
+    pub leader: Option<NodeId>,
+    /// The longest of all nodes, 0 if none is known: a fault that lasts longer costs the leader its followers.
+    pub election_timeout_ms: u64,
+    /// Nodes can be started on this machine.
+    pub is_local: bool,
+    pub queues: Vec<QueueStatus>,
+    /// The states of the jobs that the console lists.
+    pub jobs: BTreeMap<u64, String>,
+    /// How many jobs match a filter of the console.
+    pub matching: Option<(ListRequest, Arc<JobSummary>)>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Node {
+    pub id: Option<NodeId>,
+    pub name: String,
+    pub api: String,
+    /// None: it does not answer.
+    pub takes_faults: Option<bool>,
+}
+
+impl Node {
+    pub fn check_reachable(&self) -> Result<(), String> {
+        self.takes_faults.map(drop).ok_or_else(|| format!("{} is not reachable at {}", self.name, self.api))
+    }
+
+    pub fn check_faults(&self) -> Result<(), String> {
+        self.check_reachable()?;
+        match self.takes_faults {
+            Some(false) => Err(format!(
+                "{}: fault injection is off; set enable_faults = true in cluster.toml and restart the nodes",
+                self.name
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Cluster {
+    /// Asks all nodes. Fails if none answers.
+    pub async fn gather(target: &Target) -> Result<Cluster, Failure> {
+        let view = View::gather(target).await.reached()?;
+        let nodes = view.rows.iter().map(|row| Node {
+            id: row.id().map(NodeId),
+            name: row.name(),
+            api: row.member.api.clone(),
+            takes_faults: row.status.as_ref().map(|status| status.faults_enabled),
+        });
+        Ok(Cluster {
+            nodes: nodes.collect(),
+            network: view.network(),
+            groups: view.groups(),
+            leader: view.leader_id().map(NodeId),
+            election_timeout_ms: view.statuses().map(|status| status.election_timeout_ms).max().unwrap_or_default(),
+            is_local: target.folder.is_some(),
+            queues: view.queues().to_vec(),
+            jobs: BTreeMap::new(),
+            matching: None,
+        })
+    }
+
+    pub fn node(&self, name: &str) -> Result<&Node, String> {
+        find_node(&self.nodes, name, |node| node.name.clone(), |node| Some(node.id?.0))
+    }
+
+    pub fn id(&self, name: &str) -> Result<NodeId, String> {
+        let node = self.node(name)?;
+        node.id.ok_or_else(|| format!("{name} is not reachable, and no cluster file gives its id"))
+    }
+
+    pub fn by_id(&self, id: NodeId) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.id == Some(id))
+    }
+
+    /// The name of a node; its number where the name is not known.
+    pub fn name(&self, id: NodeId) -> String {
+        self.by_id(id).map_or_else(|| id.to_string(), |node| node.name.clone())
+    }
+
+    pub fn names<'a>(&self, ids: impl IntoIterator<Item = &'a NodeId>, between: &str) -> String {
+        ids.into_iter().map(|id| self.name(*id)).collect::<Vec<_>>().join(between)
+    }
+
+    /// Describes a quorum in one line: the nodes that are connected, whether they are enough, and which are missing.
+    pub fn describe(&self, network: &Network) -> String {
+        if !self.groups.is_empty() {
+            return super::group_effect::describe(self, network);
+        }
+        let best = network.strongest();
+        let share = network.voters.share(|voter| best.contains(&voter));
+        let verdict = if network.has_quorum() { "quorum" } else { "NO QUORUM" };
+        let mut line =
+            format!("{} connected: {} of {} voters, {verdict}", self.names(&best, " "), share.have, share.of);
+        let down = network.down();
+        let others: Nodes = &(&network.voters.all() - &best) - &down;
+        let (apart, refilling) = (&others - &network.refilling, &others & &network.refilling);
+        for (nodes, what) in [(apart, "cut off"), (refilling, "being refilled"), (down, "down")] {
+            if !nodes.is_empty() {
+                line.push_str(&format!("; {} {what}", self.names(&nodes, " ")));
+            }
+        }
+        line
+    }
+}

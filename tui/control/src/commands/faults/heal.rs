@@ -1,0 +1,90 @@
+//! `heal`: ends faults before their time.
+//!
+//! A node numbers its own faults, so the id of a fault is `NODE:NUMBER`.
+
+use clap::Args;
+use futures_util::future::join_all;
+use serde_json::json;
+
+use crate::{
+    cluster::{Target, ask},
+    commands::{
+        cluster::{Cluster, Node},
+        execute::{ActionKind, Execute, Outcome, Preview},
+    },
+    failure::Failure,
+    text::count,
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Heal {
+    /// Names of nodes, or fault ids as `faults` lists them
+    #[arg(value_name = "NODE|ID")]
+    what: Vec<String>,
+}
+
+impl Heal {
+    /// The nodes that are meant, each with the ids of the faults that are to end; without ids, all of them.
+    fn orders<'a>(&self, cluster: &'a Cluster) -> Result<Vec<(&'a Node, Vec<u64>)>, String> {
+        if self.what.is_empty() {
+            return Ok(cluster.nodes.iter().map(|node| (node, Vec::new())).collect());
+        }
+        let mut named = Vec::new();
+        for word in &self.what {
+            // A node without a name is called by its address, which has a colon too.
+            let id = word.rsplit_once(':').and_then(|(node, id)| Some((cluster.node(node).ok()?, id.parse().ok()?)));
+            named.push(match (cluster.node(word), id) {
+                (Ok(node), _) => (node, None),
+                (Err(_), Some((node, id))) => (node, Some(id)),
+                (Err(why), None) => return Err(why),
+            });
+        }
+        let order = |node: &'a Node| {
+            let ids = named.iter().filter(|(one, _)| one.api == node.api).map(|(_, id)| *id);
+            let ids: Vec<Option<u64>> = ids.collect();
+            // A node that is named without an id stands for all its faults.
+            (!ids.is_empty()).then(|| (node, ids.into_iter().collect::<Option<_>>().unwrap_or_default()))
+        };
+        Ok(cluster.nodes.iter().filter_map(order).collect())
+    }
+}
+
+impl Execute for Heal {
+    const ASKS: bool = false;
+    const KIND: ActionKind = ActionKind::Repair;
+
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let orders = self.orders(cluster)?;
+        let checks = orders.iter().map(|(node, _)| node.check_reachable());
+        // Without names, one node that answers is enough.
+        if !self.what.is_empty() || checks.clone().all(|check| check.is_err()) {
+            checks.collect::<Result<(), _>>()?;
+        }
+        Ok(Preview::default())
+    }
+
+    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        let cluster = Cluster::gather(target).await?;
+        let orders = self.orders(&cluster)?;
+        let answers =
+            join_all(orders.iter().map(|(node, ids)| ask::heal(&target.credentials, &node.api, ids.clone()))).await;
+        let (mut healed, mut unreachable, mut lines) = (Vec::new(), Vec::new(), Vec::new());
+        for ((node, _), answer) in orders.iter().zip(answers) {
+            let name = &node.name;
+            match answer {
+                Ok(reply) => {
+                    let faults = reply.healed.len();
+                    healed.push(json!({ "node": name, "faults": faults }));
+                    lines.push(format!("{name}: {} healed", count(faults, "fault")));
+                }
+                Err(status) if ask::refused(&status) => return Err(format!("{name}: {}", ask::why(&status)).into()),
+                Err(status) if !self.what.is_empty() => {
+                    return Err(format!("{name} is not reachable: {}", ask::why(&status)).into());
+                }
+                Err(_) => unreachable.push(name),
+            }
+        }
+        lines.extend(unreachable.iter().map(|name| format!("{name}: not reachable")));
+        Ok(Outcome::new(&json!({ "healed": healed, "unreachable": unreachable }), lines.join("\n")))
+    }
+}

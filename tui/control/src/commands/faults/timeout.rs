@@ -1,0 +1,58 @@
+//! `timeout`: election timeouts expire now, so that a chosen node asks for votes.
+
+use std::time::Duration;
+
+use clap::Args;
+use raftdeck_shared::wire::{ElectionTimeoutFault, fault_spec::Fault};
+use serde_json::json;
+
+use super::timed::{self, Faults};
+use crate::{
+    cluster::Target,
+    commands::{
+        cluster::Cluster,
+        execute::{ActionKind, Execute, Outcome, Preview},
+    },
+    failure::Failure,
+};
+
+/// A node that is frozen for longer does not learn of it.
+const WITHIN: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Timeout {
+    /// Names of the nodes
+    #[arg(value_name = "NODE", required = true)]
+    nodes: Vec<String>,
+}
+
+impl Timeout {
+    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+        let fault = |name: &String| match cluster.id(name)? {
+            id if cluster.leader == Some(id) => Err(format!("{name} is the leader, which has no election timeout")),
+            id => Ok((id, Fault::ElectionTimeout(ElectionTimeoutFault {}))),
+        };
+        Ok(self.nodes.iter().map(fault).collect::<Result<Faults, String>>()?)
+    }
+}
+
+impl Execute for Timeout {
+    const KIND: ActionKind = ActionKind::Request;
+
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let question = format!("Let the election timeout of {} expire now?", self.nodes.join(", "));
+        let note = match cluster.leader {
+            Some(_) => "The other nodes refuse their votes while they hear the leader.",
+            None => "The first node to get the votes of a majority becomes the leader.",
+        };
+        let preview = timed::preview(cluster, question, &self.faults(cluster)?, WITHIN)?;
+        Ok(Preview { note: note.into(), undo: "none".into(), ..preview })
+    }
+
+    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        let cluster = Cluster::gather(target).await?;
+        timed::set(target, &cluster, self.faults(&cluster)?, WITHIN).await?;
+        let text = format!("election timeout expires now: {}", self.nodes.join(", "));
+        Ok(Outcome::new(&json!({ "nodes": self.nodes }), text))
+    }
+}

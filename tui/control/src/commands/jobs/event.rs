@@ -1,0 +1,43 @@
+//! `event`: the jobs that wait for an event can run.
+
+use clap::Args;
+use raftdeck_shared::wire::EventRequest;
+use serde_json::json;
+
+use crate::{
+    cluster::{CALL_WITHIN, Target},
+    commands::{
+        cluster::Cluster,
+        execute::{ActionKind, Execute, Outcome, Preview},
+    },
+    failure::Failure,
+    text::count_jobs,
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Event {
+    /// Name of the event
+    name: String,
+}
+
+impl Execute for Event {
+    const KIND: ActionKind = ActionKind::Request;
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview {
+            question: format!("Let event {} happen?", self.name),
+            now: "the jobs that wait for it are blocked".into(),
+            after: "they can run, unless they wait for something else".into(),
+            note: "Jobs that are submitted later wait for the next event.".into(),
+            undo: "none".into(),
+            ..Preview::default()
+        })
+    }
+
+    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        let request = EventRequest { name: self.name.clone(), session: None };
+        let reply = target.client_of_caller()?.call(request, CALL_WITHIN).await?;
+        let json = json!({ "event": self.name, "waiting": reply.waiting, "index": reply.index });
+        Ok(Outcome::new(&json, format!("event {}: {} waited for it", self.name, count_jobs(reply.waiting))))
+    }
+}

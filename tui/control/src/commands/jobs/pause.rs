@@ -1,0 +1,97 @@
+//! `pause` and `resume`: whether workers get the jobs of a queue.
+
+use clap::Args;
+use raftdeck_jobs::JobState;
+use raftdeck_shared::wire::{PauseQueueReply, QueueStatus};
+use serde_json::json;
+
+use crate::{
+    cluster::{CALL_WITHIN, Target},
+    commands::{
+        cluster::Cluster,
+        execute::{ActionKind, Execute, Outcome, Preview},
+    },
+    failure::Failure,
+    text::count_jobs,
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Pause {
+    /// Name of the queue; it may be one that has had no job yet
+    queue: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Resume {
+    /// Name of the queue
+    queue: String,
+}
+
+/// Refuses the name of a node that is no queue: nearly always, the operator means the node.
+fn check(queue: &str, cluster: &Cluster) -> Result<(), String> {
+    let is_queue = cluster.queues.iter().any(|known| known.name == queue);
+    if !is_queue && cluster.nodes.iter().any(|node| node.name == queue) {
+        let freeze = format!("to freeze the node, use `raftdeck freeze {queue}`");
+        return Err(format!("{queue} is a node, and no queue has this name; {freeze}"));
+    }
+    Ok(())
+}
+
+/// The queue, and its jobs in one line.
+fn describe(cluster: &Cluster, name: &str) -> (QueueStatus, String) {
+    let queue = cluster.queues.iter().find(|queue| queue.name == name).cloned().unwrap_or_default();
+    let paused = if queue.paused { "paused; " } else { "" };
+    let [available, running] = [JobState::Available, JobState::Running].map(|state| queue.count(state));
+    let now = format!("{paused}{} waiting ({available} available), {running} running", count_jobs(queue.waiting()));
+    (queue, now)
+}
+
+fn outcome(queue: &str, paused: bool, reply: PauseQueueReply, what: &str) -> Outcome {
+    let json = json!({ "queue": queue, "paused": paused, "changed": reply.changed, "index": reply.index });
+    Outcome::new(&json, format!("queue {queue} {what}"))
+}
+
+impl Execute for Pause {
+    const KIND: ActionKind = ActionKind::Request;
+
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        check(&self.queue, cluster)?;
+        let (queue, now) = describe(cluster, &self.queue);
+        Ok(Preview {
+            question: format!("Pause queue {}? No new jobs will start.", self.queue),
+            now,
+            after: format!("{} running jobs finish; the others wait until you resume", queue.count(JobState::Running)),
+            note: "The queue still accepts submits.".into(),
+            undo: "resume it (P)".into(),
+            ..Preview::default()
+        })
+    }
+
+    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        check(&self.queue, &Cluster::gather(target).await?)?;
+        let reply = target.client_of_caller()?.pause_queue(&self.queue, CALL_WITHIN).await?;
+        let what = if reply.changed { "paused; running jobs finish" } else { "is already paused" };
+        Ok(outcome(&self.queue, true, reply, what))
+    }
+}
+
+impl Execute for Resume {
+    const KIND: ActionKind = ActionKind::Request;
+
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let (queue, now) = describe(cluster, &self.queue);
+        Ok(Preview {
+            question: format!("Resume queue {}?", self.queue),
+            now,
+            after: format!("{} can start", count_jobs(queue.count(JobState::Available))),
+            note: "They start by priority, then by time.".into(),
+            undo: "pause it (P)".into(),
+            ..Preview::default()
+        })
+    }
+
+    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        let reply = target.client_of_caller()?.resume_queue(&self.queue, CALL_WITHIN).await?;
+        Ok(outcome(&self.queue, false, reply, if reply.changed { "resumed" } else { "is not paused" }))
+    }
+}

@@ -1,0 +1,194 @@
+//! `restart`: stops a local node if it runs, and starts it in the same place; or all nodes, one after the other.
+//!
+//! Law: a rolling restart takes no quorum away. [`next_restart`] decides its order.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_placement::{Obstacle, ObstacleKind, Readiness, RestartStep, next_restart};
+use raftdeck_shared::{
+    cluster::NodeEntry,
+    ids::{GroupId, NodeId},
+};
+use serde_json::json;
+
+use crate::{
+    cluster::{
+        Target, View,
+        groups::Group,
+        poll::{self, Seen},
+        quorum::{Nodes, is_frozen},
+        ready,
+        target::Caller,
+    },
+    commands::{
+        cluster::Cluster,
+        execute::{ActionKind, Execute, Outcome, Preview},
+    },
+    failure::Failure,
+    launch::{Folder, binary},
+    text::{count, duration, format_duration},
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Restart {
+    /// Name of the node
+    #[arg(required_unless_present = "rolling")]
+    node: Option<String>,
+    /// Restart all nodes, one after the other, and those that are down first; a node stops only when no quorum needs it
+    #[arg(long, conflicts_with = "node")]
+    rolling: bool,
+    /// With --rolling, give up if no node can be spared for this long
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration, conflicts_with = "node")]
+    within: Duration,
+}
+
+impl Execute for Restart {
+    const ASKS: bool = false;
+    const KIND: ActionKind = ActionKind::Start;
+
+    /// The console restarts only nodes that are down: a running one would be stopped without a question.
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        if !cluster.is_local {
+            return Err("the nodes do not run in a folder of this machine: restart them there".into());
+        }
+        let Some(name) = &self.node else { return Ok(Preview::default()) };
+        let node = cluster.node(name)?;
+        match node.takes_faults {
+            Some(_) => Err(format!("{0} is running; kill {0} first", node.name).into()),
+            None => Ok(Preview::default()),
+        }
+    }
+
+    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        let folder = target.local("restart")?;
+        let Some(name) = &self.node else { return rolling(target, folder, self.within).await };
+        let node = folder.node(name)?;
+        let needing = groups_that_need(target, folder, node).await;
+        let (name, pid) = (&node.name, restart(target, folder, node).await?);
+        let mut text = format!("{name} restarted (pid {pid})");
+        if needing > 0 {
+            text += &format!("\n{} had no quorum while {name} was down", count(needing, "group"));
+        }
+        Ok(Outcome::new(&json!({ "node": name, "pid": pid }), text))
+    }
+}
+
+/// Returns the new pid.
+async fn restart(target: &Target, folder: &Folder, node: &NodeEntry) -> Result<u32, Failure> {
+    ready::adopt(folder, node).await;
+    let _notice = (target.caller == Caller::CommandLine).then(|| folder.tell_if_jobs_take_long());
+    let started = folder.restart_node(&node.name)?;
+    ready::one(folder, node, &started).await?;
+    Ok(started.process.pid)
+}
+
+/// Counts the groups whose quorum ends with the process of a node.
+async fn groups_that_need(target: &Target, folder: &Folder, node: &NodeEntry) -> usize {
+    if folder.process(node).is_none() {
+        return 0;
+    }
+    let groups = View::gather(target).await.listing_groups().groups();
+    groups.iter().filter(|group| group.network.has_quorum() && !group.network.without(node.id).has_quorum()).count()
+}
+
+async fn rolling(target: &Target, folder: &Folder, within: Duration) -> Result<Outcome, Failure> {
+    binary::find()?;
+    join_all(folder.file.nodes.iter().map(|node| ready::adopt(folder, node))).await;
+    let (mut restarted, mut nodes, mut lines) = (Nodes::new(), Vec::new(), Vec::new());
+    let failed = loop {
+        let done = match next(target, folder, &restarted, within).await {
+            Ok(Some(node)) => restart(target, folder, node).await.map(|pid| (node, pid)),
+            Ok(None) => break None,
+            Err(why) => Err(why),
+        };
+        match done {
+            Ok((NodeEntry { id, name, .. }, pid)) => {
+                restarted.insert(*id);
+                lines.push(format!("{name} restarted (pid {pid})"));
+                nodes.push(json!({ "node": name, "pid": pid }));
+            }
+            Err(why) if restarted.is_empty() => return Err(why),
+            Err(why) => break Some(why.message().to_owned()),
+        }
+    };
+    Ok(Outcome { failed, ..Outcome::new(&json!({ "nodes": nodes }), lines.join("\n")) })
+}
+
+/// Waits until a node can be restarted. Returns none when all were restarted and have caught up.
+async fn next<'a>(
+    target: &Target,
+    folder: &'a Folder,
+    restarted: &Nodes,
+    within: Duration,
+) -> Result<Option<&'a NodeEntry>, Failure> {
+    let own = || folder.file.nodes.iter();
+    let left: Nodes = own().map(|node| node.id).filter(|id| !restarted.contains(id)).collect();
+    let mut commits = BTreeMap::new();
+    poll::until(within, async || {
+        let down = own().filter(|node| folder.process(node).is_none()).map(|node| node.id).collect();
+        let view = View::gather(target).await.listing_groups();
+        let groups: Vec<Readiness> = view.groups().iter().map(|group| readiness(&view, group, &mut commits)).collect();
+        if groups.is_empty() && left.is_disjoint(&down) {
+            return Ok(Seen::NotYet("no node answers, so none is known to be spare".into()));
+        }
+        match next_restart(&left, restarted, &down, &groups) {
+            RestartStep::Restart(node) => Ok(Seen::Done(folder.file.by_id(node))),
+            RestartStep::Done => Ok(Seen::Done(None)),
+            RestartStep::Refuse(obstacle) => Err(describe(&view, obstacle).into()),
+            RestartStep::Wait(obstacle) => {
+                Ok(Seen::NotYet(format!("{}; waited {}", describe(&view, obstacle), format_duration(within))))
+            }
+        }
+    })
+    .await
+}
+
+/// `commits` keeps what each group had committed when it was first seen with a leader. A replica that has so much has caught up.
+fn readiness(view: &View, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -> Readiness {
+    let commit = group.leader.map(|_| *commits.entry(group.id).or_insert(group.commit));
+    let ready = view.statuses().filter(|status| {
+        let (node, own) = (NodeId(status.node), status.groups.get(group.id.position()));
+        let follows = own.is_some_and(|own| {
+            own.in_touch && own.term == group.term && commit.is_some_and(|commit| own.commit >= commit)
+        });
+        follows && !is_frozen(status) && !group.missing.contains(&node) && !group.network.refilling.contains(&node)
+    });
+    let mut wanted = group.replicas.clone();
+    if let Some((from, to)) = group.moving {
+        wanted.remove(&from);
+        wanted.insert(to);
+    }
+    // With one group there is no table, and a voter that has lost its disk is a learner for a while.
+    let learners = view.newest().and_then(|status| status.membership.as_ref()).filter(|_| group.id == GroupId::FIRST);
+    let promoted = learners.iter().flat_map(|all| &all.learners).filter(|learner| learner.promote);
+    wanted.extend(promoted.map(|learner| NodeId(learner.node)));
+    Readiness {
+        group: group.id,
+        has_leader: group.leader.is_some(),
+        voters: group.network.voters.current.clone(),
+        outgoing: group.network.voters.outgoing.clone(),
+        wanted,
+        moving_to: group.moving.map(|(_, to)| to),
+        ready: ready.map(|status| NodeId(status.node)).collect(),
+    }
+}
+
+fn describe(view: &View, Obstacle { group, node, kind }: Obstacle) -> String {
+    let name = view.name_of(node.0);
+    let group = if view.groups().len() > 1 { format!("group {}", group.0) } else { "the cluster".to_owned() };
+    match kind {
+        ObstacleKind::NoLeader => format!("{group} has no leader"),
+        ObstacleKind::Behind => format!("{name} has not caught up with {group}"),
+        ObstacleKind::Moving => format!("{name} cannot be stopped: a replica of {group} is moving to it"),
+        ObstacleKind::Needed { ready, voters } => format!(
+            "{name} cannot be stopped: without it, {ready} of {voters} voters of {group} are ready, {} are needed",
+            voters / 2 + 1
+        ),
+        ObstacleKind::TooFew { voters } => format!(
+            "{group} has {}, so it has no quorum while {name} restarts; `raftdeck restart {name}` restarts it anyway",
+            count(voters, "voter")
+        ),
+    }
+}

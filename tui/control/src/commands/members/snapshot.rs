@@ -1,0 +1,54 @@
+//! `snapshot`: a node saves its state and drops the log entries that it no longer needs.
+
+use clap::Args;
+use serde_json::json;
+
+use crate::{
+    cluster::{InGroup, Target, ask},
+    commands::{
+        cluster::Cluster,
+        execute::{ActionKind, Execute, Outcome, Preview},
+    },
+    failure::Failure,
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Snapshot {
+    /// Name of the node
+    node: String,
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Execute for Snapshot {
+    const KIND: ActionKind = ActionKind::Request;
+
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        cluster.node(&self.node)?;
+        let quorum = cluster.describe(&cluster.network);
+        Ok(Preview {
+            question: format!("Snapshot the state of {} and compact its log?", self.node),
+            now: quorum.clone(),
+            after: quorum,
+            note: "A follower that needs a dropped entry gets the snapshot instead.".into(),
+            undo: "none".into(),
+            ..Preview::default()
+        })
+    }
+
+    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        let target = &self.group.select(target.clone()).await?;
+        let cluster = Cluster::gather(target).await?;
+        let node = cluster.node(&self.node)?;
+        node.check_reachable()?;
+        let reply = ask::snapshot(&target.credentials, &node.api, target.group).await;
+        let reply = reply.map_err(|status| format!("{}: {}", node.name, ask::why(&status)))?;
+        let (name, first) = (&node.name, reply.first);
+        let text = match reply.cut {
+            0 => format!("{name}: nothing to compact; log starts at {first}"),
+            1 => format!("{name}: compacted 1 entry; log now starts at {first}"),
+            cut => format!("{name}: compacted {cut} entries; log now starts at {first}"),
+        };
+        Ok(Outcome::new(&json!({ "node": name, "first": first, "cut": reply.cut }), text))
+    }
+}

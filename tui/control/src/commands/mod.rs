@@ -1,0 +1,295 @@
+//! The operator's commands: everything that changes a cluster.
+//!
+//! The command line and the console parse the same words into the same value. It says what it would do to the quorum, and
+//! runs.
+//!
+//! To add a command, write a file with its arguments and their [`Execute`], and add a line to the list below. Help, parser,
+//! palette and dialog follow from it.
+
+pub mod cluster;
+pub mod execute;
+pub mod faults;
+mod group_effect;
+pub mod jobs;
+pub mod members;
+
+use std::{sync::OnceLock, time::Duration};
+
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, parser::ValueSource};
+use raftdeck_scenario::action::ActionKind;
+
+use self::{
+    faults::{clock, cut, disk, freeze, heal, kill, link, timed::Timed, timeout},
+    jobs::{cancel, change_job, event, limit, pause, purge, quiet, retry},
+    members::{add, drain, move_replica, remove, restart, snapshot, transfer},
+};
+use crate::{
+    cluster::Target,
+    failure::{Failure, usage_line},
+    text::{format_duration, shell_line},
+};
+
+pub use self::{
+    cluster::{Cluster, Node},
+    execute::{Execute, Outcome, Preview},
+};
+
+macro_rules! commands {
+    ($($(#[$attribute:meta])* $name:ident($arguments:ty),)*) => {
+        /// The arguments of a command.
+        #[derive(Clone, Debug, PartialEq, Subcommand)]
+        pub enum Arguments {
+            $($(#[$attribute])* $name($arguments),)*
+        }
+
+        impl Arguments {
+            pub async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+                match self { $(Arguments::$name(arguments) => arguments.run(target).await,)* }
+            }
+        }
+
+        impl Command {
+            pub fn asks(&self) -> bool {
+                match self.arguments { $(Arguments::$name(_) => <$arguments as Execute>::ASKS,)* }
+            }
+
+            pub fn action(&self) -> ActionKind {
+                match self.arguments { $(Arguments::$name(_) => <$arguments as Execute>::KIND,)* }
+            }
+
+            pub fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+                match &self.arguments { $(Arguments::$name(arguments) => arguments.preview(cluster),)* }
+            }
+        }
+    };
+}
+
+commands! {
+    /// Cancel jobs, e.g. `cancel 17`, or all that match: `cancel --queue mail --state available`
+    Cancel(cancel::Cancel),
+    /// Retry jobs now, e.g. `retry 17`, or all that match: `retry --state discarded --handler mail`
+    Retry(retry::Retry),
+    /// Cancel jobs at once, without waiting for their workers
+    Terminate(change_job::Terminate),
+    /// Keep waiting jobs from starting, e.g. `suspend 17` or `suspend --handler mail`
+    Suspend(change_job::Suspend),
+    /// Let suspended jobs start
+    Unsuspend(change_job::Unsuspend),
+    /// Give a worker no new jobs; running jobs finish
+    Quiet(quiet::Quiet),
+    /// Pause a queue: running jobs finish, no new ones start
+    Pause(pause::Pause),
+    /// Resume a paused queue
+    Resume(pause::Resume),
+    /// Limit how many jobs of a queue run, start or wait, e.g. `limit mail --running 5 --rate 100/1m`
+    Limit(limit::Limit),
+    /// Unblock the jobs that wait for an event
+    Event(event::Event),
+    /// Delete finished jobs, e.g. `purge --queue mail --state completed --older-than 1h`
+    Purge(purge::Purge),
+    /// Restart one local node
+    Restart(restart::Restart),
+    /// Add a node: start one here, or join one that is already running
+    Add(add::Add),
+    /// Remove a node from the cluster
+    Remove(remove::Remove),
+    /// Move leadership to another node
+    Transfer(transfer::Transfer),
+    /// Move all replicas off a node, in a cluster with several groups
+    Drain(drain::Drain),
+    /// Move a replica of a group to another node, e.g. `move 7 n1 n4`; `transfer` moves its leader
+    Move(move_replica::Move),
+    /// Snapshot a node's state and compact its log
+    Snapshot(snapshot::Snapshot),
+    /// Kill a node abruptly (like kill -9)
+    Kill(kill::Kill),
+    /// Partition the network, e.g. `cut n1,n2 / n3,n4,n5` or `cut n4`
+    Cut(Timed<cut::Cut>),
+    /// Add latency, loss, duplicates or reordering between two nodes, or let their link flap
+    Link(Timed<link::Link>),
+    /// Slow down or fail a node's disk
+    Disk(Timed<disk::Disk>),
+    /// Freeze a node (to pause a queue, use `pause`)
+    #[command(visible_alias = "pause-node")]
+    Freeze(Timed<freeze::Freeze>),
+    /// Skew a node's clock
+    Clock(Timed<clock::Clock>),
+    /// Let the election timeout of a node expire now, so that it asks for votes
+    Timeout(timeout::Timeout),
+    /// Remove faults: all of them, or by node or fault id
+    Heal(heal::Heal),
+}
+
+/// The command line without the program's name and without the options that name a cluster.
+#[derive(Debug, Parser)]
+#[command(name = "raftdeck", no_binary_name = true, disable_help_flag = true, disable_help_subcommand = true)]
+#[command(args_override_self = true)]
+struct Line {
+    #[command(subcommand)]
+    arguments: Arguments,
+}
+
+/// A command with the words that mean it on the command line.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Command {
+    words: Vec<String>,
+    arguments: Arguments,
+    duration: Option<Duration>,
+}
+
+impl Command {
+    /// Parses the words of a command line. An error is one line.
+    pub fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Command, String> {
+        let mut parser = Line::command();
+        let parsed =
+            parser.try_get_matches_from_mut(words).and_then(|given| Ok((Line::from_arg_matches(&given)?, given)));
+        let (line, given) = parsed.map_err(|error| usage_line(&error))?;
+        let (name, given) = given.subcommand().expect("clap requires one");
+        Ok(Command {
+            words: words_of(parser.find_subcommand(name).expect("clap found it"), given),
+            arguments: line.arguments,
+            duration: given.try_get_one("lasts").ok().flatten().copied(),
+        })
+    }
+
+    /// The names of all commands, and what each takes: `kill` and `<NODE>`.
+    pub fn usages() -> &'static [(String, String)] {
+        static USAGES: OnceLock<Vec<(String, String)>> = OnceLock::new();
+        USAGES.get_or_init(|| {
+            let usage = |command: &clap::Command| {
+                let name = command.get_name().to_owned();
+                let usage = command.clone().render_usage().to_string();
+                let takes = usage.split_once(&name).map_or("", |(_, takes)| takes);
+                (name, takes.replace("[OPTIONS]", "").trim().to_owned())
+            };
+            Line::command().get_subcommands().map(usage).collect()
+        })
+    }
+
+    /// The parser of one command, which knows its options.
+    pub fn parser(name: &str) -> Option<clap::Command> {
+        let mut line = Line::command();
+        line.build();
+        line.find_subcommand(name).cloned()
+    }
+
+    pub fn words(&self) -> &[String] {
+        &self.words
+    }
+
+    /// The command line that does the same. `flags` name the cluster.
+    pub fn line(&self, flags: &[String]) -> String {
+        shell_line(&[&["raftdeck".to_owned()], self.words(), flags].concat())
+    }
+
+    /// What has to be typed before it may take the quorum away: `kill n1`.
+    pub fn phrase(&self) -> String {
+        self.words.iter().take(2).map(String::as_str).collect::<Vec<_>>().join(" ")
+    }
+
+    pub async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        self.arguments.run(target).await
+    }
+
+    /// How long its effect lasts, if that can be chosen.
+    pub fn duration(&self) -> Option<Duration> {
+        self.duration
+    }
+
+    pub fn set_duration(&mut self, duration: Duration) {
+        self.add(&["--for", &format_duration(duration)]);
+    }
+
+    /// Accepts that the cluster loses its quorum for good.
+    pub fn force(&mut self) {
+        self.add(&["--force"]);
+    }
+
+    /// Adds an option, if the command has it.
+    fn add(&mut self, option: &[&str]) {
+        if let Ok(command) = Command::parse(self.words.iter().map(String::as_str).chain(option.iter().copied())) {
+            *self = command;
+        }
+    }
+}
+
+/// Returns the name of a command and the arguments that differ from their defaults, in the order of its help.
+fn words_of(command: &clap::Command, given: &ArgMatches) -> Vec<String> {
+    let mut words = vec![command.get_name().to_owned()];
+    for argument in command.get_arguments() {
+        let id = argument.get_id().as_str();
+        let values: Vec<_> = given.get_raw(id).into_iter().flatten().collect();
+        if given.value_source(id) != Some(ValueSource::CommandLine) || values == argument.get_default_values() {
+            continue;
+        }
+        let name = || argument.get_long().map(|name| format!("--{name}"));
+        if !argument.get_action().takes_values() {
+            words.extend(name());
+            continue;
+        }
+        for value in values {
+            words.extend(name());
+            words.push(value.to_string_lossy().into_owned());
+        }
+    }
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Law: a printed command line parses to the same command.
+    #[test]
+    fn a_printed_command_parses_to_itself() {
+        for line in [
+            "cancel 17 18",
+            "retry 307 309",
+            "pause mail",
+            "resume mail",
+            "retry --state discarded --state cancelled --handler mail --error refused --rate 200",
+            "purge --state completed --queue mail --older-than 1h",
+            "limit mail --running 5 --rate 100/1m --running-per-key 2 --rate-per-key 1/10s --waiting 1000",
+            "limit mail --none",
+            "event ready",
+            "restart n1",
+            "add n6 --peer 127.0.0.1:1 --api 127.0.0.1:2",
+            "add n6 --learner --within 5s",
+            "remove n5 --force",
+            "transfer n3",
+            "transfer n3 --group 7",
+            "drain n3 --undo",
+            "move 7 n1 n4",
+            "snapshot n3",
+            "kill n3 --hard",
+            "cut n1 / n2,n3 --one-way --for 30s",
+            "cut n1,n2 / n3,n4,n5",
+            "link n2 n3 --delay 20ms --jitter 5ms --loss 0.5% --duplicate 10% --reorder 100% --one-way",
+            "link n1 n2 --flap 500ms --for 10s",
+            "disk n3 --stall 200ms",
+            "disk n3 --full",
+            "disk n3 --fail-fsync --for 2m",
+            "freeze n4 --for 10s",
+            "clock n1 --offset -5s",
+            "timeout n1 n2",
+            "heal",
+            "heal n1:3 n2",
+        ] {
+            let command = Command::parse(line.split(' ')).unwrap_or_else(|why| panic!("{line}: {why}"));
+            assert_eq!(command.words().join(" "), line);
+            assert_eq!(command.line(&["--dir".into(), "/a b".into()]), format!("raftdeck {line} --dir '/a b'"));
+        }
+        assert_eq!(
+            Command::parse(["link", "n1", "n2", "--flap"]).unwrap().words(),
+            ["link", "n1", "n2", "--flap", "2s"]
+        );
+        assert_eq!(Command::parse(["pause-node", "n1"]).unwrap().words(), ["freeze", "n1"]);
+    }
+
+    #[test]
+    fn usages_list_the_arguments_of_each_command() {
+        let usage =
+            |name: &str| Command::usages().iter().find(|(known, _)| known == name).map(|(_, takes)| takes.as_str());
+        assert_eq!((usage("kill"), usage("retry"), usage("fly")), (Some("<NODE>"), Some("[ID]..."), None));
+    }
+}

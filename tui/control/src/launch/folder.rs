@@ -1,0 +1,453 @@
+//! The folder of a cluster, and the nodes that run in it.
+//!
+//! ```text
+//! DIR/cluster.toml     the cluster file, written by `up` or by the operator
+//! DIR/certs/           with TLS, the certificates
+//! DIR/n1.id            the storage id of n1; with it, a node notices that its directory was emptied
+//! DIR/n1/              the data directory of node n1, and beside its data:
+//! DIR/n1/node.log        the log
+//! DIR/n1/pid             the process, as `PID START`
+//! DIR/n1/tab             the tab or pane, if it has one
+//! DIR/n1/launched        the pid, as a shell in that tab wrote it
+//! ```
+//!
+//! Laws:
+//! - The folder is the only memory between two calls.
+//! - A running node is never started again, and only the very process that was started gets a signal.
+//! - The cluster file is written as a whole or not at all, by one call at a time. `add` and `remove` write it again, without
+//!   the operator's comments.
+//!
+//! Calls block until a process has ended: async code uses them through `spawn_blocking`.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::mpsc,
+    thread,
+    time::{Duration, Instant},
+};
+
+use raftdeck_shared::{
+    certificate::Files,
+    client::Credentials,
+    cluster::{ClusterFile, NodeEntry},
+};
+
+use super::{
+    binary,
+    certificates::{self, OWN_CLIENT},
+    log::Log,
+    ports::Pair,
+    process::{self, Process},
+    tab::{Run, Shape, Tab, Terminal},
+};
+use crate::{failure::print_to_stderr, node_names::find_node};
+
+pub const CLUSTER_FILE: &str = "cluster.toml";
+
+/// The pause before a node is asked to stop once more, which ends its jobs at once.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
+
+/// A node that was asked to stop is killed when its jobs have had their time, and this one has passed, too.
+const STOP_WITHIN: Duration = Duration::from_secs(5);
+
+const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// A killed process has ended within this time.
+const KILL_WITHIN: Duration = Duration::from_secs(2);
+
+/// The reason why a node has ended is in this much of the end of its log.
+const LAST_ERROR_BYTES: u64 = 256 << 10;
+
+/// A folder with its cluster file. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Folder {
+    pub dir: PathBuf,
+    /// The cluster file as it was when the folder was opened.
+    pub file: ClusterFile,
+    /// For connections to its nodes.
+    pub credentials: Credentials,
+}
+
+#[derive(Clone, Debug)]
+pub struct Started {
+    pub process: Process,
+    /// Length of the log before the start.
+    log_from: u64,
+}
+
+/// How a node's process ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stopped {
+    NotRunning,
+    Ended { pid: u32 },
+    Killed { pid: u32 },
+}
+
+pub fn new_cluster_id() -> String {
+    let random = uuid::Uuid::new_v4().simple().to_string();
+    format!("raftdeck-{}", &random[..6])
+}
+
+/// Returns a cluster file for new nodes at these addresses: n1, n2, ..
+pub fn new_file(addresses: Vec<Pair>) -> ClusterFile {
+    let nodes = addresses.into_iter().zip(1..).map(|((api, peer), id)| NodeEntry::new(id, api, peer));
+    ClusterFile { cluster_id: new_cluster_id(), nodes: nodes.collect(), ..ClusterFile::default() }
+}
+
+impl Folder {
+    pub fn open(dir: &Path) -> Result<Folder, String> {
+        let path = dir.join(CLUSTER_FILE);
+        if !path.exists() {
+            return Err(format!("{} does not exist: no cluster was started in this folder", path.display()));
+        }
+        let file = ClusterFile::load(&path).map_err(|e| e.to_string())?;
+        let dir = dir.canonicalize().map_err(|e| format!("{}: {e}", dir.display()))?;
+        let credentials = credentials(&file, &path);
+        Ok(Folder { dir, file, credentials })
+    }
+
+    pub fn exists(dir: &Path) -> bool {
+        dir.join(CLUSTER_FILE).exists()
+    }
+
+    /// Creates the folder of a new cluster.
+    pub fn create(dir: &Path, file: &ClusterFile) -> Result<Folder, String> {
+        fs::create_dir_all(dir).map_err(|e| cannot_write(dir, &e))?;
+        write(dir, file)?;
+        Folder::open(dir)
+    }
+
+    /// Returns a folder that was not created, to plan its start. No node can be started in it.
+    pub fn planned(dir: &Path, file: ClusterFile) -> Result<Folder, String> {
+        let dir = std::path::absolute(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
+        Ok(Folder { dir, file, credentials: Credentials::None })
+    }
+
+    /// Changes the cluster file on disk, which may be newer than this value.
+    pub fn change(&self, change: impl FnOnce(&mut ClusterFile)) -> Result<Folder, String> {
+        let lock = fs::File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
+        let _held = lock.map_err(|e| format!("cannot lock {}: {e}", self.dir.display()))?;
+        let mut file = Folder::open(&self.dir)?.file;
+        change(&mut file);
+        write(&self.dir, &file)?;
+        Folder::open(&self.dir)
+    }
+
+    /// Makes the certificates that are missing, and replaces those that expire soon.
+    pub fn with_certificates(self) -> Result<Folder, String> {
+        let Some(tls) = &self.file.tls else { return Ok(self) };
+        certificates::complete(&tls.folder(&self.dir.join(CLUSTER_FILE)), &self.file)?;
+        Folder::open(&self.dir)
+    }
+
+    /// Whether a node had or has this name. Its name and data are not given to another node.
+    pub fn was_used(&self, name: &str) -> bool {
+        self.file.node(name).is_some() || self.dir.join(name).exists() || self.storage_id(name).exists()
+    }
+
+    /// Removes the data of a node that never became a member.
+    pub fn forget(&self, node: &NodeEntry) {
+        let _ = fs::remove_dir_all(self.home(node)); // Leftovers only block this name, with an error that says so.
+        let _ = fs::remove_file(self.storage_id(&node.name));
+    }
+
+    /// Empties the data directory of a node that does not run. With `id`, its storage id goes too, as with a new disk.
+    pub fn wipe(&self, node: &NodeEntry, id: bool) -> Result<(), String> {
+        let removed = fs::remove_dir_all(self.home(node)).and_then(|()| match id {
+            true => fs::remove_file(self.storage_id(&node.name)),
+            false => Ok(()),
+        });
+        removed.map_err(|e| format!("{}: cannot remove its data: {e}", node.name))
+    }
+
+    fn storage_id(&self, name: &str) -> PathBuf {
+        self.dir.join(format!("{name}.id"))
+    }
+
+    pub fn node(&self, name: &str) -> Result<&NodeEntry, String> {
+        find_node(&self.file.nodes, name, |node| node.name.clone(), |node| Some(node.id.0))
+    }
+
+    /// The data directory of a node.
+    pub fn home(&self, node: &NodeEntry) -> PathBuf {
+        self.dir.join(&node.name)
+    }
+
+    pub fn log(&self, node: &NodeEntry) -> PathBuf {
+        self.home(node).join("node.log")
+    }
+
+    /// Returns the process of a node, if it runs.
+    pub fn process(&self, node: &NodeEntry) -> Option<Process> {
+        let text = fs::read_to_string(self.home(node).join("pid")).ok()?;
+        text.parse().ok().filter(Process::is_alive)
+    }
+
+    /// Records the process of a node that was not started from here, by the pid in its status. The pid is valid only if the
+    /// node runs on this machine. With a forwarded port it may only seem to, so the name of the process is checked, too.
+    pub fn adopt(&self, node: &NodeEntry, pid: u32) {
+        if self.process(node).is_none()
+            && node.api.is_local()
+            && process::program(pid).as_deref() == Some(binary::NAME)
+            && let Some(process) = Process::of(pid)
+            && fs::create_dir_all(self.home(node)).is_ok()
+        {
+            let _ = fs::write(self.home(node).join("pid"), format!("{process}\n"));
+        }
+    }
+
+    /// Starts a node that does not run: in its tab if it has one, else in this terminal, else in the background.
+    ///
+    /// If it ends right after its start, [`Folder::end_reason`] returns the reason.
+    pub fn start(&self, node: &NodeEntry, terminal: Option<&Terminal>) -> Result<Started, String> {
+        let name = &node.name;
+        if let Some(process) = self.process(node) {
+            return Err(format!("{name} is already running, pid {}", process.pid));
+        }
+        let home = self.home(node);
+        let failed = |e: io::Error| format!("{name}: cannot write {}: {e}", home.display());
+        fs::create_dir_all(&home).map_err(failed)?;
+        let log_from = fs::metadata(self.log(node)).map_or(0, |metadata| metadata.len());
+        let run = self.run_in_tab(node)?;
+        let _ = fs::remove_file(&run.pid_file); // It may be left from an earlier start.
+        let tab = match self.tab(node) {
+            Some(tab) => Some(tab.restart(&run)?),
+            None => terminal.map(|terminal| terminal.open(&run)).transpose()?,
+        };
+        let process = if let Some(tab) = tab {
+            fs::write(home.join("tab"), format!("{tab}\n")).map_err(failed)?;
+            Process::of(run.wait_for_pid()?).ok_or_else(|| format!("{name}: {}", self.last_error(node, log_from)))?
+        } else {
+            let command = self.command(node)?;
+            process::start_detached(&command, &self.dir, &self.log(node))
+                .map_err(|e| format!("{name}: cannot start {}: {e}", command[0]))?
+        };
+        fs::write(home.join("pid"), format!("{process}\n")).map_err(failed)?;
+        Ok(Started { process, log_from })
+    }
+
+    /// Returns the command lines that would start a node. `is_first`: no other node of the folder has a tab yet.
+    pub fn plan(
+        &self,
+        node: &NodeEntry,
+        terminal: Option<&Terminal>,
+        is_first: bool,
+    ) -> Result<Vec<Vec<String>>, String> {
+        Ok(match terminal {
+            None => vec![self.command(node)?],
+            Some(terminal) => terminal.plan(&self.run_in_tab(node)?, is_first),
+        })
+    }
+
+    fn command(&self, node: &NodeEntry) -> Result<Vec<String>, String> {
+        let text =
+            |path: &Path| path.to_str().map(str::to_owned).ok_or_else(|| format!("{} is not UTF-8", path.display()));
+        let (program, file, data) = (binary::find()?, self.dir.join(CLUSTER_FILE), self.home(node));
+        let mut command = vec![text(&program)?, "--cluster".to_owned(), text(&file)?];
+        command.extend(["--node".to_owned(), node.name.clone(), "--data".to_owned(), text(&data)?]);
+        command.extend(self.file.enable_faults.then(|| "--enable-faults".to_owned()));
+        Ok(command)
+    }
+
+    /// The output of a node in a tab goes to the tab, so it writes its log itself.
+    fn run_in_tab(&self, node: &NodeEntry) -> Result<Run, String> {
+        let mut command = self.command(node)?;
+        command.extend(["--log-file".to_owned(), self.log(node).display().to_string()]);
+        let pid_file = self.home(node).join("launched");
+        Ok(Run { name: node.name.clone(), dir: self.dir.clone(), command, pid_file })
+    }
+
+    /// Returns the tab of a node, if its terminal still runs.
+    pub fn tab(&self, node: &NodeEntry) -> Option<Tab> {
+        let text = fs::read_to_string(self.home(node).join("tab")).ok()?;
+        text.parse().ok().filter(|tab: &Tab| tab.terminal.probe().is_ok())
+    }
+
+    pub fn show_tab(&self, node: &NodeEntry) -> Result<String, String> {
+        let tab = self.tab(node).ok_or_else(|| format!("{} has no tab", node.name))?;
+        tab.focus()?;
+        Ok(format!("it is in {}", tab.terminal.name()))
+    }
+
+    /// Closes the tab of a node that has ended.
+    pub fn close_ended_tab(&self, node: &NodeEntry) -> Result<String, String> {
+        if let Some(process) = self.process(node) {
+            return Err(format!("{} is running, pid {}: kill it first", node.name, process.pid));
+        }
+        self.tab(node).ok_or_else(|| format!("{} has no tab", node.name))?;
+        self.close_tab(node);
+        Ok("closed".into())
+    }
+
+    /// Closes the tab of a node, if it has one.
+    pub fn close_tab(&self, node: &NodeEntry) {
+        if let Some(tab) = self.tab(node) {
+            tab.close();
+        }
+        let _ = fs::remove_file(self.home(node).join("tab"));
+    }
+
+    /// Returns the terminal in which other nodes run. A node that joins them gets a tab of its own.
+    pub fn terminal_of_others(&self) -> Option<Terminal> {
+        let mut terminal = self.file.nodes.iter().find_map(|node| self.tab(node))?.terminal;
+        terminal.shape = Shape::Tab;
+        Some(terminal)
+    }
+
+    /// Stops nodes, all at the same time, and lets their running jobs finish. A node that does not end is killed.
+    pub fn stop(&self, nodes: &[&NodeEntry]) -> Vec<Stopped> {
+        self.stop_with(nodes, Duration::from_millis(self.file.executor.drain_ms))
+    }
+
+    /// Prints why a stop takes long, unless the result is dropped first.
+    pub fn tell_if_jobs_take_long(&self) -> mpsc::Sender<()> {
+        let ((notice, ended), seconds) = (mpsc::channel(), self.file.executor.drain_ms.div_ceil(1000));
+        thread::spawn(move || {
+            if ended.recv_timeout(SILENT_WAIT_MAX) == Err(mpsc::RecvTimeoutError::Timeout) {
+                print_to_stderr(&format!("waiting, up to {seconds} s for running jobs to finish"));
+            }
+        });
+        notice
+    }
+
+    /// As [`Folder::stop`], but running jobs are given back at once.
+    pub fn stop_now(&self, nodes: &[&NodeEntry]) -> Vec<Stopped> {
+        self.stop_with(nodes, Duration::ZERO)
+    }
+
+    fn stop_with(&self, nodes: &[&NodeEntry], drain: Duration) -> Vec<Stopped> {
+        let running: Vec<Option<Process>> = nodes.iter().map(|node| self.process(node)).collect();
+        let mut ask_at = Instant::now() + drain.max(ASK_AGAIN_AFTER);
+        let deadline = ask_at + self.file.timing.stretch(STOP_WITHIN);
+        running.iter().flatten().for_each(Process::terminate);
+        while ask_at < deadline && !running.iter().flatten().all(|process| process.ended_by(ask_at)) {
+            running.iter().flatten().for_each(Process::terminate);
+            ask_at += ASK_AGAIN_AFTER;
+        }
+        let stopped = running.into_iter().zip(nodes).map(|(process, node)| {
+            let Some(process) = process else { return Stopped::NotRunning };
+            let (pid, has_ended) = (process.pid, process.ended_by(deadline));
+            if !has_ended {
+                process.kill();
+                let _ = process.ended_by(Instant::now() + KILL_WITHIN);
+            }
+            let _ = fs::remove_file(self.home(node).join("pid"));
+            if has_ended { Stopped::Ended { pid } } else { Stopped::Killed { pid } }
+        });
+        stopped.collect()
+    }
+
+    /// Stops a node if it runs, and starts it again: in its tab if it has one, else where other nodes run.
+    pub fn restart_node(&self, name: &str) -> Result<Started, String> {
+        let node = self.node(name)?;
+        binary::find()?; // A node that cannot start again must keep running.
+        let _ = self.stop(&[node]);
+        self.start(node, self.terminal_of_others().as_ref())
+    }
+
+    /// Kills a node with SIGKILL and returns its pid.
+    pub fn kill(&self, name: &str) -> Result<u32, String> {
+        let node = self.node(name)?;
+        let process = self.process(node).ok_or_else(|| format!("{} is not running", node.name))?;
+        process.kill();
+        if process.ended_by(Instant::now() + KILL_WITHIN) {
+            return Ok(process.pid);
+        }
+        Err(format!("{}: pid {} has not ended {} ms after SIGKILL", node.name, process.pid, KILL_WITHIN.as_millis()))
+    }
+
+    /// Returns why a started node has ended, as its log says.
+    pub fn end_reason(&self, node: &NodeEntry, started: &Started) -> String {
+        format!("{}: {}", node.name, self.last_error(node, started.log_from))
+    }
+
+    /// Returns the last `error:` line in the log since `log_from`, else the last line.
+    pub fn last_error(&self, node: &NodeEntry, log_from: u64) -> String {
+        let path = self.log(node);
+        let lines = Log::new(path.clone(), log_from, LAST_ERROR_BYTES).more().unwrap_or_default();
+        let mut lines = lines.iter().rev().map(|line| line.trim()).filter(|line| !line.is_empty());
+        let error = lines.clone().find_map(|line| line.strip_prefix("error: "));
+        match error.or_else(|| lines.next()) {
+            Some(line) => line.to_owned(),
+            None => format!("ended at its start and logged nothing (log: {})", path.display()),
+        }
+    }
+}
+
+fn cannot_write(dir: &Path, error: &io::Error) -> String {
+    format!("cannot write {}: {error}", dir.join(CLUSTER_FILE).display())
+}
+
+/// Loads the credentials with which commands call the nodes of a cluster.
+pub fn credentials(file: &ClusterFile, path: &Path) -> Credentials {
+    let client = file.tls.as_ref().map(|tls| Files::of_client(&tls.folder(path), OWN_CLIENT));
+    client.map_or(Credentials::None, |files| Credentials::load(&files))
+}
+
+/// Checks a cluster file and puts it in its place, with the certificates for its nodes.
+fn write(dir: &Path, file: &ClusterFile) -> Result<(), String> {
+    let draft = dir.join(format!("{CLUSTER_FILE}.new"));
+    fs::write(&draft, file.to_toml()).map_err(|e| cannot_write(dir, &e))?;
+    if let Err(error) = ClusterFile::load(&draft) {
+        let _ = fs::remove_file(&draft);
+        return Err(error.message);
+    }
+    if let Some(tls) = &file.tls {
+        certificates::complete(&tls.folder(&draft), file)?;
+    }
+    fs::rename(&draft, dir.join(CLUSTER_FILE)).map_err(|e| cannot_write(dir, &e))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::launch::ports;
+
+    fn folder() -> (tempfile::TempDir, Folder) {
+        let dir = tempfile::tempdir().unwrap();
+        let file = new_file(ports::free(2).unwrap());
+        let folder = Folder::create(&dir.path().join("d"), &file).unwrap();
+        (dir, folder)
+    }
+
+    #[test]
+    fn a_created_folder_is_opened_and_finds_nodes_by_name() {
+        let (dir, folder) = folder();
+        assert_eq!(Folder::open(&dir.path().join("d")).unwrap().file, folder.file);
+        assert_eq!(folder.node("n9").unwrap_err(), "no node \"n9\": the cluster has n1, n2");
+        let error = Folder::open(&dir.path().join("e")).unwrap_err();
+        assert!(error.ends_with("e/cluster.toml does not exist: no cluster was started in this folder"), "{error}");
+    }
+
+    #[test]
+    fn a_node_that_is_not_running_cannot_be_stopped_or_killed() {
+        let (_dir, folder) = folder();
+        let n1 = folder.node("n1").unwrap();
+        assert_eq!(folder.stop(&[n1]), [Stopped::NotRunning]);
+        assert_eq!(folder.kill("n1").unwrap_err(), "n1 is not running");
+        folder.adopt(n1, std::process::id());
+        assert_eq!(folder.process(n1), None, "the process of this test is not a node");
+        let pid_file = folder.home(n1).join("pid");
+        fs::create_dir_all(folder.home(n1)).unwrap();
+        let own = Process::of(std::process::id()).unwrap();
+        fs::write(&pid_file, format!("{own}\n")).unwrap();
+        assert_eq!(folder.process(n1), Some(own));
+        fs::write(pid_file, format!("{} 1\n", std::process::id())).unwrap();
+        assert_eq!(folder.process(n1), None);
+        assert_eq!(folder.stop(&[n1]), [Stopped::NotRunning]);
+    }
+
+    #[test]
+    fn the_error_of_a_failed_start_is_its_last_error_line() {
+        let (_dir, folder) = folder();
+        let n1 = folder.node("n1").unwrap();
+        fs::create_dir_all(folder.home(n1)).unwrap();
+        fs::write(folder.log(n1), "error: of old\n").unwrap();
+        assert!(folder.last_error(n1, 14).starts_with("ended at its start and logged nothing"));
+        fs::write(folder.log(n1), "error: of old\nstarting\nerror: port taken\nbye\n").unwrap();
+        assert_eq!(folder.last_error(n1, 14), "port taken");
+        fs::write(folder.log(n1), "error: of old\nstarting\npanic\n").unwrap();
+        assert_eq!(folder.last_error(n1, 14), "panic");
+    }
+}

@@ -1,0 +1,143 @@
+//! A process, identified by its pid and its start time.
+//!
+//! A pid alone is not enough: the kernel reuses it, and a pid file outlives its process. A signal is only sent if both match.
+
+use std::{
+    fmt,
+    fs::OpenOptions,
+    io,
+    path::Path,
+    process::{Command, Stdio},
+    str::FromStr,
+    thread,
+    time::{Duration, Instant},
+};
+
+use raftdeck_shared::system;
+use rustix::process::{Pid, Signal, kill_process};
+
+pub use raftdeck_shared::system::program;
+
+/// The process is not a child of this one, so its end must be polled.
+const POLL_EVERY: Duration = Duration::from_millis(10);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Process {
+    pub pid: u32,
+    started: String,
+}
+
+impl Process {
+    /// Returns the process with this pid, unless it has ended.
+    pub fn of(pid: u32) -> Option<Process> {
+        system::started(pid).map(|started| Process { pid, started })
+    }
+
+    pub fn is_alive(&self) -> bool {
+        Process::of(self.pid).as_ref() == Some(self)
+    }
+
+    pub fn terminate(&self) {
+        self.signal(Signal::TERM);
+    }
+
+    pub fn kill(&self) {
+        self.signal(Signal::KILL);
+    }
+
+    /// Ignores errors: the process may end at the same time, which is the purpose.
+    fn signal(&self, signal: Signal) {
+        if self.is_alive()
+            && let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw)
+        {
+            let _ = kill_process(pid, signal);
+        }
+    }
+
+    /// Waits until the process has ended, and returns false if it has not by the deadline.
+    pub fn ended_by(&self, deadline: Instant) -> bool {
+        while self.is_alive() {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            thread::sleep(POLL_EVERY);
+        }
+        true
+    }
+}
+
+/// Writes `PID START`, the content of a pid file.
+impl fmt::Display for Process {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.pid, self.started)
+    }
+}
+
+impl FromStr for Process {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let (pid, started) = text.trim().split_once(' ').ok_or(())?;
+        Ok(Process { pid: pid.parse().map_err(|_| ())?, started: started.to_owned() })
+    }
+}
+
+/// Starts a program that outlives this one. It has its own process group, so that an interrupt in the terminal does not reach
+/// it, no stdin, and appends its output to `log`.
+pub fn start_detached(command: &[String], dir: &Path, log: &Path) -> io::Result<Process> {
+    use std::os::unix::process::CommandExt as _;
+    let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+    let out = OpenOptions::new().create(true).append(true).open(log)?;
+    let err = out.try_clone()?;
+    let mut child = Command::new(program)
+        .args(arguments)
+        .current_dir(dir)
+        .env_remove("RAFTDECK_TOKEN") // The handlers of a node could read it.
+        .stdin(Stdio::null())
+        .stdout(out)
+        .stderr(err)
+        .process_group(0)
+        .spawn()?;
+    // The child was not waited for yet, so its pid cannot belong to another process.
+    let process = Process::of(child.id()).unwrap_or(Process { pid: child.id(), started: "ended".into() });
+    // Without this, an ended node would stay a zombie while the console or the demo runs.
+    thread::spawn(move || child.wait());
+    Ok(process)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_process_is_identified_by_pid_and_start() {
+        let own = Process::of(std::process::id()).unwrap();
+        assert!(own.is_alive());
+        assert!(program(own.pid).unwrap().starts_with("raftdeck"));
+        assert_eq!(own.to_string().parse(), Ok(own.clone()));
+        let reused = Process { started: "1".into(), ..own };
+        assert!(!reused.is_alive());
+        assert_eq!("12".parse::<Process>(), Err(()));
+    }
+
+    #[test]
+    fn a_detached_process_is_killed_and_its_output_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = dir.path().join("log");
+        let command = ["sh", "-c", "echo here in $(pwd); exec sleep 60"].map(str::to_owned);
+        let process = start_detached(&command, dir.path(), &log).unwrap();
+        assert!(process.is_alive());
+        process.kill();
+        assert!(process.ended_by(Instant::now() + Duration::from_secs(5)));
+        let quick = start_detached(&["true".to_owned()], dir.path(), &log).unwrap();
+        assert!(quick.ended_by(Instant::now() + Duration::from_secs(5)));
+        let missing = start_detached(&["/nonexistent/x".to_owned()], dir.path(), &log).unwrap_err();
+        assert_eq!(missing.kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn waiting_for_a_process_that_does_not_end_times_out() {
+        let own = Process::of(std::process::id()).unwrap();
+        assert!(!own.ended_by(Instant::now()));
+    }
+}

@@ -1,0 +1,20 @@
+//! What the command line and the console share.
+//!
+//! - [`commands`]: what an operator can do to a cluster;
+//! - [`cluster`]: a running cluster as seen from outside: its nodes, members and quorum;
+//! - [`launch`]: nodes as processes of this machine: in tabs, in panes, in the background;
+//! - [`scenario`]: runs scenarios and lessons on a real cluster;
+//! - [`load`]: jobs that are submitted and followed to their end;
+//! - [`text`]: what people type and read;
+//! - [`failure`], [`signals`]: how a command ends.
+
+pub mod cluster;
+pub mod commands;
+pub mod failure;
+pub mod launch;
+pub mod legacy;
+pub mod load;
+pub mod node_names;
+pub mod scenario;
+pub mod signals;
+pub mod text;

@@ -1,0 +1,98 @@
+//! The lessons and scenarios that are part of the binary.
+
+use std::{fs, path::Path};
+
+use raftdeck_scenario::{lesson::Lesson, statement::Scenario};
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+
+mod embedded {
+    include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
+}
+
+/// A lesson with its text.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    /// Its place in the list; 0 if it is not in the binary.
+    pub number: usize,
+    pub name: String,
+    pub text: String,
+    pub scenario: Scenario,
+    pub lesson: Lesson,
+}
+
+impl Entry {
+    fn new(number: usize, name: &str, text: String) -> Result<Entry, Failure> {
+        let scenario = Scenario::parse(&text).map_err(|error| format!("{name}: {error}"))?;
+        let lesson = Lesson::of(scenario.clone()).map_err(|error| format!("{name}: {error}"))?;
+        Ok(Entry { number, name: name.to_owned(), text, scenario, lesson })
+    }
+
+    /// Reads a lesson from a file.
+    pub fn read(file: &Path) -> Result<Entry, Failure> {
+        let name = file.display().to_string();
+        let text = fs::read_to_string(file).map_err(|error| format!("{name}: {error}"))?;
+        Entry::new(0, &name, text)
+    }
+
+    /// Where it can run: on real nodes unless it says why not, and in the simulator unless it has several groups.
+    pub fn runs_on(&self) -> &'static str {
+        match self.lesson.simulated {
+            Some(_) => "simulator",
+            None if self.needs_real_nodes() => "real nodes",
+            None => "real nodes, simulator",
+        }
+    }
+
+    pub fn needs_real_nodes(&self) -> bool {
+        self.scenario.check_simulated().is_err()
+    }
+
+    pub fn to_json(&self) -> Value {
+        json!({
+            "number": self.number,
+            "name": self.name,
+            "title": self.lesson.title,
+            "minutes": self.lesson.minutes(),
+            "runs_on": self.runs_on(),
+            "steps": self.lesson.steps.iter().map(|step| &step.name).collect::<Vec<_>>(),
+        })
+    }
+}
+
+/// All lessons, in the order in which they are best taken. The names of their files begin with a number.
+pub fn lessons() -> Result<Vec<Entry>, Failure> {
+    let entry = |(number, (file, text)): (usize, &(&str, &str))| {
+        let name = file.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start_matches('-');
+        Entry::new(number, name, (*text).to_owned())
+    };
+    (1..).zip(embedded::LESSONS).map(entry).collect()
+}
+
+/// Finds a lesson by its name, the beginning of its name, or its number.
+pub fn find(wanted: &str) -> Result<Entry, Failure> {
+    let mut lessons = lessons()?;
+    let exact = |entry: &Entry| entry.name == wanted || entry.number.to_string() == wanted;
+    let begins: Vec<usize> = (0..lessons.len()).filter(|at| lessons[*at].name.starts_with(wanted)).collect();
+    let found = lessons.iter().position(exact).or(if let [one] = begins[..] { Some(one) } else { None });
+    match found {
+        Some(at) => Ok(lessons.swap_remove(at)),
+        None => Err(format!("no lesson {wanted:?}: `raftdeck learn` lists them").into()),
+    }
+}
+
+/// The names and texts of the scenarios of the simulator.
+pub fn scenarios() -> impl Iterator<Item = (&'static str, &'static str)> {
+    embedded::SCENARIOS.iter().copied()
+}
+
+/// Reads a scenario from a file, or the one in the binary that has this name.
+pub fn read(name: &str) -> Result<String, Failure> {
+    let error = match fs::read_to_string(name) {
+        Ok(text) => return Ok(text),
+        Err(error) => error,
+    };
+    let known = scenarios().find(|(known, _)| *known == name).map(|(_, text)| text.to_owned());
+    known.ok_or_else(|| format!("{name}: {error}").into())
+}

@@ -1,0 +1,443 @@
+//! A real cluster as the world of a scenario. It runs on a thread of its own, because scenarios wait.
+//!
+//! Faults last for the longest time that nodes allow: they end by a command, not by themselves.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use futures_util::future::join_all;
+use raftdeck_scenario::{
+    group_rows::{GroupRow, GroupRows},
+    statement::{ClockSetting, Command, Condition, NodeAction, Request},
+    world::{Answer, Nodes, Stop, World},
+};
+use raftdeck_shared::{
+    client::Client,
+    faults::TTL_MAX,
+    ids::NodeId,
+    wire::{self, LinkFault, fault_spec::Fault},
+};
+use tokio::{runtime::Handle, task::AbortHandle};
+
+use super::{
+    clients::{self, Clients},
+    host::RealHost,
+};
+use crate::{
+    cluster::{CALL_WITHIN, Row, Target, View, ask, groups, ready},
+    commands,
+    launch::Folder,
+};
+
+/// The label of its faults, which every console shows.
+const LABEL: &str = "scenario";
+
+/// Interval between two looks at the nodes.
+const LOOK_EVERY: Duration = Duration::from_millis(30);
+
+/// A node that has not answered for so long counts as down. One whose process has ended refuses the connection at once.
+const DOWN_AFTER: Duration = Duration::from_secs(5);
+
+/// A request that is neither answered nor in a log after this time waits for something, such as a majority.
+const TAKEN_WITHIN: Duration = Duration::from_millis(500);
+
+/// How long a command waits for the answer that it needs, such as the session of its client.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub struct Real {
+    pub(super) runtime: Handle,
+    target: Target,
+    pub(super) clients: Clients,
+    started: Instant,
+    /// The fault that applies to all links.
+    conditions: LinkFault,
+    /// The jobs a second that a client submits, and its task.
+    load: Option<(u64, AbortHandle)>,
+    /// Set when the scenario is to end at once.
+    interrupted: Arc<AtomicBool>,
+}
+
+fn unexpected(found: impl Into<String>) -> Stop {
+    Stop::Unexpected(found.into())
+}
+
+impl Real {
+    pub fn new(target: Target, interrupted: Arc<AtomicBool>) -> Real {
+        let runtime = Handle::current();
+        Real {
+            clients: Clients::new(runtime.clone(), target.credentials.clone()),
+            runtime,
+            target,
+            started: Instant::now(),
+            conditions: LinkFault::default(),
+            load: None,
+            interrupted,
+        }
+    }
+
+    /// Lets time pass, but not after an interrupt.
+    fn sleep(&self, time: Duration) -> Result<(), Stop> {
+        let until = Instant::now() + time;
+        loop {
+            if self.interrupted.load(Ordering::Relaxed) {
+                return Err(unexpected("interrupted"));
+            }
+            let left = until.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return Ok(());
+            }
+            std::thread::sleep(left.min(LOOK_EVERY));
+        }
+    }
+
+    fn view(&self) -> View {
+        self.runtime.block_on(View::gather_within(&self.target, DOWN_AFTER))
+    }
+
+    /// The folder as it is now: nodes may have joined.
+    fn folder(&self, what: &str) -> Result<Folder, Stop> {
+        let folder = self.target.local(what).map_err(|failure| unexpected(failure.message()))?;
+        Folder::open(&folder.dir).map_err(Stop::Unexpected)
+    }
+
+    fn row(&self, node: NodeId) -> Result<Row, Stop> {
+        let row = self.view().rows.into_iter().find(|row| row.id() == Some(node.0));
+        row.ok_or_else(|| unexpected(format!("there is no {node}")))
+    }
+
+    fn api(&self, node: NodeId) -> Result<String, Stop> {
+        let known = self.target.members.iter().find(|member| member.id == Some(node.0));
+        known.map_or_else(|| Ok(self.row(node)?.member.api), |member| Ok(member.api.clone()))
+    }
+
+    /// Runs a command of the operator, in the words of the command line.
+    fn operate(&self, words: &[&str]) -> Result<(), Stop> {
+        let command = commands::Command::parse(words.iter().copied()).map_err(Stop::Unexpected)?;
+        let target = self.target_now()?;
+        let done = self.runtime.block_on(command.run(&target)).map_err(|failure| unexpected(failure.message()))?;
+        done.failed.map_or(Ok(()), |why| Err(Stop::Unexpected(why)))
+    }
+
+    fn target_now(&self) -> Result<Target, Stop> {
+        match &self.target.folder {
+            Some(_) => {
+                let (caller, credentials) = (self.target.caller, self.target.credentials.clone());
+                Ok(Target { caller, credentials, ..Target::of_folder(&self.folder("scenario")?) })
+            }
+            None => Ok(self.target.clone()),
+        }
+    }
+
+    /// Sets a fault on several nodes at the same time.
+    pub(super) fn inject(&self, faults: Vec<(NodeId, Fault)>) -> Result<(), Stop> {
+        let faults = faults.into_iter().map(|(node, fault)| Ok((node, self.api(node)?, fault)));
+        let faults = faults.collect::<Result<Vec<_>, Stop>>()?;
+        let set = faults.into_iter().map(|(node, api, fault)| async move {
+            let set = ask::inject(&self.target.credentials, &api, fault, TTL_MAX, LABEL).await;
+            set.map(drop).map_err(|status| unexpected(format!("{node}: {}", ask::why(&status))))
+        });
+        self.runtime.block_on(join_all(set)).into_iter().collect()
+    }
+
+    /// Ends the faults of a kind, on these nodes or on all.
+    pub(super) fn heal(&self, nodes: &[NodeId], is_meant: impl Fn(&Fault) -> bool) -> Result<(), Stop> {
+        let view = self.view();
+        let is_named = |row: &&Row| nodes.is_empty() || nodes.iter().any(|node| row.id() == Some(node.0));
+        let heal = view.rows.iter().filter(is_named).filter_map(|row| {
+            let faults = &row.status.as_ref()?.faults;
+            let is_it = |fault: &&wire::Fault| fault.spec.and_then(|spec| spec.fault).as_ref().is_some_and(&is_meant);
+            let ids: Vec<u64> = faults.iter().filter(is_it).map(|fault| fault.id).collect();
+            (!ids.is_empty()).then(|| ask::heal(&self.target.credentials, &row.member.api, ids))
+        });
+        let healed: Result<Vec<_>, _> = self.runtime.block_on(join_all(heal)).into_iter().collect();
+        healed.map(drop).map_err(|status| unexpected(ask::why(&status)))
+    }
+
+    fn ask(&mut self, node: NodeId, request: &Request) -> Result<(), Stop> {
+        let api = self.api(node)?;
+        let operate = |words: &[&str]| commands::Command::parse(words.iter().copied()).map_err(Stop::Unexpected);
+        match request {
+            Request::Submit(count) => {
+                (0..*count).for_each(|_| self.clients.submit(&api, String::new(), None));
+            }
+            Request::Read => self.clients.read(&api),
+            Request::Session(who) => self.clients.open_session(&api, who),
+            Request::Call(who) => self.when_answered(|clients| clients.call(&api, who, None))?,
+            Request::Again(who, seq) => self.when_answered(|clients| clients.call(&api, who, Some(*seq)))?,
+            Request::Claim(who, lease_ms) => self.clients.claim(&api, who, *lease_ms),
+            Request::Ack(who) => self.when_answered(|clients| clients.ack(&api, who))?,
+            Request::Transfer(target) => self.clients.transfer(api, target.0),
+            Request::Compact => self.clients.compact(api),
+            Request::Add { node: new, learner } => {
+                let name = new.to_string();
+                let words = ["add", &name, "--learner"];
+                let command = operate(&words[..if *learner { 3 } else { 2 }])?;
+                self.clients.operate(command, self.target_now()?);
+            }
+            Request::Remove(old) => {
+                let command = operate(&["remove", &self.row(*old)?.name(), "--force"])?;
+                self.clients.operate(command, self.target_now()?);
+            }
+            Request::Voters(_) => return Err(unexpected("real nodes are added and removed one at a time")),
+        }
+        Ok(())
+    }
+
+    /// The end of a node's log.
+    fn last(&mut self, node: NodeId) -> Option<u64> {
+        self.nodes().get(&node)?.as_ref().map(|status| status.last)
+    }
+
+    /// Waits until a node has answered a request or has it in its log, as it has in the simulator at once.
+    fn wait_until_taken(&mut self, node: NodeId, before: Option<u64>) -> Result<(), Stop> {
+        let until = Instant::now() + TAKEN_WITHIN;
+        while !self.clients.is_answered() && self.last(node) <= before && Instant::now() < until {
+            self.sleep(LOOK_EVERY)?;
+        }
+        Ok(())
+    }
+
+    /// Sends a request that needs the answer to an earlier one.
+    fn when_answered(&mut self, mut send: impl FnMut(&mut Clients) -> Result<bool, String>) -> Result<(), Stop> {
+        let until = Instant::now() + ANSWER_WITHIN;
+        while !send(&mut self.clients).map_err(Stop::Unexpected)? {
+            if Instant::now() >= until {
+                return Err(unexpected("the request before it has no answer"));
+            }
+            self.sleep(LOOK_EVERY)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn do_to(&mut self, action: NodeAction, nodes: &[NodeId]) -> Result<(), Stop> {
+        let all = |fault: Fault| nodes.iter().map(|node| (*node, fault)).collect();
+        match action {
+            NodeAction::Crash => self.kill(nodes),
+            NodeAction::Start => self.start(nodes),
+            NodeAction::Wipe | NodeAction::Lose => {
+                self.kill(nodes)?;
+                let folder = self.folder("wipe")?;
+                nodes.iter().try_for_each(|node| {
+                    let entry = folder.node(&node.to_string()).map_err(Stop::Unexpected)?;
+                    folder.wipe(entry, action == NodeAction::Lose).map_err(Stop::Unexpected)
+                })
+            }
+            NodeAction::Timeout => self.inject(all(Fault::ElectionTimeout(wire::ElectionTimeoutFault {}))),
+            NodeAction::Pause => self.inject(all(Fault::Pause(wire::PauseFault {}))),
+            NodeAction::Resume => self.heal(nodes, |fault| matches!(fault, Fault::Pause(_))),
+            NodeAction::Hold => {
+                let write_ms = u32::try_from(TTL_MAX.as_millis()).unwrap_or(u32::MAX);
+                self.inject(all(Fault::DiskStall(wire::DiskStallFault { write_ms })))
+            }
+            NodeAction::Release => self.heal(nodes, |fault| matches!(fault, Fault::DiskStall(_))),
+            NodeAction::Fill => self.inject(all(Fault::LowDisk(wire::LowDiskFault {}))),
+            NodeAction::Free => self.heal(nodes, |fault| matches!(fault, Fault::LowDisk(_))),
+            NodeAction::Fail => self.inject(all(Fault::FailedFsync(wire::FailedFsyncFault {}))),
+            NodeAction::Reset | NodeAction::Join | NodeAction::Tear => {
+                Err(unexpected("only the simulator can do this"))
+            }
+        }
+    }
+
+    /// Ends processes, all at the same time. One that has ended already stays as it is.
+    fn kill(&self, nodes: &[NodeId]) -> Result<(), Stop> {
+        let view = self.view();
+        let is_named = |row: &&Row| nodes.iter().any(|node| row.id() == Some(node.0)) && row.status.is_some();
+        let kills = view.rows.iter().filter(is_named).map(|row| commands::faults::kill::kill(&self.target, row));
+        self.runtime
+            .block_on(join_all(kills))
+            .into_iter()
+            .try_for_each(|killed| killed.map(drop).map_err(Stop::Unexpected))
+    }
+
+    fn start(&self, nodes: &[NodeId]) -> Result<(), Stop> {
+        let folder = self.folder("start")?;
+        let entry = |node: &NodeId| folder.node(&node.to_string()).map_err(Stop::Unexpected);
+        let nodes = nodes.iter().map(entry).collect::<Result<Vec<_>, Stop>>()?;
+        let down: Vec<_> = nodes.into_iter().filter(|node| folder.process(node).is_none()).collect();
+        let terminal = folder.terminal_of_others();
+        self.runtime.block_on(ready::start(&folder, &down, terminal.as_ref())).map(drop).map_err(Stop::Unexpected)
+    }
+
+    /// Sets the conditions of all links.
+    fn network(&mut self, condition: Condition) -> Result<(), Stop> {
+        let ms = |us: u64| u32::try_from(us / 1000).unwrap_or(u32::MAX);
+        match condition {
+            Condition::Loss(percent) => self.conditions.loss_ppm = u32::from(percent) * 10_000,
+            Condition::Duplicate(percent) => self.conditions.duplicate_ppm = u32::from(percent) * 10_000,
+            Condition::Delay(least, most) => {
+                (self.conditions.delay_ms, self.conditions.jitter_ms) = (ms(least), ms(most - least));
+            }
+            Condition::Replay(_) => return Err(unexpected("only the simulator can do this")),
+        }
+        if self.conditions == LinkFault::default() {
+            return self.heal(&[], |fault| matches!(fault, Fault::Link(_)));
+        }
+        let up: Vec<NodeId> = self.nodes().into_iter().filter_map(|(id, status)| status.map(|_| id)).collect();
+        let links = up.iter().flat_map(|from| up.iter().filter(move |to| *to != from).map(move |to| (*from, *to)));
+        self.inject(links.map(|(from, to)| (from, Fault::Link(LinkFault { peer: to.0, ..self.conditions }))).collect())
+    }
+
+    fn cut(&self, left: &[NodeId], right: &[NodeId], one_way: bool) -> Result<(), Stop> {
+        let view = self.view();
+        let names = |side: &[NodeId]| side.iter().map(|node| view.name_of(node.0)).collect::<Vec<_>>().join(",");
+        let (left, right) = (names(left), names(right));
+        let mut words = vec!["cut", &left];
+        if !right.is_empty() {
+            words.extend(["/", &right]);
+        }
+        words.extend(one_way.then_some("--one-way"));
+        words.extend(["--for", "10m"]);
+        self.operate(&words)
+    }
+
+    /// Submits so many jobs a second, until the next call.
+    pub(super) fn load(&mut self, jobs: u64) -> Result<(), Stop> {
+        if let Some((_, load)) = self.load.take() {
+            load.abort();
+        }
+        let Some(each) = Duration::from_secs(1).checked_div(u32::try_from(jobs).unwrap_or(u32::MAX)) else {
+            return Ok(());
+        };
+        let load = self.runtime.spawn(submit_load(Arc::new(self.client()?), each));
+        self.load = Some((jobs, load.abort_handle()));
+        Ok(())
+    }
+
+    pub(super) fn load_rate(&self) -> u64 {
+        self.load.as_ref().map_or(0, |(jobs, _)| *jobs)
+    }
+
+    /// A client that follows the leader.
+    pub(super) fn client(&self) -> Result<Client, Stop> {
+        self.target.client().map_err(|failure| unexpected(failure.message()))
+    }
+}
+
+async fn submit_load(client: Arc<Client>, each: Duration) {
+    let mut interval = tokio::time::interval(each);
+    loop {
+        interval.tick().await;
+        let job = wire::NewJob { handler: "echo".into(), payload: "load".into(), ..wire::NewJob::default() };
+        let client = Arc::clone(&client);
+        // A submit that waits for a leader does not delay the next one.
+        tokio::spawn(async move { client.submit(job, CALL_WITHIN).await });
+    }
+}
+
+impl Drop for Real {
+    fn drop(&mut self) {
+        if let Some((_, load)) = &self.load {
+            load.abort();
+        }
+    }
+}
+
+impl World for Real {
+    type Host = RealHost;
+
+    fn host(&mut self, node: NodeId) -> Result<RealHost, Stop> {
+        let channel =
+            self.target.credentials.channel(&self.api(node)?).map_err(|error| unexpected(error.to_string()))?;
+        Ok(RealHost { runtime: self.runtime.clone(), channel, started: self.started })
+    }
+
+    fn act(&mut self, command: &Command) -> Result<Vec<String>, Stop> {
+        self.sleep(Duration::ZERO)?; // Nothing begins after an interrupt.
+        match command {
+            Command::Run(us) => self.sleep(Duration::from_micros(*us))?,
+            Command::Load(jobs) => self.load(*jobs)?,
+            Command::MoveLeader(group, node) => {
+                let change = wire::place_request::Change::Leader(wire::LeaderMove { group: group.0, to: node.0 });
+                let placed = self.runtime.block_on(self.client()?.place(change, CALL_WITHIN));
+                placed.map_err(|error| unexpected(error.to_string()))?;
+            }
+            Command::Ask(node, request) => {
+                let before = self.last(*node);
+                self.ask(*node, request)?;
+                self.wait_until_taken(*node, before)?;
+            }
+            Command::Cut { left, right, one_way, traffic: _ } => self.cut(left, right, *one_way)?,
+            Command::Heal => self.heal(&[], |fault| matches!(fault, Fault::Cut(_) | Fault::OneWayCut(_)))?,
+            Command::Network(condition) => self.network(*condition)?,
+            Command::Do(action, nodes) => self.do_to(*action, nodes)?,
+            Command::Clock(node, ClockSetting::Ahead(0)) => {
+                self.heal(&[*node], |fault| matches!(fault, Fault::Clock(_)))?;
+            }
+            Command::Clock(node, ClockSetting::Ahead(offset_ms)) => {
+                self.inject(vec![(*node, Fault::Clock(wire::ClockFault { offset_ms: *offset_ms }))])?;
+            }
+            Command::Disk(node, write_us) => {
+                let write_ms = u32::try_from(write_us / 1000).unwrap_or(u32::MAX);
+                self.inject(vec![(*node, Fault::DiskStall(wire::DiskStallFault { write_ms }))])?;
+            }
+            // The simulator prints the state here. A real cluster has `raftdeck status`, or the console.
+            Command::Show(_) => {}
+            // A player runs these.
+            Command::Cluster { .. }
+            | Command::Until(..)
+            | Command::Lead(_)
+            | Command::Spawn(_)
+            | Command::End { .. }
+            | Command::Let(..)
+            | Command::Expect(_)
+            | Command::Lesson(_) => {}
+            Command::Clog(..)
+            | Command::Unclog(..)
+            | Command::Forge(..)
+            | Command::Age(..)
+            | Command::Clock(_, ClockSetting::Rate(_)) => return Err(unexpected("only the simulator can do this")),
+        }
+        Ok(Vec::new())
+    }
+
+    fn pass(&mut self, until_us: u64) -> Result<Vec<String>, Stop> {
+        let left = Duration::from_micros(until_us.saturating_sub(self.now_us()));
+        self.sleep(left.min(LOOK_EVERY)).map(|()| Vec::new())
+    }
+
+    fn now_us(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
+    }
+
+    fn nodes(&mut self) -> Nodes {
+        let rows = self.view().rows.into_iter();
+        rows.filter_map(|row| Some((NodeId(row.id()?), row.status))).collect::<BTreeMap<_, _>>()
+    }
+
+    fn groups(&mut self) -> GroupRows {
+        if self.target.file.as_ref().is_some_and(|file| file.groups.count == 1) {
+            return GroupRows::new();
+        }
+        let row = |group: groups::Group| {
+            let groups::Group { id, leader, wanted_leader, replicas, state, .. } = group;
+            // A scenario waits for `ok` to get a state that lasts.
+            let state = if leader == wanted_leader { state } else { state.max(groups::State::Moving) };
+            (id, GroupRow { leader, replicas, state: state.to_string() })
+        };
+        self.view().groups().into_iter().map(row).collect()
+    }
+
+    fn answer(&mut self, client: u64) -> Option<Answer> {
+        self.clients.answer(client).map(|(answer, _)| answer)
+    }
+
+    fn answered_us(&self, client: u64) -> Option<u64> {
+        let (_, at) = self.clients.answer(client)?;
+        u64::try_from(at.duration_since(self.started).as_micros()).ok()
+    }
+
+    fn lead(&mut self, node: NodeId, leader: Option<NodeId>) -> Result<(), Stop> {
+        let Some(leader) = leader else { return self.do_to(NodeAction::Timeout, &[node]) };
+        // A transfer that fails is tried again.
+        let _ = self.runtime.block_on(clients::transfer(&self.target.credentials, &self.api(leader)?, node.0));
+        Ok(())
+    }
+}

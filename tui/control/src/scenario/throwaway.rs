@@ -1,0 +1,45 @@
+//! A cluster that is started for one scenario, as its `cluster` line describes it, and removed afterwards.
+
+use raftdeck_scenario::statement::{Command, Line, Scenario};
+use raftdeck_shared::cluster::Timing;
+use tokio::sync::Mutex;
+
+use super::{play, support::check};
+use crate::{
+    cluster::{Caller, Target, ready, temporary::Temporary},
+    launch::{new_file, ports},
+};
+
+/// Only one cluster starts at a time, so that two clusters do not pick the same free ports.
+static STARTING: Mutex<()> = Mutex::const_new(());
+
+/// Starts the nodes. They have no leader yet: a scenario may want to see the first election.
+pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String> {
+    let cluster = scenario.lines.iter().find_map(|line| match line.command {
+        Some(Command::Cluster { nodes, slow, groups, .. }) => Some((nodes, slow, groups)),
+        _ => None,
+    });
+    let (nodes, slow, groups) = cluster.ok_or("expected a cluster, such as: cluster 3")?;
+    let _starting = STARTING.lock().await;
+    let mut file = new_file(ports::free(usize::try_from(nodes).unwrap_or(usize::MAX))?);
+    file.enable_faults = true;
+    file.groups = groups.unwrap_or_default();
+    // As in the simulator, only the clients of the scenario write to the log.
+    file.executor.concurrency = 0;
+    if slow {
+        file.timing = Timing::slow();
+    }
+    let cluster = Temporary::create(verb, None, &file)?;
+    let nodes: Vec<_> = cluster.folder.file.nodes.iter().collect();
+    ready::start(&cluster.folder, &nodes, None).await?;
+    Ok(cluster)
+}
+
+/// Runs a scenario as a test. `report` gets each command, with its values.
+pub async fn test(verb: &str, scenario: &Scenario, report: impl FnMut(&Line) + Send + 'static) -> Result<(), String> {
+    check(scenario).map_err(|error| error.to_string())?;
+    let cluster = start(verb, scenario).await?;
+    // Nothing but the result is printed.
+    let target = Target { caller: Caller::Console, ..Target::of_folder(&cluster.folder) };
+    play(&target, scenario.lines.clone(), report).await
+}

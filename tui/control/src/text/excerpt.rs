@@ -1,0 +1,74 @@
+//! Shows the payload or the output of a job: the beginning as text, or all of it in JSON.
+//!
+//! A payload is up to 1 MiB of any bytes. The whole payload would push everything else off the screen, and its control
+//! characters could change the terminal. So the text form has the first lines, escaped, then how much is missing and how to get
+//! it. JSON has text only: bytes that are not UTF-8 are in base64, in a field with another name.
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytes::Bytes;
+use raftdeck_shared::plain::escaped;
+use serde_json::Value;
+
+const LINES_MAX: usize = 10;
+
+/// Seven lines of a narrow terminal, or four times as many if each byte has to be escaped.
+const BYTES_MAX: usize = 512;
+
+/// Returns the first lines. Each line after the first is indented by `indent` cells; `all` is the command that prints all bytes.
+pub fn excerpt(bytes: &[u8], indent: usize, all: &str) -> String {
+    let mut end = bytes.len();
+    if end > BYTES_MAX {
+        // Do not cut within a character, which has at most four bytes.
+        let begins = |at: &usize| bytes[*at] & 0b1100_0000 != 0b1000_0000;
+        end = (BYTES_MAX - 3..=BYTES_MAX).rev().find(begins).unwrap_or(BYTES_MAX);
+    }
+    if let Some((at, _)) = bytes[..end].iter().enumerate().filter(|(_, byte)| **byte == b'\n').nth(LINES_MAX - 1) {
+        end = at + 1;
+    }
+    let shown = &bytes[..end];
+    let mut lines: Vec<String> =
+        shown.strip_suffix(b"\n").unwrap_or(shown).split(|byte| *byte == b'\n').map(escaped).collect();
+    if end < bytes.len() {
+        let (left, whole) = (bytes.len() - end, bytes.len());
+        lines.push(format!("... {left} of {whole} bytes omitted; to get all: {all} > FILE"));
+    }
+    lines.join(&format!("\n{}", " ".repeat(indent)))
+}
+
+/// Adds bytes to a JSON object: as the text `field`, or else in base64 as `FIELD_base64`.
+pub fn add_bytes(object: &mut Value, field: &str, bytes: Option<&Bytes>) {
+    let text = bytes.map(|bytes| str::from_utf8(bytes));
+    object[field] = text.and_then(Result::ok).into();
+    if let (Some(Err(_)), Some(bytes)) = (text, bytes) {
+        object[format!("{field}_base64")] = BASE64_STANDARD.encode(bytes).into();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_payload_is_cut_and_the_omitted_bytes_are_counted() {
+        assert_eq!(excerpt(b"", 2, "x"), "");
+        assert_eq!(excerpt(b"one\ntwo\n", 2, "x"), "one\n  two");
+        let ten = "l\n".repeat(10);
+        assert_eq!(excerpt(ten.as_bytes(), 0, "x").lines().count(), 10);
+        let eleven = excerpt((ten + "é").as_bytes(), 0, "x");
+        assert_eq!(eleven.lines().last(), Some("... 2 of 22 bytes omitted; to get all: x > FILE"));
+        assert_eq!(excerpt(&[b'a'; BYTES_MAX], 0, "x"), "a".repeat(BYTES_MAX));
+        // A character that does not fit is omitted as a whole.
+        let cut = excerpt(("a".repeat(BYTES_MAX - 1) + "é").as_bytes(), 0, "x");
+        assert_eq!(cut, "a".repeat(BYTES_MAX - 1) + "\n... 2 of 513 bytes omitted; to get all: x > FILE");
+    }
+
+    #[test]
+    fn bytes_that_are_not_utf_8_are_escaped() {
+        let rest = excerpt(&[0x80; 2 * BYTES_MAX], 0, "x");
+        let left = "... 512 of 1024 bytes omitted; to get all: x > FILE";
+        assert_eq!(rest, [r"\x80".repeat(BYTES_MAX), left.to_owned()].join("\n"));
+        let mut json = serde_json::json!({});
+        add_bytes(&mut json, "a", Some(&Bytes::from_static(b"\xff\x00")));
+        assert_eq!(json.to_string(), r#"{"a":null,"a_base64":"/wA="}"#);
+    }
+}

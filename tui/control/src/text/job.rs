@@ -1,0 +1,69 @@
+//! Jobs in words: how many, their states, progress, outputs and errors.
+
+use bytes::Bytes;
+use raftdeck_jobs::JobState;
+use raftdeck_shared::{client::ClientError, plain::plain, states, wire};
+
+use super::values::{count, date_time};
+
+/// `1 job`, `2 jobs`.
+pub fn count_jobs(number: u64) -> String {
+    count(usize::try_from(number).unwrap_or(usize::MAX), "job")
+}
+
+/// Returns the name of a job state, by its number on the wire.
+pub fn job_state(number: i32) -> &'static str {
+    states::from_number(number).map_or("unknown", JobState::as_str)
+}
+
+/// Returns the output of a job; none until the job is completed.
+pub fn job_output(job: &wire::Job) -> Option<&Bytes> {
+    (states::from_number(job.state) == Some(JobState::Completed)).then_some(&job.result)
+}
+
+/// Describes an error of a call about one job. The text names the job, even if the node's message does not.
+pub fn job_error(id: u64, error: &ClientError) -> String {
+    let text = error.to_string();
+    let is_unnamed = matches!(error, ClientError::Refused { .. }) && !text.contains(&id.to_string());
+    if is_unnamed { format!("job {id}: {text}") } else { text }
+}
+
+/// `[###-------] 3/10`; empty if the total is not known.
+pub fn progress_bar(done: u64, total: u64) -> String {
+    const CELLS: usize = 10;
+    let filled = (u128::from(done.min(total)) * CELLS as u128).checked_div(total.into());
+    filled.map_or_else(String::new, |filled| format!("[{:-<CELLS$}] {done}/{total}", "#".repeat(filled as usize)))
+}
+
+/// What only some jobs have, as lines with labels: options, dependencies, progress and the log. Safe to print.
+pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
+    let progress = job.progress.clone().unwrap_or_default();
+    let weight = job.weight.map(|weight| format!(", weight {weight}")).unwrap_or_default();
+    let dependents = job.dependents.iter().map(|id| format!("job {id}"));
+    let parts = [
+        ("unique", vec![job.unique_key.clone()]),
+        ("key", vec![job.key.clone() + &weight]),
+        ("batch", vec![job.batch.clone()]),
+        ("needs", vec![job.needs.join(", ")]),
+        ("expires", Vec::from_iter(job.expires_at_ms.map(date_time))),
+        ("after", job.dependencies.iter().map(dependency).collect()),
+        ("before", vec![Vec::from_iter(dependents).join(", ")]),
+        ("progress", vec![progress_bar(progress.done, progress.total)]),
+        ("steps", vec![Vec::from_iter(progress.steps.iter().map(|step| &*step.name)).join(", ")]),
+        ("log", progress.log),
+    ];
+    let mut lines = Vec::new();
+    for (mut label, texts) in parts {
+        lines
+            .extend(texts.iter().filter(|text| !text.is_empty()).map(|text| (std::mem::take(&mut label), plain(text))));
+    }
+    lines
+}
+
+/// A line in the tree of dependencies.
+fn dependency(wire::Dependency { depth, name, handler, state, finished, total }: &wire::Dependency) -> String {
+    let branch = depth.checked_sub(1).map(|depth| "   ".repeat(depth.min(50) as usize) + "`- ").unwrap_or_default();
+    let status =
+        if handler.is_empty() { progress_bar(*finished, *total) } else { format!("({handler}) {}", job_state(*state)) };
+    format!("{branch}{name} {status}").trim_end().to_owned()
+}

@@ -1,0 +1,54 @@
+//! `audit`: what operators asked of the nodes, merged by time.
+
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_control::{
+    cluster::{Target, View, ask},
+    failure::Failure,
+    text::{clock, day},
+};
+use raftdeck_shared::{
+    describe::describe,
+    plain::plain,
+    wire::{Observation, observation::What},
+};
+use serde_json::json;
+
+use crate::Out;
+
+#[derive(Debug, Args)]
+pub struct Audit {
+    /// Number of requests
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    lines: u32,
+}
+
+pub async fn run(target: &Target, args: &Audit, out: Out) -> Result<(), Failure> {
+    let view = View::gather(target).await.reached()?;
+    let asked = view
+        .rows
+        .iter()
+        .map(|row| async move { (row, ask::audit(&target.credentials, &row.member.api, args.lines).await) });
+    let (mut requests, mut missing) = (Vec::new(), Vec::new());
+    for (row, reply) in join_all(asked).await {
+        match reply {
+            Ok(reply) => requests.extend(reply.requests),
+            Err(status) if ask::refused(&status) => return Err(ask::why(&status).into()),
+            Err(_) => missing.push(row.name()),
+        }
+    }
+    requests.sort_by_key(|request: &Observation| request.at_ms);
+    for request in &requests[requests.len().saturating_sub(args.lines as usize)..] {
+        let text = plain(&describe(request, &|node| view.name_of(node.0)).unwrap_or_default());
+        let Some(What::Operator(operator)) = &request.what else { continue };
+        let json = json!({
+            "at_ms": request.at_ms, "node": view.name_of(request.node), "principal": operator.principal,
+            "from": operator.from, "text": text, "request": operator.request,
+        });
+        out.print(&json, || format!("{} {}  {text}", day(request.at_ms), clock(request.at_ms)))?;
+    }
+    match missing.is_empty() {
+        true => Ok(()),
+        false => Err(format!("the list is incomplete: cannot reach {}", missing.join(", ")).into()),
+    }
+}

@@ -1,0 +1,296 @@
+//! `status`: the nodes, the leader, the quorum and the queues.
+
+use std::time::{Duration, Instant};
+
+use raftdeck_control::{
+    cluster::{Row, Target, View, diagnosis::Finding, groups::State},
+    failure::Failure,
+    text::{Table, count},
+};
+use raftdeck_shared::{describe, ids::NodeId, wire::DiskSpace};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::groups;
+use crate::{Out, jobs::queues};
+
+/// The last columns to go are those by which a cluster is judged: which node, in which role, and how far it has applied.
+const NODES: Table<12> = Table {
+    columns: [
+        ("NODE", "id"),
+        ("API", "api"),
+        ("PEER", "peer"),
+        ("PID", "pid"),
+        ("ROLE", "role"),
+        ("TERM", "term"),
+        ("LEADER", "leader"),
+        ("LAST", "last"),
+        ("COMMIT", "commit"),
+        ("APPLIED", "applied"),
+        ("FSYNC", "fsync_p99_ms"),
+        ("STATE", "state_hash"),
+    ],
+    short: None,
+    optional: &[2, 3, 11, 1, 6, 10, 5, 7, 8],
+};
+
+/// Most queues of several groups that are shown.
+const QUEUES_MAX: usize = 200;
+
+/// An election or a transfer of leadership that ends within this time is no outage: `status` waits for it.
+const ELECTION_WITHIN: Duration = Duration::from_secs(1);
+
+const ELECTION_LOOK_EACH: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Serialize)]
+struct Report {
+    nodes: Vec<Value>,
+    leader: Option<String>,
+    term: u64,
+    quorum: Quorum,
+    /// Every group has a leader with a quorum.
+    can_commit: bool,
+    /// The state of each group that cannot commit.
+    #[serde(skip)]
+    outages: Vec<State>,
+    /// How long commits of the leader take, in milliseconds.
+    commit_p50_ms: Option<f64>,
+    commit_p99_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    groups: Vec<Value>,
+    /// A line for each group that is not ok.
+    #[serde(skip)]
+    group_lines: Vec<String>,
+    /// The learners of group 1 by name, if there are several groups.
+    #[serde(skip)]
+    learners: Vec<String>,
+    /// A line for each node that is draining or dead.
+    #[serde(skip)]
+    node_lines: Vec<String>,
+    #[serde(serialize_with = "as_json")]
+    problems: Vec<Finding>,
+    faults: usize,
+    queues: Vec<Value>,
+    #[serde(skip)]
+    other_queues: u64,
+    #[serde(skip)]
+    disk_spaces: Vec<(String, DiskSpace)>,
+}
+
+#[derive(Debug, Serialize)]
+struct Quorum {
+    needed: usize,
+    /// The voters that reach each other: those that the leader reaches, itself included.
+    up: usize,
+    ok: bool,
+    #[serde(skip)]
+    voters: usize,
+}
+
+fn as_json<S: serde::Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(findings.iter().map(Finding::to_json))
+}
+
+/// Milliseconds with one digit behind the point.
+fn ms_of(us: u64) -> f64 {
+    us.div_ceil(100) as f64 / 10.0
+}
+
+fn report(view: &View) -> Report {
+    let leader = view.leader();
+    let network = view.network();
+    // A leader that was just cut off says nothing about the others.
+    let best = leader.map(|status| NodeId(status.node)).filter(|leader| network.can_lead(*leader));
+    let is_led = view.leader_id().is_some_and(|leader| network.can_lead(NodeId(leader)));
+    let best = best.or_else(|| network.best_of(&network.voters.all()));
+    let share = best.map(|node| network.share_of(node)).unwrap_or_default();
+    let all = view.groups();
+    let not_ok = all.iter().filter(|group| group.state != State::Ok);
+    let first = view.newest().and_then(|status| status.groups.first());
+    let outages = match all.is_empty() {
+        true if is_led => Vec::new(),
+        true => vec![if share.is_majority() { State::Electing } else { State::NoQuorum }],
+        false => all.iter().map(|group| group.state).filter(|state| !state.can_commit()).collect(),
+    };
+    Report {
+        can_commit: outages.is_empty(),
+        outages,
+        learners: first.iter().flat_map(|group| &group.learners).map(|id| view.name_of(*id)).collect(),
+        node_lines: node_lines(view),
+        groups: all.iter().map(|group| groups::to_json(view, group)).collect(),
+        group_lines: not_ok.map(|group| format!("\ngroup {}: {}", group.id.0, groups::state(view, group))).collect(),
+        nodes: view.rows.iter().map(|row| node(view, row)).collect(),
+        leader: view.leader_id().map(|id| view.name_of(id)),
+        term: leader.or_else(|| view.statuses().max_by_key(|s| s.term)).map_or(0, |status| status.term),
+        quorum: Quorum { needed: share.needed(), up: share.have, ok: share.is_majority(), voters: share.of },
+        commit_p50_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p50_us))),
+        commit_p99_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p99_us))),
+        problems: Vec::new(),
+        faults: view.statuses().map(|status| status.faults.len()).sum(),
+        queues: view.queues().iter().map(queues::to_json).collect(),
+        disk_spaces: view.statuses().filter_map(|s| Some((view.name_of(s.node), s.disk_space?))).collect(),
+        other_queues: view.most_applied().map_or(0, |status| status.other_queue_count),
+    }
+}
+
+fn node_lines(view: &View) -> Vec<String> {
+    let Some(status) = view.most_applied() else { return Vec::new() };
+    let draining = status.draining.iter().map(|id| format!("\n{} is draining", view.name_of(*id)));
+    let dead = status.dead.iter().map(|id| format!("\n{} is marked as dead", view.name_of(*id)));
+    draining.chain(dead).collect()
+}
+
+fn node(view: &View, row: &Row) -> Value {
+    let status = row.status.as_ref();
+    json!({
+        "id": row.name(), // as it was before there was a `name`
+        "name": row.name(),
+        "api": row.member.api,
+        "peer": row.member.peer,
+        "pid": status.map(|s| s.pid),
+        "up": status.is_some(),
+        "role": status.map(|s| describe::role(s.role())),
+        "term": status.map(|s| s.term),
+        "leader": status.filter(|s| s.leader != 0).map(|s| view.name_of(s.leader)),
+        "last": status.map(|s| s.last),
+        "commit": status.map(|s| s.commit),
+        "applied": status.map(|s| s.applied),
+        "state_hash": status.map(|s| format!("{:016x}", s.state_hash)),
+        "version": status.map(|s| &s.version),
+        "clock_ahead_ms": status.map(|s| s.clock_ahead_ms),
+        "memory": status.and_then(|s| s.memory).map(|memory| json!({
+            "budget_bytes": memory.budget_bytes, "used_bytes": memory.used_bytes, "limit_bytes": memory.limit_bytes,
+        })),
+        "disk_space": status.and_then(|s| s.disk_space),
+        "fsync_p50_ms": status.and_then(|s| Some(ms_of(s.fsync_latency?.p50_us))),
+        "fsync_p99_ms": status.and_then(|s| Some(ms_of(s.fsync_latency?.p99_us))),
+    })
+}
+
+impl Report {
+    /// Says why the cluster, or a part of it, cannot commit.
+    fn outage(&self) -> Option<String> {
+        let worst = *self.outages.iter().max()?;
+        let what = if worst == State::Electing { "no leader".to_owned() } else { worst.to_string() };
+        let groups = count(self.outages.iter().filter(|state| **state == worst).count(), "group");
+        Some(if worst == State::Lost {
+            format!("all replicas of {groups} are lost: see `raftdeck recover --help`")
+        } else if self.groups.is_empty() {
+            format!("{what}: nothing can be committed")
+        } else {
+            format!("{what} in {groups}")
+        })
+    }
+
+    fn text(&self, columns: Option<usize>) -> String {
+        let row = |node: &Value| {
+            let mut row = NODES.row(node);
+            if node["role"].is_null() {
+                row[4] = "down".to_owned();
+            } else if self.learners.contains(&row[0]) {
+                row[4] = "learner".to_owned();
+            }
+            if let Some(ms) = node["fsync_p99_ms"].as_f64() {
+                row[10] = format!("{ms}ms");
+            }
+            row
+        };
+        let nodes = NODES.text(columns, &self.nodes.iter().map(row).collect::<Vec<_>>());
+        let leader = match &self.leader {
+            Some(leader) => format!("leader {leader} in term {}", self.term),
+            None => format!("no leader (term {})", self.term),
+        };
+        let Quorum { needed, up, ok, voters } = self.quorum;
+        let quorum = match ok {
+            true => format!("quorum: {up} of {voters} voters"),
+            false => format!("NO QUORUM: {up} of {voters} voters reach each other, {needed} are needed"),
+        };
+        let mut words = format!("{nodes}\n{leader}; {quorum}");
+        if let (Some(p50), Some(p99)) = (self.commit_p50_ms, self.commit_p99_ms) {
+            words += &format!("; commit p50 {p50}ms p99 {p99}ms");
+        }
+        if let all @ 1.. = self.groups.len() {
+            let ok = all - self.group_lines.len();
+            words += &format!("\n{ok} of {all} groups are ok (above: group 1; all: `raftdeck groups`)");
+            words += &self.group_lines.concat();
+            words += &self.node_lines.concat();
+        }
+        for node in &self.nodes {
+            if let Some(ahead_ms) = node["clock_ahead_ms"].as_i64().filter(|ahead_ms| *ahead_ms != 0) {
+                let (side, name) = (if ahead_ms < 0 { "behind" } else { "ahead" }, node["id"].as_str().unwrap_or("?"));
+                words += &format!("\nthe clock of {name} is {} ms {side}: set it right", ahead_ms.unsigned_abs());
+            }
+        }
+        for (name, space) in self.disk_spaces.iter().filter(|(_, space)| space.is_low()) {
+            words += &format!("\n{name} is low on disk space: {space}");
+        }
+        for finding in &self.problems {
+            words += &format!("\n{finding}");
+        }
+        if self.faults > 0 {
+            words += &format!("\n{} active: see `raftdeck faults`", count(self.faults, "fault"));
+        }
+        if !self.queues.is_empty() {
+            words += &format!("\n{}", queues::table(&self.queues, columns));
+        }
+        if self.other_queues > 0 {
+            words += &format!("\nand {} other queues: see `raftdeck queues`", self.other_queues);
+        }
+        words
+    }
+}
+
+pub fn print(view: &View, out: Out) -> Result<(), Failure> {
+    let report = report(view);
+    out.print(&report, || report.text(out.columns))
+}
+
+async fn gather(target: &Target) -> Result<View, Failure> {
+    let mut view = View::gather(target).await.reached()?;
+    if target.group.is_some() {
+        // The selected group is shown like a cluster with one group.
+        let is_member = |row: &&Row| row.id().and_then(|id| view.has_member(id)) != Some(false);
+        view.rows = view.rows.iter().filter(is_member).cloned().collect();
+        view.rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| status.groups.clear());
+    }
+    Ok(view)
+}
+
+pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
+    let mut view = gather(target).await?;
+    let start = Instant::now();
+    while report(&view).outages.iter().max() == Some(&State::Electing) && start.elapsed() < ELECTION_WITHIN {
+        tokio::time::sleep(ELECTION_LOOK_EACH).await;
+        view = gather(target).await?;
+    }
+    let mut report = report(&view);
+    report.problems = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
+    // If a group cannot be asked, its line in the report says why.
+    if !report.groups.is_empty()
+        && let Ok(all) = queues::all(target, &view).await
+    {
+        report.queues = all.iter().take(QUEUES_MAX).map(|(name, parts)| queues::sum(name, parts)).collect();
+        report.other_queues = all.len().saturating_sub(QUEUES_MAX) as u64;
+    }
+    out.print(&report, || report.text(out.columns))?;
+    if let Some(outage) = report.outage() {
+        return Err(outage.into());
+    }
+    if let Some(status) = view.statuses().find(|status| status.second_copy) {
+        let name = view.name_of(status.node);
+        return Err(
+            format!("{name} has a second copy of the cluster, and has halted: give it an empty directory").into()
+        );
+    }
+    let mut peers = view.statuses().flat_map(|status| &status.peers);
+    match peers.find(|peer| peer.differs_at > 0) {
+        Some(peer) => {
+            let (node, index) = (view.name_of(peer.node), peer.differs_at);
+            Err(format!("{node} has another state than its leader as of entry {index}").into())
+        }
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,367 @@
+//! `up` and `down`: the nodes of a folder.
+//!
+//! After `up` every node of the folder runs: nodes that are running are left alone, the others are started. A call that
+//! contradicts the cluster file is refused.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_control::{
+    cluster::{
+        ClusterArgs, View,
+        ready::{self, Answer},
+        target::DEFAULT_DIR,
+    },
+    failure::Failure,
+    launch::{CLUSTER_FILE, Folder, Shape, Stopped, Terminal, new_file, ports},
+    text::{count, duration, shell_line, shell_path},
+};
+use raftdeck_shared::{
+    cluster::{Address, ClusterFile, GroupSettings, NODES_MAX, NodeEntry, Timing, TlsSettings},
+    groups::GROUPS_MAX,
+};
+use serde_json::{Value, json};
+
+use super::{cert, status};
+use crate::Out;
+
+/// With five nodes, two may fail.
+const NODES_DEFAULT: u8 = 5;
+
+#[derive(Debug, Args)]
+pub struct Up {
+    #[command(flatten)]
+    new: NewCluster,
+    /// Run each node in a terminal tab: tmux (the default inside tmux), zellij or kitty
+    #[arg(long, group = "place")]
+    tabs: bool,
+    /// Run each node in a terminal pane
+    #[arg(long, group = "place")]
+    panes: bool,
+    /// Run in the background (the default outside tmux)
+    #[arg(long, group = "place")]
+    bg: bool,
+    /// Terminal to use: tmux, zellij, kitty, own-tmux or background
+    #[arg(long, value_name = "NAME", conflicts_with = "bg")]
+    terminal: Option<String>,
+    /// Print the commands without running them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The options of a new cluster. Those that an existing one contradicts are refused.
+#[derive(Debug, Args)]
+pub struct NewCluster {
+    /// Number of nodes of a new cluster [default: 5, or as many as the backed-up cluster had]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
+    pub nodes: Option<u8>,
+    /// Number of Raft groups of a new cluster; queues are spread over them [default: 1]
+    #[arg(long, value_name = "G", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
+    groups: Option<u8>,
+    /// Number of nodes that hold each group [default: 3]
+    #[arg(long, value_name = "R", value_parser = clap::value_parser!(u8).range(1..=9))]
+    replicas: Option<u8>,
+    /// Put the nodes into this many zones, z1 and on; the replicas of a group are spread over them
+    #[arg(long, value_name = "Z", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
+    zones: Option<u8>,
+    /// Move the replicas of a node that is silent for this long [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+    replace_after: Option<u32>,
+    /// TOML file with a `[handlers.NAME]` table for each handler
+    #[arg(long, value_name = "FILE")]
+    pub handlers: Option<PathBuf>,
+    /// Allow fault injection: kill, cut, link, disk, freeze, clock
+    #[arg(long)]
+    enable_faults: bool,
+    /// Run at classroom speed: an election takes seconds, slow enough to watch
+    #[arg(long)]
+    slow: bool,
+    /// Encrypt all connections, and accept only callers with a certificate
+    #[arg(long)]
+    tls: bool,
+    /// First API port; peer ports are 100 higher [default: free ports]
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..=65_300))]
+    base_port: Option<u16>,
+    /// Port for etcd clients on the first node; each further node adds 10
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..))]
+    etcd_port: Option<u16>,
+}
+
+fn whole_seconds(text: &str) -> Result<u32, String> {
+    let time = duration(text)?;
+    match (u32::try_from(time.as_secs()), time.subsec_nanos()) {
+        (Ok(seconds @ 1..=31_536_000), 0) => Ok(seconds),
+        _ => Err("expected whole seconds, from 1 second to 365 days".into()),
+    }
+}
+
+pub async fn up(cluster_args: &ClusterArgs, args: &Up, out: Out) -> Result<(), Failure> {
+    let dir = cluster_args.local_dir("up")?;
+    let is_new = !Folder::exists(&dir);
+    let folder = match is_new {
+        true => Folder::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?,
+        false => existing(&dir, &args.new, args.dry_run)?,
+    };
+    let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let shape = args.panes.then_some(Shape::Pane).or(args.tabs.then_some(Shape::Tab));
+    let named = if args.bg { Some("background") } else { args.terminal.as_deref() };
+    let mut notes = Vec::new();
+    let terminal = Terminal::find(named, shape, &folder.file.cluster_id, &env, &mut notes)?;
+    notes.iter().try_for_each(|note| out.note(note))?;
+    let folder = match is_new {
+        _ if args.dry_run => folder,
+        true => Folder::create(&dir, &folder.file)?,
+        false => folder.with_certificates()?,
+    };
+    let nodes = &folder.file.nodes;
+    let answers = join_all(nodes.iter().map(|node| ready::identify(&folder, node))).await;
+    let (mut running, mut absent) = (Vec::new(), Vec::new());
+    for (node, answer) in nodes.iter().zip(answers) {
+        match answer {
+            Answer::Other(words) => return Err(words.into()),
+            Answer::Node(pid) => {
+                folder.adopt(node, pid);
+                running.push(node);
+            }
+            Answer::Silent if folder.process(node).is_some() => running.push(node),
+            Answer::Silent => absent.push(node),
+        }
+    }
+    if args.dry_run {
+        return dry_run(&folder, &absent, terminal.as_ref(), out);
+    }
+    let view = ready::start_all(&folder, &absent, terminal.as_ref()).await?;
+    if out.json {
+        let names = |nodes: &[&NodeEntry]| nodes.iter().map(|node| node.name.clone()).collect::<Vec<_>>();
+        let leader = view.leader().map(|leader| view.name_of(leader.node));
+        let json = json!({
+            "dir": folder.dir, "started": names(&absent), "running": names(&running), "leader": leader,
+        });
+        return out.print(&json, String::new);
+    }
+    status::print(&view, out)?;
+    for node in not_members(&folder, &view) {
+        out.note(&format!("{node} runs but is not a member of the cluster: `raftdeck remove {node}` stops it"))?;
+    }
+    out.note(&format!("\n{}", next_steps(&folder, &dir, absent.len())))
+}
+
+/// Nodes that run here although the cluster has removed them: a removal that was not waited for.
+fn not_members(folder: &Folder, view: &View) -> Vec<String> {
+    let runs = |id: u64| view.rows.iter().any(|row| row.id() == Some(id) && row.status.is_some());
+    let nodes = folder.file.nodes.iter();
+    let removed = nodes.filter(|node| runs(node.id.0) && view.has_member(node.id.0) == Some(false));
+    removed.map(|node| node.name.clone()).collect()
+}
+
+impl NewCluster {
+    /// The cluster file of a new cluster on this machine. The arguments are the defaults.
+    pub fn file(&self, nodes: u8, groups: GroupSettings) -> Result<ClusterFile, Failure> {
+        let nodes = self.nodes.unwrap_or(nodes);
+        let addresses = match self.base_port {
+            Some(base) => ports::from_base(base, nodes)?,
+            None => ports::free(usize::from(nodes))?,
+        };
+        let mut file = new_file(addresses);
+        file.groups = self.group_settings(nodes, groups)?;
+        for (node, zone) in file.nodes.iter_mut().zip((1..=self.zones.unwrap_or(0)).cycle()) {
+            node.zone = format!("z{zone}");
+        }
+        file.enable_faults = self.enable_faults;
+        if self.slow {
+            file.timing = Timing::slow();
+        }
+        file.tls = self.tls_settings();
+        if let Some(port) = self.etcd_port {
+            ports::add_etcd(&mut file.nodes, port)?;
+        }
+        if let Some(path) = &self.handlers {
+            file.handlers = ClusterFile::load_handlers(path)?;
+        }
+        Ok(file)
+    }
+
+    fn group_settings(&self, nodes: u8, default: GroupSettings) -> Result<GroupSettings, Failure> {
+        for (option, value) in [("--replicas", self.replicas), ("--zones", self.zones)] {
+            if let Some(value) = value.filter(|value| *value > nodes) {
+                return Err(Failure::Usage(format!("{option} is {value}, the limit is the number of nodes, {nodes}")));
+            }
+        }
+        let count = self.groups.map_or(default.count, usize::from);
+        if count > 1 {
+            let replicas = self.replicas.map_or(default.replicas.min(nodes.into()), usize::from);
+            return Ok(GroupSettings {
+                count,
+                replicas,
+                replace_after_s: self.replace_after.unwrap_or(default.replace_after_s),
+            });
+        }
+        let option = match () {
+            () if self.replicas.is_some_and(|replicas| replicas != nodes) => "--replicas",
+            () if self.zones.is_some() => "--zones",
+            () if self.replace_after.is_some() => "--replace-after",
+            () => return Ok(GroupSettings::default()),
+        };
+        Err(Failure::Usage(format!("{option} needs --groups of 2 or more: a single group has a replica on every node")))
+    }
+
+    fn tls_settings(&self) -> Option<TlsSettings> {
+        self.tls.then(|| TlsSettings { certificates: cert::FOLDER.into() })
+    }
+}
+
+/// Opens the folder of an existing cluster. Fails if the arguments contradict it.
+pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<Folder, Failure> {
+    let folder = Folder::open(dir)?;
+    let file = &folder.file;
+    let has = file.nodes.len();
+    if let Some(nodes) = args.nodes.map(usize::from).filter(|nodes| *nodes != has) {
+        let how = match nodes > has {
+            true => format!("use `raftdeck add n{}` to grow it", has + 1),
+            false => "use `raftdeck remove` to shrink it".into(),
+        };
+        return Err(format!("this cluster was created with {}; {how}", count(has, "node")).into());
+    }
+    let edit = |why: &str| Err(format!("this cluster {why} {}", dir.join(CLUSTER_FILE).display()).into());
+    let replicas = if file.groups.count == 1 { has } else { file.groups.replicas };
+    for (noun, wanted, has) in [("group", args.groups, file.groups.count), ("replica", args.replicas, replicas)] {
+        if let Some(wanted) = wanted.filter(|wanted| usize::from(*wanted) != has) {
+            return Err(
+                format!("this cluster has {}, not {wanted}; --{noun}s is for a new cluster", count(has, noun)).into()
+            );
+        }
+    }
+    let zones = file.nodes.iter().map(|node| &node.zone).collect::<BTreeSet<_>>().len();
+    if let Some(wanted) = args.zones.filter(|wanted| usize::from(*wanted) != zones) {
+        return Err(
+            format!("this cluster has {}, not {wanted}; use `raftdeck add --zone`", count(zones, "zone")).into()
+        );
+    }
+    if args.replace_after.is_some_and(|seconds| seconds != file.groups.replace_after_s) {
+        return edit(&format!(
+            "replaces a node after {} s; to change that, edit [groups] in",
+            file.groups.replace_after_s
+        ));
+    }
+    let first = file.nodes.first();
+    if let (Some(base), Some(port)) = (args.base_port, first.map(|node| node.api.port()))
+        && base != port
+    {
+        return edit(&format!("uses ports from {port} on; to change them, edit"));
+    }
+    if args.slow && file.timing != Timing::slow() {
+        return edit("does not run at classroom speed; to change that, edit [timing] in");
+    }
+    if let Some(handlers) = &args.handlers
+        && ClusterFile::load_handlers(handlers)? != file.handlers
+    {
+        return edit("has other handlers; to change them, edit");
+    }
+    let etcd_port = first.and_then(|node| node.etcd.as_ref()).map(Address::port);
+    if let (Some(wanted), Some(port)) = (args.etcd_port, etcd_port)
+        && wanted != port
+    {
+        return edit(&format!("serves clients of etcd from port {port} on; to change that, edit"));
+    }
+    let missing = match () {
+        () if args.enable_faults && !file.enable_faults => Some(("fault injection", "--enable-faults")),
+        () if args.tls && file.tls.is_none() => Some(("TLS", "--tls")),
+        () if args.etcd_port.is_some() && etcd_port.is_none() => Some(("a port for clients of etcd", "--etcd-port P")),
+        () => None,
+    };
+    let Some((what, option)) = missing else { return Ok(folder) };
+    if file.nodes.iter().any(|node| folder.process(node).is_some()) {
+        let how = format!("run `raftdeck down`, then `raftdeck up {option}`");
+        return Err(format!("the nodes run without {what}; {how}").into());
+    }
+    let mut nodes = file.nodes.clone();
+    if let Some(port) = args.etcd_port.filter(|_| etcd_port.is_none()) {
+        ports::add_etcd(&mut nodes, port)?;
+    }
+    let change = |file: &mut ClusterFile| {
+        file.enable_faults |= args.enable_faults;
+        file.tls = file.tls.take().or(args.tls_settings());
+        for (node, with_port) in file.nodes.iter_mut().zip(nodes) {
+            node.etcd = with_port.etcd;
+        }
+    };
+    let mut planned = file.clone();
+    if dry_run {
+        change(&mut planned);
+        return Ok(Folder::planned(dir, planned)?);
+    }
+    Ok(folder.change(change)?)
+}
+
+fn dry_run(folder: &Folder, absent: &[&NodeEntry], terminal: Option<&Terminal>, out: Out) -> Result<(), Failure> {
+    let plans = absent.iter().enumerate().map(|(at, node)| folder.plan(node, terminal, at == 0));
+    let plans = plans.collect::<Result<Vec<_>, String>>()?;
+    let node =
+        |(node, plan): (&&NodeEntry, &Vec<Vec<String>>)| json!({ "id": node.name, "name": node.name, "run": plan });
+    let nodes: Vec<Value> = absent.iter().zip(&plans).map(node).collect();
+    out.print(&json!({ "nodes": nodes }), || {
+        let lines: Vec<String> = plans.iter().flatten().map(|words| shell_line(words)).collect();
+        if lines.is_empty() { "nothing to start: all nodes are running".into() } else { lines.join("\n") }
+    })
+}
+
+fn next_steps(folder: &Folder, dir: &Path, started: usize) -> String {
+    let what = if started == 0 { "already running".to_owned() } else { format!("{} started", count(started, "node")) };
+    let tab = folder.file.nodes.iter().find_map(|node| folder.tab(node));
+    let attach = tab.and_then(|tab| tab.terminal.attach()).map(|attach| format!("  {attach}    show the nodes"));
+    let at = if dir == Path::new(DEFAULT_DIR) { String::new() } else { format!(" --dir {}", shell_path(dir)) };
+    let lines = std::iter::once(format!("{what} in {}", folder.dir.display())).chain(attach).chain([
+        format!("  raftdeck{at} submit echo hello --wait    run a job"),
+        format!("  raftdeck{at}    open the console"),
+        format!("  raftdeck{at} down    stop the nodes"),
+    ]);
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+pub async fn down(cluster_args: &ClusterArgs, is_now: bool, out: Out) -> Result<(), Failure> {
+    let folder = Folder::open(&cluster_args.local_dir("down")?)?;
+    let nodes: Vec<&NodeEntry> = folder.file.nodes.iter().collect();
+    join_all(nodes.iter().map(|node| ready::adopt(&folder, node))).await;
+    let notice = (!is_now).then(|| folder.tell_if_jobs_take_long());
+    let stopped = if is_now { folder.stop_now(&nodes) } else { folder.stop(&nodes) };
+    drop(notice);
+    nodes.iter().for_each(|node| folder.close_tab(node));
+    let (mut json, mut lines) = (Vec::new(), Vec::new());
+    for (stopped, NodeEntry { name, .. }) in stopped.into_iter().zip(nodes) {
+        let (pid, ended) = match stopped {
+            Stopped::NotRunning => (None, "was not running"),
+            Stopped::Ended { pid } => (Some(pid), "stopped"),
+            Stopped::Killed { pid } => (Some(pid), "killed"),
+        };
+        json.push(json!({ "id": name, "name": name, "pid": pid, "ended": ended }));
+        let pid = pid.map_or_else(String::new, |pid| format!(" (pid {pid})"));
+        lines.push(format!("{name} {ended}{pid}"));
+    }
+    out.print(&json!({ "nodes": json }), || lines.join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire::{Membership, NodeStatus};
+
+    use super::*;
+    use raftdeck_control::cluster::{Member, Row, Target};
+
+    /// Regression: a removal that timed out was completed later, and `up` did not report the node that still ran.
+    #[test]
+    fn a_removed_node_that_still_runs_is_reported() {
+        let folder = Folder::planned(Path::new("d"), new_file(ports::free(3).unwrap())).unwrap();
+        let row = |(member, node): (Member, u64)| {
+            let voters = vec![1, 2];
+            let membership = Some(Membership { voters: voters.clone(), ..Membership::default() });
+            Row { member, status: Some(NodeStatus { node, voters, membership, ..NodeStatus::default() }) }
+        };
+        let rows = Target::of_folder(&folder).members.into_iter().zip(1..).map(row).collect();
+        let view = View { rows, unreached: Vec::new() };
+        assert_eq!(not_members(&folder, &view), ["n3"]);
+    }
+}

@@ -1,0 +1,103 @@
+//! `completions`: what a shell has to run so that it completes the words of a command line.
+//!
+//! The script asks this program, which knows its commands and options, and the names of the cluster file. Nothing is asked
+//! over the network.
+
+use std::{env, path::PathBuf};
+
+use clap::{Arg, CommandFactory as _};
+use clap_complete::{
+    ArgValueCandidates, CompleteEnv, CompletionCandidate,
+    env::{Bash, EnvCompleter, Fish, Zsh},
+};
+use raftdeck_control::{
+    cluster::{ClusterArgs, Target},
+    failure::Failure,
+};
+use raftdeck_jobs::JobState;
+use raftdeck_shared::cluster::{BUILT_IN_HANDLERS, ClusterFile};
+
+use crate::{
+    Out,
+    args::{Cli, Shell},
+};
+
+/// Set by the script: this program then completes words, and does nothing else.
+const VARIABLE: &str = "RAFTDECK_COMPLETE";
+
+/// As a file in `$fpath`, the script of zsh is run by the first completion, and has to answer it, too.
+const ZSH_FIRST: &str = "
+if [ \"$funcstack[1]\" = \"_raftdeck\" ]; then
+    _clap_dynamic_completer_raftdeck \"$@\"
+fi
+";
+
+/// Completes the words of a command line and exits, if the script of a shell asks for it.
+pub fn complete() {
+    CompleteEnv::with_factory(parser).var(VARIABLE).complete();
+}
+
+pub fn run(shell: Shell, out: Out) -> Result<(), Failure> {
+    let (completer, first): (&dyn EnvCompleter, &str) = match shell {
+        Shell::Bash => (&Bash, ""),
+        Shell::Zsh => (&Zsh, ZSH_FIRST),
+        Shell::Fish => (&Fish, ""),
+    };
+    let mut script = Vec::new();
+    completer.write_registration(VARIABLE, "raftdeck", "raftdeck", "raftdeck", &mut script)?;
+    let script = String::from_utf8(script)? + first;
+    out.print(&script, || script.trim_end().to_owned())
+}
+
+/// The parser of the command line, with the values that its arguments can have. Options are offered after a dash, or if there is
+/// nothing else.
+fn parser() -> clap::Command {
+    let is_option = env::args().next_back().is_some_and(|word| word.starts_with('-'));
+    let offer = move |argument: Arg| {
+        let is_hidden = !is_option && !argument.is_positional();
+        argument.hide(is_hidden)
+    };
+    Cli::command().disable_help_flag(!is_option).mut_args(offer).mut_subcommands(|verb| {
+        let name = verb.get_name().to_owned();
+        verb.disable_help_flag(!is_option).mut_args(|argument| {
+            let value = argument.get_value_names().unwrap_or_default().concat();
+            match values(&name, &value) {
+                Some(values) => offer(argument).add(ArgValueCandidates::new(move || candidates(values()))),
+                None => offer(argument),
+            }
+        })
+    })
+}
+
+/// Returns what lists the values of an argument, by its command and the name of its value.
+fn values(command: &str, value: &str) -> Option<fn() -> Vec<String>> {
+    match (command, value) {
+        ("add" | "restore", _) => None, // These names are new.
+        ("link", "A" | "B") => Some(nodes),
+        (_, "HANDLER") => Some(handlers),
+        (_, "STATE") => Some(|| JobState::ALL.map(|state| state.to_string()).into()),
+        _ if value.starts_with("NODE") => Some(nodes),
+        _ => None,
+    }
+}
+
+fn candidates(values: Vec<String>) -> Vec<CompletionCandidate> {
+    values.into_iter().map(CompletionCandidate::new).collect()
+}
+
+fn nodes() -> Vec<String> {
+    file().map(|file| file.nodes.into_iter().map(|node| node.name).collect()).unwrap_or_default()
+}
+
+fn handlers() -> Vec<String> {
+    let own = file().into_iter().flat_map(|file| file.handlers.into_keys());
+    BUILT_IN_HANDLERS.map(str::to_owned).into_iter().chain(own).collect()
+}
+
+/// The file of the cluster that the command line names so far.
+fn file() -> Option<ClusterFile> {
+    let words: Vec<String> = env::args().collect();
+    let after = |option: &str| Some(PathBuf::from(words.get(words.iter().position(|word| word == option)? + 1)?));
+    let cluster_args = ClusterArgs { cluster: after("--cluster"), dir: after("--dir"), ..ClusterArgs::default() };
+    Target::find(&cluster_args).ok()?.file
+}

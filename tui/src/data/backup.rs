@@ -1,0 +1,270 @@
+//! `backup`: copies the state of a running cluster to a file.
+//!
+//! The leader only says which entry was the last one at the time of the call. A follower that has it makes the copy; the
+//! leader does so if no follower can. The file gets its name when it is complete, checked and on the disk.
+//!
+//! Several groups are copied one after the other, each as of its own index.
+//!
+//! A backup takes what there is. A group without a quorum is copied from the replica with the newest log, and a group without
+//! a replica is left out. The file records both, so that `restore` reports them, too.
+
+use std::{
+    cmp::Reverse,
+    fs::File,
+    io::{self, Seek as _, SeekFrom, Write as _},
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::Context as _;
+use clap::Args;
+use raftdeck_control::{
+    cluster::{CALL_WITHIN, Target, View, ask, groups::State, members::name, view::log_end},
+    failure::{Failure, print_to_stderr},
+    signals::Signals,
+    text::{ms, now_ms},
+};
+use raftdeck_replica::storage::{BACKUP, Directory, backup};
+use raftdeck_shared::{
+    client::ClientError,
+    ids::GroupId,
+    plain::plain,
+    wire::{BackupHeader, BackupRequest, BackupSource, Member, MembersReply, backup_part::Part},
+};
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+use tonic::{Code, Status};
+
+use crate::Out;
+
+/// A command that takes longer says what it waits for.
+const SILENT_MAX: Duration = Duration::from_secs(1);
+
+/// A busy node may have the newest log, so it gets more time than for `status`.
+const STATUS_WITHIN: Duration = Duration::from_secs(3);
+
+/// A group that seems to have no quorum gets this time to show that it has one.
+const NO_QUORUM_WITHIN: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Args)]
+pub struct Backup {
+    /// File to write
+    file: PathBuf,
+    /// Replace the file if it exists, unless a group must be left out
+    #[arg(long)]
+    force: bool,
+}
+
+pub async fn run(target: &Target, args: &Backup, out: Out) -> Result<(), Failure> {
+    let start = Instant::now();
+    let path = args.file.display().to_string();
+    if !args.force && args.file.exists() {
+        return Err(format!("{path} exists; --force replaces it").into());
+    }
+    let mut signals = Signals::listen()?;
+    // A file that is not complete is removed when this ends, also by a signal.
+    let mut draft = new_draft(&args.file).with_context(|| path.clone())?;
+    signals.or("backup", copy_all(target, draft.as_file_mut())).await?;
+    let headers = put_in_place(draft, args).with_context(|| path.clone())?;
+    let (jobs, bytes): (u64, u64) = (headers.iter().map(|h| h.jobs).sum(), headers.iter().map(|h| h.bytes).sum());
+    let BackupHeader { index, groups, node, cluster_id, .. } = &headers[0];
+    let (node, cluster, took_ms) = (plain(node), plain(cluster_id), ms(start.elapsed()));
+    let (gaps, lines) = gaps(&headers);
+    let json = json!({
+        "file": path, "cluster": cluster, "node": node, "index": index, "jobs": jobs, "bytes": bytes, "took_ms": took_ms,
+        "complete": gaps.is_empty(), "incomplete_groups": gaps,
+    });
+    out.print(&json, || match groups {
+        0 => format!(
+            "{path}: {jobs} jobs as of log index {index}, {bytes} bytes, copied from {node} in {took_ms} ms{lines}"
+        ),
+        _ => format!("{path}: {jobs} jobs of {groups} groups, {bytes} bytes, copied in {took_ms} ms{lines}"),
+    })
+}
+
+/// Describes the groups of a backup that may lack something: as JSON, and as lines that follow a text.
+pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
+    let (mut json, mut lines) = (Vec::new(), String::new());
+    for (header, id) in headers.iter().zip(1..) {
+        let (node, index) = (plain(&header.node), header.index);
+        let group = if headers.len() > 1 { format!("group {id}") } else { "the cluster".to_owned() };
+        match header.source() {
+            BackupSource::Quorum => {}
+            BackupSource::Replica => {
+                json.push(json!({ "group": id, "left_out": false, "node": node, "index": index }));
+                lines += &format!(
+                    "\n{group} had no quorum: the backup has the log of {node} up to index {index}; \
+                     what only other replicas have is missing"
+                );
+            }
+            BackupSource::None => {
+                json.push(json!({ "group": id, "left_out": true, "node": null, "index": null }));
+                let what = if id == 1 { "users and keys" } else { "jobs" };
+                lines += &format!("\n{group} had no replica to copy and is left out: its {what} are missing");
+            }
+        }
+    }
+    (json, lines)
+}
+
+/// Creates a file in the same folder, which only its owner can read.
+pub(super) fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
+    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    Ok(tempfile::Builder::new().prefix(".raftdeck-backup-").tempfile_in(folder)?)
+}
+
+fn put_in_place(draft: NamedTempFile, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
+    draft.as_file().sync_all()?;
+    let headers = backup::read(draft.reopen()?, |_, _, _| Ok(()))?;
+    if let Some(place) = headers.iter().position(|header| header.source() == BackupSource::None) {
+        let why = format!("group {} has no replica to copy, so this file is not replaced; name a new one", place + 1);
+        anyhow::ensure!(!args.file.exists(), why);
+    }
+    let folder = draft.path().parent().map(File::open).transpose()?;
+    if args.force {
+        draft.persist(&args.file)?
+    } else {
+        draft.persist_noclobber(&args.file)?
+    };
+    folder.map_or(Ok(()), |folder| folder.sync_all())?;
+    Ok(headers)
+}
+
+async fn copy_all(target: &Target, file: &mut File) -> Result<(), Failure> {
+    let view = View::gather_within(target, STATUS_WITHIN).await.reached()?.listing_groups();
+    let groups = view.groups();
+    let mut has_copy = false;
+    for group in &groups {
+        let target = Target { group: (groups.len() > 1).then_some(group.id), ..target.clone() };
+        let within = if group.state >= State::NoQuorum { NO_QUORUM_WITHIN } else { CALL_WITHIN };
+        let is_copied = copy(&target, within, file).await.map_err(|why| match target.group {
+            Some(group) => format!("group {}: {}", group.0, why.message()).into(),
+            None => why,
+        })?;
+        if !is_copied {
+            leave_out(&target, &view, group.id, file)?;
+        }
+        has_copy |= is_copied;
+    }
+    if has_copy { Ok(()) } else { Err("no node that answers has any data to copy".into()) }
+}
+
+/// A node to copy from, and what to ask it for.
+struct Source {
+    name: String,
+    api: String,
+    request: BackupRequest,
+}
+
+/// Appends one group. Asks one node after the other until one has sent everything. Returns false if none has a sound replica.
+async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Result<bool, Failure> {
+    let sources = match target.client_of_caller()?.members(quorum_within).await {
+        Ok(members) => {
+            let request = BackupRequest { min_index: members.index, with_log: false };
+            let source = |member: &Member| Source { name: name(member), api: member.api.clone(), request };
+            in_order(&members).into_iter().map(source).collect()
+        }
+        Err(ClientError::Refused { code: Code::PermissionDenied | Code::Unauthenticated, message }) => {
+            return Err(message.into());
+        }
+        Err(_) => replicas(&View::gather_within(target, STATUS_WITHIN).await.reached()?),
+    };
+    let (start, mut whys, mut is_lost) = (file.stream_position()?, Vec::new(), true);
+    for source in &sources {
+        let Err(why) = copy_from(target, source, file).await else { return Ok(true) };
+        file.set_len(start)?;
+        file.seek(SeekFrom::Start(start))?;
+        let status = why.downcast_ref::<Status>();
+        is_lost &= source.request.with_log && status.is_some_and(|status| status.code() == Code::DataLoss);
+        whys.push(format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), ask::why)));
+    }
+    if !is_lost {
+        return Err(format!("no node can make a backup: {}", whys.join("; ")).into());
+    }
+    whys.iter().for_each(|why| print_to_stderr(why));
+    Ok(false)
+}
+
+/// The nodes that have entries of a group, the one with the newest log first: as in an election, it has most of what was committed.
+fn replicas(view: &View) -> Vec<Source> {
+    let mut rows: Vec<_> = view.rows.iter().filter_map(|row| Some((row, row.status.as_ref()?))).collect();
+    rows.retain(|(_, status)| status.last > 0 && !status.second_copy);
+    rows.sort_by_key(|(_, status)| Reverse((status.generation, log_end(status))));
+    let sources = rows.into_iter().map(|(row, status)| Source {
+        name: row.name(),
+        api: row.member.api.clone(),
+        request: BackupRequest { min_index: status.commit.max(1), with_log: true },
+    });
+    sources.collect()
+}
+
+/// Appends an empty database for a group.
+fn leave_out(target: &Target, view: &View, group: GroupId, file: &mut File) -> anyhow::Result<()> {
+    let (groups, folder) = (view.groups(), tempfile::tempdir()?);
+    let files = Directory::open(folder.path())?;
+    let at_ms = view.statuses().map(|status| status.at_ms).fold(now_ms(), u64::max);
+    backup::make_empty(&files, group, at_ms, groups.iter().map(|group| group.commit).max().unwrap_or(0))?;
+    let header = BackupHeader {
+        cluster_id: view.cluster_id().unwrap_or_default(),
+        at_ms,
+        group: group.0,
+        groups: groups.len() as u32,
+        replicas: groups.iter().map(|group| group.replicas.len()).max().unwrap_or(0) as u32,
+        nodes: view.rows.len() as u32,
+        source: BackupSource::None.into(),
+        ..backup::seal(&files)?.1
+    };
+    file.write_all(&preface(target, header))?;
+    io::copy(&mut File::open(folder.path().join(BACKUP))?, file)?;
+    Ok(())
+}
+
+/// If no node has sent its settings, those of the caller's cluster file are recorded.
+fn preface(target: &Target, mut header: BackupHeader) -> Vec<u8> {
+    if let Some(file) = target.file.as_ref().filter(|_| header.group <= 1 && header.cluster_file.is_empty()) {
+        header.cluster_file = file.to_toml();
+    }
+    backup::preface(&header)
+}
+
+/// The followers with the most complete log first, and the leader last.
+fn in_order(members: &MembersReply) -> Vec<&Member> {
+    let mut order: Vec<&Member> = members.members.iter().filter(|member| !member.damaged).collect();
+    order.sort_by_key(|member| (member.node == members.leader, Reverse(member.match_index)));
+    order
+}
+
+async fn copy_from(target: &Target, source: &Source, file: &mut File) -> anyhow::Result<()> {
+    let mut admin = ask::admin(&target.credentials, &source.api)?;
+    let first = async {
+        let mut parts =
+            admin.backup(ask::for_group(tonic::Request::new(source.request), target.group)).await?.into_inner();
+        Ok::<_, Status>((parts.message().await?, parts))
+    };
+    let (first, mut parts) = patiently(&format!("{} copies its state", source.name), first).await?;
+    let Some(Part::Header(mut header)) = first.and_then(|first| first.part) else {
+        anyhow::bail!("expected a header first");
+    };
+    if source.request.with_log {
+        header.set_source(BackupSource::Replica); // A node of release 0.2.0 does not say so.
+    }
+    file.write_all(&preface(target, header))?;
+    while let Some(part) = parts.message().await? {
+        if let Some(Part::Data(bytes)) = part.part {
+            file.write_all(&bytes)?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits for `work`, and says so if it takes long.
+pub async fn patiently<T>(what: &str, work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    match tokio::time::timeout(SILENT_MAX, &mut work).await {
+        Ok(done) => done,
+        Err(_) => {
+            print_to_stderr(&format!("waiting, {what}"));
+            work.await
+        }
+    }
+}

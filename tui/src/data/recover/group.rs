@@ -1,0 +1,203 @@
+//! `recover --group`: continues groups that have lost their quorum, while the nodes that are left run.
+
+use std::time::Duration;
+
+use raftdeck_control::{
+    cluster::{
+        CALL_WITHIN, Target, View, ask,
+        groups::{self, Group, State},
+        poll::{self, Seen},
+    },
+    failure::Failure,
+    text::count,
+};
+use raftdeck_shared::{
+    ids::GroupId,
+    wire::{GroupStatus, NodeStatus, RecoverRequest, RecoverySource, groups_client::GroupsClient},
+};
+use serde_json::json;
+
+use super::Recover;
+use crate::{Out, data::backup::patiently};
+
+/// A busy node may have the newest log, so it gets more time than for `status`.
+const STATUS_WITHIN: Duration = Duration::from_secs(3);
+
+/// Time for a node to learn of the new generation, and for the group to elect it.
+const STEP_WITHIN: Duration = Duration::from_secs(30);
+
+/// How one group is to continue.
+struct Plan {
+    request: RecoverRequest,
+    name: String,
+    api: String,
+    /// The replica that the node has now.
+    own: GroupStatus,
+    /// The replicas that may have more.
+    lost: Vec<String>,
+}
+
+pub(super) async fn run(target: &Target, args: &Recover, out: Out) -> Result<(), Failure> {
+    let mut ids: Vec<GroupId> = args.group.iter().copied().map(GroupId).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    let view = gather(target).await?;
+    let plans = ids.iter().map(|id| plan(&view, *id, args)).collect::<Result<Vec<_>, _>>()?;
+    if ids[0] != GroupId::FIRST && !view.groups()[0].state.can_commit() {
+        return Err("group 1 cannot commit, and must record the recovery: add it, as in --group 1,N".into());
+    }
+    // An announcement cannot be taken back, so all sources are tried first.
+    let mut ends = Vec::new();
+    for plan in &plans {
+        until(target, plan, "still hears a leader", |own| !own.in_touch).await?;
+        ends.push(ask_node(target, plan, true).await?);
+    }
+    for (plan, mut last) in plans.iter().zip(ends) {
+        if args.accept_data_loss {
+            let group = plan.request.group;
+            let halted = |why: Failure| format!("{}; group {group} may be halted until it is recovered", why.message());
+            last = carry_out(target, plan).await.map_err(halted)?;
+        }
+        report(plan, last, args.accept_data_loss, out)?;
+    }
+    if args.accept_data_loss { Ok(()) } else { Err("nothing was changed; to continue, add --accept-data-loss".into()) }
+}
+
+async fn gather(target: &Target) -> Result<View, Failure> {
+    let view = View::gather_within(target, STATUS_WITHIN).await.reached();
+    Ok(view.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?.listing_groups())
+}
+
+fn plan(view: &View, id: GroupId, args: &Recover) -> Result<Plan, Failure> {
+    let (groups, number) = (view.groups(), id.0);
+    let group = groups.get(id.position()).ok_or_else(|| format!("--group {number}: expected 1 to {}", groups.len()))?;
+    if group.state < State::NoQuorum {
+        return Err(format!("group {number} has a quorum, and needs no recovery").into());
+    }
+    let replicas = || view.statuses().filter_map(|status| Some((status, status.groups.get(id.position())?)));
+    let (status, own) = match &args.node {
+        Some(name) => {
+            let node = view.row(name)?.id();
+            replicas().find(|(status, _)| Some(status.node) == node).ok_or_else(|| format!("{name} does not answer"))?
+        }
+        None => replicas().max_by_key(|(status, own)| rank(group, status, own)).ok_or("no node answers")?,
+    };
+    let name = view.name_of(status.node);
+    let source = match () {
+        () if args.set_aside => RecoverySource::SetAside,
+        () if args.empty || group.state == State::Lost => RecoverySource::Empty,
+        () if own.last > 0 => RecoverySource::Replica,
+        () if args.node.is_some() => return Err(format!("{name} has no entries of group {number}").into()),
+        () => {
+            let how = "start one that has, or begin the group again with --empty";
+            return Err(format!("no node that answers has entries of group {number}: {how}").into());
+        }
+    };
+    let generation = replicas().map(|(_, own)| own.generation.max(own.wanted_generation)).max().unwrap_or(0) + 1;
+    let answering = view.statuses().map(|status| status.node).collect();
+    let request =
+        RecoverRequest { group: number, node: status.node, generation, source: source.into(), answering, trial: false };
+    // A replica that answers, is whole, and has no more than this one hides nothing.
+    let is_covered = |node: u64| {
+        let has_no_more = |its: &GroupStatus| its.last > 0 && !its.damaged && end(its) <= end(own);
+        source == RecoverySource::Replica && replicas().any(|(status, its)| status.node == node && has_no_more(its))
+    };
+    let lost = group.replicas.iter().filter(|node| !is_covered(node.0)).map(|node| view.name_of(node.0)).collect();
+    let api = view.row(&name)?.member.api.clone();
+    Ok(Plan { request, name, api, own: own.clone(), lost })
+}
+
+/// As in an election, the newest log has most of what was committed.
+fn rank(group: &Group, status: &NodeStatus, own: &GroupStatus) -> impl Ord + use<> {
+    let is_placed = group.replicas.iter().any(|node| node.0 == status.node);
+    (!own.second_copy, end(own), is_placed, !status.draining.contains(&status.node))
+}
+
+fn end(own: &GroupStatus) -> (u32, u64, u64) {
+    (own.generation, own.last_term, own.last)
+}
+
+/// Returns the last entry of the source.
+async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<u64, Failure> {
+    let (Plan { name, api, .. }, request) = (plan, RecoverRequest { trial, ..plan.request.clone() });
+    let mut groups = GroupsClient::new(target.credentials.channel(api)?);
+    let reply = patiently(&format!("{name} copies its state"), groups.recover(request)).await;
+    Ok(reply.map_err(|status| format!("{name}: {}", ask::why(&status)))?.into_inner().last)
+}
+
+/// Returns the last entry of the source, when the group can commit again.
+async fn carry_out(target: &Target, plan: &Plan) -> Result<u64, Failure> {
+    let request = &plan.request;
+    if GroupId(request.group) != GroupId::FIRST {
+        target.client_of_caller()?.announce_recovery(request.clone(), CALL_WITHIN).await?;
+        until(target, plan, "has not learned of the recovery", |own| own.wanted_generation >= request.generation)
+            .await?;
+    }
+    let last = ask_node(target, plan, false).await?;
+    until(target, plan, "does not lead the new generation yet", |own| own.in_touch && own.commit == own.last).await?;
+    Ok(last)
+}
+
+/// Waits for the replica on the chosen node.
+async fn until(
+    target: &Target,
+    plan: &Plan,
+    not_yet: &str,
+    holds: impl Fn(&GroupStatus) -> bool,
+) -> Result<(), Failure> {
+    let id = GroupId(plan.request.group);
+    poll::until(STEP_WITHIN, async || {
+        let status = ask::status(&target.credentials, &plan.api, STATUS_WITHIN).await.ok();
+        let own =
+            status.map(|status| status.groups.get(id.position()).cloned().unwrap_or_else(|| groups::only(&status)));
+        Ok(match own {
+            Some(own) if holds(&own) => Seen::Done(()),
+            _ => Seen::NotYet(format!("group {}: {} {not_yet}", id.0, plan.name)),
+        })
+    })
+    .await
+}
+
+/// Prints what the group continues with, and what may be missing.
+fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure> {
+    let Plan { request, name, own, lost, .. } = plan;
+    let (group, source) = (request.group, request.source());
+    let holds_jobs = group > 1 || own.replicas.is_empty(); // A single group has no table.
+    let json = json!({
+        "group": group, "node": name, "generation": request.generation, "last": last, "lost_members": lost,
+        "recovered": is_done,
+        "source": match source {
+            RecoverySource::Replica => "replica",
+            RecoverySource::SetAside => "set aside",
+            RecoverySource::Empty => "empty",
+        },
+    });
+    out.print(&json, || {
+        let continues = if is_done { "continues" } else { "would continue" };
+        let up_to = format!(" up to index {last}");
+        let (with, missing) = match source {
+            RecoverySource::Replica => {
+                let jobs = format!(" (about {})", count(own.live_jobs as usize, "unfinished job"));
+                (
+                    format!("with its log{up_to}{}", if holds_jobs { &jobs } else { "" }),
+                    format!("what only {} had", lost.join(", ")),
+                )
+            }
+            RecoverySource::SetAside => {
+                (format!("with the files that it set aside{up_to}"), "all that came later".into())
+            }
+            RecoverySource::Empty => ("empty".to_owned(), "everything that the group had".into()),
+        };
+        let what = if holds_jobs { "jobs, results, schedules and keys" } else { "keys, locks and users" };
+        let mut lines = vec![
+            format!("group {group} {continues} on {name}, {with}"),
+            format!("  may be missing: {missing} ({what}); a job whose end is missing runs again"),
+            "  job ids and tokens continue far higher; a lost replica that returns sets its data aside".to_owned(),
+        ];
+        if own.damaged && source == RecoverySource::Replica {
+            lines.push(format!("  the disk of {name} has lost entries, too"));
+        }
+        lines.extend(is_done.then(|| "  make a new backup now: an older one would give out lower tokens".into()));
+        lines.join("\n")
+    })
+}

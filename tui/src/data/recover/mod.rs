@@ -1,0 +1,170 @@
+//! `recover`: the way back when most nodes of a cluster are lost for good. A node that is left becomes a new cluster of one.
+//! `group` continues single groups instead, and `set_aside` reads what a node has given up.
+//!
+//! What only the lost nodes had is lost. So the command first says what the node has, and changes something only if that is
+//! accepted. The new cluster has another id: lost nodes that return can neither join nor disturb it.
+
+mod group;
+mod set_aside;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_control::{
+    cluster::{
+        ClusterArgs, Target,
+        ready::{self, Answer},
+    },
+    failure::Failure,
+    launch::{Folder, new_cluster_id},
+};
+use raftdeck_replica::storage::{
+    Directory, FileMark, Files as _, GroupFiles, MARK, STATE,
+    restore::{Survivor, recover, survey},
+};
+use raftdeck_shared::{
+    cluster::{ClusterFile, NodeEntry},
+    ids::GroupId,
+};
+use serde_json::json;
+
+use super::restore::{blocking, check_id, node_of_file};
+use crate::Out;
+
+#[derive(Debug, Args)]
+pub struct Recover {
+    /// Name of a node that is left. With --group, the default is the one with the newest log
+    #[arg(required_unless_present = "group")]
+    node: Option<String>,
+    /// Continue these groups of a running cluster, instead of making NODE a new cluster
+    #[arg(long, value_name = "N,..", value_delimiter = ',', conflicts_with_all = ["data", "to"])]
+    group: Vec<u64>,
+    /// Continue the groups without any of their data
+    #[arg(long, requires = "group", conflicts_with = "set_aside")]
+    empty: bool,
+    /// List the files that NODE has set aside; with --group, continue from them
+    #[arg(long, requires = "node")]
+    set_aside: bool,
+    /// Write the files that were set aside to a backup
+    #[arg(long, value_name = "FILE", requires = "set_aside")]
+    to: Option<PathBuf>,
+    /// The data directory of NODE, if it is not in a folder of `up`; for a new cluster, --cluster names a new cluster file with
+    /// this node alone
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Do it; without this, only print what would be lost
+    #[arg(long)]
+    accept_data_loss: bool,
+}
+
+pub async fn run(cluster_args: &ClusterArgs, args: &Recover, out: Out) -> Result<(), Failure> {
+    let Some(name) = args.node.as_ref().filter(|_| args.group.is_empty()) else {
+        return group::run(&Target::find(cluster_args)?, args, out).await;
+    };
+    // The node may have left the cluster file.
+    if let Some(data) = args.data.as_ref().filter(|data| args.set_aside && data.is_dir()) {
+        let file = Target::find(cluster_args)?.file.ok_or("--data needs the cluster's file: name it with --cluster")?;
+        return set_aside::run((&file, name), &Directory::open(data)?, args.to.as_deref(), out);
+    }
+    let folder = match &args.data {
+        Some(_) => None,
+        None => Some(Folder::open(&cluster_args.local_dir("recover")?)?),
+    };
+    let (file, node) = match &folder {
+        Some(folder) => (folder.file.clone(), folder.node(name)?.clone()),
+        None => node_of_file(cluster_args, name)?,
+    };
+    let data = args.data.clone().or(folder.as_ref().map(|folder| folder.home(&node))).unwrap_or_default();
+    let is_directory = if args.set_aside { data.is_dir() } else { FileMark::exists(&data.join(MARK)) };
+    if !is_directory {
+        return Err(format!("{}: expected the data directory of a node", data.display()).into());
+    }
+    let directory = Directory::open(&data)?;
+    if args.set_aside {
+        return set_aside::run((&file, &node.name), &directory, args.to.as_deref(), out);
+    }
+    if (GroupFiles { files: &directory, group: GroupId(2) }).size(STATE)?.is_some() {
+        let how = "start the nodes that are left, and name the groups without a quorum with --group";
+        return Err(format!("this cluster has several groups: {how}").into());
+    }
+    if let Some(folder) = &folder {
+        check_silent(folder, &node).await?;
+    }
+    let name = node.name.clone();
+    let failed = move |error| format!("{name}: {error}");
+    let (surveyed, why) = (directory.clone(), failed.clone());
+    let survivor = blocking("the log is read", move || survey(&surveyed).map_err(why)).await?;
+    if survivor.identity.node != node.id {
+        return Err(format!("{}: it belongs to {}, not to {}", data.display(), survivor.identity, node.name).into());
+    }
+    let cluster_id = match &folder {
+        Some(_) => new_cluster_id(),
+        None => {
+            check_id(&file, &survivor.identity.cluster_id)?;
+            if file.founders().count() > 1 {
+                return Err(format!("the cluster file must have {} alone; add the others later", node.name).into());
+            }
+            file.cluster_id.clone()
+        }
+    };
+    if !args.accept_data_loss {
+        report(&survivor, &file, &node, None, out)?;
+        return Err("nothing was changed; to begin the new cluster, add --accept-data-loss".into());
+    }
+    let (old, id) = (survivor.clone(), cluster_id.clone());
+    blocking("the new cluster is begun", move || recover(&directory, &old, &id).map_err(failed)).await?;
+    if let Some(folder) = &folder {
+        folder.change(|file| {
+            file.cluster_id.clone_from(&cluster_id);
+            file.nodes = vec![NodeEntry { joins: false, ..node.clone() }];
+        })?;
+    }
+    report(&survivor, &file, &node, Some(&cluster_id), out)
+}
+
+/// Refuses while another node of the folder runs: the old cluster may be alive.
+async fn check_silent(folder: &Folder, survivor: &NodeEntry) -> Result<(), Failure> {
+    let others: Vec<&NodeEntry> = folder.file.nodes.iter().filter(|node| node.id != survivor.id).collect();
+    let answers = join_all(others.iter().map(|node| ready::identify(folder, node))).await;
+    match others.iter().zip(answers).find(|(_, answer)| matches!(answer, Answer::Node(_))) {
+        Some((node, _)) => {
+            let how = "stop it first; if most nodes can run, the cluster needs no recovery";
+            Err(format!("{} still runs: {how}", node.name).into())
+        }
+        None => Ok(()),
+    }
+}
+
+/// Prints what the node has, and what is or would be lost.
+fn report(
+    survivor: &Survivor,
+    file: &ClusterFile,
+    node: &NodeEntry,
+    new_cluster: Option<&str>,
+    out: Out,
+) -> Result<(), Failure> {
+    let Survivor { identity, last, last_term, committed, members, damage } = survivor;
+    let name = &node.name;
+    let known = if members.is_empty() { file.founders().map(|node| node.id).collect() } else { members.clone() };
+    let lost: Vec<String> = known.iter().filter(|id| **id != node.id).map(|id| file.name_of(*id)).collect();
+    let json = json!({
+        "node": name, "cluster": identity.cluster_id, "last": last.0, "term": last_term.0, "committed": committed.0,
+        "lost_entries_up_to": damage.map(|damage| damage.until.0), "lost_members": lost, "new_cluster": new_cluster,
+    });
+    out.print(&json, || {
+        let mut lines = vec![
+            format!("{name}: its log ends at index {last} of term {}", last_term.0),
+            format!("committed, as far as it knows: up to index {committed}; the entries after that are kept, too"),
+            format!("lost members: {}; jobs and results that only they have are lost", lost.join(", ")),
+        ];
+        lines.extend(damage.map(|d| format!("the disk of {name} has lost entries, too: some up to index {}", d.until)));
+        if let Some(cluster) = new_cluster {
+            lines.push(format!(
+                "{name} is now the only member of the new cluster {cluster}; `raftdeck add` adds others"
+            ));
+            lines.push("do not start the lost members again: they would continue the old cluster".into());
+        }
+        lines.join("\n")
+    })
+}

@@ -1,0 +1,116 @@
+//! `recover NODE --set-aside`: lists the data that a node has given up, and writes it to a backup. The node may run.
+
+use std::{
+    fs::File,
+    io::{self, Write as _},
+    path::Path,
+};
+
+use anyhow::Context as _;
+use raftdeck_control::{
+    failure::Failure,
+    text::{count, now_ms},
+};
+use raftdeck_replica::storage::{BACKUP, Directory, backup, set_aside};
+use raftdeck_shared::{
+    cluster::ClusterFile,
+    ids::GroupId,
+    wire::{BackupHeader, BackupSource},
+};
+use serde_json::{Value, json};
+
+use crate::{
+    Out,
+    data::backup::{gaps, new_draft},
+};
+
+pub(super) fn run(
+    (file, name): (&ClusterFile, &str),
+    directory: &Directory,
+    to: Option<&Path>,
+    out: Out,
+) -> Result<(), Failure> {
+    if let Some(to) = to.filter(|to| to.exists()) {
+        return Err(format!("{} exists", to.display()).into());
+    }
+    let mut draft = to.map(|to| new_draft(to).with_context(|| to.display().to_string())).transpose()?;
+    let (mut rows, mut headers) = (Vec::new(), Vec::new());
+    for group in GroupId::all(file.groups.count) {
+        let folder = tempfile::tempdir()?;
+        let mut copy = Directory::open(&folder.path().join("copy"))?;
+        let found = if set_aside::has(directory, group)? { describe(directory, group, &copy) } else { Ok(None) };
+        let header = match found {
+            Ok(Some((row, header))) => {
+                rows.push(row);
+                BackupHeader { node: name.to_owned(), source: BackupSource::Replica.into(), ..header }
+            }
+            nothing => {
+                rows.extend(nothing.err().map(|why| json!({ "group": group.0, "error": why.to_string() })));
+                copy.clear();
+                copy = Directory::open(&folder.path().join("copy"))?;
+                backup::make_empty(&copy, group, now_ms(), 0)?;
+                BackupHeader { source: BackupSource::None.into(), ..backup::seal(&copy)?.1 }
+            }
+        };
+        headers.push(of_cluster(file, group, header));
+        if let Some(draft) = &mut draft {
+            draft.write_all(&backup::preface(&headers[group.position()]))?;
+            io::copy(&mut File::open(folder.path().join("copy").join(BACKUP))?, draft)?;
+        }
+    }
+    let has_data = headers.iter().any(|header| header.source() == BackupSource::Replica);
+    let written = to.filter(|_| has_data);
+    if let Some((draft, to)) = draft.zip(written) {
+        draft.as_file().sync_all()?;
+        draft.persist_noclobber(to).with_context(|| to.display().to_string())?;
+    }
+    let json = json!({ "node": name, "set_aside": rows, "file": written });
+    out.print(&json, || {
+        let mut text = Vec::from_iter(rows.iter().map(line));
+        text.push(match written {
+            Some(to) => format!("{}: `raftdeck restore` makes a cluster of it{}", to.display(), left_out(&headers)),
+            None if has_data => {
+                "--to FILE writes them to a backup; --group N continues a group without a quorum from them".into()
+            }
+            None => format!("{name} has set aside no entries that can be read"),
+        });
+        text.join("\n")
+    })?;
+    if to.is_some() && !has_data { Err("no backup was written".into()) } else { Ok(()) }
+}
+
+fn describe(directory: &Directory, group: GroupId, copy: &Directory) -> anyhow::Result<Option<(Value, BackupHeader)>> {
+    let Some((machine, end)) = set_aside::export(directory, group, copy)? else { return Ok(None) };
+    let (header, state) = (backup::seal(copy)?.1, machine.service());
+    let row = json!({
+        "group": group.0, "last": end.index.0, "term": end.term.0, "generation": state.placement.origin().generation,
+        "jobs": header.jobs, "live_jobs": state.jobs.live_count(),
+    });
+    Ok(Some((row, header)))
+}
+
+fn of_cluster(file: &ClusterFile, group: GroupId, header: BackupHeader) -> BackupHeader {
+    let cluster_file = if group == GroupId::FIRST { file.to_toml() } else { String::new() };
+    let mut header = BackupHeader { cluster_id: file.cluster_id.clone(), at_ms: now_ms(), cluster_file, ..header };
+    if file.groups.count > 1 {
+        (header.group, header.groups) = (group.0, file.groups.count as u32);
+        (header.replicas, header.nodes) = (file.groups.replicas as u32, file.nodes.len() as u32);
+    }
+    header
+}
+
+fn left_out(headers: &[BackupHeader]) -> String {
+    match gaps(headers).0.iter().filter(|gap| gap["left_out"] == true).count() {
+        0 => String::new(),
+        empty => format!(", with {}", count(empty, "empty group")),
+    }
+}
+
+fn line(row: &Value) -> String {
+    let Value::Null = row["error"] else {
+        return format!("group {}: cannot be read: {}", row["group"], row["error"].as_str().unwrap_or_default());
+    };
+    let [group, last, term, generation, jobs, live] =
+        ["group", "last", "term", "generation", "jobs", "live_jobs"].map(|field| &row[field]);
+    format!("group {group}: up to index {last} of term {term}, generation {generation}; {jobs} jobs, {live} unfinished")
+}

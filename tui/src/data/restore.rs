@@ -1,0 +1,241 @@
+//! `restore`: prepares the data directories of a new cluster with the state of a backup.
+//!
+//! Without `--data`, it prepares all nodes of a folder, as `up` creates it; `up` then starts them. With `--data` it prepares
+//! one node of any cluster file, so that it can be called on each machine.
+//!
+//! Laws: nothing is written over existing data, and the new cluster never has the id of the one that was backed up. It
+//! keeps the settings that protect data, unless the operator drops them (`settings`).
+
+mod settings;
+
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+    time::Instant,
+};
+
+use clap::Args;
+use raftdeck_control::{
+    cluster::ClusterArgs,
+    failure::Failure,
+    launch::{CLUSTER_FILE, Folder, new_cluster_id},
+    text::{count, ms, shell_path},
+};
+use raftdeck_replica::storage::{
+    BACKUP, Directory, Files as _, Identity, StorageError,
+    backup::{self, BackupError},
+    restore,
+};
+use raftdeck_shared::{
+    cluster::{ClusterFile, GroupSettings, NODES_MAX, NodeEntry},
+    ids::GroupId,
+    wire::BackupHeader,
+};
+use serde_json::json;
+
+use super::backup::{gaps, patiently};
+use crate::{
+    Out,
+    cluster::up::{NewCluster, existing},
+};
+
+#[derive(Debug, Args)]
+pub struct Restore {
+    /// File written by `backup`
+    file: PathBuf,
+    #[command(flatten)]
+    new: NewCluster,
+    /// Prepare only this node of the --cluster file, for a cluster on several machines
+    #[arg(long, value_name = "NODE", requires = "data")]
+    node: Option<String>,
+    /// Data directory of that node
+    #[arg(long, value_name = "DIR", requires = "node")]
+    data: Option<PathBuf>,
+    /// Restore without the TLS, retention and handlers of the cluster that was backed up
+    #[arg(long)]
+    drop_settings: bool,
+}
+
+/// The directories to prepare.
+struct Plan {
+    file: ClusterFile,
+    nodes: Vec<(NodeEntry, PathBuf)>,
+    /// The folder that gets the cluster file.
+    folder: Option<PathBuf>,
+}
+
+pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result<(), Failure> {
+    let start = Instant::now();
+    let path = args.file.clone();
+    let headers = blocking("the backup is checked", move || check(&path)).await?;
+    let header = &headers[0];
+    let old = settings::of(header).or_else(|why| if args.drop_settings { Ok(None) } else { Err(why) })?;
+    let plan = match (&args.node, &args.data) {
+        (Some(node), Some(data)) => Plan::for_node(cluster_args, node, data, header)?,
+        _ => Plan::for_folder(cluster_args, args, header, old.as_ref().filter(|_| !args.drop_settings))?,
+    };
+    let (has, wanted) = (header.groups.max(1) as usize, plan.file.groups.count);
+    if has != wanted {
+        return Err(format!(
+            "the backup has {}, the new cluster has {wanted}; they must be equal",
+            count(has, "group")
+        )
+        .into());
+    }
+    if !args.drop_settings {
+        check_settings(args, old.as_ref(), &plan).await?;
+    }
+    let notes = settings::describe(old.as_ref(), &plan.file);
+    let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
+    let (cluster, folder) = (plan.file.cluster_id.clone(), plan.folder.clone());
+    let path = args.file.clone();
+    blocking("the state is written for each node", move || plan.carry_out(&path)).await?;
+    let (index, jobs) = (header.index, headers.iter().map(|header| header.jobs).sum::<u64>());
+    let (gaps, mut lines) = gaps(&headers);
+    lines.extend(notes.iter().map(|note| format!("\n{note}")));
+    let took_ms = ms(start.elapsed());
+    let json = json!({
+        "cluster": cluster, "nodes": names, "index": index, "jobs": jobs, "took_ms": took_ms,
+        "complete": gaps.is_empty(), "incomplete_groups": gaps, "settings": notes,
+    });
+    out.print(&json, || {
+        let nodes = count(names.len(), "node");
+        let done = format!("{nodes} of cluster {cluster} prepared with {jobs} jobs in {took_ms} ms");
+        match folder {
+            Some(folder) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&folder)),
+            None => done + &lines,
+        }
+    })
+}
+
+/// Runs `work` on a thread that may block.
+pub async fn blocking<T: Send + 'static>(
+    what: &str,
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, Failure> {
+    Ok(patiently(what, tokio::task::spawn_blocking(work)).await??)
+}
+
+fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {
+    let failed = |error: BackupError| format!("{}: {error}", path.display());
+    let file = File::open(path).map_err(|e| failed(e.into()))?;
+    backup::read(file, |_, _, _| Ok(())).map_err(failed)
+}
+
+/// Refuses a new cluster that protects less than the old one did.
+async fn check_settings(args: &Restore, old: Option<&ClusterFile>, plan: &Plan) -> Result<(), Failure> {
+    let mut losses = old.map(|old| settings::losses(old, &plan.file)).unwrap_or_default();
+    // Handlers that the operator names replace those of the backup.
+    losses.retain(|loss| args.new.handlers.is_none() || !matches!(loss, settings::Loss::Handler(_)));
+    if old.is_none() && plan.file.tls.is_none() {
+        let path = args.file.clone();
+        let count = move || count_users(&path).map_err(|error| format!("{}: {error}", path.display()));
+        let users = blocking("the users of the backup are read", count).await?;
+        losses.extend((users > 0).then_some(settings::Loss::Users(users)));
+    }
+    if losses.is_empty() {
+        return Ok(());
+    }
+    let losses = losses.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+    let how = if old.is_none() && plan.folder.is_some() { "add --tls" } else { "change the new cluster file" };
+    Err(format!("{losses}: {how}, or restore anyway with --drop-settings").into())
+}
+
+fn count_users(path: &Path) -> Result<usize, BackupError> {
+    let folder = tempfile::tempdir()?;
+    let files = Directory::open(folder.path())?;
+    backup::read(File::open(path)?, |group, at, part| match group {
+        GroupId::FIRST => files.write_at(BACKUP, at, part).map_err(|source| StorageError::Io { file: BACKUP, source }),
+        _ => Ok(()),
+    })?;
+    Ok(backup::count_users(&files)?)
+}
+
+/// The node of the cluster file that --cluster names, for a command with --data.
+pub fn node_of_file(cluster_args: &ClusterArgs, name: &str) -> Result<(ClusterFile, NodeEntry), Failure> {
+    let path = cluster_args.cluster.as_ref();
+    let path = path.ok_or_else(|| Failure::Usage("--data needs --cluster with the new cluster's file".into()))?;
+    let file = ClusterFile::load(path)?;
+    let node = file.node(name).cloned().ok_or_else(|| format!("{}: there is no node {name:?}", path.display()))?;
+    if node.joins {
+        return Err(format!("{}: {name} has joins = true, but must be one of the first members", path.display()).into());
+    }
+    Ok((file, node))
+}
+
+/// Refuses a cluster file with the id of the old cluster: their nodes could talk to each other.
+pub fn check_id(file: &ClusterFile, old: &str) -> Result<(), Failure> {
+    if file.cluster_id != old {
+        return Ok(());
+    }
+    Err(format!("the old cluster has cluster_id {old:?}, too: choose another one for the new cluster").into())
+}
+
+impl Plan {
+    fn for_node(cluster_args: &ClusterArgs, name: &str, data: &Path, header: &BackupHeader) -> Result<Plan, Failure> {
+        let (file, node) = node_of_file(cluster_args, name)?;
+        check_id(&file, &header.cluster_id)?;
+        Ok(Plan { file, nodes: vec![(node, data.to_owned())], folder: None })
+    }
+
+    /// All nodes of a folder become founders. A new folder gets as many nodes as the old cluster had voters or, with
+    /// several groups, nodes, and the settings of `old`.
+    fn for_folder(
+        cluster_args: &ClusterArgs,
+        args: &Restore,
+        header: &BackupHeader,
+        old: Option<&ClusterFile>,
+    ) -> Result<Plan, Failure> {
+        let dir = cluster_args.local_dir("restore")?;
+        let mut file = if Folder::exists(&dir) {
+            existing(&dir, &args.new, true)?.file
+        } else {
+            let nodes = u8::try_from(header.voters.max(header.nodes).max(header.replicas)).unwrap_or(u8::MAX);
+            let (count, replicas) = (header.groups as usize, header.replicas as usize);
+            let groups = GroupSettings { count, replicas, ..old.map(|old| old.groups).unwrap_or_default() };
+            let mut file = args.new.file(nodes.clamp(1, NODES_MAX as u8), groups)?;
+            if let Some(old) = old {
+                settings::take_over(old, &mut file, args.new.handlers.is_none());
+            }
+            file
+        };
+        if file.cluster_id == header.cluster_id {
+            file.cluster_id = new_cluster_id();
+        }
+        file.nodes.iter_mut().for_each(|node| node.joins = false);
+        let folder = Folder::planned(&dir, file)?;
+        let nodes = folder.file.nodes.iter().map(|node| (node.clone(), folder.home(node))).collect();
+        Ok(Plan { file: folder.file, nodes, folder: Some(dir) })
+    }
+
+    /// Prepares all directories or none. The cluster file comes last: without it, `up` starts nothing.
+    fn carry_out(&self, backup: &Path) -> Result<(), String> {
+        let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
+        let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
+        let founders = founders.collect::<Result<Vec<_>, _>>().map_err(|refusal| refusal.to_string())?;
+        let mut directories = Vec::new();
+        for (_, data) in &self.nodes {
+            let directory = Directory::open(data).map_err(|e| failed(data, &e))?;
+            if !directory.is_new().map_err(|e| failed(data, &e))? {
+                return Err(failed(data, &BackupError::NotNew));
+            }
+            directories.push(directory);
+        }
+        for (place, (node, data)) in self.nodes.iter().enumerate() {
+            let identity = Identity { cluster_id: self.file.cluster_id.clone(), node: node.id };
+            let restored = File::open(backup)
+                .map_err(Into::into)
+                .and_then(|file| restore::restore(&directories[place], &identity, &founders[place], file));
+            if let Err(error) = restored {
+                directories[..place].iter().for_each(Directory::clear);
+                return Err(failed(data, &error));
+            }
+        }
+        match &self.folder {
+            Some(dir) if Folder::open(dir).map_or(true, |folder| folder.file != self.file) => {
+                Folder::create(dir, &self.file).map(|_| ()).map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}

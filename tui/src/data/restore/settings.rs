@@ -1,0 +1,164 @@
+//! The settings of the cluster that was backed up: which of them a new cluster takes over, and which it must not lose.
+
+use std::{collections::BTreeSet, fmt};
+
+use raftdeck_control::text::{count, shell_line};
+use raftdeck_shared::{
+    cluster::{ClusterFile, Handler, JobSettings, Timing, TlsSettings},
+    plain::plain,
+    wire::BackupHeader,
+};
+
+use crate::cluster::cert;
+
+/// Returns the cluster file in a backup. One of format 1 has none.
+pub(super) fn of(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
+    let parsed = (!header.cluster_file.is_empty()).then(|| toml::from_str(&header.cluster_file)).transpose();
+    parsed.map_err(|error: toml::de::Error| {
+        let why = plain(error.message());
+        format!("the settings in the backup cannot be read: {why}; --drop-settings restores without them")
+    })
+}
+
+/// Gives a new cluster on this machine the settings of the old one, except those that options have set. Addresses, certificates
+/// and the permission to inject faults are never taken over.
+pub(super) fn take_over(old: &ClusterFile, new: &mut ClusterFile, with_handlers: bool) {
+    if old.tls.is_some() {
+        new.tls = Some(TlsSettings { certificates: cert::FOLDER.into() });
+    }
+    if new.timing == Timing::default() {
+        new.timing = old.timing;
+    }
+    if with_handlers {
+        new.handlers.clone_from(&old.handlers);
+    }
+    (new.jobs, new.keys, new.log) = (old.jobs.clone(), old.keys, old.log);
+    (new.disk, new.executor) = (old.disk, old.executor);
+    let keeps_zones = new.nodes.len() == old.nodes.len() && new.nodes.iter().all(|node| node.zone.is_empty());
+    for (node, before) in new.nodes.iter_mut().zip(&old.nodes) {
+        node.labels.clone_from(&before.labels);
+        if keeps_zones {
+            node.zone.clone_from(&before.zone);
+        }
+    }
+}
+
+/// Something that the old cluster had, and the new one lacks.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    Tls,
+    /// The backup has no settings, but its users show that there was TLS.
+    Users(usize),
+    Retention {
+        setting: String,
+        old: u64,
+        new: u64,
+    },
+    Handler(String),
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Loss::Tls => f.write_str("the old cluster had TLS, and the new one would check no caller"),
+            Loss::Users(users) => {
+                write!(f, "the backup has {}, and a cluster without TLS would check no caller", count(*users, "user"))
+            }
+            Loss::Retention { setting, old, new } => write!(f, "{} was {old} and would be {new}", plain(setting)),
+            Loss::Handler(name) => write!(f, "the new cluster has no handler {}", plain(name)),
+        }
+    }
+}
+
+pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
+    let mut losses = Vec::from_iter((old.tls.is_some() && new.tls.is_none()).then_some(Loss::Tls));
+    let queues: BTreeSet<&String> = old.jobs.queues.keys().chain(new.jobs.queues.keys()).collect();
+    for queue in [None].into_iter().chain(queues.into_iter().map(Some)) {
+        for ((name, old), (_, new)) in retention(&old.jobs, queue).into_iter().zip(retention(&new.jobs, queue)) {
+            let setting = queue.map_or_else(|| name.to_owned(), |queue| format!("{name} of queue {queue}"));
+            losses.extend((new < old).then_some(Loss::Retention { setting, old, new }));
+        }
+    }
+    let handlers = old.handlers.keys().filter(|name| !new.handlers.contains_key(*name));
+    losses.extend(handlers.cloned().map(Loss::Handler));
+    losses
+}
+
+fn retention(jobs: &JobSettings, queue: Option<&String>) -> [(&'static str, u64); 2] {
+    let own = queue.and_then(|queue| jobs.queues.get(queue)).copied().unwrap_or_default();
+    [
+        ("keep_finished", own.keep_finished.unwrap_or(jobs.keep_finished)),
+        ("keep_finished_days", own.keep_finished_days.unwrap_or(jobs.keep_finished_days).into()),
+    ]
+}
+
+/// Lines for the operator. Each handler is shown, because the nodes will run what the backup says.
+pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile) -> Vec<String> {
+    let JobSettings { keep_finished, keep_finished_days, queues } = &new.jobs;
+    let own =
+        if queues.is_empty() { String::new() } else { format!("; other limits for {}", count(queues.len(), "queue")) };
+    let mut lines = vec![
+        match new.tls {
+            Some(_) => "TLS: on; callers need the certificates of the new cluster, and tokens stay valid".to_owned(),
+            None => "TLS: off".to_owned(),
+        },
+        format!("retention: {keep_finished} finished jobs, for {keep_finished_days} days{own}"),
+    ];
+    lines.extend(new.handlers.iter().map(|(name, handler)| plain(&format!("handler {name}: {}", action(handler)))));
+    let Some(old) = old else {
+        lines.push("the backup has no settings: check those above before the start, which deletes older jobs".into());
+        return lines;
+    };
+    let (had, has) = (labels(old), labels(new));
+    lines.extend(losses(old, new).iter().map(|loss| format!("dropped: {loss}")));
+    lines.extend(had.difference(&has).map(|label| format!("dropped: no node has the label {}", plain(label))));
+    let serves_etcd = |file: &ClusterFile| file.nodes.iter().any(|node| node.etcd.is_some());
+    if serves_etcd(old) && !serves_etcd(new) {
+        lines.push("dropped: the port for clients of etcd; `raftdeck up --etcd-port P` adds one".into());
+    }
+    lines
+}
+
+fn labels(file: &ClusterFile) -> BTreeSet<&String> {
+    file.nodes.iter().flat_map(|node| node.labels.keys()).collect()
+}
+
+fn action(handler: &Handler) -> String {
+    let Handler { command, url, secret_file, user, .. } = handler;
+    match (url, secret_file, user) {
+        (Some(url), Some(file), _) => format!("posts to {url}, signed with {}", file.display()),
+        (Some(url), None, _) => format!("posts to {url}"),
+        _ if handler.external => "external".to_owned(),
+        (None, _, Some(user)) => format!("runs {} as {user}", shell_line(command)),
+        (None, _, None) => format!("runs {}", shell_line(command)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(settings: &str) -> ClusterFile {
+        toml::from_str(&format!("cluster_id = \"c\"\nnodes = []\n{settings}")).unwrap()
+    }
+
+    #[test]
+    fn what_protects_data_is_taken_over_or_named_as_lost() {
+        let old = file(
+            "[tls]\ncertificates = \"/etc/certs\"\n[jobs.queues.audit]\nkeep_finished_days = 365\n\
+             [handlers.count]\ncommand = [\"wc\", \"\\u001b[2J\"]",
+        );
+        let mut new = file("[jobs]\nkeep_finished_days = 30");
+        let lost: Vec<String> = losses(&old, &new).iter().map(Loss::to_string).collect();
+        let expected = [
+            "the old cluster had TLS, and the new one would check no caller",
+            "keep_finished_days of queue audit was 365 and would be 30",
+            "the new cluster has no handler count",
+        ];
+        assert_eq!(lost, expected);
+        take_over(&old, &mut new, true);
+        assert_eq!(losses(&old, &new), []);
+        let lines = describe(Some(&old), &new);
+        assert!(lines[2].starts_with("handler count: runs wc ") && !lines[2].contains('\u{1b}'), "{lines:?}");
+    }
+}

@@ -1,0 +1,88 @@
+//! The help of the whole tool: its commands by topic, at the width of the terminal.
+
+use clap::CommandFactory as _;
+
+use crate::args::Cli;
+
+/// Each command is in one topic. One that is missing here is listed last.
+pub const TOPICS: [(&str, &[&str]); 9] = [
+    ("Cluster", &["demo", "up", "down", "init", "restart", "status", "logs", "watch", "doctor"]),
+    (
+        "Jobs and queues",
+        &[
+            "submit",
+            "jobs",
+            "job",
+            "cancel",
+            "terminate",
+            "retry",
+            "suspend",
+            "unsuspend",
+            "purge",
+            "schedule",
+            "event",
+            "queues",
+            "pause",
+            "resume",
+            "limit",
+            "limits",
+            "workers",
+            "quiet",
+        ],
+    ),
+    ("Coordination", &["lock", "elect", "keys", "services"]),
+    ("Members", &["members", "add", "remove", "transfer", "groups", "drain", "move"]),
+    ("Security", &["cert", "user", "token", "audit"]),
+    ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "heal", "chaos"]),
+    ("Data", &["backup", "restore", "recover", "snapshot"]),
+    ("Learning, load and simulation", &["learn", "scenario", "sim", "placement", "record", "replay", "load", "bench"]),
+    ("This program", &["bindings", "completions", "man"]),
+];
+
+const OTHER: &str = "Other commands";
+
+/// Returns the topics with their commands.
+pub fn by_topic(command: &clap::Command) -> Vec<(&'static str, Vec<clap::Command>)> {
+    let find = |name: &&str| command.find_subcommand(name).cloned();
+    let listed = TOPICS.iter().map(|(topic, names)| (*topic, names.iter().filter_map(find).collect()));
+    let is_listed = |name: &str| name == "help" || TOPICS.iter().any(|(_, names)| names.contains(&name));
+    let others = command.get_subcommands().filter(|verb| !is_listed(verb.get_name())).cloned().collect();
+    let all: Vec<(_, Vec<_>)> = listed.chain([(OTHER, others)]).collect();
+    all.into_iter().filter(|(_, verbs)| !verbs.is_empty()).collect()
+}
+
+/// The parser of the command line. Its help is by topic, if one of the `words` asks for help: others need not wait for it.
+pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
+    let command = Cli::command();
+    if !words.any(|word| matches!(word.as_str(), "help" | "--help" | "-h")) {
+        return command;
+    }
+    let heading = *command.get_styles().get_header();
+    let topics = by_topic(&command).into_iter().map(|(topic, verbs)| {
+        let verbs = verbs.into_iter().enumerate().map(|(place, verb)| verb.display_order(place));
+        // The layout and the line breaks are those of clap.
+        let list = clap::Command::new("").disable_help_subcommand(true).subcommands(verbs);
+        let list = list.help_template("{subcommands}").render_help().ansi().to_string();
+        format!("{heading}{topic}:{heading:#}\n{}\n\n", list.trim_end())
+    });
+    let topics: String = topics.collect();
+    command.help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{topics}{heading}Options:{heading:#}\n{{options}}\n\n\
+         `raftdeck help COMMAND` explains a command."
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_command_has_one_topic() {
+        let command = Cli::command();
+        let mut names: Vec<&str> = TOPICS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        let mut commands: Vec<&str> = command.get_subcommands().map(clap::Command::get_name).collect();
+        names.sort_unstable();
+        commands.sort_unstable();
+        assert_eq!(names, commands);
+    }
+}

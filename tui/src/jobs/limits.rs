@@ -1,0 +1,24 @@
+//! `raftdeck limits` lists the queues with limits, and the jobs that limits hold back.
+
+use raftdeck_control::{
+    cluster::{CALL_WITHIN, Target},
+    failure::Failure,
+    text::schedules,
+};
+use serde_json::{Value, json};
+
+use crate::Out;
+
+pub async fn list(target: &Target, out: Out) -> Result<(), Failure> {
+    let reply = target.client_of_caller()?.limits(CALL_WITHIN).await?;
+    let queues: Value = reply.queues.iter().map(schedules::limits_json).collect();
+    let waits: Value = reply.waits.iter().map(schedules::wait_json).collect();
+    out.print(&json!({ "queues": queues, "waits": waits, "applied": reply.applied }), || {
+        let limits = schedules::limits(&reply.queues, out.columns);
+        if reply.waits.is_empty() {
+            limits
+        } else {
+            format!("{limits}\n\n{}", schedules::waits(&reply.waits, out.columns))
+        }
+    })
+}

@@ -1,0 +1,241 @@
+//! `raftdeck jobs` lists jobs, and `raftdeck job` shows one.
+
+use clap::Args;
+use raftdeck_control::{
+    cluster::{CALL_WITHIN, Target},
+    commands::jobs::selection::{self, JobFilter},
+    failure::Failure,
+    text::{Table, add_bytes, clock, excerpt, job_details, job_error, job_output, job_state, now_ms, span_ms},
+};
+use raftdeck_shared::{ids::JobId, plain::plain, wire};
+use serde_json::{Value, json};
+
+use crate::Out;
+
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    filter: JobFilter,
+    /// Count the jobs by state, handler and error instead of listing them
+    #[arg(long, conflicts_with_all = ["limit", "before"])]
+    summary: bool,
+    /// Number of jobs
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    limit: u32,
+    /// Only jobs before this id, for the next page
+    #[arg(long, value_name = "ID")]
+    before: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub struct ShowArgs {
+    /// Id of the job
+    id: u64,
+    /// Print only the payload, unmodified
+    #[arg(long, conflicts_with_all = ["output", "json"])]
+    payload: bool,
+    /// Print only the output, unmodified
+    #[arg(long, conflicts_with = "json")]
+    output: bool,
+}
+
+const TABLE: Table<8> = Table {
+    columns: [
+        ("ID", "id"),
+        ("STATE", "state"),
+        ("QUEUE", "queue"),
+        ("HANDLER", "handler"),
+        ("ATTEMPT", "attempt"),
+        ("SUBMITTED", "submitted_at_ms"),
+        ("RAN", "started_at_ms"),
+        ("ERROR", "error"),
+    ],
+    short: None,
+    optional: &[5, 4, 2],
+};
+
+/// Longest error in a table, in characters.
+const ERROR_CHARS: usize = 60;
+
+/// Width of the column of labels, in cells.
+const LABEL: usize = 9;
+
+fn in_list(job: &wire::Job) -> Value {
+    json!({
+        "id": job.id,
+        "state": job_state(job.state),
+        "index": job.submit_index,
+        "queue": job.queue,
+        "handler": job.handler,
+        "priority": job.priority,
+        "attempt": job.attempt,
+        "max_attempts": job.max_attempts,
+        "submitted_at_ms": job.submitted_at_ms,
+        "started_at_ms": job.started_at_ms,
+        "ended_at_ms": job.ended_at_ms,
+        "finished_at_ms": job.finished_at_ms,
+        "error": (!job.error.is_empty()).then_some(&job.error),
+    })
+}
+
+/// How long the last attempt ran, or has been running.
+fn ran(job: &wire::Job) -> Option<String> {
+    let end_ms = job.ended_at_ms.unwrap_or_else(now_ms);
+    Some(span_ms(end_ms.saturating_sub(job.started_at_ms?)))
+}
+
+/// A job with everything that is known of it.
+fn whole(job: &wire::Job, applied: u64) -> Value {
+    let event = |wire::JobEvent { at_ms, index, attempt, what, note }: &wire::JobEvent| json!({ "at_ms": at_ms, "index": index, "attempt": attempt, "what": what, "note": note });
+    let mut json = in_list(job);
+    add_bytes(&mut json, "result", job_output(job));
+    add_bytes(&mut json, "payload", Some(&job.payload));
+    json["completed_token"] = job.completed_token.into();
+    for (name, key) in [("unique_key", &job.unique_key), ("key", &job.key), ("batch", &job.batch)] {
+        if !key.is_empty() {
+            json[name] = key.as_str().into();
+        }
+    }
+    if !job.waits_for.is_empty() {
+        json["waits_for"] = job.waits_for.clone().into();
+    }
+    json["weight"] = job.weight.into();
+    json["expires_at_ms"] = job.expires_at_ms.into();
+    json["needs"] = job.needs.clone().into();
+    json["dependents"] = job.dependents.clone().into();
+    if let Some(progress) = &job.progress {
+        let steps = Vec::from_iter(progress.steps.iter().map(|step| &step.name));
+        json["progress"] =
+            json!({ "done": progress.done, "total": progress.total, "steps": steps, "log": progress.log });
+    }
+    json["history"] = job.history.iter().map(event).collect();
+    json["applied"] = applied.into();
+    json
+}
+
+/// Describes a job with its history. Long payloads and outputs are cut.
+fn describe(job: &wire::Job) -> String {
+    let wire::Job { id, priority, attempt, max_attempts, submit_index, .. } = job;
+    let (state, handler, queue) = (job_state(job.state), plain(&job.handler), plain(&job.queue));
+    let attempts = format!("attempt {attempt} of {max_attempts}, submitted at index {submit_index}");
+    let mut words = format!("job {id} {state}: handler {handler}, queue {queue}, priority {priority}, {attempts}");
+    let part = |bytes: &[u8], name: &str| excerpt(bytes, LABEL, &format!("raftdeck job {id} --{name}"));
+    let mut add = |label: &str, text: String| words += &format!("\n{label:LABEL$}{text}");
+    add("payload", part(&job.payload, "payload"));
+    if let Some(bytes) = job_output(job) {
+        add("output", part(bytes, "output"));
+    }
+    if let Some(token) = job.completed_token {
+        add("token", token.to_string());
+    }
+    job_details(job).into_iter().for_each(|(label, text)| add(label, text));
+    if !job.error.is_empty() {
+        add("error", plain(&job.error));
+    }
+    for wire::JobEvent { at_ms, index, attempt, what, note } in &job.history {
+        let note = if note.is_empty() { String::new() } else { format!(": {}", plain(note)) };
+        words += &format!("\n{}  index {index}  attempt {attempt}  {}{note}", clock(*at_ms), plain(what));
+    }
+    words
+}
+
+pub async fn list(target: &Target, args: &ListArgs, out: Out) -> Result<(), Failure> {
+    let client = target.client_of_caller()?;
+    if args.summary {
+        return out.outcome(selection::summarize(&client, &args.filter).await?);
+    }
+    let mut request = wire::ListRequest {
+        before_id: args.before.unwrap_or(0),
+        limit: args.limit,
+        allow_empty: true,
+        ..args.filter.request()
+    };
+    // A node looks at millions of jobs in parts, of which some have no match.
+    let mut reply = client.list(request.clone(), CALL_WITHIN).await?;
+    while reply.more && reply.jobs.len() < args.limit as usize && reply.next_before > 0 {
+        (request.before_id, request.limit) = (reply.next_before, args.limit - reply.jobs.len() as u32);
+        let next = client.list(request.clone(), CALL_WITHIN).await?;
+        reply.jobs.extend(next.jobs);
+        (reply.more, reply.next_before) = (next.more, next.next_before);
+    }
+    let jobs: Vec<Value> = reply.jobs.iter().map(in_list).collect();
+    // A node of an earlier release does not say where the next page begins.
+    let last = reply.jobs.last().map_or(0, |job| job.id);
+    let next = reply.more.then_some(if reply.next_before > 0 { reply.next_before } else { last });
+    out.print(&json!({ "jobs": jobs, "applied": reply.applied, "more": reply.more, "next_before": next }), || {
+        let row = |(json, job): (&Value, &wire::Job)| {
+            let mut row = TABLE.row(json);
+            row[4] = format!("{}/{}", job.attempt, job.max_attempts);
+            row[5] = clock(job.submitted_at_ms);
+            row[6] = ran(job).unwrap_or_else(|| "-".into());
+            row[7] = row[7].chars().take(ERROR_CHARS).collect();
+            row
+        };
+        let table = TABLE.text(out.columns, &jobs.iter().zip(&reply.jobs).map(row).collect::<Vec<_>>());
+        next.map_or(table.clone(), |next| format!("{table}\nmore: --before {next}"))
+    })
+}
+
+pub async fn show(target: &Target, args: &ShowArgs, out: Out) -> Result<(), Failure> {
+    let id = args.id;
+    let reply =
+        target.client_of_caller()?.get(JobId(id), 0, CALL_WITHIN).await.map_err(|error| job_error(id, &error))?;
+    let job = reply.job.ok_or_else(|| format!("job {id}: no such job"))?;
+    if args.payload {
+        return out.bytes(&job.payload);
+    }
+    if args.output {
+        let bytes =
+            job_output(&job).ok_or_else(|| format!("job {id} is {}: it has no output", job_state(job.state)))?;
+        return out.bytes(bytes);
+    }
+    out.print(&whole(&job, reply.applied), || describe(&job))
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_jobs::JobState;
+
+    use super::*;
+
+    #[test]
+    fn the_json_of_a_job_is_exact() {
+        let event = wire::JobEvent { at_ms: 5, index: 6, attempt: 1, what: "completed".into(), note: "by n1".into() };
+        let job = wire::Job {
+            id: 17,
+            queue: "default".into(),
+            handler: "echo".into(),
+            priority: 5,
+            state: JobState::Completed.number().into(),
+            attempt: 1,
+            max_attempts: 25,
+            submit_index: 42,
+            submitted_at_ms: 1,
+            started_at_ms: Some(2),
+            ended_at_ms: Some(5),
+            finished_at_ms: Some(5),
+            completed_token: Some(43),
+            payload: bytes::Bytes::from_static(b"h\xffi"),
+            result: bytes::Bytes::from_static(b"hi"),
+            history: vec![event],
+            ..wire::Job::default()
+        };
+        assert_eq!(
+            whole(&job, 50).to_string(),
+            concat!(
+                r#"{"id":17,"state":"completed","index":42,"queue":"default","handler":"echo","priority":5,"#,
+                r#""attempt":1,"max_attempts":25,"submitted_at_ms":1,"started_at_ms":2,"ended_at_ms":5,"finished_at_ms":5,"#,
+                r#""error":null,"result":"hi","payload":null,"payload_base64":"aP9p","#,
+                r#""completed_token":43,"weight":null,"expires_at_ms":null,"needs":[],"dependents":[],"#,
+                r#""history":[{"at_ms":5,"index":6,"attempt":1,"what":"completed","note":"by n1"}],"applied":50}"#,
+            )
+        );
+        let waiting =
+            wire::Job { state: JobState::Retryable.number().into(), completed_token: None, error: "no".into(), ..job };
+        let json = whole(&waiting, 50).to_string();
+        assert!(
+            json.contains(r#""error":"no","result":null,"#) && json.contains(r#""completed_token":null"#),
+            "{json}"
+        );
+    }
+}

@@ -1,0 +1,9 @@
+//! Verbs on jobs, queues, schedules and workers.
+
+pub mod limits;
+pub mod list;
+pub mod load;
+pub mod queues;
+pub mod schedule;
+pub mod submit;
+pub mod workers;

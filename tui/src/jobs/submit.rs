@@ -1,0 +1,409 @@
+//! `raftdeck submit`: submits one job, or one for each of many files.
+//!
+//! Laws:
+//! - all files are checked before anything is sent: if one is too large, the error names it and no job is submitted;
+//! - a job's id is printed only when a majority holds the job;
+//! - many files are sent in bulks, and a bulk is atomic; if a later bulk fails, the error says how many jobs were submitted.
+
+use std::{
+    fs,
+    io::{self, Read},
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use clap::{Args, builder::NonEmptyStringValueParser};
+use raftdeck_control::{
+    cluster::{
+        CALL_WITHIN, Target,
+        poll::{self, Seen},
+    },
+    failure::Failure,
+    text::{add_bytes, excerpt, job_output, job_state, ms, values},
+};
+use raftdeck_jobs::{IfExists, IfFailed, JobState, limits};
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    ids::JobId,
+    plain::plain,
+    wire::{After, Fence, Job, NewJob, Submitted, Unique},
+};
+use serde_json::{Value, json};
+
+use crate::Out;
+
+/// If a payload is too large, this much more is read to say how large it is.
+const COUNTED_BYTES_MAX: u64 = 1 << 30;
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("parents").multiple(true))]
+pub struct Submit {
+    /// Handler that runs the job: echo, sleep, fail, or one of the cluster file
+    handler: String,
+    /// Input of the job; `-` reads stdin
+    #[arg(conflicts_with_all = ["file", "bulk"], allow_negative_numbers = true)]
+    payload: Option<String>,
+    /// Read the payload from a file; repeat for several jobs
+    #[arg(long, value_name = "PATH")]
+    file: Vec<PathBuf>,
+    /// Submit one job per file; a folder means all files in it
+    #[arg(long, value_name = "PATH", num_args = 1..)]
+    bulk: Vec<PathBuf>,
+    #[command(flatten)]
+    job: JobArgs,
+    /// Start no sooner than this from now
+    #[arg(long, value_name = "DURATION", value_parser = values::duration, conflicts_with = "at")]
+    delay: Option<Duration>,
+    /// Start no sooner than this time: RFC 3339 or unix milliseconds
+    #[arg(long, value_name = "TIME", value_parser = values::moment_ms)]
+    at: Option<u64>,
+    /// Submit at most once per key (remembered for 24h)
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    idempotency_key: Option<String>,
+    /// Unique key: create no new job while another job of the queue holds it
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    unique: Option<String>,
+    /// Hold the unique key until the job has finished, or started
+    #[arg(long, value_name = "STATE", default_value = "finished", value_parser = ["finished", "started"], requires = "unique")]
+    unique_until: String,
+    /// Hold the unique key for this long instead, at most 1d
+    #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "unique", conflicts_with = "unique_until")]
+    unique_for: Option<Duration>,
+    /// If a job holds the unique key: return it, reject this one, replace its work, or debounce (replace its time, too)
+    #[arg(long, value_name = "POLICY", default_value = "return", requires = "unique")]
+    if_exists: IfExists,
+    /// Start after these jobs have finished
+    #[arg(long, value_name = "ID", value_delimiter = ',', group = "parents")]
+    after: Vec<u64>,
+    /// Start after all jobs of these batches of the queue have finished
+    #[arg(long, value_name = "NAME", value_delimiter = ',', group = "parents", value_parser = NonEmptyStringValueParser::new())]
+    after_batch: Vec<String>,
+    /// If one of them does not complete: cancel this job, run it, or run it only then (cancel, run, only)
+    #[arg(long, value_name = "POLICY", default_value = "cancel", requires = "parents")]
+    if_failed: IfFailed,
+    /// Start after these events, see `event`
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    after_event: Vec<String>,
+    /// Run the jobs of the queue with this key one at a time, in their order
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    key: Option<String>,
+    /// Let the key take turns with the other keys of the queue, in this proportion (1 to 1000)
+    #[arg(long, value_name = "N", requires = "key")]
+    weight: Option<u32>,
+    /// Add the job to this batch of the queue, see --after-batch
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    batch: Option<String>,
+    /// Run only on a worker with these labels
+    #[arg(long, value_name = "LABEL", value_delimiter = ',')]
+    needs: Vec<String>,
+    /// Discard the job unless it starts within this time
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    expires: Option<Duration>,
+    /// Do not start before `unsuspend`
+    #[arg(long, conflicts_with_all = ["parents", "after_event"])]
+    suspended: bool,
+    /// Submit only while this token holds the lock, e.g. `--fence nightly:$FENCE_TOKEN` under `lock nightly`
+    #[arg(long, value_name = "LOCK:TOKEN", value_parser = fence)]
+    fence: Option<Fence>,
+    /// Wait for the job; fails unless it completes
+    #[arg(long)]
+    wait: bool,
+    /// Give up waiting after this long
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = values::duration, requires = "wait")]
+    within: Duration,
+}
+
+fn fence(text: &str) -> Result<Fence, &'static str> {
+    let fence =
+        text.rsplit_once(':').and_then(|(lock, token)| Some(Fence { lock: lock.into(), token: token.parse().ok()? }));
+    fence.ok_or("expected a lock and a token such as nightly:17")
+}
+
+impl Submit {
+    fn after(&self) -> Vec<After> {
+        let after = After { if_failed: self.if_failed.as_str().into(), ..After::default() };
+        let batches = self.after_batch.iter().map(|batch| After { batch: batch.clone(), ..after.clone() });
+        self.after.iter().map(|job| After { job: *job, ..after.clone() }).chain(batches).collect()
+    }
+
+    fn unique(&self) -> Option<Unique> {
+        let key = self.unique.clone()?;
+        let until = if self.unique_for.is_some() { String::new() } else { self.unique_until.clone() };
+        Some(Unique { key, until, period_ms: self.unique_for.map_or(0, ms), if_exists: self.if_exists.as_str().into() })
+    }
+}
+
+/// How a job runs.
+#[derive(Debug, Args)]
+pub struct JobArgs {
+    /// Queue of the job
+    #[arg(long, default_value = "default")]
+    queue: String,
+    /// Priority: 0 runs first, 9 last
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(0..=i64::from(limits::PRIORITY_MAX)))]
+    priority: u8,
+    /// Discard the job after this many failed attempts
+    #[arg(long, value_name = "N", default_value_t = 25)]
+    max_attempts: u32,
+    /// Fixed delay between attempts [default: longer after each]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    retry_delay: Option<Duration>,
+    /// Time limit of one attempt
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    timeout: Option<Duration>,
+}
+
+impl JobArgs {
+    pub fn job(&self, handler: &str) -> NewJob {
+        NewJob {
+            handler: handler.to_owned(),
+            queue: self.queue.clone(),
+            priority: Some(self.priority.into()),
+            max_attempts: Some(self.max_attempts),
+            timeout_ms: self.timeout.map(ms),
+            retry_delay_ms: self.retry_delay.map(ms),
+            ..NewJob::default()
+        }
+    }
+}
+
+pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure> {
+    let template = NewJob {
+        run_at_ms: args.at,
+        delay_ms: args.delay.map_or(0, ms),
+        idempotency_key: args.idempotency_key.clone().unwrap_or_default(),
+        unique: args.unique(),
+        after: args.after(),
+        weight: args.weight,
+        batch: args.batch.clone().unwrap_or_default(),
+        needs: args.needs.clone(),
+        expires_ms: args.expires.map(ms),
+        suspended: args.suspended,
+        fence: args.fence.clone().map(Box::new),
+        events: args.after_event.clone(),
+        key: args.key.clone().unwrap_or_default(),
+        ..args.job.job(&args.handler)
+    };
+    let files = files(args)?;
+    if files.len() > 1 && args.idempotency_key.is_some() {
+        let count = files.len();
+        return Err(Failure::Usage(format!("--idempotency-key names one job, and {count} files are {count} jobs")));
+    }
+    let client = target.client_of_caller()?;
+    let wait = args.wait.then_some(args.within);
+    if files.is_empty() {
+        let job = NewJob { payload: payload(args.payload.as_deref())?, ..template };
+        return finish(&client, &[(client.submit(job, CALL_WITHIN).await?, None)], wait, out).await;
+    }
+    let is_single = args.bulk.is_empty() && files.len() == 1;
+    let mut waiting = Vec::new();
+    let mut done = 0;
+    for bulk in bulks(&files)? {
+        let jobs = bulk.iter().map(|path| Ok(NewJob { payload: read(path)?, ..template.clone() }));
+        let submitted = client.submit_bulk(jobs.collect::<Result<_, Failure>>()?, CALL_WITHIN).await;
+        let submitted = submitted.map_err(|error| match done {
+            0 => error.to_string(),
+            _ => format!("{error}; {done} of {} jobs were submitted", files.len()),
+        })?;
+        done += submitted.len();
+        let files = bulk.into_iter().map(|path| (!is_single).then_some(path));
+        waiting.extend(submitted.into_iter().zip(files));
+        if wait.is_none() {
+            finish(&client, &std::mem::take(&mut waiting), None, out).await?;
+        }
+    }
+    finish(&client, &waiting, wait, out).await
+}
+
+pub fn payload(given: Option<&str>) -> Result<Bytes, Failure> {
+    let text = given.unwrap_or_default();
+    if text != "-" {
+        return Ok(Bytes::copy_from_slice(text.as_bytes()));
+    }
+    read_limited(io::stdin().lock()).context("cannot read the payload from stdin")?.map_err(Into::into)
+}
+
+/// Reads a payload. If it is too large, reads on to say how large it is, up to [`COUNTED_BYTES_MAX`]: a device never ends.
+fn read_limited(mut input: impl Read) -> io::Result<Result<Bytes, String>> {
+    let mut bytes = Vec::new();
+    let limit = limits::PAYLOAD_BYTES_MAX as u64;
+    input.by_ref().take(limit + 1).read_to_end(&mut bytes)?;
+    if bytes.len() <= limits::PAYLOAD_BYTES_MAX {
+        return Ok(Ok(bytes.into()));
+    }
+    let rest = io::copy(&mut input.take(COUNTED_BYTES_MAX), &mut io::sink())?;
+    Ok(Err(too_large(limit + 1 + rest)))
+}
+
+fn too_large(bytes: u64) -> String {
+    format!("payload is {bytes} bytes, the limit is {}", limits::PAYLOAD_BYTES_MAX)
+}
+
+fn read(path: &Path) -> Result<Bytes, Failure> {
+    let read = fs::File::open(path).and_then(read_limited);
+    let read = read.with_context(|| format!("cannot read {}", path.display()))?;
+    read.map_err(|why| format!("{}: {why}", path.display()).into())
+}
+
+/// Returns all files to submit. A folder stands for the files in it, sorted by name, without its subfolders.
+fn files(args: &Submit) -> Result<Vec<PathBuf>, Failure> {
+    let mut files = args.file.clone();
+    for path in &args.bulk {
+        if !path.is_dir() {
+            files.push(path.clone());
+            continue;
+        }
+        let entries = fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let entries = entries.with_context(|| format!("cannot read {}", path.display()))?;
+        let mut inside: Vec<PathBuf> = entries.iter().map(fs::DirEntry::path).filter(|path| path.is_file()).collect();
+        if inside.is_empty() {
+            return Err(format!("no file in {}", path.display()).into());
+        }
+        inside.sort();
+        files.extend(inside);
+    }
+    Ok(files)
+}
+
+/// Splits the files into bulks, in order, each as large as the limits allow.
+fn bulks(files: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, Failure> {
+    let mut bulks: Vec<Vec<PathBuf>> = Vec::new();
+    let mut room_bytes = 0;
+    for path in files {
+        let metadata = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
+        if metadata.is_dir() {
+            return Err(format!("{} is a folder: --bulk takes folders", path.display()).into());
+        }
+        let bytes = metadata.len();
+        if bytes > limits::PAYLOAD_BYTES_MAX as u64 {
+            return Err(format!("{}: {}", path.display(), too_large(bytes)).into());
+        }
+        match bulks.last_mut() {
+            Some(bulk) if bulk.len() < limits::BULK_JOBS_MAX && bytes <= room_bytes => bulk.push(path.clone()),
+            _ => {
+                room_bytes = limits::BULK_BYTES_MAX as u64;
+                bulks.push(vec![path.clone()]);
+            }
+        }
+        room_bytes -= bytes;
+    }
+    Ok(bulks)
+}
+
+/// Prints the submitted jobs. With `wait`, waits for each and prints how it ended.
+async fn finish(
+    client: &Client,
+    submitted: &[(Submitted, Option<PathBuf>)],
+    wait: Option<Duration>,
+    out: Out,
+) -> Result<(), Failure> {
+    let deadline = wait.map(|within| Instant::now() + within);
+    let mut incomplete = None;
+    for (job, file) in submitted {
+        let file = file.as_ref().map(|path| path.display().to_string());
+        let label = file.as_ref().map_or_else(|| job.id.to_string(), |file| format!("{} {}", job.id, plain(file)));
+        let Some(deadline) = deadline else {
+            // The job of an earlier submit with the same key may have run since.
+            let known = match job.duplicate {
+                true => client.get(JobId(job.id), job.index, CALL_WITHIN).await.ok().and_then(|reply| reply.job),
+                false => None,
+            };
+            out.print(&to_json(job, known.as_ref(), file), || label)?;
+            continue;
+        };
+        let ended = wait_final(client, job, deadline).await?;
+        let (id, state) = (job.id, job_state(ended.state));
+        out.print(&to_json(job, Some(&ended), file), || match job_output(&ended) {
+            Some(bytes) => {
+                let shown = excerpt(bytes, 0, &format!("raftdeck job {id} --output"));
+                format!("{label} completed in attempt {}: {shown}", ended.attempt)
+            }
+            None => format!("{label} {state}"),
+        })?;
+        if job_output(&ended).is_none() {
+            let cause = if ended.error.is_empty() { String::new() } else { format!(": {}", ended.error) };
+            incomplete.get_or_insert(format!("job {id} ended {state}{cause}"));
+        }
+    }
+    incomplete.map_or(Ok(()), |message| Err(message.into()))
+}
+
+fn to_json(job: &Submitted, ended: Option<&Job>, file: Option<String>) -> Value {
+    let now = ended.map_or(job.state, |ended| ended.state);
+    let mut json = json!({ "id": job.id, "state": job_state(now), "index": job.index });
+    if let Some(ended) = ended {
+        add_bytes(&mut json, "result", job_output(ended));
+        json["error"] = (!ended.error.is_empty()).then_some(ended.error.as_str()).into();
+        json["attempt"] = ended.attempt.into();
+    }
+    if job.duplicate {
+        json["duplicate"] = true.into();
+    }
+    if let Some(file) = file {
+        json["file"] = file.into();
+    }
+    json
+}
+
+pub async fn wait_final(client: &Client, job: &Submitted, deadline: Instant) -> Result<Job, Failure> {
+    let (id, index) = (job.id, job.index);
+    let mut seen = job_state(job.state);
+    let within = deadline.saturating_duration_since(Instant::now());
+    poll::until(within, async || {
+        let left = deadline.saturating_duration_since(Instant::now());
+        match client.get(JobId(id), index, left).await {
+            Ok(reply) => {
+                let now = reply.job.ok_or_else(|| format!("job {id}: the node answered without it"))?;
+                seen = job_state(now.state);
+                if seen.parse::<JobState>().is_ok_and(JobState::is_final) {
+                    return Ok(Seen::Done(now));
+                }
+            }
+            // Reads can always be repeated: only the deadline ends the wait.
+            Err(ClientError::NotDone(_) | ClientError::Unknown(_)) => {}
+            Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),
+        }
+        let how = format!("it was submitted at index {index}");
+        Ok(Seen::NotYet(format!("job {id} is still {seen} at the end of the wait (--within); {how}")))
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn submitted_jobs_have_exact_json() {
+        let submitted = Submitted { id: 17, state: JobState::Available.number().into(), index: 42, duplicate: false };
+        let json = |ended, file| to_json(&submitted, ended, file).to_string();
+        assert_eq!(json(None, None), r#"{"id":17,"state":"available","index":42}"#);
+        let state = JobState::Completed.number().into();
+        let ended = Job { state, result: "hi".into(), attempt: 1, ..Job::default() };
+        assert_eq!(
+            json(Some(&ended), Some("a.txt".into())),
+            r#"{"id":17,"state":"completed","index":42,"result":"hi","error":null,"attempt":1,"file":"a.txt"}"#
+        );
+    }
+
+    #[test]
+    fn files_are_split_into_bulks_within_the_limits_unless_one_is_too_large() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = |name: &str, bytes: usize| {
+            let path = dir.path().join(name);
+            fs::File::create(&path).unwrap().set_len(bytes as u64).unwrap();
+            path
+        };
+        let full: Vec<PathBuf> = (0..5).map(|i| file(&format!("full{i}"), limits::PAYLOAD_BYTES_MAX)).collect();
+        let small = file("small", 1);
+        let sizes = |files: &[PathBuf]| bulks(files).unwrap().iter().map(Vec::len).collect::<Vec<_>>();
+        assert_eq!(sizes(&full), [4, 1]);
+        assert_eq!(sizes(&vec![small.clone(); 1001]), [1000, 1]);
+        assert_eq!(sizes(&[&full[..4], std::slice::from_ref(&small)].concat()), [4, 1]);
+        let large = file("large", limits::PAYLOAD_BYTES_MAX + 1);
+        let expected = format!("{}: payload is 1048577 bytes, the limit is 1048576", large.display());
+        assert_eq!(bulks(&[small, large]).unwrap_err(), Failure::Refused(expected));
+    }
+}

@@ -1,0 +1,66 @@
+//! `raftdeck lock` and `elect`: a command that runs while it holds a lock, or leads.
+
+use std::{ffi::OsString, time::Duration};
+
+use clap::Args;
+use raftdeck_control::{
+    cluster::{InGroup, Target},
+    failure::Failure,
+    text::duration,
+};
+use raftdeck_keys::lock_value;
+
+use super::held::{self, Hold};
+
+#[derive(Debug, Args)]
+pub struct Lock {
+    /// Name of the lock
+    name: String,
+    /// How many commands may hold it at the same time
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    limit: u32,
+    /// If this machine fails, the lock is free after this time
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    ttl: Duration,
+    #[command(flatten)]
+    group: InGroup,
+    /// Command to run; its variable FENCE_TOKEN is a number that grows with each holder
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+#[derive(Debug, Args)]
+pub struct Elect {
+    /// Name of the election
+    name: String,
+    /// Value to publish while elected [default: host name and process]
+    #[arg(long, value_name = "TEXT")]
+    value: Option<String>,
+    /// If this machine fails, another command is elected after this time
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    ttl: Duration,
+    #[command(flatten)]
+    group: InGroup,
+    /// Command to run; its variable FENCE_TOKEN is a number that grows with each leader
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+/// This process, as others see it: `HOST:PID`.
+fn own_name() -> String {
+    format!("{}:{}", raftdeck_shared::system::host_name().unwrap_or_default(), std::process::id())
+}
+
+pub async fn lock(target: &Target, args: &Lock) -> Result<(), Failure> {
+    let Lock { name, limit, ttl, group, command } = args;
+    let target = &group.select(target.clone()).await?;
+    let (value, what) = (lock_value(&own_name(), *limit as usize), format!("lock {name}"));
+    held::run(target, &Hold { key: name, limit: Some(*limit), value, ttl: *ttl, what }, command).await
+}
+
+pub async fn elect(target: &Target, args: &Elect) -> Result<(), Failure> {
+    let Elect { name, value, ttl, group, command } = args;
+    let target = &group.select(target.clone()).await?;
+    let (value, what) = (value.clone().unwrap_or_else(own_name), format!("election {name}"));
+    held::run(target, &Hold { key: name, limit: Some(1), value, ttl: *ttl, what }, command).await
+}

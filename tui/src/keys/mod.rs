@@ -1,0 +1,198 @@
+//! `raftdeck keys`: reads, writes and watches coordination keys. `services` lists those below `services/`.
+
+pub mod held;
+pub mod lock;
+
+use std::{ffi::OsString, time::Duration};
+
+use clap::{Args, Subcommand};
+use raftdeck_control::{
+    cluster::{
+        Target,
+        key_client::{Keys, end_of_prefix},
+    },
+    failure::Failure,
+    text::{Table, add_bytes, duration},
+};
+use raftdeck_shared::{
+    etcd::etcdserverpb::{
+        DeleteRangeRequest, KeyValue, PutRequest, WatchCreateRequest, event::EventType, kv_client::KvClient,
+    },
+    plain::plain,
+};
+use serde_json::{Value, json};
+
+use self::held::Hold;
+use crate::Out;
+
+/// Where services say that they are there: `services/NAME/INSTANCE`.
+const SERVICES: &str = "services/";
+
+const TABLE: Table<3> = Table {
+    columns: [("SERVICE", "service"), ("INSTANCE", "instance"), ("ADDRESS", "address")],
+    short: None,
+    optional: &[],
+};
+
+#[derive(Debug, Subcommand)]
+pub enum KeysCommand {
+    /// Print keys with their values
+    Get(Range),
+    /// Give a key a value; with a command, only while the command runs
+    Put(Put),
+    /// Delete keys
+    Delete(Range),
+    /// Print each change of keys as it happens
+    Watch(Watch),
+}
+
+#[derive(Debug, Args)]
+pub struct Range {
+    /// Name of the key
+    key: String,
+    /// All keys whose names begin with this
+    #[arg(long)]
+    prefix: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct Put {
+    /// Name of the key
+    key: String,
+    /// Its new value
+    value: String,
+    /// If this machine fails while the command runs, the key expires after this time
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration, requires = "command")]
+    ttl: Duration,
+    /// Command that runs while the key exists, such as a service whose address it is
+    #[arg(last = true)]
+    command: Vec<OsString>,
+}
+
+#[derive(Debug, Args)]
+pub struct Watch {
+    #[command(flatten)]
+    keys: Range,
+    /// Begin with the changes of this revision
+    #[arg(long, value_name = "REVISION")]
+    from: Option<i64>,
+}
+
+impl KeysCommand {
+    pub fn changes_cluster(&self) -> bool {
+        matches!(self, KeysCommand::Put(_) | KeysCommand::Delete(_))
+    }
+}
+
+impl Range {
+    /// The first key, and the end of the range.
+    fn bounds(&self) -> (Vec<u8>, Vec<u8>) {
+        let key = self.key.as_bytes().to_vec();
+        let end = if self.prefix { end_of_prefix(&key) } else { Vec::new() };
+        (if key.is_empty() { vec![0] } else { key }, end)
+    }
+}
+
+pub async fn run(target: &Target, command: &KeysCommand, out: Out) -> Result<(), Failure> {
+    if let KeysCommand::Put(Put { key, value, ttl, command }) = command
+        && !command.is_empty()
+    {
+        let (value, what) = (value.clone(), format!("key {key}"));
+        return held::run(target, &Hold { key, limit: None, value, ttl: *ttl, what }, command).await;
+    }
+    let keys = Keys::of(target)?;
+    match command {
+        KeysCommand::Get(range) => get(&keys, range, out).await,
+        KeysCommand::Put(put) => {
+            let (key, value) = (put.key.clone().into(), put.value.clone().into());
+            let request = PutRequest { key, value, ..Default::default() };
+            let reply = keys.call(async |node| KvClient::new(node).put(request.clone()).await).await?;
+            let revision = reply.header.unwrap_or_default().revision;
+            out.print(&json!({ "revision": revision }), || format!("{} written at revision {revision}", put.key))
+        }
+        KeysCommand::Delete(range) => {
+            let (key, range_end) = range.bounds();
+            let request = DeleteRangeRequest { key: key.into(), range_end: range_end.into(), prev_kv: false };
+            let reply = keys.call(async |node| KvClient::new(node).delete_range(request.clone()).await).await?;
+            let deleted = reply.deleted;
+            out.print(&json!({ "deleted": deleted }), || format!("{deleted} deleted"))
+        }
+        KeysCommand::Watch(Watch { keys: range, from }) => watch(&keys, range, from.unwrap_or(0), out).await,
+    }
+}
+
+fn to_json(key: &KeyValue) -> Value {
+    let mut json = json!({});
+    add_bytes(&mut json, "key", Some(&key.key));
+    add_bytes(&mut json, "value", Some(&key.value));
+    json["revision"] = key.mod_revision.into();
+    json["version"] = key.version.into();
+    json["lease"] = (key.lease != 0).then(|| format!("{:x}", key.lease)).into();
+    json
+}
+
+fn text(bytes: &[u8]) -> String {
+    plain(&String::from_utf8_lossy(bytes))
+}
+
+async fn get(keys: &Keys, range: &Range, out: Out) -> Result<(), Failure> {
+    let (key, range_end) = range.bounds();
+    let (found, revision) = keys.read_all(key, range_end).await?;
+    if found.is_empty() && !range.prefix {
+        return Err(format!("there is no key {:?}", range.key).into());
+    }
+    let all: Vec<Value> = found.iter().map(to_json).collect();
+    out.print(&json!({ "keys": all, "revision": revision }), || {
+        let line = |key: &KeyValue| match range.prefix {
+            true => format!("{} = {}", text(&key.key), text(&key.value)),
+            false => text(&key.value),
+        };
+        found.iter().map(line).collect::<Vec<_>>().join("\n")
+    })
+}
+
+/// Prints changes until it is interrupted. If a node fails, another one continues where it was.
+async fn watch(keys: &Keys, range: &Range, mut from: i64, out: Out) -> Result<(), Failure> {
+    let (key, range_end) = range.bounds();
+    loop {
+        let request = WatchCreateRequest {
+            key: key.clone().into(),
+            range_end: range_end.clone().into(),
+            start_revision: from,
+            ..Default::default()
+        };
+        let mut changes = keys.watch(request).await?;
+        while let Ok(Some(response)) = changes.message().await {
+            if response.canceled {
+                return Err(response.cancel_reason.into());
+            }
+            // The first response has the newest revision, and changes before that may be still to come.
+            if from == 0 || !response.created {
+                from = from.max(response.header.unwrap_or_default().revision + 1);
+            }
+            for event in response.events {
+                let is_deleted = event.r#type() == EventType::Delete;
+                let key = event.kv.unwrap_or_default();
+                let mut json = to_json(&key);
+                json["deleted"] = is_deleted.into();
+                out.print(&json, || match is_deleted {
+                    true => format!("{} {} deleted", key.mod_revision, text(&key.key)),
+                    false => format!("{} {} = {}", key.mod_revision, text(&key.key), text(&key.value)),
+                })?;
+            }
+        }
+    }
+}
+
+/// Lists the services that are there.
+pub async fn services(target: &Target, out: Out) -> Result<(), Failure> {
+    let (key, end) = (SERVICES.as_bytes().to_vec(), end_of_prefix(SERVICES.as_bytes()));
+    let (found, _) = Keys::of(target)?.read_all(key, end).await?;
+    let service = |key: &KeyValue| {
+        let path = text(&key.key[SERVICES.len()..]);
+        let (service, instance) = path.split_once('/').unwrap_or((&path, ""));
+        json!({ "service": service, "instance": instance, "address": text(&key.value) })
+    };
+    let services: Vec<Value> = found.iter().map(service).collect();
+    out.print(&json!({ "services": services }), || TABLE.of(out.columns, &services))
+}

@@ -1,0 +1,76 @@
+//! `man`: the manual page, with all commands by topic.
+
+use std::io;
+
+use clap::CommandFactory as _;
+use clap_mangen::Man;
+use raftdeck_control::failure::Failure;
+
+use crate::{Out, args::Cli, help};
+
+pub fn run(out: Out) -> Result<(), Failure> {
+    let page = page()?;
+    out.print(&page, || page.trim_end().to_owned())
+}
+
+fn page() -> Result<String, Failure> {
+    let mut command = Cli::command();
+    command.build();
+    let topics = help::by_topic(&command);
+    let whole = Man::new(command);
+    let mut page = Vec::new();
+    whole.render_title(&mut page)?;
+    whole.render_name_section(&mut page)?;
+    whole.render_synopsis_section(&mut page)?;
+    whole.render_description_section(&mut page)?;
+    let mut page = String::from_utf8(page)?;
+    for (topic, verbs) in topics {
+        page += &format!(".SH {}\n", topic.to_uppercase());
+        for verb in verbs {
+            page += &section(verb)?;
+        }
+    }
+    page += &part(|page| whole.render_options_section(page))?;
+    page += FILES;
+    Ok(page)
+}
+
+const FILES: &str = "\
+.SH EXIT STATUS
+0: done. 1: refused or failed. 2: wrong arguments.
+.SH FILES
+.TP
+\\&./.raftdeck
+The folder of a local cluster: cluster.toml, and the data and the log of each node.
+.TP
+~/.config/raftdeck/console.toml
+The settings of the console.
+";
+
+/// One command: how it is called, what it does, and its options.
+fn section(verb: clap::Command) -> Result<String, Failure> {
+    let name = verb.get_name().to_owned();
+    // The options of all commands are at the end of the page.
+    let man = Man::new(verb.mut_args(|argument| {
+        let is_everywhere = argument.is_global_set() || argument.get_id() == "help";
+        argument.hide(is_everywhere)
+    }));
+    let synopsis = part(|page| man.render_synopsis_section(page))?;
+    let description = part(|page| man.render_description_section(page))?;
+    let options = part(|page| man.render_options_section(page))?;
+    let parts = [synopsis, format!(".PP\n{description}"), options].map(|part| without_headings(&part));
+    Ok(format!(".SS {name}\n{}", parts.concat()))
+}
+
+fn part(render: impl FnOnce(&mut dyn io::Write) -> io::Result<()>) -> Result<String, Failure> {
+    let mut page = Vec::new();
+    render(&mut page)?;
+    Ok(String::from_utf8(page)?)
+}
+
+fn without_headings(page: &str) -> String {
+    page.lines()
+        .filter(|line| ![".SH ", ".ie ", ".el "].iter().any(|start| line.starts_with(start)))
+        .map(|line| format!("{line}\n"))
+        .collect()
+}

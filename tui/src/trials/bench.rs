@@ -1,0 +1,166 @@
+//! `bench`: starts or finds the clusters that `raftdeck_bench` measures, and prints the results.
+//!
+//! Law: however the call ends, the processes and the folder of a temporary cluster are removed ([`Temporary`]).
+
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Instant,
+};
+
+use anyhow::Context as _;
+use futures_util::future::LocalBoxFuture;
+use raftdeck_bench::{Args, Case, Cluster, Measured, Plan, WAITING_HANDLER};
+use raftdeck_control::{
+    cluster::{ClusterArgs, Target, View, ready, temporary::Temporary},
+    failure::Failure,
+    launch::{Folder, binary, new_file, ports, process},
+    signals::Signals,
+};
+use raftdeck_shared::{client::Credentials, cluster::Handler};
+
+use crate::Out;
+
+pub async fn run(cluster_args: &ClusterArgs, args: &Args, out: Out) -> Result<(), Failure> {
+    // The environment does not count: a running cluster gets load only if this very call names it.
+    let is_running = cluster_args.name_running();
+    let plan = raftdeck_bench::plan(args, is_running).map_err(Failure::Usage)?;
+    let running = if is_running { Some(Target::find(cluster_args)?) } else { None };
+    Signals::listen()
+        .context("bench")?
+        .or("bench", measure_all(&plan, running.as_ref(), cluster_args.dir.as_deref(), out))
+        .await
+}
+
+async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path>, out: Out) -> Result<(), Failure> {
+    let (mut violations, mut is_first) = (0, true);
+    let mut measure = async |case: &Case| -> Result<Measured, Failure> {
+        let site = match running {
+            Some(target) => Site::of_running(target).await?,
+            None => Site::start(case, parent).await?,
+        };
+        if std::mem::take(&mut is_first) {
+            warn_if_unoptimized(&site.view);
+        }
+        let measured = raftdeck_bench::measure(case, &site).await.map_err(|error| error.to_string())?;
+        violations += measured.violations();
+        Ok(measured)
+    };
+    match plan {
+        Plan::Cases(cases) => {
+            for case in cases {
+                let measured = measure(case).await?;
+                out.print(&measured, || measured.to_string())?;
+            }
+        }
+        Plan::Tables(tables) => {
+            for table in tables {
+                let mut rows = Vec::new();
+                for case in &table.cases {
+                    rows.push(measure(case).await?);
+                    if out.json {
+                        out.print(rows.last().expect("just added"), String::new)?;
+                    }
+                }
+                out.note(&table.format(&rows))?;
+            }
+        }
+    }
+    if violations > 0 {
+        return Err(format!("bench: {violations} acknowledged jobs were lost or completed twice").into());
+    }
+    Ok(())
+}
+
+fn warn_if_unoptimized(view: &View) {
+    let nodes = view.rows.iter().filter(|row| row.status.as_ref().is_some_and(|status| status.unoptimized));
+    let names: Vec<String> =
+        nodes.map(|row| row.name()).chain(cfg!(debug_assertions).then(|| "bench".into())).collect();
+    if !names.is_empty() {
+        eprintln!(
+            "warning: not optimized, so these figures are far too slow: {}; build with --release or --profile dist",
+            names.join(", ")
+        );
+    }
+}
+
+/// The cluster that a case is measured on.
+struct Site {
+    target: Target,
+    view: View,
+    /// The nodes, if they were started for the case.
+    own: Option<Temporary>,
+}
+
+impl Site {
+    async fn of_running(target: &Target) -> Result<Site, Failure> {
+        Ok(Site { target: target.clone(), view: View::gather(target).await.reached()?, own: None })
+    }
+
+    /// Starts a cluster in a new folder below `parent`.
+    async fn start(case: &Case, parent: Option<&Path>) -> Result<Site, Failure> {
+        let mut file = new_file(ports::free(usize::from(case.nodes))?);
+        file.groups.count = case.groups.into();
+        // The bench completes the jobs itself.
+        file.executor.concurrency = 0;
+        file.handlers.insert(WAITING_HANDLER.to_owned(), Handler { external: true, ..Handler::default() });
+        let nodes = Temporary::create("bench", parent, &file)?;
+        let view = nodes.start().await?;
+        Ok(Site { target: Target::of_folder(&nodes.folder), view, own: Some(nodes) })
+    }
+
+    fn folder(&self) -> Result<&Folder, String> {
+        self.own.as_ref().map(|own| &own.folder).ok_or_else(|| "a running cluster is left as it is".to_owned())
+    }
+}
+
+impl Cluster for Site {
+    fn addresses(&self) -> Vec<String> {
+        self.target.addresses().collect()
+    }
+
+    fn credentials(&self) -> Credentials {
+        self.target.credentials.clone()
+    }
+
+    fn voters(&self) -> usize {
+        self.view.voters().current.len()
+    }
+
+    fn pids(&self) -> BTreeMap<String, u32> {
+        if let Ok(folder) = self.folder() {
+            let nodes = folder.file.nodes.iter();
+            return nodes.filter_map(|node| Some((node.name.clone(), folder.process(node)?.pid))).collect();
+        }
+        let is_local = |api: &str| api.parse::<SocketAddr>().is_ok_and(|api| api.ip().is_loopback());
+        let local = self.view.rows.iter().filter(|row| is_local(&row.member.api));
+        let pids = local.filter_map(|row| Some((row.name(), row.status.as_ref()?.pid)));
+        pids.filter(|(_, pid)| process::program(*pid).as_deref() == Some(binary::NAME)).collect()
+    }
+
+    fn data_dir(&self) -> Option<PathBuf> {
+        self.folder().ok().map(|folder| folder.dir.clone())
+    }
+
+    fn kill_leader(&self) -> LocalBoxFuture<'_, Result<(String, Instant), String>> {
+        Box::pin(async {
+            let view = View::gather(&self.target).await;
+            let name = view.name_of(view.leader_id().ok_or("no leader to kill")?);
+            let folder = self.folder()?;
+            let process = folder.process(folder.node(&name)?).ok_or_else(|| format!("{name} is not running"))?;
+            let killed = Instant::now();
+            process.kill();
+            Ok((name, killed))
+        })
+    }
+
+    fn restart(&self, node: String) -> LocalBoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let folder = self.folder()?;
+            let started = folder.restart_node(&node)?;
+            ready::one(folder, folder.node(&node)?, &started).await?;
+            ready::caught_up(folder, &node).await
+        })
+    }
+}

@@ -1,0 +1,144 @@
+//! `chaos`: faults from a seed on a real cluster, while jobs are submitted; a verdict and a report.
+//!
+//! `plan` draws the faults, `run` injects them and checks what happens, and `report` and `chart` show it. `acts` changes
+//! disks and members. `checks` has the load of schedules, keys and locks, and `audit` reads finished jobs again.
+
+mod acts;
+mod audit;
+mod chart;
+mod checks;
+mod plan;
+mod report;
+mod run;
+
+use std::{fs, path::PathBuf, time::Duration};
+
+use anyhow::Context as _;
+use clap::Args;
+use raftdeck_control::{
+    cluster::{ClusterArgs, Target, temporary::Temporary},
+    failure::Failure,
+    launch::{new_file, ports},
+    signals::Signals,
+    text::{format_duration, now_ms, values},
+};
+use raftdeck_shared::{
+    cluster::{GroupSettings, NODES_MAX, Timing},
+    groups::GROUPS_MAX,
+};
+use serde_json::json;
+
+use self::run::Settings;
+use crate::Out;
+
+/// Short leases: jobs of a killed node soon continue elsewhere.
+const LEASE_MS: u64 = 2_000;
+
+#[derive(Debug, Args)]
+pub struct Chaos {
+    /// How long faults are injected
+    #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = values::duration)]
+    length: Duration,
+    /// Seed that the faults are drawn from [default: a new one]
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Start a throwaway cluster with this many nodes, instead of using a running one; its disks and members change, too
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
+    nodes: Option<u8>,
+    /// Number of Raft groups of that cluster [default: 1]
+    #[arg(long, value_name = "G", requires = "nodes", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
+    groups: Option<u8>,
+    /// Number of nodes that hold each group [default: 3]
+    #[arg(long, value_name = "R", requires = "groups", value_parser = clap::value_parser!(u8).range(1..=9))]
+    replicas: Option<u8>,
+    /// Multiply the timeouts of that cluster, for a busy machine [default: 1]
+    #[arg(long, value_name = "FACTOR", requires = "nodes", value_parser = clap::value_parser!(u8).range(1..=20))]
+    slower: Option<u8>,
+    /// Jobs per second, as far as the cluster keeps up
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    rate: u32,
+    /// Time in which each group must elect a leader after faults have ended
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = values::duration)]
+    leader_within: Duration,
+    /// Time in which nodes must start, replicas must move or be refilled, and the last jobs must end
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = values::duration)]
+    recover_within: Duration,
+    /// HTML file for the report; an older one is replaced [default: raftdeck-chaos-SEED.html]
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+}
+
+pub async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: Out) -> Result<(), Failure> {
+    let mut signals = Signals::listen().context("chaos")?;
+    let seed = args.seed.unwrap_or_else(|| now_ms() % 1_000_000);
+    let path = args.report.clone().unwrap_or_else(|| format!("raftdeck-chaos-{seed}.html").into());
+    let own = match args.nodes {
+        None => None,
+        Some(nodes) => {
+            let mut file = new_file(ports::free(usize::from(nodes))?);
+            file.enable_faults = true;
+            let (factor, timing) = (u64::from(args.slower.unwrap_or(1)), &mut file.timing);
+            let Timing { tick_ms, heartbeat_ms, election_min_ms, election_max_ms, .. } = timing;
+            [tick_ms, heartbeat_ms, election_min_ms, election_max_ms].into_iter().for_each(|ms| *ms *= factor);
+            file.executor.lease_ms = factor * LEASE_MS;
+            file.groups = args.group_settings(nodes)?;
+            file.jobs.keep_finished = audit::KEPT_PER_GROUP * file.groups.count as u64;
+            let own = Temporary::create("chaos", cluster_args.dir.as_deref(), &file)?;
+            // Nodes that are only slow get more time in the run.
+            let is_running = || own.folder.file.nodes.iter().all(|node| own.folder.process(node).is_some());
+            let start =
+                async { own.start().await.map(drop).or_else(|why| if is_running() { Ok(()) } else { Err(why) }) };
+            signals.or("chaos", start).await?;
+            Some(own)
+        }
+    };
+    let target = match &own {
+        Some(own) => Target::of_folder(&own.folder),
+        None => Target::find(cluster_args)?,
+    };
+    let Chaos { length, rate, leader_within, recover_within, .. } = *args;
+    let settings = Settings { seed, length, rate, leader_within, recover_within, is_throwaway: own.is_some() };
+    out.note(&format!("chaos with seed {seed} for {}", format_duration(args.length)))?;
+    // A folder that cannot be written is noticed before the run.
+    fs::write(&path, "").with_context(|| path.display().to_string())?;
+    let record = run::run(&target, &settings, &mut signals, out).await;
+    let record = record.inspect_err(|_| drop(fs::remove_file(&path)))?;
+    let verdict = record.verdict(seed);
+    fs::write(&path, report::html(&record, &verdict, &args.again(seed))).with_context(|| path.display().to_string())?;
+    let path = path.display();
+    let mut json = json!(verdict);
+    json["report"] = path.to_string().into();
+    out.print(&json, || format!("{verdict}\nreport: {path}"))?;
+    let Some(first) = verdict.violations.first() else { return Ok(()) };
+    let kept = own.map(|own| format!("; logs and data are kept in {}", own.keep().display())).unwrap_or_default();
+    Err(format!("chaos: {} violated, the first: {first}{kept}", verdict.violations.len()).into())
+}
+
+impl Chaos {
+    fn group_settings(&self, nodes: u8) -> Result<GroupSettings, Failure> {
+        let (count, default) = (self.groups.unwrap_or(1).into(), GroupSettings::default());
+        match self.replicas {
+            Some(replicas) if replicas > nodes => {
+                Err(Failure::Usage(format!("--replicas is {replicas}, the limit is the number of nodes, {nodes}")))
+            }
+            Some(replicas) if count == 1 && replicas != nodes => Err(Failure::Usage(
+                "--replicas needs --groups of 2 or more: a single group has a replica on every node".into(),
+            )),
+            _ if count == 1 => Ok(default),
+            replicas => Ok(GroupSettings {
+                count,
+                replicas: replicas.map_or(default.replicas.min(nodes.into()), usize::from),
+                ..default
+            }),
+        }
+    }
+
+    /// The command line that injects the same faults again.
+    fn again(&self, seed: u64) -> String {
+        let options =
+            [("nodes", self.nodes), ("groups", self.groups), ("replicas", self.replicas), ("slower", self.slower)];
+        let nodes: String =
+            options.iter().filter_map(|(name, value)| Some(format!(" --{name} {}", (*value)?))).collect();
+        format!("raftdeck chaos --seed {seed} --for {} --rate {}{nodes}", format_duration(self.length), self.rate)
+    }
+}

@@ -1,0 +1,208 @@
+//! `learn`: lessons about Raft. A lesson is a scenario with texts and questions; `node/sim/SCENARIOS.md` describes the language.
+
+use std::{
+    io::{self, IsTerminal as _},
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use clap::Args;
+use futures_util::StreamExt as _;
+use raftdeck_console::{
+    self,
+    history::simulation::Simulation,
+    io::{headless::Headless, settings::ConsoleArgs},
+};
+use raftdeck_control::{
+    cluster::Target,
+    failure::{Failure, print_to_stderr},
+    scenario::{
+        library::{self, Entry},
+        support, throwaway,
+    },
+    signals::Signals,
+    text::{Table, count, ms},
+};
+use raftdeck_sim::{PlayError, play};
+use serde_json::json;
+
+use super::{handout, simulation};
+use crate::{Out, console::write_svg};
+
+#[derive(Debug, Args)]
+pub struct Learn {
+    /// Name or number of the lesson; without one, lists all
+    #[arg(value_name = "NAME")]
+    name: Option<String>,
+    /// Take the lesson from this file
+    #[arg(long, value_name = "FILE", conflicts_with = "name")]
+    from: Option<PathBuf>,
+    /// Print the lesson as text, for a handout
+    #[arg(long, conflicts_with = "check")]
+    print: bool,
+    /// Run the lesson as a test, or all lessons
+    #[arg(long)]
+    check: bool,
+    /// Run it in the simulator, not on real nodes
+    #[arg(long)]
+    sim: bool,
+    /// Draw the lesson as an animated SVG picture of 80 by 24 characters; the file must not exist
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["print", "check"])]
+    svg: Option<PathBuf>,
+}
+
+/// The seed of simulated lessons.
+const SEED: u64 = 1;
+
+/// The size of a picture.
+const SIZE: (u16, u16) = (80, 24);
+
+/// How long a slow reader stops before a step.
+const READING: Duration = Duration::from_secs(30);
+
+const TABLE: Table<5> = Table {
+    columns: [
+        ("NUMBER", "number"),
+        ("LESSON", "name"),
+        ("TITLE", "title"),
+        ("MINUTES", "minutes"),
+        ("RUNS ON", "runs_on"),
+    ],
+    short: None,
+    optional: &[4, 0, 3],
+};
+
+pub async fn run(args: &Learn, console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+    let chosen = match (&args.from, &args.name) {
+        (Some(file), _) => Some(Entry::read(file)?),
+        (None, Some(name)) => Some(library::find(name)?),
+        (None, None) => None,
+    };
+    if let Some(entry) = chosen.as_ref().filter(|_| args.sim || args.svg.is_some()) {
+        entry.scenario.check_simulated().map_err(|error| format!("{}: {}", entry.name, error.message))?;
+    }
+    match chosen {
+        chosen if args.check => {
+            let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
+            let mut lessons = chosen.map_or_else(library::lessons, |one| Ok(vec![one]))?;
+            lessons.retain(|entry| !(args.sim && entry.needs_real_nodes()));
+            signals.or("learn", check(lessons, args.sim, out)).await
+        }
+        None => list(&library::lessons()?, out),
+        Some(entry) if args.print => {
+            let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
+            let text = signals.or("learn", handout::markdown(&entry, SEED)).await?;
+            out.print(&json!({ "name": entry.name, "markdown": text }), || text.trim_end().to_owned())
+        }
+        Some(entry) if let Some(picture) = &args.svg => {
+            let svg = Headless::lesson(simulation(&entry), &entry.lesson, SIZE, console_args).await?;
+            write_svg(picture, &svg, out)
+        }
+        Some(entry) if out.json => list(&[entry], out),
+        Some(entry) if args.sim || entry.lesson.simulated.is_some() => simulate(&entry, console_args, out).await,
+        Some(entry) => take(entry, console_args).await,
+    }
+}
+
+/// Opens the console with the lesson, on a cluster that lasts as long.
+async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
+    raftdeck_console::need_terminal("raftdeck learn NAME --print")?;
+    support::check(&entry.scenario).map_err(|error| format!("{}: {error}", entry.name))?;
+    let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
+    print_to_stderr("starting the nodes ..");
+    let cluster = signals.or("learn", throwaway::start("learn", &entry.scenario)).await?;
+    raftdeck_console::learn(&Target::of_folder(&cluster.folder), entry.lesson, console_args).await?;
+    if let Some(next) = library::lessons()?.get(entry.number).filter(|_| entry.number > 0) {
+        print_to_stderr(&format!("next lesson: raftdeck learn {}", next.name));
+    }
+    Ok(())
+}
+
+fn list(lessons: &[Entry], out: Out) -> Result<(), Failure> {
+    let lessons: Vec<_> = lessons.iter().map(Entry::to_json).collect();
+    out.print(&lessons, || {
+        let table = TABLE.text(out.columns, &lessons.iter().map(|lesson| TABLE.row(lesson)).collect::<Vec<_>>());
+        format!("{table}\n\nStart one with: raftdeck learn NAME")
+    })
+}
+
+/// Lessons that run on real clusters at the same time. They mostly wait for timers.
+const CLUSTERS_MAX: usize = 4;
+
+/// Runs lessons as tests, and prints how each of them ended.
+async fn check(lessons: Vec<Entry>, is_simulated: bool, out: Out) -> Result<(), Failure> {
+    let (all, mut failed) = (lessons.len(), 0);
+    let tests = lessons.into_iter().map(|entry| async move {
+        let start = Instant::now();
+        let is_simulated = is_simulated || entry.lesson.simulated.is_some();
+        let tested = match is_simulated {
+            true => simulated(&entry).map_err(|error| error.to_string()),
+            false => throwaway::test("learn", &entry.scenario, |_| {}).await,
+        };
+        (entry, is_simulated, tested.err(), start.elapsed())
+    });
+    let mut tests = futures_util::stream::iter(tests).buffer_unordered(CLUSTERS_MAX);
+    while let Some((Entry { name, lesson, .. }, was_simulated, error, took)) = tests.next().await {
+        failed += usize::from(error.is_some());
+        let ran_on = if was_simulated { "simulator" } else { "real nodes" };
+        let json =
+            json!({ "name": name, "ok": error.is_none(), "error": error, "ran_on": ran_on, "took_ms": ms(took) });
+        out.print(&json, || match (&error, &lesson.simulated) {
+            (Some(error), _) => format!("{name}: {error}"),
+            (None, Some(why)) => format!("{name}: ok, only in the simulator: {why}"),
+            (None, None) => format!("{name}: ok ({:.1} s, {ran_on})", took.as_secs_f64()),
+        })?;
+    }
+    if failed == 0 { Ok(()) } else { Err(format!("{failed} of {} failed", count(all, "lesson")).into()) }
+}
+
+/// Runs a lesson in the simulator, for a reader who never stops, and for a slow one.
+fn simulated(entry: &Entry) -> Result<(), PlayError> {
+    for scenario in [&entry.scenario, &entry.scenario.with_pauses(READING)] {
+        play(scenario, SEED, |_, _, _| {})?;
+    }
+    Ok(())
+}
+
+fn simulation(entry: &Entry) -> Simulation {
+    simulation::of_scenario(entry.scenario.with_moments(), SEED, format!("raftdeck learn {} --sim", entry.name))
+}
+
+/// Shows the lesson in the simulator: in the console, or as a transcript.
+async fn simulate(entry: &Entry, console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+    if io::stdout().is_terminal() && io::stdin().is_terminal() {
+        return Ok(raftdeck_console::learn_simulated(simulation(entry), &entry.lesson, console_args).await?);
+    }
+    let transcript = raftdeck_sim::rewrite(&entry.text, SEED).map_err(|error| format!("{}: {error}", entry.name))?;
+    out.print(&transcript.lines().collect::<Vec<_>>(), || transcript.trim_end().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_first_lessons_run_in_the_simulator() {
+        check_lessons(2).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "plays every lesson"]
+    async fn every_lesson_with_one_group_runs_in_the_simulator() {
+        check_lessons(usize::MAX).await;
+    }
+
+    /// Checks which lessons the simulator accepts, and plays the first ones.
+    async fn check_lessons(played: usize) {
+        for entry in library::lessons().unwrap() {
+            if entry.needs_real_nodes() {
+                assert!(simulated(&entry).unwrap_err().to_string().contains("runs only on real nodes"));
+                continue;
+            }
+            simulated(&entry).unwrap_or_else(|error| panic!("{}: {error}", entry.name));
+            if entry.number <= played {
+                handout::markdown(&entry, SEED).await.unwrap();
+            }
+        }
+    }
+}

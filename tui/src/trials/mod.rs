@@ -1,0 +1,10 @@
+//! Verbs that try a cluster: under load, under faults, in a lesson or in the simulator.
+
+pub mod bench;
+pub mod chaos;
+pub mod demo;
+pub mod handout;
+pub mod learn;
+pub mod scenario;
+pub mod sim;
+mod simulation;

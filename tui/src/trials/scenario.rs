@@ -1,0 +1,106 @@
+//! `scenario`: runs a scenario on the running cluster, and judges it.
+
+use std::time::Instant;
+
+use clap::Args;
+use raftdeck_control::{
+    cluster::{ClusterArgs, Target, View},
+    failure::Failure,
+    scenario::{
+        library, play,
+        support::{check, waits_for_leader},
+    },
+    signals::Signals,
+    text::{Table, count, ms},
+};
+use raftdeck_scenario::statement::{Command, Line, Scenario};
+use raftdeck_shared::{cluster::Timing, ids::NodeId};
+use serde_json::json;
+
+use crate::Out;
+
+#[derive(Debug, Args)]
+pub struct Run {
+    /// Scenario file, or the name of a built-in scenario; without one, lists those
+    #[arg(value_name = "FILE|NAME")]
+    scenario: Option<String>,
+}
+
+const TABLE: Table<2> = Table { columns: [("SCENARIO", "name"), ("RUNS ON", "runs_on")], short: None, optional: &[1] };
+
+/// Lists the built-in scenarios.
+fn list(out: Out) -> Result<(), Failure> {
+    let scenarios: Result<Vec<_>, String> = library::scenarios()
+        .map(|(name, text)| {
+            let scenario = Scenario::parse(text).map_err(|error| format!("{name}: {error}"))?;
+            let rule: Vec<&str> = text.lines().map_while(|line| line.strip_prefix('#')).map(str::trim).collect();
+            let runs_on = if check(&scenario).is_ok() && waits_for_leader(&scenario) {
+                "real nodes, simulator"
+            } else {
+                "simulator"
+            };
+            Ok(json!({ "name": name, "rule": rule.join(" "), "runs_on": runs_on }))
+        })
+        .collect();
+    let scenarios = scenarios?;
+    out.print(&scenarios, || {
+        let rows: Vec<_> = scenarios.iter().map(|scenario| TABLE.row(scenario)).collect();
+        format!("{}\n\nRun one with: raftdeck scenario NAME, or: raftdeck sim NAME", TABLE.text(out.columns, &rows))
+    })
+}
+
+pub async fn run(cluster_args: &ClusterArgs, args: &Run, out: Out) -> Result<(), Failure> {
+    let Some(name) = &args.scenario else { return list(out) };
+    let text = library::read(name)?;
+    let scenario = Scenario::parse(&text).map_err(|error| format!("{name}: {error}"))?;
+    check(&scenario).map_err(|error| format!("{name}: {error}"))?;
+    let target = &Target::find(cluster_args)?;
+    fits(&scenario, &View::gather(target).await.reached()?).map_err(|why| format!("{name}: {why}"))?;
+    if !waits_for_leader(&scenario) {
+        out.note("this scenario does not begin with `lead` or `until`: it may rely on a new, simulated cluster")?;
+    }
+    let start = Instant::now();
+    let mut signals = Signals::listen().map_err(|error| format!("scenario: {error}"))?;
+    let print = move |line: &Line| {
+        let _ = out.note(&line.text); // A closed pipe does not end the scenario.
+    };
+    let played =
+        async { play(target, scenario.lines.clone(), print).await.map_err(|error| format!("{name}: {error}")) };
+    let played = signals.or("scenario", played).await;
+    out.note("the cluster stays as the scenario left it; `raftdeck up` and `raftdeck heal` repair it")?;
+    played?;
+    let is_expectation = |line: &&Line| matches!(line.command, Some(Command::Expect(_) | Command::Until(..)));
+    let held = scenario.lines.iter().filter(is_expectation).count();
+    let took_ms = ms(start.elapsed());
+    out.print(&json!({ "scenario": name, "ok": true, "expectations": held, "took_ms": took_ms }), || {
+        format!("{name}: {} held ({:.1} s)", count(held, "expectation"), start.elapsed().as_secs_f64())
+    })
+}
+
+/// Checks that the running cluster is one that the scenario is written for.
+fn fits(scenario: &Scenario, view: &View) -> Result<(), String> {
+    for line in &scenario.lines {
+        let Some(Command::Cluster { nodes, slow, groups, .. }) = line.command else { continue };
+        let wanted = groups.map_or(1, |groups| groups.count);
+        let groups = view.groups();
+        if wanted != groups.len().max(1) {
+            return Err(format!(
+                "line {}: expected {}, found {}",
+                line.number,
+                count(wanted, "group"),
+                groups.len().max(1)
+            ));
+        }
+        let voters = groups.iter().fold(view.voters().all(), |all, group| &all | &group.replicas);
+        if !voters.iter().copied().eq((1..=nodes).map(NodeId)) {
+            let found = count(voters.len(), "voter");
+            return Err(format!("line {}: expected a cluster of n1 to n{nodes}, found {found}", line.number));
+        }
+        let timeout_ms = view.statuses().map(|status| status.election_timeout_ms).max().unwrap_or_default();
+        if timeout_ms > 0 && slow != (timeout_ms >= Timing::slow().election_min_ms) {
+            let (wanted, how) = if slow { ("slow", "`up --slow`") } else { ("normal", "`up` without --slow") };
+            return Err(format!("line {}: expected a cluster at {wanted} speed, as {how} creates it", line.number));
+        }
+    }
+    Ok(())
+}
