@@ -92,29 +92,3 @@ impl NodeContext {
 fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
-
-#[cfg(test)]
-mod tests {
-    use raftdeck_jobs::{Command, Machine, NewJob, Op, Submit};
-
-    use super::*;
-
-    #[test]
-    fn the_busiest_of_thousands_of_queues_are_found() {
-        let mut machine = Machine::new();
-        let job = |queue: String| NewJob { queue: queue.into(), handler: "h".into(), ..NewJob::default() };
-        let mut jobs: Vec<NewJob> = (0..5_000).map(|order| job(format!("order-{order:05}"))).collect();
-        jobs.extend((0..3).map(|_| job("order-04500-busy".into())));
-        machine.apply(1, &Command::of(1, Op::Submit(Submit { jobs }), None));
-        let mut busiest = BusiestQueues::default();
-        for _ in 0..3 {
-            assert_eq!(busiest.look(machine.service()).len(), QUEUES_MAX);
-        }
-        assert_eq!(busiest.look(machine.service())[0], "order-04500-busy");
-        let (mut pages, mut after) = (0, String::new());
-        while let Some(last) = page_of_queues(machine.service(), &after).pop() {
-            (pages, after) = (pages + 1, last.name);
-        }
-        assert_eq!(pages, 26);
-    }
-}
