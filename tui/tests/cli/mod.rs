@@ -456,7 +456,7 @@ fn a_replay_without_a_terminal_explains_its_error() {
     let (code, out, err) = call(&["replay", "/nowhere/a.jsonl"]);
     assert_eq!((code, out.as_str(), err.lines().count()), (1, "", 1), "{err}");
     assert!(err.starts_with("error: /nowhere/a.jsonl: "), "{err}");
-    let recording = concat!(env!("CARGO_MANIFEST_DIR"), "/screens/demo.jsonl");
+    let recording = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/pictures/demo.jsonl");
     let line = "the console needs a terminal; without one, use: raftdeck replay FILE --svg PICTURE";
     assert_eq!(call(&["replay", recording]), error(1, line));
 }
@@ -464,7 +464,7 @@ fn a_replay_without_a_terminal_explains_its_error() {
 #[test]
 fn an_animated_picture_starts_at_the_start_of_the_recording_by_default() {
     let folder = tempfile::tempdir().unwrap();
-    let recording = concat!(env!("CARGO_MANIFEST_DIR"), "/screens/demo.jsonl");
+    let recording = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/pictures/demo.jsonl");
     let draw = |name: &str, more: &[&str]| {
         let file = folder.path().join(name);
         let words = ["replay", recording, "--svg", file.to_str().unwrap(), "--for", "2s"];

@@ -98,7 +98,7 @@ fn recorded(file: &str) -> (Vec<(Time, Fact)>, Model) {
 
 #[test]
 fn every_step_of_a_recording_shows_one_moment() {
-    for file in ["src/console/tests/three.jsonl", "screens/demo.jsonl"] {
+    for file in ["src/console/tests/three.jsonl", "../docs/pictures/demo.jsonl"] {
         let (facts, mut model) = recorded(file);
         playback::to(&mut model, u64::MAX);
         let mut steps = 0;

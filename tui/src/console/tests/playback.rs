@@ -142,7 +142,7 @@ fn a_recording_shows_the_recorded_screen() {
     assert!(text(&model, 120, 34).contains("REPLAY"));
 }
 
-/// `screens/record.sh` recorded three real nodes: their leader is killed and restarted, then the next leader is cut off and
+/// `docs/pictures/record.sh` recorded three real nodes: their leader is killed and restarted, then the next leader is cut off and
 /// healed. Later releases must read such recordings, too.
 #[test]
 fn a_recording_of_a_real_cluster_can_be_shown() {

@@ -2,7 +2,7 @@
 # Records a real cluster for the pictures: the leader is killed and restarted, then the next leader is cut off with one
 # follower. This takes 15 seconds.
 #
-#   cargo build --release --workspace && tui/screens/record.sh tui/screens/demo.jsonl [NODES]
+#   cargo build --release --workspace && docs/pictures/record.sh docs/pictures/demo.jsonl [NODES]
 set -eu
 file=$1
 nodes=${2:-5}

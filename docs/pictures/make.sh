@@ -1,0 +1,26 @@
+#!/bin/sh
+# Draws the pictures of the manual from a recording of a real cluster (made by record.sh) and from lessons, so that every run
+# gives the same pictures.
+#
+#   cargo build --release --workspace && docs/pictures/make.sh
+set -eu
+cd "$(dirname "$0")"
+program=${RAFTDECK:-../../target/release/raftdeck}
+unset NO_COLOR
+export LC_ALL=C.UTF-8
+
+# NAME SIZE AT KEYS
+draw() {
+  rm -f "$1.svg"
+  "$program" --config /dev/null --theme dark replay demo.jsonl --svg "$1.svg" --size "$2" --at "$3" --keys "$4"
+}
+
+draw votes 80x24 1700ms '3'
+draw split 120x40 5100ms ''
+draw split-80x24 80x24 5100ms ''
+
+# Lessons run in the simulator, which gives the same result every time.
+for lesson in leader-dies split-brain how-an-entry-is-committed; do
+  rm -f "$lesson.svg"
+  "$program" --config /dev/null --theme dark learn "$lesson" --svg "$lesson.svg"
+done
