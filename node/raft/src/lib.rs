@@ -69,7 +69,7 @@
 //! - An old copy of a whole directory has lost votes and entries without a trace. The host must detect it.
 //! - There are no leader leases: a read costs a round of heartbeats, which all waiting reads share.
 //!
-//! `PITFALLS.md` lists the bugs of other implementations and the tests which show that this one does not have them.
+//! `docs/design/raft-pitfalls.md` lists the bugs of other implementations and the tests which show that this one does not have them.
 
 mod config;
 mod damage;

@@ -12,7 +12,7 @@
 //! | `disk` | a node's disk, and what a crash leaves of a write that was under way |
 //! | `vfs` | the drive under SQLite: syncs, torn writes, corrupt bits |
 //! | `checks`, `violation` | the laws that must hold after every event |
-//! | `scenario`, `parse`, `token` | the scenario language, which `SCENARIOS.md` describes |
+//! | `scenario`, `parse`, `token` | the scenario language, which `docs/reference/scenarios.md` describes |
 //! | `value`, `lesson`, `part` | values in the lines of a scenario; texts and questions for its reader |
 //! | `play`, `expect` | runs a scenario on a cluster, simulated or real, and checks its expectations |
 //! | `programs` | clients that run in the background of a scenario: locks, elections, a master and its workers |

@@ -1,4 +1,4 @@
-//! Parses the scenario language, which `SCENARIOS.md` describes. Each command is one arm of a match.
+//! Parses the scenario language, which `docs/reference/scenarios.md` describes. Each command is one arm of a match.
 //!
 //! A scenario file also has the transcript of its run: the lines that begin with two spaces. They are skipped here.
 

@@ -1,5 +1,5 @@
 //! The commands of the scenario language as values. `parse` reads them, `play` runs them on a simulated or a real cluster,
-//! and `SCENARIOS.md` beside this crate describes them.
+//! and `docs/reference/scenarios.md` describes them.
 //!
 //! ```text
 //! # A candidate whose log is behind does not win.          a comment

@@ -1,4 +1,4 @@
-//! Every scenario, test and law that `node/raft/PITFALLS.md` names must exist.
+//! Every scenario, test and law that `docs/design/raft-pitfalls.md` names must exist.
 
 use std::{fs, path::Path};
 
@@ -26,7 +26,7 @@ fn missing(root: &Path, name: &str) -> Option<String> {
 #[test]
 fn every_name_on_the_page_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let page = fs::read_to_string(root.join("node/raft/PITFALLS.md")).unwrap();
+    let page = fs::read_to_string(root.join("docs/design/raft-pitfalls.md")).unwrap();
     let names: Vec<&str> = page.split('`').skip(1).step_by(2).collect();
     assert!(names.len() > 150, "expected more than 150 names in backticks, found {}", names.len());
     let unknown: Vec<String> = names.iter().filter_map(|name| missing(&root, name)).collect();
@@ -36,7 +36,7 @@ fn every_name_on_the_page_exists() {
 #[test]
 fn pitfalls_are_numbered_in_order() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let page = fs::read_to_string(root.join("node/raft/PITFALLS.md")).unwrap();
+    let page = fs::read_to_string(root.join("docs/design/raft-pitfalls.md")).unwrap();
     let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| P")).collect();
     for (row, number) in rows.iter().zip(1..) {
         assert!(row.starts_with(&format!("| P{number} |")), "expected P{number}, got {row}");

@@ -24,7 +24,7 @@ const ADMINS: Callers = Callers::Roles(&[Admin]);
 /// Stands for a call of `Alarm` that raises or clears one.
 pub(crate) const CHANGE_ALARM: &str = "/etcdserverpb.Maintenance/Alarm to change an alarm";
 
-/// Returns the permitted callers; `None` for an unknown call. `SECURITY.md` has the same table.
+/// Returns the permitted callers; `None` for an unknown call. `docs/reference/roles.md` has the same table.
 pub(super) fn callers(path: &str) -> Option<Callers> {
     Some(match path {
         "/raftdeck.v1.Jobs/Calls" | "/raftdeck.v1.Jobs/OpenSession" => USERS_OF_JOBS, // Each call on the stream is checked, too.

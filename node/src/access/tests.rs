@@ -1,4 +1,4 @@
-//! The table of calls is complete, and it is the one in `SECURITY.md`.
+//! The table of calls is complete, and it is the one in `docs/reference/roles.md`.
 
 use std::fmt::Write as _;
 
@@ -37,7 +37,7 @@ fn table() -> String {
 
 #[test]
 fn each_call_has_a_row_in_the_table_that_people_read() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../SECURITY.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/roles.md");
     let text = std::fs::read_to_string(path).unwrap();
     let (before, rest) = text.split_once("| call |").expect("a table of calls");
     let after = rest.split_once("\n\n").map_or("", |(_, after)| after);
@@ -45,7 +45,7 @@ fn each_call_has_a_row_in_the_table_that_people_read() {
     if std::env::var_os("RAFTDECK_WRITE_DOCS").is_some() {
         std::fs::write(path, current).unwrap();
     } else {
-        assert!(text == current, "SECURITY.md is out of date: run this test with RAFTDECK_WRITE_DOCS=1");
+        assert!(text == current, "docs/reference/roles.md is out of date: run this test with RAFTDECK_WRITE_DOCS=1");
     }
 }
 

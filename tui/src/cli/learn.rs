@@ -1,4 +1,4 @@
-//! `learn`: lessons about Raft. A lesson is a scenario with texts and questions; `node/sim/SCENARIOS.md` describes the language.
+//! `learn`: lessons about Raft. A lesson is a scenario with texts and questions; `docs/reference/scenarios.md` describes the language.
 
 use std::{
     io::{self, IsTerminal as _},

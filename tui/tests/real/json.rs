@@ -1,4 +1,4 @@
-//! `tui/JSON.md` lists the fields that each command prints with `--json`. They are compared with what a real cluster prints.
+//! `docs/reference/json.md` lists the fields that each command prints with `--json`. They are compared with what a real cluster prints.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -54,7 +54,7 @@ const NOT_SHOWN: &[&str] = &[
 
 /// Reads the tables of the page, by the command in the heading above them.
 pub(crate) fn documented() -> BTreeMap<String, BTreeMap<String, String>> {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/JSON.md")).unwrap();
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/json.md")).unwrap();
     let (mut commands, mut heading) = (BTreeMap::new(), Vec::new());
     for line in page.lines() {
         if let Some(names) = line.strip_prefix("## ") {
@@ -240,5 +240,5 @@ async fn the_documented_fields_are_those_that_are_printed() {
     }
     let unknown = documented.keys().filter(|name| !printed.contains_key(*name));
     wrong.extend(unknown.map(|name| format!("{name}: documented, but not run")));
-    assert!(wrong.is_empty(), "JSON.md:\n{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "docs/reference/json.md:\n{}", wrong.join("\n"));
 }

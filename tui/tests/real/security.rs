@@ -84,11 +84,11 @@ async fn commands_find_the_certificate_of_their_cluster() {
     assert!(refused.code == 1 && refused.err.contains("needs a certificate (--cert)"), "{refused:?}");
 }
 
-/// Each call of each service, with each role and without a certificate, does what the table in `SECURITY.md` says.
+/// Each call of each service, with each role and without a certificate, does what the table in `docs/reference/roles.md` says.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_call_is_open_to_the_roles_that_the_table_names() {
     let cluster = Cluster::with_tls(1);
-    let table = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../SECURITY.md")).unwrap();
+    let table = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/roles.md")).unwrap();
     let api = cluster.file.nodes[0].api.to_string();
     let clients = Role::ALL.map(|role| (role, client(&cluster, role)));
     let authorities = cluster.path("certs").join(AUTHORITIES);

@@ -257,9 +257,10 @@ pub(crate) fn claim_of(queues: &[Name], handlers: &[Name]) -> Claim {
 
 #[test]
 fn each_test_that_the_table_of_features_links_to_exists() {
-    for link in include_str!("../../FEATURES.md").split("](").skip(1) {
+    for link in include_str!("../../../../docs/comparison.md").split("](").skip(1) {
         let (file, rest) = link.split_once(" \"").unwrap();
         let test = format!("fn {}(", rest.split('"').next().unwrap());
-        assert!(std::fs::read_to_string(file).unwrap().contains(&test), "{file} has no {test}");
+        let file = format!("../../docs/{file}");
+        assert!(std::fs::read_to_string(&file).unwrap().contains(&test), "{file} has no {test}");
     }
 }

@@ -200,14 +200,14 @@ fn a_node_that_joins_gets_a_row_and_a_connection() {
 
 #[test]
 fn the_page_of_keys_matches_the_key_table() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/KEYS.md");
-    let head = "# Keys of the console\n\nMade from the table in `src/console/input/keys.rs`; `raftdeck bindings > KEYS.md` prints the table below.\n\n";
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/key-bindings.md");
+    let head = "# Key bindings\n\nThe console's bindings, as `raftdeck bindings` prints them. The names are for `[keys]` in [its settings](configuration.md#the-console).\n\n";
     let wanted = head.to_owned() + &crate::console::input::keymap::Keymap::default().page();
     if std::env::var_os("RAFTDECK_WRITE_DOCS").is_some() {
         std::fs::write(page, &wanted).unwrap();
     }
     assert!(
         std::fs::read_to_string(page).is_ok_and(|text| text == wanted),
-        "KEYS.md is out of date: run the test with RAFTDECK_WRITE_DOCS=1"
+        "docs/reference/key-bindings.md is out of date: run the test with RAFTDECK_WRITE_DOCS=1"
     );
 }
