@@ -1,4 +1,4 @@
-//! A sharded table of students behind HTTP. Raftdeck does the replication, the elections and the repair. See `README.md`.
+//! A sharded table of students behind HTTP. Raftdeck does the replication, the elections and the repair. See `docs/guides/sharded-store.md`.
 
 mod cluster;
 mod store;

@@ -1,7 +1,7 @@
 //! Runs a program for one attempt at a job.
 //!
 //! The program gets the arguments of the cluster file (no shell, and nothing from the job), the payload on stdin, and only the
-//! variables that `config/README.md` lists. Each attempt has an empty directory of its own, which is also its working directory
+//! variables that `docs/guides/handlers.md` lists. Each attempt has an empty directory of its own, which is also its working directory
 //! unless the handler names one.
 //!
 //! Exit code 0 is success, and stdout the result. Codes 100 to 109 fail the job without a retry, all others with one. The
