@@ -1,4 +1,4 @@
-# Five nodes on a private network, with TLS. ../README.md#in-containers says how to start and reach them.
+# Five nodes on a private network, with TLS. docs/operations/containers.md#compose says how to start and reach them.
 name: raftdeck
 
 x-node: &node

@@ -1,4 +1,4 @@
-# Three nodes with TLS. ../README.md#on-kubernetes says how to start them.
+# Three nodes with TLS. docs/operations/containers.md#kubernetes says how to start them.
 
 # One name for all nodes: clients need only `--connect raftdeck.default.svc:7101`.
 apiVersion: v1

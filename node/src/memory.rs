@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_limits_of_usual_budgets() {
-        let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../config/README.md")).unwrap();
+        let manual =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations/capacity.md")).unwrap();
         for (name, bytes) in [("256 MiB", 256 << 20), ("512 MiB", 512 << 20), ("2 GiB", 2 << 30), ("8 GiB", 8 << 30)] {
             let row = format!("| {name} | {} MB |", budget(bytes, 1, 3).state_bytes / MB);
             assert!(manual.contains(&row), "{row}");
