@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the speed of three Raftdeck nodes with that of three etcd nodes. See README.md."""
+"""Compares the speed of three Raftdeck nodes with that of three etcd nodes. See docs/performance.md."""
 
 import argparse
 import json
