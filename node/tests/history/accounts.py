@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Puts a mixed load on five real nodes under kills and cuts, then checks the accounts and the limits. See README.md."""
+"""Puts a mixed load on five real nodes under kills and cuts, then checks the accounts and the limits. See docs/design/testing.md."""
 
 import argparse
 import asyncio

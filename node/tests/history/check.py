@@ -1,4 +1,4 @@
-"""Checks a history against the promises of the README and of `proto/jobs.proto`.
+"""Checks a history against `docs/design/guarantees.md` and `proto/jobs.proto`.
 
 Every reply names the log entry that it comes from, and every job keeps its events with theirs. So there is no need to
 search for an order of the calls that explains the replies: the log is that order. It remains to check that

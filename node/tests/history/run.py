@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs a real cluster under random faults, and checks what its clients saw. See README.md."""
+"""Runs a real cluster under random faults, and checks what its clients saw. See docs/design/testing.md."""
 
 import argparse
 import asyncio

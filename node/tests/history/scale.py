@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures everyday operations on real clusters at a size that is too large for the test suite. See README.md."""
+"""Measures everyday operations on real clusters at a size that is too large for the test suite. See docs/design/testing.md."""
 
 import argparse
 import asyncio

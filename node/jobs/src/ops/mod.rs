@@ -1,6 +1,6 @@
 //! The operations, one file for each: its request, limits, reply, refusals, what it changes, and its tests.
 //!
-//! This file is their list. `ARCHITECTURE.md` says what else a new operation touches ("Add an operation").
+//! This file is their list. `docs/design/extending.md` says what else a new operation touches ("Add an operation").
 
 mod ack;
 mod cancel;
