@@ -1,0 +1,88 @@
+"""Runs the programs in temporary folders, apart from the clusters and settings of the user."""
+
+import os
+import random
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+T = TypeVar("T")
+
+WITHIN_S = 30
+PAUSE_S = 0.1
+
+# Below the ephemeral ports, which the kernel gives to outgoing connections.
+PORTS = range(24_000, 24_900)
+
+# The distance between the etcd ports of two nodes.
+ETCD_STEP = 10
+
+
+class Failure(Exception):
+    """A check cannot go on."""
+
+
+@dataclass(frozen=True)
+class Programs:
+    folder: Path
+
+    def environment(self, home: Path) -> dict[str, str]:
+        return {"PATH": f"{self.folder}:{os.environ['PATH']}", "HOME": str(home), "LC_ALL": "C.UTF-8"}
+
+    def run(self, home: Path, *command: str, may_fail: bool = False) -> str:
+        """Runs a command in a folder, and returns its stdout and stderr."""
+        try:
+            ended = subprocess.run(
+                command,
+                cwd=home,
+                env=self.environment(home),
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                timeout=WITHIN_S,
+            )
+        except subprocess.TimeoutExpired as expired:
+            raise Failure(f"`{' '.join(command)}` has not ended after {WITHIN_S} s") from expired
+        if ended.returncode != 0 and not may_fail:
+            raise Failure(f"`{' '.join(command)}` has failed: {ended.stderr}")
+        return ended.stdout + ended.stderr
+
+    @contextmanager
+    def home(self) -> Iterator[Path]:
+        """Makes an empty folder. Afterwards, stops the clusters that were started in it, and deletes it."""
+        with tempfile.TemporaryDirectory(prefix="raftdeck-docs-") as name:
+            home = Path(name)
+            try:
+                yield home
+            finally:
+                for cluster in {pid.parents[1] for pid in home.glob("*/*/pid")}:
+                    self.run(home, "raftdeck", "--dir", str(cluster), "down", "--now")
+
+
+def free_etcd_ports(nodes: int) -> list[int]:
+    """Returns the ports that `up --etcd-port` takes for so many nodes, all of them free."""
+    for first in random.sample(PORTS, len(PORTS)):
+        ports = [first + node * ETCD_STEP for node in range(nodes)]
+        try:
+            with ExitStack() as listeners:
+                for port in ports:
+                    listeners.enter_context(socket.create_server(("127.0.0.1", port)))
+            return ports
+        except OSError:
+            continue
+    raise Failure(f"no free ports from {PORTS.start} to {PORTS.stop}")
+
+
+def wait_for(what: str, query: Callable[[], T | None]) -> T:
+    deadline = time.monotonic() + WITHIN_S
+    while (found := query()) is None:
+        if time.monotonic() > deadline:
+            raise Failure(f"waited {WITHIN_S} s for {what}")
+        time.sleep(PAUSE_S)
+    return found
