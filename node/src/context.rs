@@ -84,7 +84,7 @@ impl NodeContext {
     pub(crate) fn redirect(&self, leader: Option<NodeId>) -> Option<NodeId> {
         let table = self.table.borrow();
         let row = table.as_ref().and_then(|table| table.groups().get(&self.group));
-        match row.filter(|row| !row.replicas.contains(&self.node) && !self.handle.pulse().borrow().in_touch) {
+        match row.filter(|row| !row.replicas.contains(&self.node) && !self.handle.replica_state().borrow().in_touch) {
             // This node has no replica of the group. Any node that has one knows the leader.
             Some(row) => [&row.leader]
                 .into_iter()

@@ -2,7 +2,7 @@
 //!
 //! Messages of peers and requests of clients have separate queues, both bounded. If there are too many requests, their
 //! queue is full and they are refused, but heartbeats are not delayed. The state that other tasks wait for, such as the
-//! applied index, is published as a [`Pulse`], so that they need not poll.
+//! applied index, is published as a [`ReplicaState`], so that they need not poll.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,24 +23,22 @@ const REQUESTS_MAX: usize = 4096;
 const MESSAGES_MAX: usize = 1024;
 
 /// A function that reads the replica. It also gets the index up to which the state database is written.
-pub(crate) type Look = Box<dyn FnOnce(&Replica, Index) + Send>;
+pub(crate) type Query = Box<dyn FnOnce(&Replica, Index) + Send>;
 
 /// The placement table as this node knows it; `None` with one group. The driver of group 1 publishes it.
 pub type SharedTable = watch::Sender<Option<Table>>;
 
 /// A request to the task that owns the replica.
 pub(crate) enum Request {
-    Do(Ask, Caller),
-    /// An operation on keys or users.
-    Other(group::Op, Option<SessionCall>, Caller),
+    Do(Proposal<group::Op>, Waiter),
     Control(Control, oneshot::Sender<Result<Index, Refused>>),
-    Look(Look),
+    Query(Query),
 }
 
-/// An operation on jobs, as it is requested.
+/// An operation as it is requested, by default one on jobs.
 #[derive(Clone, Debug)]
-pub struct Ask {
-    pub op: Op,
+pub struct Proposal<O = Op> {
+    pub op: O,
     /// The call of a client session that this is: it runs once, however often it is requested.
     pub session: Option<SessionCall>,
     /// How long a claim may wait for a job.
@@ -49,36 +47,43 @@ pub struct Ask {
     pub user: Option<Arc<str>>,
 }
 
-/// The receiver of an outcome.
-#[derive(Debug)]
-pub(crate) enum Caller {
-    One(oneshot::Sender<Outcome>),
-    /// A stream of many calls, and the number of this one.
-    Stream(u64, mpsc::Sender<(u64, Outcome)>),
-    /// Of an operation on keys or users.
-    Other(oneshot::Sender<Outcome<Reply>>),
+impl<O: Into<group::Op>> Proposal<O> {
+    /// An operation without a session or a user.
+    pub fn of(op: O) -> Proposal<O> {
+        Proposal { op, session: None, wait: None, user: None }
+    }
+
+    fn for_any_service(self) -> Proposal<group::Op> {
+        Proposal { op: self.op.into(), session: self.session, wait: self.wait, user: self.user }
+    }
 }
 
-impl Caller {
+/// The receiver of an outcome.
+#[derive(Debug)]
+pub(crate) enum Waiter {
+    One(oneshot::Sender<Outcome<Reply>>),
+    /// A stream of many calls, and the number of this one.
+    Stream(u64, mpsc::Sender<(u64, Outcome)>),
+}
+
+impl Waiter {
     /// Sends the outcome. It is lost if the caller no longer waits or its queue is full.
     pub(crate) fn answer(self, outcome: Outcome<Reply>) {
         match self {
-            Caller::One(caller) => drop(caller.send(outcome.map(Applied::of_jobs))),
-            Caller::Stream(number, callers) => drop(callers.try_send((number, outcome.map(Applied::of_jobs)))),
-            Caller::Other(caller) => drop(caller.send(outcome)),
+            Waiter::One(caller) => drop(caller.send(outcome)),
+            Waiter::Stream(number, callers) => drop(callers.try_send((number, outcome.map(Applied::of_jobs)))),
         }
     }
 
     pub(crate) fn is_gone(&self) -> bool {
         match self {
-            Caller::One(caller) => caller.is_closed(),
-            Caller::Stream(_, callers) => callers.is_closed(),
-            Caller::Other(caller) => caller.is_closed(),
+            Waiter::One(caller) => caller.is_closed(),
+            Waiter::Stream(_, callers) => callers.is_closed(),
         }
     }
 }
 
-/// A request that is not an operation on jobs.
+/// A request that is no operation of a state machine.
 #[derive(Clone, Debug)]
 pub enum Control {
     /// Wait until a linearizable read may be answered.
@@ -108,7 +113,7 @@ pub(crate) enum FromPeer {
 
 /// The state of the replica that other tasks wait for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pulse {
+pub struct ReplicaState {
     /// The newest applied index.
     pub applied: u64,
     /// The state database has everything up to this index.
@@ -124,7 +129,7 @@ pub struct Pulse {
     /// The replica is empty or damaged, or waits for its vote: a majority cannot count on it yet.
     pub is_refilling: bool,
     /// The entry that began an operation on keys which continues in pieces.
-    pub keys_under_way: Option<u64>,
+    pub keys_in_flight: Option<u64>,
 }
 
 /// Why a request has no answer.
@@ -145,21 +150,20 @@ pub enum RequestError {
 pub struct Handle {
     requests: mpsc::Sender<Request>,
     peers: mpsc::Sender<FromPeer>,
-    pulse: watch::Receiver<Pulse>,
+    replica_state: watch::Receiver<ReplicaState>,
     revision: watch::Receiver<i64>,
     users: watch::Receiver<Users>,
     key_auth: watch::Receiver<Auth>,
-    /// The queue of large operations on keys that wait for the one under way.
+    /// The queue of large operations on keys that wait for the one in flight.
     pub(crate) keys_turn: std::sync::Arc<tokio::sync::Mutex<()>>,
 }
 
 impl std::fmt::Debug for Request {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Request::Do(ask, _) => f.debug_tuple("Do").field(ask).finish(),
-            Request::Other(op, session, _) => f.debug_tuple("Other").field(op).field(session).finish(),
+            Request::Do(proposal, _) => f.debug_tuple("Do").field(proposal).finish(),
             Request::Control(control, _) => f.debug_tuple("Control").field(control).finish(),
-            Request::Look(_) => f.write_str("Look"),
+            Request::Query(_) => f.write_str("Look"),
         }
     }
 }
@@ -170,23 +174,9 @@ impl Handle {
     ///
     /// # Errors
     /// See [`RequestError`].
-    pub async fn request(&self, ask: Ask) -> Result<Applied, RequestError> {
+    pub async fn request(&self, proposal: Proposal<impl Into<group::Op>>) -> Result<Applied<Reply>, RequestError> {
         let (answer, answered) = oneshot::channel();
-        self.ask(Request::Do(ask, Caller::One(answer)))?;
-        answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
-    }
-
-    /// As [`Handle::request`], an operation on keys or users. The machine itself replies if the session does not allow the call.
-    ///
-    /// # Errors
-    /// See [`RequestError`].
-    pub async fn request_other(
-        &self,
-        op: group::Op,
-        session: Option<SessionCall>,
-    ) -> Result<Applied<Reply>, RequestError> {
-        let (answer, answered) = oneshot::channel();
-        self.ask(Request::Other(op, session, Caller::Other(answer)))?;
+        self.send(Request::Do(proposal.for_any_service(), Waiter::One(answer)))?;
         answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
     }
 
@@ -195,48 +185,52 @@ impl Handle {
     ///
     /// # Errors
     /// None of them was requested.
-    pub fn request_all(&self, asks: Vec<(u64, Ask)>, to: &mpsc::Sender<(u64, Outcome)>) -> Result<(), RequestError> {
-        let places = self.requests.try_reserve_many(asks.len()).map_err(|e| match e {
+    pub fn request_all(
+        &self,
+        proposals: Vec<(u64, Proposal)>,
+        to: &mpsc::Sender<(u64, Outcome)>,
+    ) -> Result<(), RequestError> {
+        let places = self.requests.try_reserve_many(proposals.len()).map_err(|e| match e {
             mpsc::error::TrySendError::Full(()) => RequestError::QueueFull,
             mpsc::error::TrySendError::Closed(()) => RequestError::Stopping,
         })?;
-        for (place, (number, ask)) in places.zip(asks) {
-            place.send(Request::Do(ask, Caller::Stream(number, to.clone())));
+        for (place, (number, proposal)) in places.zip(proposals) {
+            place.send(Request::Do(proposal.for_any_service(), Waiter::Stream(number, to.clone())));
         }
         Ok(())
     }
 
-    /// Requests something other than an operation on jobs. Returns the log index at which it was done. There is no time
+    /// Requests something other than an operation. Returns the log index at which it was done. There is no time
     /// limit: the caller must set one.
     ///
     /// # Errors
     /// See [`RequestError`].
     pub async fn control(&self, control: Control) -> Result<Index, RequestError> {
         let (answer, answered) = oneshot::channel();
-        self.ask(Request::Control(control, answer))?;
+        self.send(Request::Control(control, answer))?;
         answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
     }
 
-    fn ask(&self, request: Request) -> Result<(), RequestError> {
+    fn send(&self, request: Request) -> Result<(), RequestError> {
         self.requests.try_send(request).map_err(|e| match e {
             mpsc::error::TrySendError::Full(_) => RequestError::QueueFull,
             mpsc::error::TrySendError::Closed(_) => RequestError::Stopping,
         })
     }
 
-    /// Calls `look` with the replica and the index up to which the state database is written, and returns its result.
+    /// Calls `query` with the replica and the index up to which the state database is written, and returns its result.
     ///
     /// # Errors
     /// The node is stopping.
-    pub async fn look<T: Send + 'static>(
+    pub async fn query<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Replica, Index) -> T + Send + 'static,
+        query: impl FnOnce(&Replica, Index) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
         let (answer, answered) = oneshot::channel();
-        let look: Look = Box::new(move |replica, persisted| {
-            let _ = answer.send(look(replica, persisted)); // The caller may have given up.
+        let query: Query = Box::new(move |replica, persisted| {
+            let _ = answer.send(query(replica, persisted)); // The caller may have given up.
         });
-        self.requests.send(Request::Look(look)).await.map_err(|_| RequestError::Stopping)?;
+        self.requests.send(Request::Query(query)).await.map_err(|_| RequestError::Stopping)?;
         answered.await.map_err(|_| RequestError::Stopping)
     }
 
@@ -267,8 +261,8 @@ impl Handle {
 
     /// Watches the state that other tasks wait for.
     #[must_use]
-    pub fn pulse(&self) -> watch::Receiver<Pulse> {
-        self.pulse.clone()
+    pub fn replica_state(&self) -> watch::Receiver<ReplicaState> {
+        self.replica_state.clone()
     }
 
     /// The users as this node knows them now. Do not hold them across an await.
@@ -301,7 +295,7 @@ impl Handle {
 pub struct Inbox {
     pub(crate) requests: mpsc::Receiver<Request>,
     pub(crate) peers: mpsc::Receiver<FromPeer>,
-    pub(crate) pulse: watch::Sender<Pulse>,
+    pub(crate) replica_state: watch::Sender<ReplicaState>,
     pub(crate) revision: watch::Sender<i64>,
     pub(crate) users: watch::Sender<Users>,
     pub(crate) key_auth: watch::Sender<Auth>,
@@ -312,18 +306,18 @@ pub struct Inbox {
 pub fn channel() -> (Handle, Inbox) {
     let (requests, requests_inbox) = mpsc::channel(REQUESTS_MAX);
     let (peers, peers_inbox) = mpsc::channel(MESSAGES_MAX);
-    let (pulse, pulse_outbox) = watch::channel(Pulse::default());
+    let (replica_state, state_sender) = watch::channel(ReplicaState::default());
     let (revision, revision_outbox) = watch::channel(0);
     let (users, users_outbox) = watch::channel(Users::default());
     let (key_auth, key_auth_outbox) = watch::channel(Auth::default());
     let handle = Handle {
         requests,
         peers,
-        pulse: pulse_outbox,
+        replica_state: state_sender,
         revision: revision_outbox,
         users: users_outbox,
         key_auth: key_auth_outbox,
         keys_turn: Default::default(),
     };
-    (handle, Inbox { requests: requests_inbox, peers: peers_inbox, pulse, revision, users, key_auth })
+    (handle, Inbox { requests: requests_inbox, peers: peers_inbox, replica_state, revision, users, key_auth })
 }

@@ -2,26 +2,10 @@
 //!
 //! A caller says what it wants and how long that may take. The client asks the node that it last knew as leader, goes
 //! to the leader that another node names, and tries all nodes in turn when one does not answer (`attempts`). It may
-//! send a request more than once, so every operation on jobs is a call of a session, which the cluster carries out once
+//! send a request more than once, so every operation on jobs is a call of a session, which the cluster executes once
 //! (`sessions`).
 //!
-//! | file | content |
-//! |---|---|
-//! | `connection` | the channel to a node |
-//! | `dial`, `names` | makes a connection; looks names up |
-//! | `not_connected` | why there is none |
-//! | `credentials` | what a client shows to nodes, and how it knows them |
-//! | `routes` | the nodes, and which of them is taken for the leader |
-//! | `attempts` | attempts at a request until a node decides it |
-//! | `sessions` | which session a call belongs to |
-//! | `call_stream` | the stream that carries all calls to one node |
-//! | `groups` | sends a request to the Raft groups that it concerns |
-//! | `parts` | splits a request by group, and merges the replies |
-//! | `claims` | claims, also over several groups |
-//! | `reads` | reads, merged over groups |
-//! | `pages` | lists of jobs over several groups |
-//! | `forward` | requests that a node passes on for its callers |
-//! | `operator` | members and leadership |
+//! [`Client`] is for jobs and members, [`Keys`] and [`Lock`] are for coordination.
 //!
 //! Laws:
 //! - each call ends by its deadline, plus the time of one wake-up;
@@ -35,6 +19,19 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
+use self::{
+    attempts::{ATTEMPT_MAX, Deadline, Failed, PAUSE, Repeat, Requester},
+    groups::{NO_GROUP, Router},
+    routes::{Route, Routes},
+    sessions::Sessions,
+};
+use crate::{
+    groups::{GROUP_HEADER, ROUTES_HEADER},
+    ids::{GroupId, JobId, LeaseToken},
+    operations::OperationRequest,
+    wire::{self, jobs_client::JobsClient},
+};
+
 mod attempts;
 mod call_stream;
 mod claims;
@@ -44,6 +41,8 @@ mod dial;
 pub(crate) mod error;
 mod forward;
 mod groups;
+mod keys;
+mod lock;
 mod names;
 mod not_connected;
 mod operator;
@@ -54,12 +53,6 @@ mod routes;
 mod sessions;
 mod token;
 
-use self::{
-    attempts::{ATTEMPT_MAX, Deadline, Failed, PAUSE, Repeat, Requester},
-    groups::{NO_GROUP, Router},
-    routes::{Route, Routes},
-    sessions::Sessions,
-};
 pub use self::{
     connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
     credentials::{ALPN, Credentials},
@@ -68,14 +61,10 @@ pub use self::{
         ClientError, LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent, refusal,
     },
     forward::FORWARD_BYTES_MAX,
+    keys::{KeyRange, Keys},
+    lock::{Lock, LockError, Lost},
     not_connected::NotConnected,
     token::Channel,
-};
-use crate::{
-    groups::{GROUP_HEADER, ROUTES_HEADER},
-    ids::{GroupId, JobId, LeaseToken},
-    operations::OperationRequest,
-    wire::{self, jobs_client::JobsClient},
 };
 
 /// Longest time that a claim waits for a job.
@@ -133,9 +122,9 @@ impl Client {
         Client { requester, sessions: Sessions::default(), router: None, origin: self.origin.clone() }
     }
 
-    /// Carries out an operation once. The client fills in the session of the request.
+    /// Executes an operation once. The client fills in the session of the request.
     ///
-    /// An operation on several groups is not atomic. If only some of them carry it out, the error is
+    /// An operation on several groups is not atomic. If only some of them execute it, the error is
     /// [`ClientError::Unknown`]. Its reply has the index 0, because each group has its own log.
     ///
     /// # Errors

@@ -5,6 +5,8 @@
 
 use std::{fmt::Write as _, time::Duration};
 
+use raftdeck_types::duration::millis;
+
 use crate::wire::{FaultEffect, LinkFault, fault_spec::Fault};
 
 /// Longest duration of a fault.
@@ -188,10 +190,6 @@ fn percent(ppm: u32) -> String {
     let rest = format!("{rest:04}");
     let rest = rest.trim_end_matches('0');
     if rest.is_empty() { format!("{whole} %") } else { format!("{whole}.{rest} %") }
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 mod scope;
 
+pub(crate) use self::scope::of_bulk;
 pub use self::scope::{GroupSet, Scope};
 use crate::ids::{GroupId, JobId};
 

@@ -1,39 +1,16 @@
-//! The operations on jobs: which request there is, and which reply it gets.
+//! The operations on jobs, each in one declaration: its messages, who may call it, and where it goes.
 //!
 //! An operation travels as a request of its own or as a call on a stream (`Jobs.Calls`). The client, the node and the test
-//! servers all take their operations from the list below, so that a new one is one line here.
+//! servers all take their operations from the table below, so a new one is one row here.
 
-use crate::wire::{self, answer::Outcome, call};
+mod columns;
 
-/// Expands the macro `$each` with the list of operations: `method: Variant(Request) -> Reply;`. `method` is the name of the
-/// RPC, `Variant` the name in `Call.request` and `Answer.outcome`, the others are messages of [`wire`].
-#[macro_export]
-macro_rules! operations {
-    ($each:ident) => {
-        $each! {
-            submit: Submit(SubmitRequest) -> SubmitReply;
-            submit_bulk: SubmitBulk(SubmitBulkRequest) -> SubmitBulkReply;
-            claim: Claim(ClaimRequest) -> ClaimReply;
-            heartbeat: Heartbeat(HeartbeatLeasesRequest) -> HeartbeatLeasesReply;
-            ack: Ack(AckRequest) -> SettleReply;
-            fail: Fail(FailRequest) -> SettleReply;
-            release: Release(ReleaseRequest) -> SettleReply;
-            cancel: Cancel(CancelRequest) -> CancelReply;
-            retry: Retry(RetryRequest) -> RetryReply;
-            pause_queue: PauseQueue(PauseQueueRequest) -> PauseQueueReply;
-            purge: Purge(PurgeRequest) -> PurgeReply;
-            set_schedule: SetSchedule(SetScheduleRequest) -> ScheduleReply;
-            change_schedule: ChangeSchedule(ChangeScheduleRequest) -> ScheduleReply;
-            delete: Delete(DeleteRequest) -> DeleteReply;
-            event: Event(EventRequest) -> EventReply;
-            set_limits: SetLimits(SetLimitsRequest) -> SetLimitsReply;
-            report: Report(ReportRequest) -> ReportReply;
-            register: Register(RegisterRequest) -> WorkerReply;
-            quiet: Quiet(QuietRequest) -> WorkerReply;
-            change_job: ChangeJob(ChangeJobRequest) -> ChangeJobReply;
-        }
-    };
-}
+use self::columns::*;
+pub use self::columns::{Permission, Queues, roles};
+use crate::{
+    groups::Scope,
+    wire::{self, answer::Outcome, call, operator_request::Request as Audit},
+};
 
 /// A request that changes jobs. As a call of a session it takes effect once, however often it is sent.
 pub trait OperationRequest: Clone + Send {
@@ -54,8 +31,8 @@ pub trait OperationRequest: Clone + Send {
 }
 
 macro_rules! implement {
-    ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
-        $(impl OperationRequest for wire::$request {
+    ($variant:ident($request:ident) -> $reply:ident) => {
+        impl OperationRequest for wire::$request {
             type Reply = wire::$reply;
 
             fn session(&mut self) -> &mut Option<wire::SessionCall> {
@@ -73,17 +50,75 @@ macro_rules! implement {
             fn reply(outcome: Outcome) -> Option<wire::$reply> {
                 if let Outcome::$variant(reply) = outcome { Some(reply) } else { None }
             }
-        })*
+        }
     };
 }
 
-operations!(implement);
-
 // Only on the stream, and only between nodes.
-implement! { keys: Keys(KeysRequest) -> KeysReply; }
+implement!(Keys(KeysRequest) -> KeysReply);
 
-macro_rules! implement_for_any {
-    ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
+/// The columns of an operation, for one request.
+pub trait Declared: OperationRequest {
+    /// The path of its RPC.
+    const PATH: &str;
+
+    /// The queues that the request uses.
+    fn queues(&self) -> Queues<'_>;
+
+    /// What the audit log records of it; `None` if it is the daily work of clients.
+    fn audit(&self) -> Option<Audit>;
+}
+
+/// `$d` is a dollar sign, for the macro that this one defines. `$r` is the request and `$n` the number of groups.
+macro_rules! declare {
+    ($d:tt |$r:ident, $n:ident| $($method:ident: $variant:ident($request:ident) -> $reply:ident {
+        roles: $roles:ident, $(queues: $queues:expr,)? groups: $groups:expr, $(audit: $audit:expr,)?
+    })*) => {
+        /// Expands the macro `$each` with the list of operations: `method: Variant(Request) -> Reply;`. `method` is the name of
+        /// the RPC, `Variant` the name in `Call.request` and `Answer.outcome`, the others are messages of [`wire`].
+        #[macro_export]
+        macro_rules! operations {
+            ($d each:ident) => {
+                $d each! { $($method: $variant($request) -> $reply;)* }
+            };
+        }
+
+        $(implement!($variant($request) -> $reply);
+
+        #[allow(unused_variables)]
+        impl Declared for wire::$request {
+            const PATH: &str = concat!("/raftdeck.v1.Jobs/", stringify!($variant));
+
+            fn queues(&self) -> Queues<'_> {
+                let $r = self;
+                None$(.or(Some($queues)))?.unwrap_or(Queues::All)
+            }
+
+            fn audit(&self) -> Option<Audit> {
+                let $r = self;
+                None$(.or(Some($audit)))?
+            }
+        })*
+
+        /// Returns who may call an operation, by the name of its RPC.
+        #[must_use]
+        pub fn permission(rpc: &str) -> Option<Permission> {
+            match rpc {
+                $(stringify!($variant) => {
+                    Some(Permission { roles: roles::$roles, by_queue: !stringify!($($queues)?).is_empty() })
+                })*
+                _ => None,
+            }
+        }
+
+        #[allow(unused_variables)]
+        pub(crate) fn groups(request: &call::Request, $n: usize) -> Result<Scope, String> {
+            Ok(match request {
+                $(call::Request::$variant($r) => $groups,)*
+                call::Request::Keys(_) => Scope::Any(crate::ids::GroupId::FIRST.into()),
+            })
+        }
+
         impl OperationRequest for call::Request {
             type Reply = Outcome;
 
@@ -109,4 +144,72 @@ macro_rules! implement_for_any {
     };
 }
 
-operations!(implement_for_any);
+// roles:  who may call it.
+// queues: what a user who is limited to some queues must have. Without this column, such a user may not call it.
+// groups: where it is executed. `client::parts` splits a request for several groups, and merges their replies.
+// audit:  its entry in the audit log, if it has one.
+declare! { $ |r, n|
+    submit: Submit(SubmitRequest) -> SubmitReply {
+        roles: SUBMITTERS, queues: Queues::OfNewJobs(r.job.as_slice()), groups: new_jobs(r.job.as_slice(), n)?,
+    }
+    submit_bulk: SubmitBulk(SubmitBulkRequest) -> SubmitBulkReply {
+        roles: SUBMITTERS, queues: Queues::OfNewJobs(&r.jobs), groups: new_jobs(&r.jobs, n)?,
+    }
+    claim: Claim(ClaimRequest) -> ClaimReply {
+        roles: WORKERS, queues: Queues::Listed(&r.queues), groups: queues(&r.queues, n),
+    }
+    heartbeat: Heartbeat(HeartbeatLeasesRequest) -> HeartbeatLeasesReply {
+        roles: WORKERS, queues: Queues::None, groups: leases(r.leases.iter().copied().map(Some), n),
+    }
+    ack: Ack(AckRequest) -> SettleReply {
+        roles: WORKERS, queues: Queues::None, groups: leases(r.acks.iter().map(|ack| ack.lease), n),
+    }
+    fail: Fail(FailRequest) -> SettleReply {
+        roles: WORKERS, queues: Queues::None, groups: leases(r.failures.iter().map(|failure| failure.lease), n),
+    }
+    release: Release(ReleaseRequest) -> SettleReply {
+        roles: WORKERS, queues: Queues::None, groups: leases(r.leases.iter().copied().map(Some), n),
+    }
+    cancel: Cancel(CancelRequest) -> CancelReply {
+        roles: OPERATORS, queues: Queues::OfJob(r.id), groups: jobs([r.id], n), audit: Audit::CancelJob(r.id),
+    }
+    retry: Retry(RetryRequest) -> RetryReply {
+        roles: OPERATORS, queues: Queues::OfJob(r.id), groups: jobs([r.id], n), audit: Audit::RetryJob(r.id),
+    }
+    pause_queue: PauseQueue(PauseQueueRequest) -> PauseQueueReply {
+        roles: OPERATORS, queues: Queues::Named(&r.queue), groups: queue(&r.queue, n),
+        audit: if r.paused { Audit::PauseQueue(r.queue.clone()) } else { Audit::ResumeQueue(r.queue.clone()) },
+    }
+    purge: Purge(PurgeRequest) -> PurgeReply {
+        roles: OPERATORS, queues: Queues::Named(&r.queue), groups: queue(&r.queue, n), audit: Audit::Purge(r.clone()),
+    }
+    set_schedule: SetSchedule(SetScheduleRequest) -> ScheduleReply {
+        roles: OPERATORS, groups: schedule(r.schedule.as_ref(), n),
+        audit: Audit::SetSchedule(r.schedule.as_ref().map(|schedule| schedule.name.clone()).unwrap_or_default()),
+    }
+    change_schedule: ChangeSchedule(ChangeScheduleRequest) -> ScheduleReply {
+        roles: OPERATORS, groups: all(n), audit: Audit::ChangeSchedule(r.clone()),
+    }
+    delete: Delete(DeleteRequest) -> DeleteReply {
+        roles: OPERATORS, groups: jobs(r.ids.iter().copied(), n), audit: Audit::DeleteJobs(r.ids.len() as u64),
+    }
+    event: Event(EventRequest) -> EventReply {
+        roles: SUBMITTERS, groups: all(n), audit: Audit::Event(r.name.clone()),
+    }
+    set_limits: SetLimits(SetLimitsRequest) -> SetLimitsReply {
+        roles: OPERATORS, queues: Queues::Named(limited(r)), groups: queue(limited(r), n),
+        audit: Audit::SetLimits(limited(r).to_owned()),
+    }
+    report: Report(ReportRequest) -> ReportReply {
+        roles: WORKERS, queues: Queues::None, groups: leases(r.lease.map(Some), n),
+    }
+    register: Register(RegisterRequest) -> WorkerReply {
+        roles: WORKERS, queues: Queues::None, groups: all(n),
+    }
+    quiet: Quiet(QuietRequest) -> WorkerReply {
+        roles: OPERATORS, groups: all(n), audit: Audit::Quiet(r.clone()),
+    }
+    change_job: ChangeJob(ChangeJobRequest) -> ChangeJobReply {
+        roles: OPERATORS, queues: Queues::OfJob(r.id), groups: jobs([r.id], n), audit: Audit::ChangeJob(r.clone()),
+    }
+}

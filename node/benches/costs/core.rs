@@ -40,16 +40,16 @@ impl Step {
     }
 }
 
-/// Carries out the output of both nodes until there is none. Every write is durable at once.
+/// Executes the output of both nodes until there is none. Every write is durable at once.
 fn settle(one: &mut Raft, other: &mut Raft) {
     let mut is_done = false;
     while !is_done {
-        is_done = !carry_out(one, other);
-        is_done &= !carry_out(other, one);
+        is_done = !execute(one, other);
+        is_done &= !execute(other, one);
     }
 }
 
-fn carry_out(from: &mut Raft, to: &mut Raft) -> bool {
+fn execute(from: &mut Raft, to: &mut Raft) -> bool {
     let output = from.take_output();
     black_box(&output.committed);
     let had_output = output.write.is_some() || !output.send_now.is_empty() || !output.send_durable.is_empty();

@@ -2,7 +2,7 @@
 
 use std::{hint::black_box, time::Duration};
 
-use raftdeck_jobs::{Ack, AckBatch, Claim, NewJob, Op, Reply, Submit};
+use raftdeck_jobs::{Ack, Acks, Claim, NewJob, Op, Reply, Submit};
 use raftdeck_machine::Call;
 use raftdeck_replica::group::{self, Command, Machine};
 
@@ -24,7 +24,7 @@ pub(crate) fn claim(jobs: u32) -> Op {
 pub(crate) fn ack(claimed: &Reply) -> Op {
     let Reply::Claimed(jobs) = claimed else { panic!("not the reply to a claim: {claimed:?}") };
     let acks = jobs.iter().map(|job| Ack { job: job.id, token: job.token, result: Vec::new().into() });
-    Op::Ack(AckBatch { acks: acks.collect() })
+    Op::Ack(Acks { acks: acks.collect() })
 }
 
 pub(crate) fn apply(machine: &mut Machine, op: Op) -> Reply {

@@ -49,7 +49,9 @@ async fn respond(store: &Store, request: Request<Incoming>) -> Response<String> 
     let (status, body) = match route(store, request).await {
         Ok(Some(body)) => (StatusCode::OK, body),
         Ok(None) => (StatusCode::NOT_FOUND, failure("there is no such endpoint".into())),
-        Err(error) if error.is::<tonic::Status>() => (StatusCode::SERVICE_UNAVAILABLE, failure(error.to_string())),
+        Err(error) if error.is::<raftdeck_shared::client::ClientError>() => {
+            (StatusCode::SERVICE_UNAVAILABLE, failure(error.to_string()))
+        }
         Err(error) => (StatusCode::BAD_REQUEST, failure(error.to_string())),
     };
     Response::builder()

@@ -74,6 +74,7 @@ pub type Changes = raftdeck_machine::Changes<Jobs>;
 pub use self::{
     index::{
         counts::QueueCounts,
+        fences::LockReading,
         ordering::Line,
         recent::{MissingRecent, Recent},
     },
@@ -83,12 +84,12 @@ pub use self::{
         end::{End, Failure, LazyEnd, Outcome, Settlement},
         event::{JobEvent, JobSpan},
         new_job::{NewJob, Submitted},
-        options::{Condition, IfFailed, JobOption, JobOptions},
+        options::{Condition, IfFailed, JobOption, JobOptions, Parent},
         unique::{IfExists, Unique, Until},
     },
     leader::{
         courier::{Arrival, Courier, Parcel, REMIND_EVERY_MS},
-        lookup::{Lookup, Parent},
+        lookup::Lookup,
         waiting::WaitingClaims,
     },
     ops::*,
@@ -97,11 +98,11 @@ pub use self::{
     state::{
         Jobs,
         batches::Batch,
-        idempotency::KeyEntry,
+        idempotency::IdempotencyEntry,
         lease::{Lease, LeaseRefusal, Settled, Standing},
         outbox::{Message, MessageKind},
         queue_limits::{QueueLimits, Rate},
-        statistics::HandlerFigures,
+        statistics::HandlerStatistics,
         withdrawn::Withdrawn,
         workers::Worker,
     },

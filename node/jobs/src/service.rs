@@ -75,23 +75,23 @@ impl Service for Jobs {
         })
     }
 
-    fn admit<'a>(&self, op: &Op, under_way: impl Iterator<Item = &'a Op>) -> Admission {
-        op.admit(self, under_way)
+    fn admit<'a>(&self, op: &Op, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
+        op.admit(self, in_flight)
     }
 
     fn nothing(op: &Op) -> Option<Reply> {
         matches!(op, Op::Claim(_)).then_some(Reply::Claimed(Vec::new()))
     }
 
-    fn has_more<'a>(&self, under_way: impl Iterator<Item = &'a Op>) -> bool {
-        waiting::unclaimed(self, under_way.filter_map(Op::as_claim)) > 0
+    fn has_more<'a>(&self, in_flight: impl Iterator<Item = &'a Op>) -> bool {
+        waiting::unclaimed(self, in_flight.filter_map(Op::as_claim)) > 0
     }
 
     fn choose_waiting<'a>(
         &self,
         waiting: &WaitingClaims,
         proposed: impl Iterator<Item = &'a Op>,
-        under_way: impl Iterator<Item = &'a Op>,
+        in_flight: impl Iterator<Item = &'a Op>,
     ) -> Vec<(u64, Op)> {
         // Jobs with options other than a key probably have to wait: their claims are proposed when they are available.
         let is_plain = |op: &&Op| match op {
@@ -99,7 +99,7 @@ impl Service for Jobs {
             op => matches!(op, Op::Submit(_)),
         };
         let submitted = proposed.filter(is_plain).flat_map(Op::new_jobs);
-        let chosen = waiting::choose(self, waiting, submitted, under_way.filter_map(Op::as_claim));
+        let chosen = waiting::choose(self, waiting, submitted, in_flight.filter_map(Op::as_claim));
         chosen.into_iter().map(|(number, claim)| (number, Op::Claim(claim))).collect()
     }
 
@@ -125,7 +125,7 @@ impl Service for Jobs {
     }
 
     fn take_settings(&mut self, from: &Self) {
-        self.figures = from.figures.clone();
+        self.statistics = from.statistics.clone();
     }
 
     fn set_skipped(&mut self, skipped: Skipped) {

@@ -1,4 +1,4 @@
-//! Carries out an action in pieces. It is a value between them, which can be stored.
+//! Executes an action in pieces. It is a value between them, which can be stored.
 //!
 //! There are two passes. The first only reads: it evaluates the comparisons, finds every reason to refuse the action, and lists
 //! the steps. The second runs the steps, so nothing fails after the first change.

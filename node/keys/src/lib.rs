@@ -35,7 +35,6 @@ mod execution;
 mod gathered;
 mod history;
 mod key_value;
-mod keys;
 mod leases;
 pub mod limits;
 mod locks;
@@ -43,27 +42,30 @@ mod ops;
 mod pieces;
 mod range;
 mod refusal;
-mod restrictions;
 mod scan;
 mod span;
+mod store;
+#[cfg(test)]
+mod tests;
 mod txn;
 mod validation;
 mod watches;
 
-#[cfg(test)]
-mod tests;
-
-pub use auth::{Access, Auth, AuthChange, Password, Rights, Sender, User};
-pub use event::{Event, Events};
-pub use key_value::{KeyValue, LeaseId};
-pub use keys::Keys;
-pub use leases::{Lease, LeaseRef, LeaseView};
-pub use locks::{lock_limit, lock_value};
-pub use ops::{Action, Delete, Done, Op, Outcome, Put, Reply};
-pub use range::{Bounds, Found, Range, SortBy};
-pub use refusal::Refusal;
-pub use restrictions::{Alarm, AlarmKind};
-pub use scan::Scan;
-pub use span::Span;
-pub use txn::{Compare, Relation, Target, Txn};
-pub use watches::{Interest, Taken, WatchId, Watches};
+pub use self::{
+    auth::{
+        Access, Auth, AuthChange, Password, Rights, Sender, User,
+        restrictions::{Alarm, AlarmKind},
+    },
+    event::{Event, Events},
+    key_value::{KeyValue, LeaseId},
+    leases::{Lease, LeaseRef, LeaseView},
+    ops::{Action, Delete, Done, Op, Outcome, Put, Reply},
+    range::{Bounds, Found, Range, SortBy},
+    refusal::Refusal,
+    scan::Scan,
+    span::Span,
+    store::Keys,
+    txn::{Compare, Relation, Target, Txn},
+    watches::{Interest, Taken, WatchId, Watches},
+};
+pub use raftdeck_types::keys::{lock_limit, lock_value};

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Keys, LeaseId, Span};
+use raftdeck_types::keys::lock_limit;
 
-const LIMIT: &str = " limit=";
+use crate::{Keys, LeaseId, Span};
 
 /// Most holders and waiters of a lock that a fence can check.
 const QUEUE_MAX: usize = 10_000;
@@ -20,17 +20,6 @@ const FENCES_MAX: usize = 1_000;
 pub(crate) struct Fences {
     revision: i64,
     checked: BTreeMap<(String, i64), bool>,
-}
-
-/// Returns the value of a client's key.
-pub fn lock_value(client: &str, limit: usize) -> String {
-    if limit > 1 { format!("{client}{LIMIT}{limit}") } else { client.to_owned() }
-}
-
-/// Returns the number of holders that a value permits.
-pub fn lock_limit(value: &[u8]) -> usize {
-    let end = String::from_utf8_lossy(&value[value.len().saturating_sub(32)..]);
-    end.rsplit_once(LIMIT).and_then(|(_, limit)| limit.parse().ok()).unwrap_or(1)
 }
 
 impl Keys {

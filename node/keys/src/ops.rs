@@ -236,7 +236,7 @@ impl Op {
         }
     }
 
-    /// Whether its entry is refused while another operation is under way. Leases must stay alive meanwhile.
+    /// Whether its entry is refused while another operation is in flight. Leases must stay alive meanwhile.
     pub fn waits_for_others(&self) -> bool {
         !matches!(self.split().1, Self::Grant { .. } | Self::Renew { .. } | Self::LeaseTime { .. } | Self::Leases)
     }

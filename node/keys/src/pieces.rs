@@ -2,7 +2,7 @@
 //!
 //! This begins with [`Op::Pieces`]. Entries before it do all their work at once, as the releases did that wrote them.
 //!
-//! An operation that does not end in its own entry is *under way*, and its reply is [`Outcome::Begun`]. It is part of the
+//! An operation that does not end in its own entry is *in flight*, and its reply is [`Outcome::Begun`]. It is part of the
 //! replicated state, and each tick does its next piece, whichever node leads. Its changes have the next revision, which the store
 //! shows only after the last piece: until then, readers and watchers see none of them. Meanwhile leases are granted and renewed, and
 //! all other changes are refused as [`Refusal::Busy`].
@@ -37,7 +37,7 @@ pub(crate) struct UnderWay {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Row {
     piece_work: usize,
-    under_way: Option<UnderWay>,
+    in_flight: Option<UnderWay>,
 }
 
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ impl Table for PieceTable {
 /// The only row of the table. It exists from [`Op::Pieces`] on.
 const ROW: u64 = 1;
 
-/// The replies to the last operations that were under way, by the entry that began each.
+/// The replies to the last operations that were in flight, by the entry that began each.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplyTable;
 
@@ -78,20 +78,20 @@ impl Pieces {
     }
 
     pub(crate) fn turn_on(&mut self, piece_work: usize) {
-        self.table.insert(ROW, Row { piece_work: piece_work.max(1), under_way: None });
+        self.table.insert(ROW, Row { piece_work: piece_work.max(1), in_flight: None });
     }
 
-    fn under_way(&self) -> Option<&UnderWay> {
-        self.table.get(&ROW)?.under_way.as_ref()
+    fn in_flight(&self) -> Option<&UnderWay> {
+        self.table.get(&ROW)?.in_flight.as_ref()
     }
 
-    /// How many keys there were before the operation under way.
+    /// How many keys there were before the operation in flight.
     pub(crate) fn key_count(&self) -> Option<usize> {
-        self.under_way().map(|under_way| under_way.key_count)
+        self.in_flight().map(|in_flight| in_flight.key_count)
     }
 
     pub(crate) fn is_ending(&self, lease: LeaseId) -> bool {
-        matches!(self.under_way(), Some(UnderWay { task: Task::EndLease(ending), .. }) if *ending == lease)
+        matches!(self.in_flight(), Some(UnderWay { task: Task::EndLease(ending), .. }) if *ending == lease)
     }
 
     pub(crate) fn begin_entry(&mut self, at: At) {
@@ -112,11 +112,11 @@ impl Pieces {
         self.done = (pieces + (rest / piece) as u64, rest % piece);
     }
 
-    /// Refuses an operation that must wait for the one under way, or for the next entry.
+    /// Refuses an operation that must wait for the one in flight, or for the next entry.
     pub(crate) fn admit(&self, op: &Op) -> Result<(), Refusal> {
         let waits = match op {
             Op::Grant { lease, .. } => self.is_ending(*lease),
-            _ => op.waits_for_others() && (self.under_way().is_some() || self.left() == 0),
+            _ => op.waits_for_others() && (self.in_flight().is_some() || self.left() == 0),
         };
         if waits { Err(Refusal::Busy) } else { Ok(()) }
     }
@@ -134,9 +134,9 @@ impl Keys {
         self.pieces.are_on()
     }
 
-    /// The entry that began the operation under way, if there is one.
-    pub fn under_way(&self) -> Option<u64> {
-        self.pieces.under_way().map(|under_way| under_way.index)
+    /// The entry that began the operation in flight, if there is one.
+    pub fn in_flight(&self) -> Option<u64> {
+        self.pieces.in_flight().map(|in_flight| in_flight.index)
     }
 
     /// The reply to the operation that this entry began; `None` before its end, and when several others have ended since.
@@ -152,15 +152,15 @@ impl Keys {
     /// Begins a task, and does as much of it as this entry may.
     pub(crate) fn begin(&mut self, task: Task, at: At) -> Result<Outcome, Refusal> {
         let (revision, places, key_count) = (self.revision(), self.places(), self.len());
-        let under_way = UnderWay { index: at.index, task, revision, places, key_count };
-        self.work_on(under_way, self.pieces.left()).unwrap_or(Ok(Outcome::Begun { index: at.index }))
+        let in_flight = UnderWay { index: at.index, task, revision, places, key_count };
+        self.work_on(in_flight, self.pieces.left()).unwrap_or(Ok(Outcome::Begun { index: at.index }))
     }
 
-    /// Does at most this much more of the operation under way.
+    /// Does at most this much more of the operation in flight.
     pub(crate) fn resume(&mut self, work: usize) {
-        let Some(under_way) = self.pieces.table.get_mut(&ROW).and_then(|row| row.under_way.take()) else { return };
-        let index = under_way.index;
-        let Some(outcome) = self.work_on(under_way, work) else { return };
+        let Some(in_flight) = self.pieces.table.get_mut(&ROW).and_then(|row| row.in_flight.take()) else { return };
+        let index = in_flight.index;
+        let Some(outcome) = self.work_on(in_flight, work) else { return };
         let reply = Reply { revision: self.revision(), outcome };
         let replies = &mut self.pieces.replies;
         replies.insert(index, reply);
@@ -170,21 +170,21 @@ impl Keys {
         }
     }
 
-    /// Returns the outcome, or leaves the operation under way.
-    fn work_on(&mut self, mut under_way: UnderWay, work: usize) -> Option<Result<Outcome, Refusal>> {
+    /// Returns the outcome, or leaves the operation in flight.
+    fn work_on(&mut self, mut in_flight: UnderWay, work: usize) -> Option<Result<Outcome, Refusal>> {
         let mut left = work;
-        let outcome = match &mut under_way.task {
+        let outcome = match &mut in_flight.task {
             Task::Action(execution) => execution.run(self, &mut left).map(|done| done.map(Outcome::Done)).transpose(),
             Task::EndLease(lease) => {
-                self.end_lease(*lease, under_way.revision + 1, &mut left).then_some(Ok(Outcome::Revoked))
+                self.end_lease(*lease, in_flight.revision + 1, &mut left).then_some(Ok(Outcome::Revoked))
             }
         };
         self.pieces.spend(work - left);
-        if self.places() > under_way.places {
-            self.show_revision(under_way.revision + i64::from(outcome.is_some()));
+        if self.places() > in_flight.places {
+            self.show_revision(in_flight.revision + i64::from(outcome.is_some()));
         }
         if outcome.is_none() {
-            self.pieces.table.get_mut(&ROW).expect("without pieces, every task ends").under_way = Some(under_way);
+            self.pieces.table.get_mut(&ROW).expect("without pieces, every task ends").in_flight = Some(in_flight);
         }
         outcome
     }

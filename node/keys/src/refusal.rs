@@ -76,7 +76,7 @@ pub enum Refusal {
     TooCostly,
     #[error("the reply would have more than {RANGE_REPLY_KEYS_MAX} keys or {} MB; set a limit and read in pages", RANGE_REPLY_BYTES_MAX >> 20)]
     ReplyTooLarge,
-    /// The operation may be sent again when the one under way has ended.
+    /// The operation may be sent again when the one in flight has ended.
     #[error("etcdserver: too many requests")]
     Busy,
 }

@@ -38,7 +38,7 @@ impl Progress {
     fn begin(op: &Op, store: &Keys, piece_keys: usize) -> Option<Progress> {
         match op {
             Op::Do(action) if action.has_range() => Some(Self::Action(Execution::new(action, store.revision()))),
-            Op::Lease { lease } if store.under_way().is_some() || store.leases.keys(*lease).len() > piece_keys => {
+            Op::Lease { lease } if store.in_flight().is_some() || store.leases.keys(*lease).len() > piece_keys => {
                 Some(Self::Lease {
                     revision: store.revision(),
                     view: store.lease_time(*lease)?,

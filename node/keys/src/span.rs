@@ -27,16 +27,9 @@ impl Span {
     /// The keys that begin with `prefix`.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let key = prefix.into();
-        let mut end = key.to_vec();
-        while let Some(last) = end.pop() {
-            if last < u8::MAX {
-                end.push(last + 1);
-                return Self { key, end: end.into() };
-            }
-        }
-        // Nothing is greater than 0xff, 0xff, ..; the empty prefix has all keys.
-        let key = if key.is_empty() { NO_END.into() } else { key };
-        Self { key, end: NO_END.into() }
+        let end = raftdeck_types::keys::end_of_prefix(&key).into();
+        // The empty prefix has all keys.
+        Self { key: if key.is_empty() { NO_END.into() } else { key }, end }
     }
 
     /// The key, if the range can have only one.

@@ -32,11 +32,11 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwn
     /// come.
     const TICK: Self;
 
-    /// The owner of the client session that this opens, if it opens one. The machine carries that out, and the service never
+    /// The owner of the client session that this opens, if it opens one. The machine executes that, and the service never
     /// sees it.
     fn opens_session(&self) -> Option<SessionOwner>;
 
-    /// The session that this opens under an id that is given. The machine carries that out, too.
+    /// The session that this opens under an id that is given. The machine executes that, too.
     fn joins_session(&self) -> Option<SessionId> {
         None
     }

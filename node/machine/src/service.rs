@@ -47,9 +47,9 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// The reply to a call that is sent again, made from the kept part and the index of the entry that ran the call.
     fn repeat_reply(&self, kept: &[u8], index: u64) -> Result<Self::Reply, DecodeError>;
 
-    /// What the leader does with a call that is not in the log yet. `under_way` are the long polls that are proposed
+    /// What the leader does with a call that is not in the log yet. `in_flight` are the long polls that are proposed
     /// and not applied.
-    fn admit<'a>(&self, op: &Self::Op, under_way: impl Iterator<Item = &'a Self::Op>) -> Admission;
+    fn admit<'a>(&self, op: &Self::Op, in_flight: impl Iterator<Item = &'a Self::Op>) -> Admission;
 
     /// The memory that the state takes, roughly.
     fn memory_bytes(&self) -> u64 {
@@ -65,8 +65,8 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// there is something. With this reply it changed nothing.
     fn nothing(op: &Self::Op) -> Option<Self::Reply>;
 
-    /// Whether the long polls under way may leave something for one that waits.
-    fn has_more<'a>(&self, under_way: impl Iterator<Item = &'a Self::Op>) -> bool;
+    /// Whether the long polls in flight may leave something for one that waits.
+    fn has_more<'a>(&self, in_flight: impl Iterator<Item = &'a Self::Op>) -> bool;
 
     /// Chooses the `waiting` long polls that are worth proposing now. Returns their numbers in order, each with the
     /// operation to propose: it may ask for less than the client did, so that others get something too. That of a
@@ -76,7 +76,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
         &self,
         waiting: &Self::Waiting,
         proposed: impl Iterator<Item = &'a Self::Op>,
-        under_way: impl Iterator<Item = &'a Self::Op>,
+        in_flight: impl Iterator<Item = &'a Self::Op>,
     ) -> Vec<(u64, Self::Op)>;
 
     /// Every table of this service: schema, writing, snapshots and restoring follow from this list.

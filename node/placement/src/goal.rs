@@ -9,8 +9,8 @@ use raftdeck_raft::{GroupId, NodeId};
 
 use crate::{
     Observed, State, Table,
-    flow::{Cost, Network, SINK},
     hashing::score,
+    min_cost_flow::{Cost, Network, SINK},
     table::Layout,
 };
 

@@ -1,7 +1,7 @@
 //! Which nodes hold the replicas of each Raft group, and the controller that moves them.
 //!
 //! The controller, [`plan`], turns the [`Table`] and what it has [`Observed`] into an [`Order`], which changes the
-//! table. The [`Steward`] on the leader of each group carries out the [`Move`] that it finds there, and makes a [`Report`].
+//! table. The [`Steward`] on the leader of each group executes the [`Move`] that it finds there, and makes a [`Report`].
 //!
 //! Laws:
 //! - the controller has no state, so a new one continues from the table;
@@ -13,10 +13,10 @@
 mod bootstrap;
 mod compare;
 mod controller;
-mod flow;
 mod goal;
 mod hashing;
 mod lineage;
+mod min_cost_flow;
 mod observed;
 mod restart;
 mod service;
@@ -24,12 +24,14 @@ mod steward;
 mod survey;
 mod table;
 
-pub use compare::{Change, Comparison, Load, compare, compare_running};
-pub use controller::plan;
-pub use lineage::{GENERATIONS_MAX, Lineage, PER_GENERATION, Recovery};
-pub use observed::{Observed, Report};
-pub use restart::{Obstacle, ObstacleKind, Readiness, RestartStep, next_restart};
-pub use service::{Op, Placement};
-pub use steward::{Step, Steward, report};
-pub use survey::{Patience, Survey};
-pub use table::{Epoch, Group, Move, Node, Order, Refusal, State, Table, Zone};
+pub use self::{
+    compare::{Change, Comparison, Load, compare, compare_running},
+    controller::plan,
+    lineage::{GENERATIONS_MAX, Lineage, PER_GENERATION, Recovery},
+    observed::{Observed, Report},
+    restart::{Obstacle, ObstacleKind, Readiness, RestartStep, next_restart},
+    service::{Op, Placement},
+    steward::{Step, Steward, report},
+    survey::{Patience, Survey},
+    table::{Epoch, Group, Move, Node, Order, Refusal, State, Table, Zone},
+};

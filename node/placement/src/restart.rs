@@ -3,7 +3,7 @@
 //! Laws:
 //! - nodes that are down start before any node stops;
 //! - a node stops only if each group in which it votes has a leader, and a majority that is ready without it: now, and after
-//!   the move that is under way;
+//!   the move that is in flight;
 //! - a node that was restarted is ready in all its groups before the next one stops, and before the restart is done.
 
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ pub struct Readiness {
     pub voters: BTreeSet<NodeId>,
     /// The old voters during a change, else empty.
     pub outgoing: BTreeSet<NodeId>,
-    /// The voters that the group is to have: its row of the table, after the move that is under way.
+    /// The voters that the group is to have: its row of the table, after the move that is in flight.
     pub wanted: BTreeSet<NodeId>,
     /// The node to which a replica is moving.
     pub moving_to: Option<NodeId>,

@@ -122,7 +122,7 @@ fn has_moved(row: &Group, current: &Membership) -> bool {
     })
 }
 
-/// Whether this replica leads, knows all that earlier leaders have committed, and has no membership change under way.
+/// Whether this replica leads, knows all that earlier leaders have committed, and has no membership change in flight.
 fn is_settled(raft: &Raft) -> bool {
     let (log, commit) = (raft.log(), raft.commit());
     let is_committed = log.term_at(commit) == Some(raft.term()) && log.membership_index() <= commit;

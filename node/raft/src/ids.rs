@@ -16,7 +16,7 @@ pub struct WriteSeq(pub u64);
 
 /// Names a read that a client asked for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ReadToken(pub u64);
+pub struct ReadId(pub u64);
 
 /// Names a round of heartbeats by which a leader makes sure that it still leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -15,7 +15,7 @@
 //! # Order of disk and network
 //!
 //! The messages of an output come in two parts. `send_now` may leave at once: appends and heartbeats of a leader, whose
-//! own write is under way at the same time (thesis 10.2.1). `send_durable` may leave only when the write `after` is on
+//! own write is in flight at the same time (thesis 10.2.1). `send_durable` may leave only when the write `after` is on
 //! disk: votes, requests for votes and acknowledgements, because each of them vouches for something on this node's
 //! disk. A leader counts itself towards a majority by the same rule.
 //!
@@ -105,7 +105,7 @@ mod transfer;
 
 pub use self::{
     config::{Config, Restart},
-    ids::{ReadRound, ReadToken, StorageId, WriteSeq},
+    ids::{ReadId, ReadRound, StorageId, WriteSeq},
     log::{Entry, EntryKind, Log, LogStart},
     membership::{Learner, Membership},
     message::{Append, Body, Chunk, Envelope, Rejection, SnapshotId, SnapshotMeta, StateHash, VoteRefusal},

@@ -10,7 +10,7 @@
 //! - writes complete in the order in which they were requested.
 //!
 //! The second law needs care because writes are asynchronous (etcd had this bug): a write of index 10 may complete
-//! after that entry was truncated and replaced by another one, whose own write is still under way. So each write under
+//! after that entry was truncated and replaced by another one, whose own write is still in flight. So each write under
 //! way records up to which index it holds what is in the log, and a truncation lowers that index for all of them.
 
 use std::collections::VecDeque;
@@ -65,7 +65,7 @@ pub struct LogStart {
     pub membership: Membership,
 }
 
-/// A write that is under way.
+/// A write that is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct UnderWay {
     seq: WriteSeq,
@@ -83,7 +83,7 @@ pub struct Log {
     /// The memberships that the entries hold, in order.
     memberships: Vec<(Index, Membership)>,
     durable: Index,
-    under_way: VecDeque<UnderWay>,
+    in_flight: VecDeque<UnderWay>,
     /// The first index that is not part of any write yet.
     unwritten: Index,
     /// The start has changed and is not part of any write yet.
@@ -105,7 +105,7 @@ impl Log {
             memberships: entries.iter().filter_map(membership_in).collect(),
             entries,
             durable: last,
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             unwritten: last.next(),
             start_unwritten: false,
         }
@@ -251,7 +251,7 @@ impl Log {
         self.memberships.retain(|(at, _)| *at <= keep);
         self.durable = self.durable.min(keep);
         self.unwritten = self.unwritten.min(from);
-        for write in &mut self.under_way {
+        for write in &mut self.in_flight {
             write.covers = write.covers.min(keep);
         }
     }
@@ -275,7 +275,7 @@ impl Log {
     }
 
     /// Begins after a snapshot. If the log has the snapshot's last entry, the entries after it are kept, whether or not
-    /// they are on disk yet: an acknowledgement of them may be waiting for a write that is under way, and must not
+    /// they are on disk yet: an acknowledgement of them may be waiting for a write that is in flight, and must not
     /// vouch for entries that the next write removes.
     pub(crate) fn begin_after(&mut self, start: LogStart) {
         if self.term_at(start.index) == Some(start.term) {
@@ -287,7 +287,7 @@ impl Log {
         self.memberships.clear();
         self.durable = Index(0);
         self.unwritten = start.index.next();
-        self.under_way.iter_mut().for_each(|write| write.covers = Index(0));
+        self.in_flight.iter_mut().for_each(|write| write.covers = Index(0));
         self.start = start;
         self.start_unwritten = true;
     }
@@ -303,7 +303,7 @@ impl Log {
         let from = self.unwritten;
         let last = self.last().0;
         let entries = self.range(from, last).to_vec();
-        self.under_way.push_back(UnderWay { seq, covers: last });
+        self.in_flight.push_back(UnderWay { seq, covers: last });
         self.unwritten = last.next();
         let start = std::mem::take(&mut self.start_unwritten).then(|| self.start.clone());
         (start, from, entries)
@@ -311,7 +311,7 @@ impl Log {
 
     /// Write `seq` is on disk, and so is every earlier one.
     pub(crate) fn persisted(&mut self, seq: WriteSeq) {
-        while let Some(done) = self.under_way.pop_front_if(|write| write.seq <= seq) {
+        while let Some(done) = self.in_flight.pop_front_if(|write| write.seq <= seq) {
             self.durable = self.durable.max(done.covers);
         }
         assert!(self.durable <= self.last().0, "more of the log is durable than there is");
@@ -322,7 +322,7 @@ impl Log {
 impl Log {
     /// For the model: numbers writes from the last completed one on.
     pub(crate) fn forget_age(&mut self, completed: u64) {
-        self.under_way.iter_mut().for_each(|write| write.seq.0 -= completed);
+        self.in_flight.iter_mut().for_each(|write| write.seq.0 -= completed);
     }
 }
 

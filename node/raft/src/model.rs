@@ -32,8 +32,9 @@ mod world;
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
 use self::bounds::{Bounds, Prelude, Reached, Times};
-pub(crate) use self::laws::always_meet;
 use crate::{Learner, Membership, NodeId};
+
+pub(crate) use self::laws::always_meet;
 
 fn explore(bounds: Bounds) {
     let what = format!("{}: timeouts {:?}, {:?}", bounds.name, bounds.timeouts, bounds.at_most);
@@ -110,7 +111,7 @@ fn elections_on_slow_disks_with_a_crash() {
 }
 
 #[test]
-fn a_leader_is_replaced_with_entries_under_way() {
+fn a_leader_is_replaced_with_entries_in_flight() {
     let at_most = Times { proposals: 2, ..Times::default() };
     let reached = vec![Reached::SecondLeader, Reached::Command];
     let timeouts = vec![nodes([2])];

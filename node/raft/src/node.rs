@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     Body, Cause, Config, Damage, Envelope, HardState, Index, Log, Membership, NodeId, Observation, Observed, Origin,
-    Output, ReadToken, Restart, SnapshotMeta, StateHash, Term, Write, WriteSeq, timer::ElectionTimer,
+    Output, ReadId, Restart, SnapshotMeta, StateHash, Term, Write, WriteSeq, timer::ElectionTimer,
 };
 
 /// The state of a node, except for what only its role has.
@@ -32,7 +32,7 @@ pub(crate) struct Node {
     /// The other nodes are to campaign first, see [`Raft::let_others_campaign`](crate::Raft::let_others_campaign).
     pub(crate) lets_others_campaign: bool,
     /// The last token given to a read.
-    pub(crate) last_read: ReadToken,
+    pub(crate) last_read: ReadId,
     /// The newest snapshot that can be sent to followers.
     pub(crate) snapshot: Option<SnapshotMeta>,
     /// A snapshot was requested and is not taken yet.
@@ -57,7 +57,7 @@ pub(crate) struct Node {
     messages_sent: u64,
 }
 
-/// A transfer of leadership under way. It outlasts the leadership of the node that began it, because its outcome is
+/// A transfer of leadership in flight. It outlasts the leadership of the node that began it, because its outcome is
 /// only known then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Transfer {
@@ -106,7 +106,7 @@ impl Node {
             leader_heard_at: None,
             transfer: None,
             lets_others_campaign: false,
-            last_read: ReadToken(0),
+            last_read: ReadId(0),
             snapshot: None,
             snapshot_requested: false,
             receiving: None,

@@ -1,8 +1,8 @@
 //! The output of a node: what the driver is to write, send, apply and answer.
 
 use crate::{
-    Chunk, Entry, Envelope, Index, LogStart, NodeId, Observed, ReadToken, SnapshotId, SnapshotMeta, Term,
-    TransferOutcome, WriteSeq,
+    Chunk, Entry, Envelope, Index, LogStart, NodeId, Observed, ReadId, SnapshotId, SnapshotMeta, Term, TransferOutcome,
+    WriteSeq,
 };
 
 /// The persistent state of a node besides its log (paper, figure 2).
@@ -56,7 +56,7 @@ pub struct Output {
     /// Newly committed entries, to be applied in order.
     pub committed: Vec<Entry>,
     /// Reads that may be answered once the state machine has applied the index, and reads that failed.
-    pub reads: Vec<(ReadToken, Result<Index, ReadError>)>,
+    pub reads: Vec<(ReadId, Result<Index, ReadError>)>,
     /// The outcome of a transfer of leadership that the caller requested.
     pub transferred: Option<TransferOutcome>,
     /// Work on snapshots, in order.

@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 
 use crate::{
-    NodeId, Raft, ReadError, ReadRound, ReadToken,
+    NodeId, Raft, ReadError, ReadId, ReadRound,
     node::Node,
     progress::Progress,
     role::{Leader, Reads, Role, WaitingRead},
@@ -24,7 +24,7 @@ impl Raft {
     ///
     /// # Errors
     /// If this node does not lead, or too many reads are waiting.
-    pub fn read(&mut self) -> Result<ReadToken, ReadError> {
+    pub fn read(&mut self) -> Result<ReadId, ReadError> {
         let known = self.leader();
         let Raft { node, role: Role::Leader(leader) } = self else {
             return Err(ReadError::NotLeader { leader: known });
@@ -33,7 +33,7 @@ impl Raft {
         if leader.reads.waiting.len() >= limit {
             return Err(ReadError::TooMany { limit });
         }
-        node.last_read = ReadToken(node.last_read.0 + 1);
+        node.last_read = ReadId(node.last_read.0 + 1);
         let read = WaitingRead { token: node.last_read, asked_at: node.now, round: None };
         leader.reads.waiting.push_back(read);
         Ok(read.token)

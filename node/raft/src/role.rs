@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{Index, NodeId, ReadRound, ReadToken, StorageId, WriteSeq, progress::Progress};
+use crate::{Index, NodeId, ReadId, ReadRound, StorageId, WriteSeq, progress::Progress};
 
 /// The role of a node, without its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,7 +95,7 @@ pub(crate) struct Reads {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct WaitingRead {
-    pub(crate) token: ReadToken,
+    pub(crate) token: ReadId,
     pub(crate) asked_at: u64,
     /// The round that confirms the read, and the index that the state machine must have applied to answer it; `None`
     /// until a round begins.

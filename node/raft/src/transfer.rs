@@ -30,7 +30,7 @@ pub enum TransferError {
     NoVoter,
     /// The target's disk is damaged.
     Damaged,
-    /// Another transfer is under way.
+    /// Another transfer is in flight.
     UnderWay { target: NodeId },
 }
 
@@ -80,7 +80,7 @@ impl Leader {
 }
 
 impl Node {
-    /// Begins a transfer to a voter whose disk is whole, unless one is under way.
+    /// Begins a transfer to a voter whose disk is whole, unless one is in flight.
     pub(crate) fn begin_transfer(&mut self, target: NodeId, asked_for: bool) {
         if self.transfer.is_none() {
             self.transfer = Some(Transfer { target, since: self.now, campaign_requested: false, asked_for });

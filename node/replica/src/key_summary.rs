@@ -58,7 +58,7 @@ struct Place<'a> {
 /// The places in all queues, in their order. `None` if there are too many keys to search, or an operation has changed only some of
 /// them yet: a part could show the wrong holder.
 fn places(keys: &Keys) -> Option<Vec<Place<'_>>> {
-    if keys.under_way().is_some() {
+    if keys.in_flight().is_some() {
         return None;
     }
     let (mut places, mut left) = (Vec::new(), LOOKED_AT_MAX);

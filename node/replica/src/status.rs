@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use raftdeck_jobs::{HandlerFigures, Jobs, Name, QueueCounts};
+use raftdeck_jobs::{HandlerStatistics, Jobs, Name, QueueCounts};
 use raftdeck_placement::{State, Table, report};
 use raftdeck_raft::{Index, PeerView, Raft, RoleKind, Sending};
 use raftdeck_shared::wire;
@@ -182,18 +182,19 @@ pub fn queue(jobs: &Jobs, name: &str, counts: &QueueCounts) -> wire::QueueStatus
 }
 
 /// Adds what happened lately to the jobs of each queue. Only the leader does it: one node is enough.
-pub fn add_figures(queues: &mut [wire::QueueStatus], replica: &Replica, now_ms: u64) {
+pub fn add_statistics(queues: &mut [wire::QueueStatus], replica: &Replica, now_ms: u64) {
     if replica.raft().role() != RoleKind::Leader {
         return;
     }
     for queue in queues {
-        let figures = replica.machine().service().jobs.figures(&queue.name, now_ms, HANDLERS_MAX);
-        queue.handlers = figures.into_iter().map(figures_to_wire).collect();
+        let statistics = replica.machine().service().jobs.statistics(&queue.name, now_ms, HANDLERS_MAX);
+        queue.handlers = statistics.into_iter().map(statistics_to_wire).collect();
     }
 }
 
-fn figures_to_wire(figures: HandlerFigures) -> wire::HandlerFigures {
-    let HandlerFigures { handler, since_ms, completed, failed, ever: _, wait_ms, run_ms, waiting_since_ms } = figures;
+fn statistics_to_wire(statistics: HandlerStatistics) -> wire::HandlerFigures {
+    let HandlerStatistics { handler, since_ms, completed, failed, ever: _, wait_ms, run_ms, waiting_since_ms } =
+        statistics;
     wire::HandlerFigures {
         handler: handler.into(),
         since_ms,

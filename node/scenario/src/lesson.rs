@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::{
     part::Part,
-    statement::{Command, Line, ParseError, Scenario},
+    statement::{Line, ParseError, Scenario, Statement},
 };
 
 impl Scenario {
@@ -14,8 +14,8 @@ impl Scenario {
     #[must_use]
     pub fn with_pauses(&self, pause: Duration) -> Scenario {
         let us = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
-        let run = |line: &Line| Line { number: line.number, text: String::new(), command: Some(Command::Run(us)) };
-        let is_step = |line: &Line| matches!(line.command, Some(Command::Lesson(Part::Step(_))));
+        let run = |line: &Line| Line { number: line.number, text: String::new(), command: Some(Statement::Run(us)) };
+        let is_step = |line: &Line| matches!(line.command, Some(Statement::Lesson(Part::Step(_))));
         let lines =
             self.lines.iter().flat_map(|line| is_step(line).then(|| run(line)).into_iter().chain([line.clone()]));
         Scenario { lines: lines.collect() }
@@ -28,13 +28,13 @@ impl Scenario {
         let mut after_text = None; // None: there is no cluster yet.
         for line in &self.lines {
             let is_text = match line.command {
-                None | Some(Command::Let(..) | Command::Expect(_)) => after_text,
-                Some(Command::Lesson(_)) => after_text.map(|_| true),
+                None | Some(Statement::Let(..) | Statement::Expect(_)) => after_text,
+                Some(Statement::Lesson(_)) => after_text.map(|_| true),
                 Some(_) => Some(false),
             };
             if after_text.is_some() && is_text != after_text {
                 let us = if is_text == Some(true) { SEEN_AFTER_US } else { READ_AFTER_US };
-                lines.push(Line { number: line.number, text: String::new(), command: Some(Command::Run(us)) });
+                lines.push(Line { number: line.number, text: String::new(), command: Some(Statement::Run(us)) });
             }
             after_text = is_text;
             lines.push(line.clone());
@@ -89,7 +89,7 @@ impl Lesson {
         for line in scenario.lines {
             let wrong = |message: &str| ParseError { line: line.number, message: message.into() };
             let part = match &line.command {
-                Some(Command::Lesson(part)) => Some(part.clone()),
+                Some(Statement::Lesson(part)) => Some(part.clone()),
                 _ => None,
             };
             if let Some(part) = &part {
@@ -124,7 +124,7 @@ impl Lesson {
 }
 
 fn is_text(line: &Line) -> bool {
-    matches!(line.command, Some(Command::Lesson(_)))
+    matches!(line.command, Some(Statement::Lesson(_)))
 }
 
 /// The number of choices of the question that has no answer yet.
@@ -170,7 +170,7 @@ mod tests {
     fn each_text_of_a_simulated_lesson_has_its_moment() {
         let scenario =
             Scenario::parse("title A\ncluster 3\nstep B\nsay C\ncut n1\nheal\nexpect no leader\nsay D\n").unwrap();
-        let runs = |line: &Line| if let Some(Command::Run(us)) = line.command { us / 1000 } else { 0 };
+        let runs = |line: &Line| if let Some(Statement::Run(us)) = line.command { us / 1000 } else { 0 };
         let moments: Vec<u64> = scenario.with_moments().lines.iter().map(runs).collect();
         assert_eq!(moments, [0, 0, 200, 0, 0, 2, 0, 0, 0, 200, 0]);
     }

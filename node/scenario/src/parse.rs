@@ -13,8 +13,8 @@ use crate::{
     part::{self, Part},
     programs::{Figure, Program, Recipe},
     statement::{
-        ClockSetting, Command, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
-        Scenario, View,
+        ClockSetting, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
+        Scenario, Statement, View,
     },
     value::{self, Samples},
     words::{group, node, number},
@@ -48,9 +48,9 @@ impl Scenario {
             let command = value::fill(code(text), |words| samples.value(words)).and_then(|code| line(&code));
             let command = command.map_err(wrong)?;
             match &command {
-                Some(Command::Cluster { .. }) => has_cluster = true,
-                Some(Command::Let(name, value)) => samples.name(name, value),
-                None | Some(Command::Lesson(Part::Title(_) | Part::Simulated(_))) => {}
+                Some(Statement::Cluster { .. }) => has_cluster = true,
+                Some(Statement::Let(name, value)) => samples.name(name, value),
+                None | Some(Statement::Lesson(Part::Title(_) | Part::Simulated(_))) => {}
                 Some(_) if !has_cluster => return Err(wrong(FIRST.into())),
                 Some(_) => {}
             }
@@ -83,37 +83,39 @@ fn code(text: &str) -> &str {
 }
 
 /// Parses a line without its comment; `None` if it has no command.
-fn line(code: &str) -> Result<Option<Command>, String> {
+fn line(code: &str) -> Result<Option<Statement>, String> {
     let words: Vec<&str> = code.split_whitespace().collect();
     if words.is_empty() { Ok(None) } else { command(&words).map(Some) }
 }
 
 /// Parses the words of one line.
-fn command(words: &[&str]) -> Result<Command, String> {
+fn command(words: &[&str]) -> Result<Statement, String> {
     Ok(match words {
-        ["cluster", nodes] => Command::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: false, groups: None },
-        ["cluster", nodes, "slow"] => {
-            Command::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: true, groups: None }
+        ["cluster", nodes] => {
+            Statement::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: false, groups: None }
         }
-        ["cluster", nodes, speed @ .., "batch", entries] if matches!(speed, [] | ["slow"]) => Command::Cluster {
+        ["cluster", nodes, "slow"] => {
+            Statement::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: true, groups: None }
+        }
+        ["cluster", nodes, speed @ .., "batch", entries] if matches!(speed, [] | ["slow"]) => Statement::Cluster {
             nodes: cluster_size(nodes)?,
             batch: Some(batch(entries)?),
             slow: !speed.is_empty(),
             groups: None,
         },
-        ["cluster", nodes, "groups", count, rest @ ..] => Command::Cluster {
+        ["cluster", nodes, "groups", count, rest @ ..] => Statement::Cluster {
             nodes: cluster_size(nodes)?,
             batch: None,
             slow: false,
             groups: Some(groups(count, rest)?),
         },
-        ["run", time] => Command::Run(duration_us(time)?),
-        ["until", expected @ .., "within", time] => Command::Until(expect(expected)?, duration_us(time)?),
-        ["until", expected @ ..] => Command::Until(expect(expected)?, UNTIL_US),
-        ["lead", name] => Command::Lead(node(name)?),
-        ["transfer", of, "to", name] => Command::MoveLeader(group(of)?, node(name)?),
+        ["run", time] => Statement::Run(duration_us(time)?),
+        ["until", expected @ .., "within", time] => Statement::Until(expect(expected)?, duration_us(time)?),
+        ["until", expected @ ..] => Statement::Until(expect(expected)?, UNTIL_US),
+        ["lead", name] => Statement::Lead(node(name)?),
+        ["transfer", of, "to", name] => Statement::MoveLeader(group(of)?, node(name)?),
         ["load", jobs] => match number(jobs)? {
-            jobs @ 0..=LOAD_MAX => Command::Load(jobs),
+            jobs @ 0..=LOAD_MAX => Statement::Load(jobs),
             _ => return Err(format!("expected 0 to {LOAD_MAX} jobs a second, got {jobs}")),
         },
         ["spawn", "lock", "limit", limit, programs @ ..] => match limit.parse() {
@@ -122,41 +124,41 @@ fn command(words: &[&str]) -> Result<Command, String> {
         },
         ["spawn", recipe, programs @ ..] => spawn(Recipe::parse(recipe)?, programs)?,
         [verb @ ("stop" | "kill"), names @ ..] if !names.is_empty() => {
-            Command::End { names: client_names(names)?, revoke: *verb == "stop" }
+            Statement::End { names: client_names(names)?, revoke: *verb == "stop" }
         }
-        ["let", name, "=", value @ ..] => Command::Let(value_name(name)?, value.join(" ")),
-        ["submit", name] => Command::Ask(node(name)?, Request::Submit(1)),
+        ["let", name, "=", value @ ..] => Statement::Let(value_name(name)?, value.join(" ")),
+        ["submit", name] => Statement::Ask(node(name)?, Request::Submit(1)),
         ["submit", name, count] => match number(count)? {
-            count @ 1..=SUBMIT_MAX => Command::Ask(node(name)?, Request::Submit(count)),
+            count @ 1..=SUBMIT_MAX => Statement::Ask(node(name)?, Request::Submit(count)),
             _ => return Err(format!("expected 1 to {SUBMIT_MAX} jobs, got {count}")),
         },
-        ["read", name] => Command::Ask(node(name)?, Request::Read),
-        ["session", name, who] => Command::Ask(node(name)?, Request::Session(client_name(who)?)),
-        ["call", name, who, "submit"] => Command::Ask(node(name)?, Request::Call(client_name(who)?)),
-        ["again", name, who] => Command::Ask(node(name)?, Request::Again(client_name(who)?, None)),
-        ["again", name, who, seq] => Command::Ask(node(name)?, Request::Again(client_name(who)?, Some(number(seq)?))),
+        ["read", name] => Statement::Ask(node(name)?, Request::Read),
+        ["session", name, who] => Statement::Ask(node(name)?, Request::Session(client_name(who)?)),
+        ["call", name, who, "submit"] => Statement::Ask(node(name)?, Request::Call(client_name(who)?)),
+        ["again", name, who] => Statement::Ask(node(name)?, Request::Again(client_name(who)?, None)),
+        ["again", name, who, seq] => Statement::Ask(node(name)?, Request::Again(client_name(who)?, Some(number(seq)?))),
         ["claim", name, who, lease] => {
-            Command::Ask(node(name)?, Request::Claim(client_name(who)?, duration_us(lease)? / 1000))
+            Statement::Ask(node(name)?, Request::Claim(client_name(who)?, duration_us(lease)? / 1000))
         }
-        ["ack", name, who] => Command::Ask(node(name)?, Request::Ack(client_name(who)?)),
-        ["transfer", from, "->", to] => Command::Ask(node(from)?, Request::Transfer(node(to)?)),
-        ["add", name, new] => Command::Ask(node(name)?, Request::Add { node: node(new)?, learner: false }),
-        ["add", name, new, "learner"] => Command::Ask(node(name)?, Request::Add { node: node(new)?, learner: true }),
-        ["remove", name, old] => Command::Ask(node(name)?, Request::Remove(node(old)?)),
-        ["voters", name, "=", voters @ ..] => Command::Ask(node(name)?, Request::Voters(nodes(voters)?)),
-        ["compact", name] => Command::Ask(node(name)?, Request::Compact),
+        ["ack", name, who] => Statement::Ask(node(name)?, Request::Ack(client_name(who)?)),
+        ["transfer", from, "->", to] => Statement::Ask(node(from)?, Request::Transfer(node(to)?)),
+        ["add", name, new] => Statement::Ask(node(name)?, Request::Add { node: node(new)?, learner: false }),
+        ["add", name, new, "learner"] => Statement::Ask(node(name)?, Request::Add { node: node(new)?, learner: true }),
+        ["remove", name, old] => Statement::Ask(node(name)?, Request::Remove(node(old)?)),
+        ["voters", name, "=", voters @ ..] => Statement::Ask(node(name)?, Request::Voters(nodes(voters)?)),
+        ["compact", name] => Statement::Ask(node(name)?, Request::Compact),
         ["cut", sides @ ..] => cut(sides)?,
-        ["heal"] => Command::Heal,
-        ["clog", from, "->", to] => Command::Clog(node(from)?, node(to)?, Traffic::All),
-        ["clog", from, "->", to, kind] => Command::Clog(node(from)?, node(to)?, traffic(kind)?),
-        ["unclog", from, "->", to] => Command::Unclog(node(from)?, node(to)?, Arrival::Once),
-        ["unclog", from, "->", to, "twice"] => Command::Unclog(node(from)?, node(to)?, Arrival::Twice),
-        ["unclog", from, "->", to, "backwards"] => Command::Unclog(node(from)?, node(to)?, Arrival::Backwards),
-        ["unclog", from, "->", to, "lost"] => Command::Unclog(node(from)?, node(to)?, Arrival::Never),
-        ["forge", from, "->", to, kind] => Command::Forge(node(from)?, node(to)?, forgery(kind)?),
-        ["loss", part] => Command::Network(Condition::Loss(percent(part)?)),
-        ["duplicate", part] => Command::Network(Condition::Duplicate(percent(part)?)),
-        ["replay", part] => Command::Network(Condition::Replay(percent(part)?)),
+        ["heal"] => Statement::Heal,
+        ["clog", from, "->", to] => Statement::Clog(node(from)?, node(to)?, Traffic::All),
+        ["clog", from, "->", to, kind] => Statement::Clog(node(from)?, node(to)?, traffic(kind)?),
+        ["unclog", from, "->", to] => Statement::Unclog(node(from)?, node(to)?, Arrival::Once),
+        ["unclog", from, "->", to, "twice"] => Statement::Unclog(node(from)?, node(to)?, Arrival::Twice),
+        ["unclog", from, "->", to, "backwards"] => Statement::Unclog(node(from)?, node(to)?, Arrival::Backwards),
+        ["unclog", from, "->", to, "lost"] => Statement::Unclog(node(from)?, node(to)?, Arrival::Never),
+        ["forge", from, "->", to, kind] => Statement::Forge(node(from)?, node(to)?, forgery(kind)?),
+        ["loss", part] => Statement::Network(Condition::Loss(percent(part)?)),
+        ["duplicate", part] => Statement::Network(Condition::Duplicate(percent(part)?)),
+        ["replay", part] => Statement::Network(Condition::Replay(percent(part)?)),
         ["delay", time] => delay(time)?,
         ["timeout", names @ ..] => act(NodeAction::Timeout, names)?,
         ["crash", names @ ..] => act(NodeAction::Crash, names)?,
@@ -173,30 +175,30 @@ fn command(words: &[&str]) -> Result<Command, String> {
         ["wipe", names @ ..] => act(NodeAction::Wipe, names)?,
         ["lose", names @ ..] => act(NodeAction::Lose, names)?,
         ["join", names @ ..] => act(NodeAction::Join, names)?,
-        ["disk", name, time] => Command::Disk(node(name)?, duration_us(time)?),
-        ["age", name, index] => Command::Age(node(name)?, number(index)?),
+        ["disk", name, time] => Statement::Disk(node(name)?, duration_us(time)?),
+        ["age", name, index] => Statement::Age(node(name)?, number(index)?),
         ["clock", name, "rate", rate] => match rate.strip_suffix('%').and_then(|n| n.parse().ok()) {
-            Some(rate @ 10..=1000) => Command::Clock(node(name)?, ClockSetting::Rate(rate)),
+            Some(rate @ 10..=1000) => Statement::Clock(node(name)?, ClockSetting::Rate(rate)),
             Some(_) | None => return Err(format!("expected a rate from 10% to 1000%, got {rate:?}")),
         },
-        ["clock", name, ahead] => Command::Clock(node(name)?, ClockSetting::Ahead(ahead_ms(ahead)?)),
-        ["status"] => Command::Show(View::Status),
-        ["log"] => Command::Show(View::Log),
-        ["members"] => Command::Show(View::Members),
-        ["followers", name] => Command::Show(View::Followers(node(name)?)),
-        ["expect", what @ ..] => Command::Expect(expect(what)?),
+        ["clock", name, ahead] => Statement::Clock(node(name)?, ClockSetting::Ahead(ahead_ms(ahead)?)),
+        ["status"] => Statement::Show(View::Status),
+        ["log"] => Statement::Show(View::Log),
+        ["members"] => Statement::Show(View::Members),
+        ["followers", name] => Statement::Show(View::Followers(node(name)?)),
+        ["expect", what @ ..] => Statement::Expect(expect(what)?),
         _ => match part::part(words) {
-            Some(part) => Command::Lesson(part?),
+            Some(part) => Statement::Lesson(part?),
             None => return Err(format!("unknown command {:?}", words.join(" "))),
         },
     })
 }
 
-fn act(action: NodeAction, names: &[&str]) -> Result<Command, String> {
-    if names.is_empty() { Err("expected a node such as n1".into()) } else { Ok(Command::Do(action, nodes(names)?)) }
+fn act(action: NodeAction, names: &[&str]) -> Result<Statement, String> {
+    if names.is_empty() { Err("expected a node such as n1".into()) } else { Ok(Statement::Do(action, nodes(names)?)) }
 }
 
-fn spawn(recipe: Recipe, words: &[&str]) -> Result<Command, String> {
+fn spawn(recipe: Recipe, words: &[&str]) -> Result<Statement, String> {
     const EXPECTED: &str = "expected a program and its node, such as anna@n1";
     let program = |word: &&str| {
         let (name, at) = word.split_once('@').filter(|(name, _)| !name.is_empty()).ok_or(EXPECTED)?;
@@ -205,7 +207,7 @@ fn spawn(recipe: Recipe, words: &[&str]) -> Result<Command, String> {
     if words.is_empty() {
         Err(EXPECTED.into())
     } else {
-        words.iter().map(program).collect::<Result<_, _>>().map(Command::Spawn)
+        words.iter().map(program).collect::<Result<_, _>>().map(Statement::Spawn)
     }
 }
 
@@ -302,12 +304,12 @@ fn batch(word: &str) -> Result<usize, String> {
     entries.ok_or_else(|| format!("expected a batch of 1 to 1024 entries, got {word}"))
 }
 
-fn cut(words: &[&str]) -> Result<Command, String> {
+fn cut(words: &[&str]) -> Result<Statement, String> {
     let Some(middle) = words.iter().position(|w| matches!(*w, "/" | "->")) else {
         let (left, right) = (nodes(words)?, Vec::new());
         return match left.is_empty() {
             true => Err("expected nodes, such as: cut n1, or: cut n1 / n2 n3".into()),
-            false => Ok(Command::Cut { left, right, one_way: false, traffic: Traffic::All }),
+            false => Ok(Statement::Cut { left, right, one_way: false, traffic: Traffic::All }),
         };
     };
     let (left, mut right) = (&words[..middle], &words[middle + 1..]);
@@ -321,7 +323,7 @@ fn cut(words: &[&str]) -> Result<Command, String> {
     if left.is_empty() || right.is_empty() || left.iter().any(|n| right.contains(n)) {
         return Err("expected two sides that share no node".into());
     }
-    Ok(Command::Cut { left, right, one_way: words[middle] == "->", traffic: what })
+    Ok(Statement::Cut { left, right, one_way: words[middle] == "->", traffic: what })
 }
 
 fn traffic(word: &str) -> Result<Traffic, String> {
@@ -365,13 +367,13 @@ fn percent(word: &str) -> Result<u8, String> {
     part.ok_or_else(|| format!("expected a percentage from 0% to 100%, got {word:?}"))
 }
 
-fn delay(word: &str) -> Result<Command, String> {
+fn delay(word: &str) -> Result<Statement, String> {
     let (least, most) = word.split_once("..").unwrap_or((word, word));
     let (least, most) = (duration_us(least)?, duration_us(most)?);
     if least > most {
         return Err(format!("expected the smaller delay first, got {word:?}"));
     }
-    Ok(Command::Network(Condition::Delay(least, most)))
+    Ok(Statement::Network(Condition::Delay(least, most)))
 }
 
 fn ahead_ms(word: &str) -> Result<i64, String> {
@@ -386,15 +388,9 @@ fn ahead_ms(word: &str) -> Result<i64, String> {
 }
 
 fn duration_us(word: &str) -> Result<u64, String> {
-    let split = word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len());
-    let (digits, unit) = word.split_at(split);
-    let scale = match unit {
-        "us" => 1,
-        "ms" => 1_000,
-        "s" => 1_000_000,
-        _ => return Err(format!("expected a time such as 500us, 20ms or 3s, got {word:?}")),
-    };
-    let us = digits.parse::<u64>().ok().and_then(|n| n.checked_mul(scale)).filter(|us| *us <= TIME_US_MAX);
+    let time = raftdeck_types::duration::parse(word);
+    let time = time.ok_or_else(|| format!("expected a time such as 500us, 20ms or 3s, got {word:?}"))?;
+    let us = u64::try_from(time.as_micros()).ok().filter(|us| *us <= TIME_US_MAX);
     us.ok_or_else(|| format!("expected at most 1000 hours, got {word:?}"))
 }
 
@@ -406,24 +402,24 @@ mod tests {
     fn commands_are_parsed() {
         let text = "cluster 3\nrun 20ms # why\n  n1 was leader\n\ncut n1 / n2 n3\ncut n1 -> n2 votes\nexpect no leader\n\
             add n1 n4 learner\nclock n2 -5s\ndelay 5ms..50ms\nexpect members n1: n1 n2\nunclog n1 -> n2 twice\nage n1 3\ndisk n1 200ms\n";
-        let commands: Vec<Command> =
+        let commands: Vec<Statement> =
             Scenario::parse(text).unwrap().lines.into_iter().filter_map(|line| line.command).collect();
         let (n1, n2, n3) = (NodeId(1), NodeId(2), NodeId(3));
         assert_eq!(
             commands,
             [
-                Command::Cluster { nodes: 3, batch: None, slow: false, groups: None },
-                Command::Run(20_000),
-                Command::Cut { left: vec![n1], right: vec![n2, n3], one_way: false, traffic: Traffic::All },
-                Command::Cut { left: vec![n1], right: vec![n2], one_way: true, traffic: Traffic::Votes },
-                Command::Expect(Expect::NoLeader),
-                Command::Ask(n1, Request::Add { node: NodeId(4), learner: true }),
-                Command::Clock(n2, ClockSetting::Ahead(-5_000)),
-                Command::Network(Condition::Delay(5_000, 50_000)),
-                Command::Expect(Expect::Members(n1, vec![n1, n2])),
-                Command::Unclog(n1, n2, Arrival::Twice),
-                Command::Age(n1, 3),
-                Command::Disk(n1, 200_000),
+                Statement::Cluster { nodes: 3, batch: None, slow: false, groups: None },
+                Statement::Run(20_000),
+                Statement::Cut { left: vec![n1], right: vec![n2, n3], one_way: false, traffic: Traffic::All },
+                Statement::Cut { left: vec![n1], right: vec![n2], one_way: true, traffic: Traffic::Votes },
+                Statement::Expect(Expect::NoLeader),
+                Statement::Ask(n1, Request::Add { node: NodeId(4), learner: true }),
+                Statement::Clock(n2, ClockSetting::Ahead(-5_000)),
+                Statement::Network(Condition::Delay(5_000, 50_000)),
+                Statement::Expect(Expect::Members(n1, vec![n1, n2])),
+                Statement::Unclog(n1, n2, Arrival::Twice),
+                Statement::Age(n1, 3),
+                Statement::Disk(n1, 200_000),
             ]
         );
     }

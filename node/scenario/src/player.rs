@@ -6,7 +6,7 @@ use crate::{
     action::ActionKind,
     expect,
     programs::{Host as _, Program, Programs},
-    statement::{Command, Expect, Line, NodeAction, Request, View},
+    statement::{Expect, Line, NodeAction, Request, Statement, View},
     value::{Facts, Names},
     world::{Stop, World},
 };
@@ -75,8 +75,8 @@ impl<W: World> Player<W> {
     /// Runs a command. Returns what it prints, and the events that it caused.
     ///
     /// # Errors
-    /// A condition does not hold, or the command cannot be carried out.
-    pub fn run(&mut self, command: &Command) -> Result<Vec<String>, Stop> {
+    /// A condition does not hold, or the command cannot be executed.
+    pub fn run(&mut self, command: &Statement) -> Result<Vec<String>, Stop> {
         let named = named(command);
         if !named.is_empty() {
             let nodes = self.world.nodes();
@@ -85,15 +85,15 @@ impl<W: World> Player<W> {
             }
         }
         match command {
-            Command::Let(name, value) => {
+            Statement::Let(name, value) => {
                 self.names.insert(name.clone(), value.clone());
                 Ok(Vec::new())
             }
-            Command::Lesson(_) => Ok(Vec::new()),
-            Command::Expect(expect) => {
+            Statement::Lesson(_) => Ok(Vec::new()),
+            Statement::Expect(expect) => {
                 expect::check(&mut self.world, &self.programs, expect).map(|()| Vec::new()).map_err(Stop::Unexpected)
             }
-            Command::Until(expect, within_us) => {
+            Statement::Until(expect, within_us) => {
                 let (lines, found) = self.until(expect, *within_us)?;
                 let answered_us = match expect {
                     Expect::Client(client, _) => self.world.answered_us(*client),
@@ -102,7 +102,7 @@ impl<W: World> Player<W> {
                 self.waited_us = answered_us.unwrap_or(self.world.now_us()).saturating_sub(self.acted_us);
                 found.map(|()| lines).map_err(Stop::Unexpected)
             }
-            Command::Run(_) => {
+            Statement::Run(_) => {
                 let lines = self.world.act(command)?;
                 self.acted_us = self.world.now_us();
                 Ok(lines)
@@ -110,11 +110,11 @@ impl<W: World> Player<W> {
             _ => {
                 self.acted_us = self.world.now_us();
                 match command {
-                    Command::Lead(node) => return self.lead(*node),
-                    Command::Spawn(programs) => return self.spawn(programs),
-                    Command::End { names, revoke } => names.iter().try_for_each(|name| self.end(name, *revoke))?,
-                    Command::Ask(_, Request::Submit(count)) => self.clients += count,
-                    Command::Ask(..) => self.clients += 1,
+                    Statement::Lead(node) => return self.lead(*node),
+                    Statement::Spawn(programs) => return self.spawn(programs),
+                    Statement::End { names, revoke } => names.iter().try_for_each(|name| self.end(name, *revoke))?,
+                    Statement::Ask(_, Request::Submit(count)) => self.clients += count,
+                    Statement::Ask(..) => self.clients += 1,
                     _ => {}
                 }
                 self.world.act(command)
@@ -178,25 +178,27 @@ impl<W: World> Player<W> {
     }
 }
 
-impl Command {
+impl Statement {
     /// What a command does to the cluster; `None` if it changes nothing, or if that depends on its outcome.
     #[must_use]
     pub fn action(&self) -> Option<ActionKind> {
         match self {
-            Command::Cluster { .. } | Command::Show(_) | Command::Expect(_) | Command::Let(..) => None,
-            Command::Lesson(_) => Some(ActionKind::Comment),
-            Command::Run(_) | Command::Until(..) | Command::Ask(..) | Command::Load(_) => Some(ActionKind::Request),
-            Command::Spawn(_) | Command::End { .. } => Some(ActionKind::Request),
-            Command::Lead(_) | Command::MoveLeader(..) => Some(ActionKind::Change),
-            Command::Cut { .. }
-            | Command::Clog(..)
-            | Command::Forge(..)
-            | Command::Network(_)
-            | Command::Disk(..)
-            | Command::Clock(..) => Some(ActionKind::Fault),
-            Command::Age(..) => Some(ActionKind::Kill),
-            Command::Heal | Command::Unclog(..) => Some(ActionKind::Repair),
-            Command::Do(act, _) => Some(match act {
+            Statement::Cluster { .. } | Statement::Show(_) | Statement::Expect(_) | Statement::Let(..) => None,
+            Statement::Lesson(_) => Some(ActionKind::Comment),
+            Statement::Run(_) | Statement::Until(..) | Statement::Ask(..) | Statement::Load(_) => {
+                Some(ActionKind::Request)
+            }
+            Statement::Spawn(_) | Statement::End { .. } => Some(ActionKind::Request),
+            Statement::Lead(_) | Statement::MoveLeader(..) => Some(ActionKind::Change),
+            Statement::Cut { .. }
+            | Statement::Clog(..)
+            | Statement::Forge(..)
+            | Statement::Network(_)
+            | Statement::Disk(..)
+            | Statement::Clock(..) => Some(ActionKind::Fault),
+            Statement::Age(..) => Some(ActionKind::Kill),
+            Statement::Heal | Statement::Unclog(..) => Some(ActionKind::Repair),
+            Statement::Do(act, _) => Some(match act {
                 NodeAction::Crash | NodeAction::Tear | NodeAction::Wipe | NodeAction::Lose => ActionKind::Kill,
                 NodeAction::Reset | NodeAction::Pause | NodeAction::Hold | NodeAction::Fill | NodeAction::Fail => {
                     ActionKind::Fault
@@ -210,31 +212,33 @@ impl Command {
 }
 
 /// The nodes in a command that must exist.
-fn named(command: &Command) -> Vec<NodeId> {
+fn named(command: &Statement) -> Vec<NodeId> {
     match command {
-        Command::Ask(node, Request::Transfer(other)) => vec![*node, *other],
-        Command::Expect(expect) | Command::Until(expect, _) => named_in(expect),
-        Command::Do(NodeAction::Join, _) => Vec::new(),
-        Command::Spawn(programs) => programs.iter().map(|program| program.node).collect(),
-        Command::Do(_, nodes) => nodes.clone(),
-        Command::Ask(node, _)
-        | Command::Clock(node, _)
-        | Command::Disk(node, _)
-        | Command::Age(node, _)
-        | Command::Show(View::Followers(node))
-        | Command::MoveLeader(_, node)
-        | Command::Lead(node) => vec![*node],
-        Command::Clog(from, to, _) | Command::Unclog(from, to, _) | Command::Forge(from, to, _) => vec![*from, *to],
-        Command::Cut { left, right, .. } => left.iter().chain(right).copied().collect(),
-        Command::Cluster { .. }
-        | Command::Run(_)
-        | Command::Load(_)
-        | Command::Let(..)
-        | Command::Lesson(_)
-        | Command::End { .. }
-        | Command::Heal
-        | Command::Network(_)
-        | Command::Show(View::Status | View::Log | View::Members) => Vec::new(),
+        Statement::Ask(node, Request::Transfer(other)) => vec![*node, *other],
+        Statement::Expect(expect) | Statement::Until(expect, _) => named_in(expect),
+        Statement::Do(NodeAction::Join, _) => Vec::new(),
+        Statement::Spawn(programs) => programs.iter().map(|program| program.node).collect(),
+        Statement::Do(_, nodes) => nodes.clone(),
+        Statement::Ask(node, _)
+        | Statement::Clock(node, _)
+        | Statement::Disk(node, _)
+        | Statement::Age(node, _)
+        | Statement::Show(View::Followers(node))
+        | Statement::MoveLeader(_, node)
+        | Statement::Lead(node) => vec![*node],
+        Statement::Clog(from, to, _) | Statement::Unclog(from, to, _) | Statement::Forge(from, to, _) => {
+            vec![*from, *to]
+        }
+        Statement::Cut { left, right, .. } => left.iter().chain(right).copied().collect(),
+        Statement::Cluster { .. }
+        | Statement::Run(_)
+        | Statement::Load(_)
+        | Statement::Let(..)
+        | Statement::Lesson(_)
+        | Statement::End { .. }
+        | Statement::Heal
+        | Statement::Network(_)
+        | Statement::Show(View::Status | View::Log | View::Members) => Vec::new(),
     }
 }
 

@@ -32,7 +32,7 @@ use crate::{
 
 /// One command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
+pub enum Statement {
     /// Starts a cluster.
     Cluster {
         nodes: u64,
@@ -223,7 +223,7 @@ pub enum Expect {
     Jobs(Count),
     Term(NodeId, Count),
     LogIndex(LogIndex, NodeId, Count),
-    /// These are the voters in a node's log, and no change is under way.
+    /// These are the voters in a node's log, and no change is in flight.
     Members(NodeId, Vec<NodeId>),
     /// These are the learners in a node's log.
     Learners(NodeId, Vec<NodeId>),
@@ -299,7 +299,7 @@ impl Scenario {
     /// # Errors
     /// It needs real nodes.
     pub fn check_simulated(&self) -> Result<(), ParseError> {
-        let has_groups = |line: &&Line| matches!(line.command, Some(Command::Cluster { groups: Some(_), .. }));
+        let has_groups = |line: &&Line| matches!(line.command, Some(Statement::Cluster { groups: Some(_), .. }));
         let message = "a scenario with several groups runs only on real nodes, not in the simulator".into();
         self.lines.iter().find(has_groups).map_or(Ok(()), |line| Err(ParseError { line: line.number, message }))
     }
@@ -313,5 +313,5 @@ pub struct Line {
     pub text: String,
     /// Its command, if it has one. If the line has values in braces, the command has samples of them:
     /// [`Line::fill`] returns the command to run.
-    pub command: Option<Command>,
+    pub command: Option<Statement>,
 }

@@ -9,7 +9,7 @@ use thiserror::Error;
 use crate::{
     group_rows::GroupRows,
     programs::Host,
-    statement::{Command, RequestState},
+    statement::{RequestState, Statement},
 };
 
 /// The state of each node; `None` if it is down.
@@ -46,8 +46,8 @@ pub trait World {
     /// Runs a command that is about the cluster. Returns what it prints, and the events that it caused.
     ///
     /// # Errors
-    /// It cannot be carried out.
-    fn act(&mut self, command: &Command) -> Result<Vec<String>, Stop>;
+    /// It cannot be executed.
+    fn act(&mut self, command: &Statement) -> Result<Vec<String>, Stop>;
 
     /// Lets time pass until something happens, at most until this time. Returns the events.
     ///

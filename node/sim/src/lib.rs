@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `cluster` | nodes and events in the order of virtual time |
 //! | `network` | messages that are lost, delayed, duplicated, or delivered again |
-//! | `disk` | a node's disk, and what a crash leaves of a write that was under way |
+//! | `disk` | a node's disk, and what a crash leaves of a write that was in flight |
 //! | `vfs` | the drive under SQLite: syncs, torn writes, corrupt bits |
 //! | `checks`, `violation` | the laws that must hold after every event |
 //! | `scenario`, `parse`, `token` | the scenario language, which `docs/reference/scenarios.md` describes |

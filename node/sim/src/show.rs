@@ -10,7 +10,7 @@ use std::{
 
 use raftdeck_scenario::{
     observer::{Ending, Observer},
-    statement::{Command, Scenario},
+    statement::{Scenario, Statement},
 };
 
 use crate::{
@@ -62,7 +62,7 @@ fn laws_and_expectations(scenario: &Scenario) -> String {
     match scenario
         .lines
         .iter()
-        .filter(|line| matches!(line.command, Some(Command::Expect(_) | Command::Until(..))))
+        .filter(|line| matches!(line.command, Some(Statement::Expect(_) | Statement::Until(..))))
         .count()
     {
         0 => "no law was broken".into(),

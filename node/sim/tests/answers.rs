@@ -17,7 +17,7 @@ fn replica(id: u64) -> Replica {
     Replica::new(GroupId::FIRST, config, Restart::default(), Machine::new(), Retention::default())
 }
 
-/// Carries out the effects of one of two replicas, and everything that follows from them.
+/// Executes the effects of one of two replicas, and everything that follows from them.
 fn settle(replicas: &mut [Replica; 2], from: usize, effects: Effects) {
     let written = effects.write.map(|write| Input::Persisted(write.seq));
     for envelope in effects.send {

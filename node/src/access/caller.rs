@@ -43,6 +43,8 @@ impl Checks {
 pub(crate) struct Caller {
     pub(crate) principal: Principal,
     pub(crate) address: Option<SocketAddr>,
+    /// What a client of etcd has got for its password. The keys of its group decide whether it is valid.
+    pub(crate) login_token: Option<Arc<str>>,
     /// `None` without TLS.
     checks: Option<Arc<Checks>>,
     proof: Proof,
@@ -82,7 +84,15 @@ pub(crate) struct Entered {
 
 impl Caller {
     pub(super) fn new(principal: Principal, address: Option<SocketAddr>, checks: Option<Arc<Checks>>) -> Caller {
-        Caller { principal, address, checks, proof: Proof::Connection, quota: None, connection: Arc::default() }
+        Caller {
+            principal,
+            address,
+            login_token: None,
+            checks,
+            proof: Proof::Connection,
+            quota: None,
+            connection: Arc::default(),
+        }
     }
 
     /// The caller of a request that has passed [`Caller::enter`]. Any other request may do nothing.
@@ -137,7 +147,7 @@ impl Caller {
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
         self.logged(self.principal.check(path))?;
         if let Some(checks) = self.checks.as_ref().filter(|_| self.principal.user().is_some())
-            && checks.handle.pulse().borrow().applied == 0
+            && checks.handle.replica_state().borrow().applied == 0
             && permissions::needs_users(path, checks.groups)
         {
             return Err(Status::failed_precondition(
@@ -199,7 +209,7 @@ impl Caller {
 
     /// Returns the caller of one call on this connection.
     fn authenticate(&self, headers: &http::HeaderMap) -> Result<Caller, Status> {
-        let mut caller = self.clone();
+        let mut caller = Caller { login_token: token::of_login(headers).map(Into::into), ..self.clone() };
         let Some(checks) = &self.checks else { return Ok(caller) };
         let (name, proof) = match (&self.principal, headers.get(http::header::AUTHORIZATION)) {
             (Principal::Client { name, .. }, _) => (&**name, Proof::Certificate),
@@ -220,7 +230,7 @@ impl Caller {
             (None, Proof::Certificate) => {}
             (Some(_), Proof::Certificate) => return Err(Status::unauthenticated(format!("user {name} is disabled"))),
             // The token may be newer than the state of this node. The code makes the client ask another one.
-            _ if !checks.handle.pulse().borrow().in_touch => {
+            _ if !checks.handle.replica_state().borrow().in_touch => {
                 return Err(Status::failed_precondition("this node does not know the token, and has no leader"));
             }
             _ => return Err(Status::unauthenticated("the token is unknown, revoked or expired")),

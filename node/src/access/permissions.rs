@@ -1,8 +1,11 @@
-//! The callers that are permitted for each call.
+//! The callers that are permitted for each call. Operations on jobs have theirs in [`raftdeck_shared::operations`](mod@raftdeck_shared::operations).
 
 use std::fmt;
 
-use raftdeck_shared::identity::Role::{self, Admin, Operator, Submitter, Viewer, Worker};
+use raftdeck_shared::{
+    identity::Role,
+    operations::{self, Permission, roles::*},
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Callers {
@@ -12,48 +15,22 @@ pub(super) enum Callers {
     Roles(&'static [Role]),
 }
 
-const EVERY_ROLE: Callers = Callers::Roles(&Role::ALL);
-const READERS: Callers = Callers::Roles(&[Viewer, Operator, Admin]);
-const READERS_OF_JOBS: Callers = Callers::Roles(&[Viewer, Submitter, Operator, Admin]);
-const SUBMITTERS: Callers = Callers::Roles(&[Submitter, Operator, Admin]);
-const WORKERS: Callers = Callers::Roles(&[Worker, Operator, Admin]);
-const USERS_OF_JOBS: Callers = Callers::Roles(&[Submitter, Worker, Operator, Admin]);
-const OPERATORS: Callers = Callers::Roles(&[Operator, Admin]);
-const ADMINS: Callers = Callers::Roles(&[Admin]);
-
 /// Stands for a call of `Alarm` that raises or clears one.
 pub(crate) const CHANGE_ALARM: &str = "/etcdserverpb.Maintenance/Alarm to change an alarm";
 
 /// Returns the permitted callers; `None` for an unknown call. `docs/reference/roles.md` has the same table.
 pub(super) fn callers(path: &str) -> Option<Callers> {
-    Some(match path {
+    Some(Callers::Roles(match path {
+        _ if let Some(permission) = operation(path) => permission.roles,
         "/raftdeck.v1.Jobs/Calls" | "/raftdeck.v1.Jobs/OpenSession" => USERS_OF_JOBS, // Each call on the stream is checked, too.
-        "/raftdeck.v1.Jobs/Submit" | "/raftdeck.v1.Jobs/SubmitBulk" | "/raftdeck.v1.Jobs/Event" => SUBMITTERS,
-        "/raftdeck.v1.Jobs/Claim"
-        | "/raftdeck.v1.Jobs/AwaitJobs"
-        | "/raftdeck.v1.Jobs/Heartbeat"
-        | "/raftdeck.v1.Jobs/Ack"
-        | "/raftdeck.v1.Jobs/Fail"
-        | "/raftdeck.v1.Jobs/Release"
-        | "/raftdeck.v1.Jobs/Report"
-        | "/raftdeck.v1.Jobs/Register" => WORKERS,
+        "/raftdeck.v1.Jobs/AwaitJobs" => WORKERS,
         "/raftdeck.v1.Jobs/Get"
         | "/raftdeck.v1.Jobs/List"
         | "/raftdeck.v1.Jobs/Schedules"
         | "/raftdeck.v1.Jobs/Limits"
         | "/raftdeck.v1.Jobs/Workers" => READERS_OF_JOBS,
-        "/raftdeck.v1.Jobs/Cancel"
-        | "/raftdeck.v1.Jobs/Retry"
-        | "/raftdeck.v1.Jobs/PauseQueue"
-        | "/raftdeck.v1.Jobs/Purge"
-        | "/raftdeck.v1.Jobs/SetSchedule"
-        | "/raftdeck.v1.Jobs/ChangeSchedule"
-        | "/raftdeck.v1.Jobs/Delete"
-        | "/raftdeck.v1.Jobs/SetLimits"
-        | "/raftdeck.v1.Jobs/ChangeJob"
-        | "/raftdeck.v1.Jobs/Quiet" => OPERATORS,
 
-        "/raftdeck.v1.Admin/Status" | "/raftdeck.v1.Admin/Members" => EVERY_ROLE,
+        "/raftdeck.v1.Admin/Status" | "/raftdeck.v1.Admin/Members" => &Role::ALL,
         "/raftdeck.v1.Admin/Observe"
         | "/raftdeck.v1.Admin/Audit"
         | "/raftdeck.v1.Admin/LogRange"
@@ -71,7 +48,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/raftdeck.v1.Peer/Exchange"
         | "/raftdeck.v1.Jobs/Keys"
         | "/raftdeck.v1.Groups/Deliver"
-        | "/raftdeck.v1.Groups/Forward" => Callers::Nodes,
+        | "/raftdeck.v1.Groups/Forward" => return Some(Callers::Nodes),
 
         "/etcdserverpb.KV/Range"
         | "/etcdserverpb.Watch/Watch"
@@ -84,7 +61,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/etcdserverpb.Maintenance/Hash"
         | "/etcdserverpb.Maintenance/HashKV"
         | "/v3electionpb.Election/Leader"
-        | "/v3electionpb.Election/Observe" => EVERY_ROLE,
+        | "/v3electionpb.Election/Observe" => &Role::ALL,
         "/etcdserverpb.KV/Put"
         | "/etcdserverpb.KV/DeleteRange"
         | "/etcdserverpb.KV/Txn"
@@ -104,23 +81,26 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         path if path.starts_with("/etcdserverpb.Auth/") => ADMINS,
         "/metrics" => READERS,
         // They say little, and the gateway checks the call that a request becomes.
-        "/version" | "/health" | "/readyz" | "/livez" => Callers::All,
-        path if path.starts_with("/v3/") => Callers::All,
+        "/version" | "/health" | "/readyz" | "/livez" => return Some(Callers::All),
+        path if path.starts_with("/v3/") => return Some(Callers::All),
 
-        "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo" => EVERY_ROLE,
+        "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo" => &Role::ALL,
         // It says only whether the node knows a leader, and probes have no certificates.
-        "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => Callers::All,
+        "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => return Some(Callers::All),
         _ => return None,
-    })
+    }))
 }
 
-/// Returns whether a call can be confined to some queues (`api::scope`). A user with limited queues may make no others.
+fn operation(path: &str) -> Option<Permission> {
+    operations::permission(path.strip_prefix("/raftdeck.v1.Jobs/")?)
+}
+
+/// Returns whether a call can be confined to some queues (`api::call::scope`). A user with limited queues may make no others.
 pub(super) fn respects_queues(path: &str) -> bool {
     match path.rsplit_once('/') {
         Some(("/raftdeck.v1.Jobs", call)) => {
-            matches!(call, "Calls" | "OpenSession" | "Submit" | "SubmitBulk" | "Get" | "List" | "AwaitJobs")
-                || matches!(call, "Claim" | "Heartbeat" | "Ack" | "Fail" | "Release" | "Report" | "Register")
-                || matches!(call, "Cancel" | "Retry" | "PauseQueue" | "Purge" | "SetLimits" | "ChangeJob")
+            let is_by_queue = operation(path).is_some_and(|permission| permission.by_queue);
+            is_by_queue || matches!(call, "Calls" | "OpenSession" | "Get" | "List" | "AwaitJobs")
         }
         Some(("/raftdeck.v1.Admin", "Status" | "Members") | ("/grpc.reflection.v1.ServerReflection", _)) => true,
         _ => false,

@@ -1,5 +1,6 @@
-//! Bearer tokens. A token is `USER.SECRET`, and the cluster stores its hash.
+//! The tokens in the headers of a request. An access token is `USER.SECRET`, and the cluster stores its hash.
 
+use tonic::codegen::http::HeaderMap;
 use uuid::Uuid;
 
 /// Makes a token with 244 random bits.
@@ -16,4 +17,10 @@ pub(crate) fn hash(token: &str) -> [u8; 32] {
 pub(super) fn parse(header: &str) -> Option<(&str, [u8; 32])> {
     let (_, token) = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))?;
     Some((token.rsplit_once('.')?.0, hash(token)))
+}
+
+/// Returns the login token of a client of etcd. Unlike an access token, it has no scheme before it.
+pub(super) fn of_login(headers: &HeaderMap) -> Option<&str> {
+    let header = ["token", "authorization"].into_iter().find_map(|name| headers.get(name)?.to_str().ok());
+    header.filter(|token| !token.is_empty() && !token.contains(' '))
 }

@@ -1,37 +1,7 @@
 //! The api listener: for clients, workers and the console.
 //!
-//! | file | content |
-//! |---|---|
-//! | `operations` | each operation on jobs: its request, its reply |
-//! | `service` | what the requests to the job service share |
-//! | `jobs` | the job service: operations that come as requests of their own |
-//! | `calls` | operations that come as calls on a stream |
-//! | `routing` | the group of a call |
-//! | `fan_out`, `fan_out_claims`, `fan_out_reads` | serve a caller that names no group |
-//! | `forward` | passes a request to the leader of a group, in the name of its caller |
-//! | `inquiry` | what a node asks the leader of another group |
-//! | `schedule_names` | keeps the names of schedules unique over all groups |
-//! | `trim` | holds all groups together to `keep_finished` |
-//! | `awaiting` | waits until a claim would get a job |
-//! | `outbox` | sends and receives commands between groups |
-//! | `reads` | one job, lists of jobs |
-//! | `schedules` | operations on schedules, and their list |
-//! | `keys` | operations on keys, from any node |
-//! | `lookups` | operations for which the leader reads first: retries, submits with parents or a fence |
-//! | `options` | submits with options: unique jobs, jobs that wait |
-//! | `limits` | limits of queues, and events |
-//! | `workers` | registrations and reports of workers, and their list |
-//! | `dependencies` | what a job waits for, as a tree |
-//! | `users` | users and their tokens |
-//! | `scope` | confines a user to its sessions and queues |
-//! | `admin` | status, log ranges, faults |
-//! | `observe` | streams of statuses and observations |
-//! | `observer_places` | shares the places for observers among clients |
-//! | `membership` | members, leadership, compaction |
-//! | `groups` | changes of the placement table |
-//! | `backup` | a copy of the state, as a stream |
-//! | `convert` | conversions between the values of the machine and those of the wire |
-//! | `refusal` | the errors of all services |
+//! Each service is a folder or a file: `jobs`, `etcd` for keys, `admin`, `groups` and `users`. `call` is the path that all their
+//! calls take.
 //!
 //! Nothing is decided here: requests are checked against the limits and handed to the replica, and its replies are
 //! converted.
@@ -63,13 +33,13 @@ use crate::{
     net::listener::{self, Services},
 };
 
-pub(crate) use self::jobs::service::Served;
+pub(crate) use self::jobs::service::GroupParts;
 pub use self::state_db::StateDb;
 
 /// Serves the api listener. When `stop` is true, it accepts no more calls, and ends with the last one.
 pub(crate) async fn serve(
     listener: TcpListener,
-    groups: Arc<[Served]>,
+    groups: Arc<[GroupParts]>,
     client: Client,
     gate: Gate,
     stop: watch::Receiver<bool>,
@@ -77,7 +47,7 @@ pub(crate) async fn serve(
     let reflection = tonic_reflection::server::Builder::configure().register_encoded_file_descriptor_set(&DESCRIPTORS);
     let reflection = reflection.build_v1().expect("the descriptors of proto/ are valid");
     let (health_reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(report_health(health_reporter, Arc::clone(&groups[0].view)));
+    tokio::spawn(report_health(health_reporter, Arc::clone(&groups[0].context)));
     let first = JobsService::new(Arc::clone(&groups), &client);
     let service = |group| first.in_group(group).expect("the group exists");
     for group in GroupId::all(groups.len()).skip(1) {
@@ -86,20 +56,21 @@ pub(crate) async fn serve(
     if groups.len() > 2 {
         tokio::spawn(first.clone().trim_forever());
     }
-    let routes = groups.iter().map(|Served { view, state_db, keys }| {
-        let jobs = JobsServer::new(service(view.group))
+    let routes = groups.iter().map(|GroupParts { context, state_db, keys }| {
+        let jobs = JobsServer::new(service(context.group))
             .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
-        let admin = AdminServer::new(admin::AdminService::new(Arc::clone(view), state_db.clone(), keys.clone()))
+        let admin = AdminServer::new(admin::AdminService::new(Arc::clone(context), state_db.clone(), keys.clone()))
             .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
+        let placement = groups::GroupsService { context: Arc::clone(&first.context), jobs: first.clone() };
         etcd::services(keys)
             .add_service(health.clone())
             .add_service(reflection.clone())
             .add_service(jobs)
             .add_service(admin)
-            .add_service(AccessServer::new(service(GroupId::FIRST)))
-            .add_service(GroupsServer::new(service(GroupId::FIRST)).max_decoding_message_size(FORWARD_BYTES_MAX))
+            .add_service(AccessServer::new(users::AccessService(Arc::clone(&first.context))))
+            .add_service(GroupsServer::new(placement).max_decoding_message_size(FORWARD_BYTES_MAX))
             .prepare()
     });
     let services = Services {
@@ -113,16 +84,16 @@ pub(crate) async fn serve(
 }
 
 /// Reports the job service as healthy while this node knows a leader.
-async fn report_health(reporter: tonic_health::server::HealthReporter, view: Arc<NodeContext>) {
-    let mut pulse = view.handle.pulse();
+async fn report_health(reporter: tonic_health::server::HealthReporter, context: Arc<NodeContext>) {
+    let mut replica_state = context.handle.replica_state();
     loop {
-        let has_leader = pulse.borrow_and_update().leader.is_some();
+        let has_leader = replica_state.borrow_and_update().leader.is_some();
         if has_leader {
             reporter.set_serving::<JobsServer<JobsService>>().await;
         } else {
             reporter.set_not_serving::<JobsServer<JobsService>>().await;
         }
-        if pulse.wait_for(|p| p.leader.is_some() != has_leader).await.is_err() {
+        if replica_state.wait_for(|p| p.leader.is_some() != has_leader).await.is_err() {
             return;
         }
     }

@@ -1,5 +1,7 @@
 //! The access service: lists and changes users and their tokens.
 
+use std::sync::Arc;
+
 use raftdeck_access::{Change, Op, Refusal, Role, Token, User};
 use raftdeck_jobs::{check_queue_name, limits::NAMES_MAX};
 use raftdeck_replica::group;
@@ -7,26 +9,27 @@ use raftdeck_shared::{
     cluster::check_name,
     wire::{self, access_server::Access, change_user_request::Change as Asked, operator_request},
 };
-use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use super::{
-    call::{audit, refusal::unconfirmed},
-    jobs::service::{JobsService, OPERATION_MAX},
-};
+use super::call;
 use crate::{
     access::{Caller, token},
     clock::wall_ms,
+    context::NodeContext,
 };
 
 /// Longest lifetime of a token: ten years.
 const TOKEN_MS_MAX: u64 = 3650 * 24 * 60 * 60 * 1000;
 
+/// Has the context of group 1, where the users are.
+#[derive(Debug)]
+pub(super) struct AccessService(pub(super) Arc<NodeContext>);
+
 #[tonic::async_trait]
-impl Access for JobsService {
+impl Access for AccessService {
     async fn users(&self, _: Request<wire::UsersRequest>) -> Result<Response<wire::UsersReply>, Status> {
-        self.until_readable(0).await?;
-        let users = self.handle().users().iter().map(|(name, user)| user_to_wire(name, user)).collect();
+        call::until_readable(&self.0, 0).await?;
+        let users = self.0.handle.users().iter().map(|(name, user)| user_to_wire(name, user)).collect();
         Ok(Response::new(wire::UsersReply { users }))
     }
 
@@ -45,26 +48,20 @@ impl Access for JobsService {
                 "{own_name} would lock itself out; another admin must make this change"
             )));
         }
-        let done = self.apply_to_users(Op { user: request.name.as_str().into(), change }).await;
-        audit::record(&self.view, &caller, operator_request::Request::ChangeUser(request), &done);
-        Ok(Response::new(wire::ChangeUserReply { index: done?, ..reply }))
+        let op = group::Op::Users(Box::new(Op { user: request.name.as_str().into(), change }));
+        let index =
+            call::propose(&self.0, &caller, (op, operator_request::Request::ChangeUser(request)), index_of).await?;
+        Ok(Response::new(wire::ChangeUserReply { index, ..reply }))
     }
 }
 
-impl JobsService {
-    /// Returns the log index of the change.
-    async fn apply_to_users(&self, op: Op) -> Result<u64, Status> {
-        let applied =
-            timeout(self.view.limit(OPERATION_MAX), self.handle().request_other(group::Op::Users(Box::new(op)), None))
-                .await;
-        let applied =
-            applied.map_err(|_| unconfirmed(self.view.limit(OPERATION_MAX)))?.map_err(|error| self.status(&error))?;
-        let group::Reply::Users(reply) = applied.reply else { return Err(Status::internal("another service replied")) };
-        reply.map(|()| applied.index.0).map_err(|refusal| match refusal {
-            Refusal::NoUser(_) | Refusal::NoToken(..) => Status::not_found(refusal.to_string()),
-            _ => Status::aborted(refusal.to_string()),
-        })
-    }
+/// Returns the log index of a change, or why it was refused.
+fn index_of(applied: group::Applied<group::Reply>) -> Result<u64, Status> {
+    let group::Reply::Users(reply) = applied.reply else { return Err(Status::internal("another service replied")) };
+    reply.map(|()| applied.index.0).map_err(|refusal| match refusal {
+        Refusal::NoUser(_) | Refusal::NoToken(..) => Status::not_found(refusal.to_string()),
+        _ => Status::aborted(refusal.to_string()),
+    })
 }
 
 /// Checks and converts a request. A new token is put into `reply`.

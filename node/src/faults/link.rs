@@ -26,7 +26,6 @@ impl Fate {
     pub(crate) const UNHARMED: Fate = Fate::Passes { delay: Duration::ZERO, held_back: Duration::ZERO, doubled: false };
 }
 
-/// SplitMix64 (Steele, Lea, Flood 2014).
 #[derive(Clone, Debug)]
 pub(super) struct Random(u64);
 
@@ -36,11 +35,7 @@ impl Random {
     }
 
     fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        raftdeck_types::random::next(&mut self.0)
     }
 
     fn hits(&mut self, ppm: u32) -> bool {

@@ -25,6 +25,7 @@ use raftdeck_shared::{
     faults::{LABEL_MAX, TTL_MAX, check, effect, peer, words},
     wire::{self, FaultEffect, FaultEnd, fault_spec::Fault, observation::What},
 };
+use raftdeck_types::duration::millis;
 use thiserror::Error;
 use tokio::{
     sync::watch,
@@ -313,10 +314,6 @@ impl State {
 /// Whether two faults exclude each other: they are of one kind, on one link.
 fn excludes(one: &Fault, other: &Fault) -> bool {
     std::mem::discriminant(one) == std::mem::discriminant(other) && peer(one) == peer(other)
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -33,10 +33,10 @@ use tracing_subscriber::{
 };
 
 use super::{
-    check,
+    check, health_check,
     node::{self, NodeError, Options},
 };
-use crate::{legacy, resources::free_space, status::health};
+use crate::{legacy, resources::free_space};
 
 /// A wrapper may pass on a signal that the node has got by itself. That is no second one.
 const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
@@ -164,7 +164,7 @@ pub async fn main() {
 async fn health(which: &Which, given: &[Given]) -> i32 {
     let asked = async {
         let (cluster, node) = which.load(given)?;
-        health::ask(&cluster, &node).await.map_err(anyhow::Error::msg)
+        health_check::ask(&cluster, &node).await.map_err(anyhow::Error::msg)
     };
     match asked.await {
         Ok(()) => 0,

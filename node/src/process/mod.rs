@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 pub mod cli;
+mod health_check;
 pub mod node;
 pub(crate) mod planned_stop;
 pub(crate) mod service_manager;

@@ -37,7 +37,7 @@ use super::{planned_stop, service_manager};
 use crate::{
     access::{Gate, Tls, audit_log::Audit},
     address_book::AddressBook,
-    api::{self, Served, StateDb, etcd},
+    api::{self, GroupParts, StateDb, etcd},
     context::NodeContext,
     executor,
     faults::Faults,
@@ -148,7 +148,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     tokio::spawn(advance_generations(
         directory.clone(),
         storage_id.clone(),
-        handles.iter().map(Handle::pulse).collect(),
+        handles.iter().map(Handle::replica_state).collect(),
     ));
     let budget = Budget::of_process(&cluster);
     let me = Me {
@@ -163,7 +163,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     };
     let outbox = Outbox::new(me.clone(), Arc::clone(&book), Arc::clone(&links), Arc::clone(&handles));
     let executing = Arc::new(AtomicU64::new(0));
-    let view = Arc::new(NodeContext {
+    let context = Arc::new(NodeContext {
         cluster: Arc::clone(&cluster),
         node: node.id,
         storage_id,
@@ -190,24 +190,30 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     });
     let client = own_client(&cluster, node.id, own_api.clone(), credentials.clone())?;
     let OpenedNode { log, log_store, groups } = opened;
-    let log =
-        Arc::new(LogWriter::new(log.into(), log_store, groups.len(), Arc::clone(&faults), Arc::clone(&view.latencies)));
-    let (drivers, groups) = assemble_groups(&view, (&directory, &log, groups), inboxes, &outbox, &client, node.joins)?;
+    let log = Arc::new(LogWriter::new(
+        log.into(),
+        log_store,
+        groups.len(),
+        Arc::clone(&faults),
+        Arc::clone(&context.latencies),
+    ));
+    let (drivers, groups) =
+        assemble_groups(&context, (&directory, &log, groups), inboxes, &outbox, &client, node.joins)?;
     let (stop_driver, driver_stops) = watch::channel(false);
     let mut driver = tokio::spawn(run_drivers(drivers, log, driver_stops));
     drop(outbox); // The streams to the peers end with the drivers.
     if groups.len() > 1 {
-        tokio::spawn(controller::run(Arc::clone(&view)));
+        tokio::spawn(controller::run(Arc::clone(&context)));
     }
     let boot_id = observer.boot_id().to_owned();
     let unknown = UnknownStreams::default();
-    let report = service_manager::report(handle.pulse(), Arc::clone(&book));
+    let report = service_manager::report(handle.replica_state(), Arc::clone(&book));
     let receiver = Receiver { me, boot_id, book, links, handles: Arc::clone(&handles), unknown };
     let mut peer_service = tokio::spawn(transport::serve(peer_listener, tls.clone(), receiver));
     if let Some(tls) = tls.clone() {
         tokio::spawn(tls.watch());
     }
-    let metrics = Source { groups: groups.iter().map(|group| Arc::clone(&group.view)).collect(), tls: tls.clone() };
+    let metrics = Source { groups: groups.iter().map(|group| Arc::clone(&group.context)).collect(), tls: tls.clone() };
     if let Some(listener) = metrics_listener {
         tokio::spawn(metrics::serve(listener, metrics.clone()));
     }
@@ -230,9 +236,9 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     info!("{} is up: api {}, peer {}, pid {}", node.name, node.api, node.peer, std::process::id());
     info!("it listens on {bound}");
     info!("its memory budget is {} MB, with {} MB for jobs and keys", budget.bytes / MB, budget.state_bytes / MB);
-    tokio::spawn(problems::watch(Arc::clone(&view), data.clone()));
+    tokio::spawn(problems::watch(Arc::clone(&context), data.clone()));
     if let Some(name) = loopback_name {
-        tokio::spawn(problems::check_loopback_name(Arc::clone(&view), name));
+        tokio::spawn(problems::check_loopback_name(Arc::clone(&context), name));
     }
     tokio::spawn(report);
     if let Some(etcd) = &node.etcd {
@@ -265,10 +271,10 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         }
     };
     tokio::select! {
-        () = planned_stop::finish_jobs(&view, executed, stop) => {}
+        () = planned_stop::finish_jobs(&context, executed, stop) => {}
         ended = &mut driver => return joined(ended).map_err(|source| NodeError::Storage { data, source }),
     }
-    join_all(handles.iter().map(|handle| planned_stop::hand_over(&view, handle))).await;
+    join_all(handles.iter().map(|handle| planned_stop::hand_over(&context, handle))).await;
     stop_api.send_replace(true);
     if !api_service.is_finished() {
         let _ = tokio::time::timeout(LAST_ANSWERS_MAX, &mut api_service).await;
@@ -279,18 +285,19 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
 
 /// Makes the driver of each group, and what the api needs of it. `joins`: the cluster file says that this node is no founder.
 fn assemble_groups(
-    view: &NodeContext,
+    context: &NodeContext,
     (directory, log, groups): (&Directory, &Arc<LogWriter>, Vec<OpenedGroup>),
     inboxes: Vec<Inbox>,
     outbox: &Outbox,
     client: &Client,
     joins: bool,
-) -> Result<(Vec<Driver>, Vec<Served>), NodeError> {
-    let NodeContext { cluster, faults, latencies, .. } = view;
+) -> Result<(Vec<Driver>, Vec<GroupParts>), NodeError> {
+    let NodeContext { cluster, faults, latencies, .. } = context;
     let (count, joins) = (groups.len(), joins || groups[0].found.joins);
-    let storage = membership::storage_id(&view.storage_id).expect("the storage makes its own ids");
-    let (node, started, standing) = (view.node, view.started.into(), view.standing.clone());
-    let setup = Arc::new(Setup { cluster: Arc::clone(cluster), node, storage, started, budget: view.budget, standing });
+    let storage = membership::storage_id(&context.storage_id).expect("the storage makes its own ids");
+    let (node, started, standing) = (context.node, context.started.into(), context.standing.clone());
+    let setup =
+        Arc::new(Setup { cluster: Arc::clone(cluster), node, storage, started, budget: context.budget, standing });
     let directory: Arc<dyn Files> = Arc::new(directory.clone());
     let stored = groups[0].machine.service().placement.clone();
     let first_table = match stored.table() {
@@ -312,7 +319,7 @@ fn assemble_groups(
         };
         let replica = setup.replica(group, bootstrap, Restart { hard, start, entries, applied }, machine);
         state_store.retention = Arc::new(cluster.jobs.clone());
-        state_store.cache_bytes = view.budget.cache_bytes();
+        state_store.cache_bytes = context.budget.cache_bytes();
         let disk = Disk {
             group,
             log: Arc::clone(log),
@@ -320,16 +327,17 @@ fn assemble_groups(
             state: state.into(),
             state_store,
             files: Arc::new(GroupFiles { files: Arc::clone(&directory), group }),
-            free_space: Arc::clone(&view.free_space),
+            free_space: Arc::clone(&context.free_space),
             latencies: Arc::clone(latencies),
         };
         let state_db =
             StateDb { thread: disk.state.clone(), store: disk.state_store.clone(), files: Arc::clone(&disk.files) };
-        let watched = (Arc::clone(&view.observer), Arc::clone(faults));
-        let driver = Driver::new(replica, inbox, disk, outbox.clone(), watched, Arc::clone(&setup), view.table.clone());
-        let handle = view.handles[group.position()].clone();
-        let view = Arc::new(NodeContext { group, handle, busiest: Arc::default(), ..view.clone() });
-        (driver, Served { keys: etcd::start(Arc::clone(&view), client.in_group(group)), view, state_db })
+        let watched = (Arc::clone(&context.observer), Arc::clone(faults));
+        let driver =
+            Driver::new(replica, inbox, disk, outbox.clone(), watched, Arc::clone(&setup), context.table.clone());
+        let handle = context.handles[group.position()].clone();
+        let context = Arc::new(NodeContext { group, handle, busiest: Arc::default(), ..context.clone() });
+        (driver, GroupParts { keys: etcd::start(Arc::clone(&context), client.in_group(group)), context, state_db })
     };
     Ok(GroupId::all(count).zip(groups.into_iter().zip(inboxes)).map(assemble).unzip())
 }
@@ -406,9 +414,9 @@ async fn files_replaced(directory: Directory) -> StorageError {
 async fn advance_generations(
     directory: Directory,
     storage_id: String,
-    mut pulses: Vec<watch::Receiver<handle::Pulse>>,
+    mut pulses: Vec<watch::Receiver<handle::ReplicaState>>,
 ) {
-    while select_all(pulses.iter_mut().map(|pulse| Box::pin(pulse.changed()))).await.0.is_ok() {
+    while select_all(pulses.iter_mut().map(|replica_state| Box::pin(replica_state.changed()))).await.0.is_ok() {
         pulses.iter_mut().for_each(watch::Receiver::mark_unchanged);
         let (directory, storage_id) = (directory.clone(), storage_id.clone());
         let advancing = tokio::task::spawn_blocking(move || storage::advance_generation(&directory, &storage_id));

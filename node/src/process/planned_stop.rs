@@ -36,28 +36,28 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_millis(10);
 
 /// Waits for the executor, and then for those of other nodes that stop: without this node, they might have no quorum to settle their
 /// jobs. A change of `stop` cuts that short.
-pub(crate) async fn finish_jobs(view: &NodeContext, executor: impl Future, mut stop: watch::Receiver<bool>) {
-    let drain = Duration::from_millis(view.cluster.executor.drain_ms);
-    let within = drain + view.limit(GIVE_BACK_MAX);
+pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mut stop: watch::Receiver<bool>) {
+    let drain = Duration::from_millis(context.cluster.executor.drain_ms);
+    let within = drain + context.limit(GIVE_BACK_MAX);
     service_manager::notify(&format!(
         "STOPPING=1\nEXTEND_TIMEOUT_USEC={}",
-        (within + view.limit(REST_MAX)).as_micros()
+        (within + context.limit(REST_MAX)).as_micros()
     ));
-    if let running @ 1.. = view.executing.load(Ordering::Relaxed) {
+    if let running @ 1.. = context.executing.load(Ordering::Relaxed) {
         info!(
             "running jobs ({running}) have {} ms to finish; another signal gives them back at once",
             drain.as_millis()
         );
     }
-    view.is_stopping.store(true, Ordering::Relaxed);
-    view.finishes_jobs.store(true, Ordering::Relaxed);
+    context.is_stopping.store(true, Ordering::Relaxed);
+    context.finishes_jobs.store(true, Ordering::Relaxed);
     let all_finished = async {
         executor.await;
-        view.finishes_jobs.store(false, Ordering::Relaxed);
-        let mut others = Vec::from_iter(view.book.members().into_iter().map(|member| NodeId(member.node)));
-        others.retain(|node| view.links.view(*node).0 == LinkState::Up);
+        context.finishes_jobs.store(false, Ordering::Relaxed);
+        let mut others = Vec::from_iter(context.book.members().into_iter().map(|member| NodeId(member.node)));
+        others.retain(|node| context.links.view(*node).0 == LinkState::Up);
         loop {
-            let statuses = join_all(others.iter().map(|node| view.status_of(*node))).await.into_iter().flatten();
+            let statuses = join_all(others.iter().map(|node| context.status_of(*node))).await.into_iter().flatten();
             others = statuses.filter(|status| status.finishing_jobs).map(|status| NodeId(status.node)).collect();
             if others.is_empty() {
                 return;
@@ -67,7 +67,7 @@ pub(crate) async fn finish_jobs(view: &NodeContext, executor: impl Future, mut s
     };
     let hurried = async {
         let _ = stop.changed().await;
-        sleep(view.limit(GIVE_BACK_MAX)).await;
+        sleep(context.limit(GIVE_BACK_MAX)).await;
     };
     tokio::select! {
         _ = timeout(within, all_finished) => {}
@@ -76,25 +76,25 @@ pub(crate) async fn finish_jobs(view: &NodeContext, executor: impl Future, mut s
 }
 
 /// Hands leadership over, if this node leads, and waits until its calls are answered.
-pub(crate) async fn hand_over(view: &NodeContext, handle: &Handle) {
-    let within = view.limit(HAND_OVER_MAX);
+pub(crate) async fn hand_over(context: &NodeContext, handle: &Handle) {
+    let within = context.limit(HAND_OVER_MAX);
     if timeout(within, try_hand_over(handle)).await.is_err() {
         warn!("leadership is not handed over after {} ms; the node stops anyway", within.as_millis());
     }
 }
 
 async fn try_hand_over(handle: &Handle) -> Result<(), RequestError> {
-    while let Some(successor) = handle.look(|replica, _| successor(replica)).await? {
+    while let Some(successor) = handle.query(|replica, _| successor(replica)).await? {
         match handle.control(Control::Transfer(successor)).await {
             Ok(_) => info!("leadership was handed over to {successor}"),
-            // Another transfer may be under way, or the successor has just died.
+            // Another transfer may be in flight, or the successor has just died.
             Err(RequestError::Refused(_)) => sleep(TRY_AGAIN_AFTER).await,
             Err(error) => return Err(error),
         }
     }
     // A call in the log is answered when the new leader has committed it.
-    let mut pulse = handle.pulse();
-    while handle.look(|replica, _| replica.calls_in_log()).await? > 0 && pulse.changed().await.is_ok() {}
+    let mut replica_state = handle.replica_state();
+    while handle.query(|replica, _| replica.calls_in_log()).await? > 0 && replica_state.changed().await.is_ok() {}
     Ok(())
 }
 
@@ -102,7 +102,7 @@ async fn try_hand_over(handle: &Handle) -> Result<(), RequestError> {
 fn successor(replica: &Replica) -> Option<NodeId> {
     let raft = replica.raft();
     let is_able = |node: NodeId| raft.membership().voters.contains(&node);
-    let followers = raft.followers().filter(|(node, view)| is_able(*node) && !view.damaged);
-    let best = followers.max_by_key(|(_, view)| view.matched).map(|(node, _)| node);
+    let followers = raft.followers().filter(|(node, context)| is_able(*node) && !context.damaged);
+    let best = followers.max_by_key(|(_, context)| context.matched).map(|(node, _)| node);
     best.filter(|_| raft.role() == RoleKind::Leader)
 }

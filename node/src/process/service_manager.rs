@@ -13,20 +13,20 @@ use raftdeck_shared::system;
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::{address_book::AddressBook, handle::Pulse};
+use crate::{address_book::AddressBook, handle::ReplicaState};
 
 /// Reports that the node is ready, and from then on which node leads.
-pub(crate) async fn report(mut pulse: watch::Receiver<Pulse>, book: Arc<AddressBook>) {
+pub(crate) async fn report(mut replica_state: watch::Receiver<ReplicaState>, book: Arc<AddressBook>) {
     notify("READY=1");
     loop {
-        let Pulse { leads, leader, .. } = *pulse.borrow_and_update();
+        let ReplicaState { leads, leader, .. } = *replica_state.borrow_and_update();
         let status = match leader {
             _ if leads => "Leads".to_owned(),
             Some(leader) => format!("Follows {}", book.name_of(leader)),
             None => "Knows no leader".to_owned(),
         };
         notify(&format!("STATUS={status}"));
-        if pulse.wait_for(|now| (now.leads, now.leader) != (leads, leader)).await.is_err() {
+        if replica_state.wait_for(|now| (now.leads, now.leader) != (leads, leader)).await.is_err() {
             return;
         }
     }

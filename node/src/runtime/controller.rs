@@ -17,44 +17,46 @@ use crate::context::NodeContext;
 
 const SURVEY_EVERY: Duration = Duration::from_millis(200);
 
-/// Ends with the node. `view` is that of group 1.
-pub(crate) async fn run(view: Arc<NodeContext>) {
-    let mut pulse = view.handle.pulse();
-    while let Ok(term) = pulse.wait_for(|pulse| pulse.leads).await.map(|pulse| pulse.term) {
+/// Ends with the node. `context` is that of group 1.
+pub(crate) async fn run(context: Arc<NodeContext>) {
+    let mut replica_state = context.handle.replica_state();
+    while let Ok(term) =
+        replica_state.wait_for(|replica_state| replica_state.leads).await.map(|replica_state| replica_state.term)
+    {
         tokio::select! {
-            _ = pulse.wait_for(|pulse| !pulse.leads || pulse.term != term) => {}
-            () = lead(&view) => return,
+            _ = replica_state.wait_for(|replica_state| !replica_state.leads || replica_state.term != term) => {}
+            () = lead(&context) => return,
         }
     }
 }
 
-async fn lead(view: &NodeContext) {
-    let timing = view.cluster.timing;
-    let dead_after_ms = u64::from(view.cluster.groups.replace_after_s) * 1000;
+async fn lead(context: &NodeContext) {
+    let timing = context.cluster.timing;
+    let dead_after_ms = u64::from(context.cluster.groups.replace_after_s) * 1000;
     let patience = Patience { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
     let mut since = Instant::now();
     // The last survey that showed nothing to do. Planning takes too long to repeat it for nothing.
     let mut settled = None;
     loop {
         let led_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let cluster = Arc::clone(&view.cluster);
-        let look = view.handle.look(move |replica, _| {
+        let cluster = Arc::clone(&context.cluster);
+        let query = context.handle.query(move |replica, _| {
             let (raft, placement) = (replica.raft(), &replica.machine().service().placement);
             let creation = || placement.creation(first_table::first_table(&cluster).ok()?, raft.membership());
             placement.table().map(|table| Survey::of(raft, table, led_ms, patience)).ok_or_else(creation)
         });
-        let op = match look.await {
+        let op = match query.await {
             Err(_) => return,
             Ok(Err(creation)) => creation,
             Ok(Ok(None)) => None,
             Ok(Ok(Some(mut survey))) => {
-                ask_nodes(view, &mut survey).await;
+                ask_nodes(context, &mut survey).await;
                 decide(survey, &mut settled).await
             }
         };
         if let Some(op) = op {
             info!("controller: {op}");
-            let _ = view.handle.request_other(op.into(), None).await; // After a refusal, the next survey tries again.
+            let _ = context.handle.request(crate::handle::Proposal::of(op)).await; // After a refusal, the next survey tries again.
         }
         let started = Instant::now();
         sleep(SURVEY_EVERY).await;
@@ -73,8 +75,8 @@ async fn decide(survey: Survey, settled: &mut Option<Survey>) -> Option<Op> {
     op
 }
 
-async fn ask_nodes(view: &NodeContext, survey: &mut Survey) {
-    let answers = join_all(survey.to_ask().into_iter().map(|node| view.status_of(node))).await;
+async fn ask_nodes(context: &NodeContext, survey: &mut Survey) {
+    let answers = join_all(survey.to_ask().into_iter().map(|node| context.status_of(node))).await;
     for status in answers.into_iter().flatten() {
         survey.add(NodeId(status.node), first_table::zone(&status.zone), status.groups.iter().filter_map(report));
     }

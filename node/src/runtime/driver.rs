@@ -1,10 +1,10 @@
-//! The task that owns the replica: it brings inputs and carries out effects, and decides nothing.
+//! The task that owns the replica: it brings inputs and executes effects, and decides nothing.
 //!
 //! ```text
 //! ticks, peers, requests, finished writes ──> inputs ──> Replica::handle ──> write, send, reply, observe
 //! ```
 //!
-//! All inputs that are waiting are handled in one call of the replica. While one write of the log is under way, further
+//! All inputs that are waiting are handled in one call of the replica. While one write of the log is in flight, further
 //! writes are collected and become one transaction (group commit). Changes of the state machine are written to the
 //! state database in the same way, at most four times a second.
 
@@ -41,7 +41,7 @@ use super::{
 use crate::{
     clock::wall_ms,
     faults::Faults,
-    handle::{Ask, Caller, Control, FromPeer, Inbox, Pulse, Request, SharedTable},
+    handle::{Control, FromPeer, Inbox, Proposal, ReplicaState, Request, SharedTable, Waiter},
     net::transport::Outbox,
     telemetry::{latency::Commits, observer::Observer},
 };
@@ -83,7 +83,7 @@ pub struct Driver {
     placed_at: Instant,
     tick: Duration,
     /// The callers that wait for an operation on jobs.
-    callers: HashMap<Ticket, Caller>,
+    callers: HashMap<Ticket, Waiter>,
     /// The callers that wait for a read, a transfer, a membership change or a compaction.
     control_callers: HashMap<Ticket, oneshot::Sender<Result<Index, Refused>>>,
     last_ticket: u64,
@@ -92,7 +92,7 @@ pub struct Driver {
     deferred: Vec<Request>,
     /// Since when this node knows no leader, or hands leadership over.
     leaderless_since: Option<Instant>,
-    /// Writes that wait for the one under way.
+    /// Writes that wait for the one in flight.
     collected: Vec<Write>,
     commits: Commits,
     snapshots: Snapshots,
@@ -174,7 +174,7 @@ impl Driver {
         }
     }
 
-    /// Runs until `stop` is true, and then completes the writes under way.
+    /// Runs until `stop` is true, and then completes the writes in flight.
     ///
     /// # Errors
     /// The disk failed, or the state on it is wrong. It is then unknown what is on the disk, so the process must end.
@@ -309,7 +309,7 @@ impl Driver {
                 _ = stop.wait_for(|stop| *stop) => return,
                 _ = changed.changed() => {}
                 Some(request) = self.inbox.requests.recv() => match request {
-                    Request::Look(look) => look(&self.replica, self.persisted),
+                    Request::Query(query) => query(&self.replica, self.persisted),
                     later => self.defer(later),
                 },
             }
@@ -334,9 +334,9 @@ impl Driver {
             ))
         };
         match request {
-            Request::Do(_, caller) | Request::Other(_, _, caller) => caller.answer(Err(refused())),
+            Request::Do(_, caller) => caller.answer(Err(refused())),
             Request::Control(_, answer) => drop(answer.send(Err(refused()))), // The caller may have given up.
-            Request::Look(look) => look(&self.replica, self.persisted),
+            Request::Query(query) => query(&self.replica, self.persisted),
         }
     }
 
@@ -382,7 +382,7 @@ impl Driver {
         }
     }
 
-    /// Takes the inputs that are waiting. Stops after a [`Request::Look`], which may have been slow, so that the other
+    /// Takes the inputs that are waiting. Stops after a [`Request::Query`], which may have been slow, so that the other
     /// inputs are handled without more delay.
     fn drain(&mut self, inputs: &mut Vec<Input>) {
         if !self.awaits_leader() {
@@ -396,7 +396,7 @@ impl Driver {
         }
         while inputs.len() < ROUND_MAX {
             let Ok(request) = self.inbox.requests.try_recv() else { break };
-            let looked = matches!(request, Request::Look(_));
+            let looked = matches!(request, Request::Query(_));
             self.take(request, inputs);
             if looked {
                 break;
@@ -405,13 +405,15 @@ impl Driver {
     }
 
     fn take(&mut self, request: Request, inputs: &mut Vec<Input>) {
-        let is_for_leader = matches!(request, Request::Do(..) | Request::Control(Control::Read, _));
+        let is_for_leader = match &request {
+            Request::Do(proposal, _) => matches!(proposal.op, raftdeck_replica::group::Op::Jobs(_)),
+            other => matches!(other, Request::Control(Control::Read, _)),
+        };
         if is_for_leader && self.awaits_leader() {
             return self.defer(request);
         }
         match request {
-            Request::Do(Ask { op, session, wait, user }, caller) => {
-                let op = op.into();
+            Request::Do(Proposal { op, session, wait, user }, caller) => {
                 let Some(ticket) = self.admit(&op, user.as_deref(), caller) else { return };
                 inputs.push(match wait {
                     None => Input::Request(ticket, op, session),
@@ -420,9 +422,6 @@ impl Driver {
                         Input::Wait(ticket, op, session, u64::try_from(ticks).unwrap_or(u64::MAX))
                     }
                 });
-            }
-            Request::Other(op, session, caller) => {
-                inputs.extend(self.admit(&op, None, caller).map(|ticket| Input::Request(ticket, op, session)));
             }
             Request::Control(control, answer) => {
                 let ticket = self.next_ticket();
@@ -435,12 +434,12 @@ impl Driver {
                 });
                 self.control_callers.insert(ticket, answer);
             }
-            Request::Look(look) => look(&self.replica, self.persisted),
+            Request::Query(query) => query(&self.replica, self.persisted),
         }
     }
 
     /// Returns a ticket for an operation, or answers its caller if the guard refuses it.
-    fn admit(&mut self, op: &Op, user: Option<&str>, caller: Caller) -> Option<Ticket> {
+    fn admit(&mut self, op: &Op, user: Option<&str>, caller: Waiter) -> Option<Ticket> {
         if let Err(refused) = self.guard.check(&self.replica, op, user) {
             caller.answer(Err(refused));
             return None;
@@ -471,13 +470,13 @@ impl Driver {
     fn round(&mut self, inputs: impl IntoIterator<Item = Input>) {
         let (now_ms, callers) = (self.now_ms(), &mut self.callers);
         let effects = self.replica.handle_for(now_ms, inputs, |ticket| {
-            let is_gone = callers.get(&ticket).is_none_or(Caller::is_gone);
+            let is_gone = callers.get(&ticket).is_none_or(Waiter::is_gone);
             if is_gone {
                 callers.remove(&ticket);
             }
             is_gone
         });
-        self.carry_out(effects);
+        self.execute(effects);
     }
 
     fn next_ticket(&mut self) -> Ticket {
@@ -485,7 +484,7 @@ impl Driver {
         Ticket(self.last_ticket)
     }
 
-    fn carry_out(&mut self, effects: Effects) {
+    fn execute(&mut self, effects: Effects) {
         let Effects { write, send, replies, answers, snapshots, events, diverged } = effects;
         self.diverged = self.diverged.or(diverged);
         self.collected.extend(write);
@@ -538,7 +537,7 @@ impl Driver {
             }
             self.observer.record(What::Clock(ClockCompared { ahead_ms }));
         }
-        let pulse = Pulse {
+        let replica_state = ReplicaState {
             applied: self.replica.machine().applied(),
             persisted: self.persisted.0,
             leads,
@@ -546,33 +545,33 @@ impl Driver {
             term: raft.term().0,
             in_touch: raft.in_touch(),
             is_refilling: raftdeck_replica::status::is_refilling(raft),
-            keys_under_way: self.replica.machine().service().keys.under_way(),
+            keys_in_flight: self.replica.machine().service().keys.in_flight(),
         };
-        self.inbox.pulse.send_if_modified(|known| {
-            if pulse.leader.is_some() && known.leader != pulse.leader {
+        self.inbox.replica_state.send_if_modified(|known| {
+            if replica_state.leader.is_some() && known.leader != replica_state.leader {
                 self.observer.counts.leader_changed();
             }
-            std::mem::replace(known, pulse) != pulse
+            std::mem::replace(known, replica_state) != replica_state
         });
         let revision = self.replica.machine().service().keys.revision();
         self.inbox.revision.send_if_modified(|known| std::mem::replace(known, revision) != revision);
     }
 }
 
-/// Waits for the task under way, if there is one, and drops its result.
-async fn complete<T>(under_way: Option<impl Future<Output = Result<T, StorageError>>>) -> Result<(), StorageError> {
-    match under_way {
+/// Waits for the task in flight, if there is one, and drops its result.
+async fn complete<T>(in_flight: Option<impl Future<Output = Result<T, StorageError>>>) -> Result<(), StorageError> {
+    match in_flight {
         Some(task) => task.await.map(drop),
         None => Ok(()),
     }
 }
 
-/// Waits for the task under way; forever if there is none.
-async fn finished<T>(under_way: &mut Option<Pin<Box<dyn Future<Output = T> + Send>>>) -> T {
-    match under_way {
+/// Waits for the task in flight; forever if there is none.
+async fn finished<T>(in_flight: &mut Option<Pin<Box<dyn Future<Output = T> + Send>>>) -> T {
+    match in_flight {
         Some(future) => {
             let outcome = future.as_mut().await;
-            *under_way = None;
+            *in_flight = None;
             outcome
         }
         None => std::future::pending().await,

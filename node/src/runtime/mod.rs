@@ -1,4 +1,4 @@
-//! The tasks that drive a replica: they bring inputs, write to the disk, and carry out effects.
+//! The tasks that drive a replica: they bring inputs, write to the disk, and execute effects.
 //!
 //! | file | content |
 //! |---|---|

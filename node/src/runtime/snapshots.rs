@@ -1,4 +1,4 @@
-//! Carries out the snapshot tasks of the consensus core, one after the other, while the driver continues.
+//! Executes the snapshot tasks of the consensus core, one after the other, while the driver continues.
 //!
 //! Copies are made on the thread of the state database. Checksums and chunks are read and written on other threads.
 //! While a snapshot replaces the state database, nothing else is written to it.

@@ -4,18 +4,16 @@ pub mod health;
 pub mod metrics;
 pub mod problems;
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::future::try_join_all;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{
     group::{MemoryUse, Replica},
-    status::{add_figures, add_table, group_status, page_of_queues, replica_status},
+    status::{add_statistics, add_table, group_status, replica_status},
 };
 use raftdeck_shared::wire;
+use raftdeck_types::duration::millis;
 
 use crate::{clock::wall_ms, context::NodeContext, handle::RequestError};
 
@@ -28,15 +26,15 @@ impl NodeContext {
         let (tick_ms, budget_bytes) = (self.cluster.timing.tick_ms, self.budget.bytes);
         let (observed, busiest) = (self.observer.newest(), Arc::clone(&self.busiest));
         // Read together with the replica, so that a reader knows which observations the status includes.
-        let look = move |replica: &Replica, remembered| {
+        let query = move |replica: &Replica, remembered| {
             let mut status =
                 replica_status(replica, remembered, tick_ms, &mut busiest.lock().expect("no holder panics"));
-            add_figures(&mut status.queues, replica, wall_ms());
+            add_statistics(&mut status.queues, replica, wall_ms());
             let MemoryUse { bytes: used_bytes, limit: limit_bytes, .. } = replica.memory_use();
             let memory = Some(wire::Memory { budget_bytes, used_bytes, limit_bytes });
             wire::NodeStatus { observation_seq: *observed.borrow(), memory, ..status }
         };
-        let mut status = self.handle.look(look).await?;
+        let mut status = self.handle.query(query).await?;
         status.node = self.node.0;
         status.name = self.book.name_of(self.node);
         status.cluster_id.clone_from(&self.cluster.cluster_id);
@@ -48,8 +46,8 @@ impl NodeContext {
         status.at_ms = wall_ms();
         status.uptime_ms = millis(self.started.elapsed());
         status.disk_space = Some(self.free_space.now());
-        status.commit_latency = self.latencies.commit.figures().filter(|_| status.role() == wire::Role::Leader);
-        status.fsync_latency = self.latencies.fsync.figures();
+        status.commit_latency = self.latencies.commit.statistics().filter(|_| status.role() == wire::Role::Leader);
+        status.fsync_latency = self.latencies.fsync.statistics();
         status.faults_enabled = self.faults.enabled();
         status.faults = self.faults.active();
         status.ended_faults = self.faults.ended();
@@ -60,7 +58,7 @@ impl NodeContext {
             let standing = self.table.borrow().is_some().then(|| Arc::new(self.standing.borrow().clone()));
             let looks = self.handles.iter().map(|handle| {
                 let standing = standing.clone();
-                handle.look(move |replica, _| wire::GroupStatus {
+                handle.query(move |replica, _| wire::GroupStatus {
                     emptied: standing.as_ref().is_some_and(|standing| standing.is_emptied(replica)),
                     wanted_generation: standing.map_or(0, |standing| standing.lineage.generation(replica.group())),
                     ..group_status(replica)
@@ -87,8 +85,4 @@ impl NodeContext {
         }
         Ok(status)
     }
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

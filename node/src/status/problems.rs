@@ -24,22 +24,22 @@ const LOOKED_FOR_EVERY: Duration = Duration::from_secs(2);
 const NEAR_PERCENT: u64 = 90;
 
 /// Ends with the node.
-pub(crate) async fn watch(view: Arc<NodeContext>, data: PathBuf) {
+pub(crate) async fn watch(context: Arc<NodeContext>, data: PathBuf) {
     loop {
         let folder = data.clone();
         let Ok(set_aside) = spawn_blocking(move || set_aside(&folder)).await else { return };
-        view.problems.set(ProblemCause::SetAside, set_aside.map(|detail| (view.node, detail)));
-        view.problems.set(ProblemCause::Memory, near_memory_limit(&view).await);
+        context.problems.set(ProblemCause::SetAside, set_aside.map(|detail| (context.node, detail)));
+        context.problems.set(ProblemCause::Memory, near_memory_limit(&context).await);
         sleep(LOOKED_FOR_EVERY).await;
     }
 }
 
 /// A name that resolves to loopback is a mistake only if other nodes are on other machines.
-pub(crate) async fn check_loopback_name(view: Arc<NodeContext>, (name, bound): (Address, SocketAddr)) {
-    let found = join_all(view.book.known().into_iter().map(|other| lookup_host(other.peer))).await;
+pub(crate) async fn check_loopback_name(context: Arc<NodeContext>, (name, bound): (Address, SocketAddr)) {
+    let found = join_all(context.book.known().into_iter().map(|other| lookup_host(other.peer))).await;
     if found.into_iter().flatten().flatten().any(|address| !address.ip().is_loopback()) {
         let detail = format!("{} resolves to loopback on its own machine, so it listens on {bound} only", name.host());
-        view.problems.set(ProblemCause::LoopbackName, Some((view.node, detail)));
+        context.problems.set(ProblemCause::LoopbackName, Some((context.node, detail)));
     }
 }
 
@@ -50,12 +50,12 @@ fn set_aside(data: &Path) -> Option<String> {
     Some(format!("its data directory has {} MB in files *.damaged that it has set aside", bytes.div_ceil(MB)))
 }
 
-async fn near_memory_limit(view: &NodeContext) -> Option<(NodeId, String)> {
-    for (group, handle) in (1..).zip(&*view.handles).filter(|(_, handle)| handle.pulse().borrow().leads) {
-        let used = handle.look(|replica, _| (replica.raft().role() == RoleKind::Leader).then(|| replica.memory_use()));
+async fn near_memory_limit(context: &NodeContext) -> Option<(NodeId, String)> {
+    for (group, handle) in (1..).zip(&*context.handles).filter(|(_, handle)| handle.replica_state().borrow().leads) {
+        let used = handle.query(|replica, _| (replica.raft().role() == RoleKind::Leader).then(|| replica.memory_use()));
         if let Some(used) = used.await.ok().flatten().filter(|used| used.reaches_percent(NEAR_PERCENT)) {
-            let group = if view.handles.len() > 1 { format!("in group {group}, ") } else { String::new() };
-            return Some((used.node, group + &used.describe(view.book.name_of(used.node))));
+            let group = if context.handles.len() > 1 { format!("in group {group}, ") } else { String::new() };
+            return Some((used.node, group + &used.describe(context.book.name_of(used.node))));
         }
     }
     None

@@ -122,7 +122,7 @@ impl Client {
         several(count).await
     }
 
-    /// Carries out an operation in its groups. Boxed, so that calls to a cluster with one group stay small.
+    /// Executes an operation in its groups. Boxed, so that calls to a cluster with one group stay small.
     pub(super) fn route(&self, request: Request, deadline: Deadline) -> BoxFuture<'_, Result<Outcome, ClientError>> {
         Box::pin(async move {
             let one = async { self.call_with(request.clone(), deadline.within, ATTEMPT_MAX).await };

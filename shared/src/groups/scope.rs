@@ -92,9 +92,9 @@ impl fmt::Display for GroupSet {
 /// Where a request belongs. No set is empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Any one of these groups carries it out.
+    /// Any one of these groups executes it.
     Any(GroupSet),
-    /// Each of these groups carries it out for its own jobs.
+    /// Each of these groups executes it for its own jobs.
     Each(GroupSet),
     /// It lists jobs of several groups, and each group must get only its own.
     Split(GroupSet),
@@ -102,45 +102,14 @@ pub enum Scope {
 
 impl Scope {
     /// # Errors
-    /// No group can carry the request out, and it cannot be split.
+    /// No group can execute the request, and it cannot be split.
     pub fn of(request: &Request, count: usize) -> Result<Scope, String> {
-        let queue = |queue: &str| Scope::Each(GroupSet::of_queue(queue, count));
-        let jobs = |ids: &mut dyn Iterator<Item = u64>| {
-            let groups = GroupSet(ids.fold(0, |bits, id| bits | GroupSet::of_job(id, count).0));
-            match groups.0.count_ones() {
-                0 => Scope::Any(GroupSet::all(count)),
-                1 => Scope::Any(groups),
-                _ => Scope::Split(groups),
-            }
-        };
-        Ok(match request {
-            Request::Submit(submit) => Scope::Any(of_bulk(submit.job.as_slice(), count)?),
-            Request::SubmitBulk(bulk) => Scope::Any(of_bulk(&bulk.jobs, count)?),
-            Request::SetSchedule(set) => {
-                let job = set.schedule.as_ref().and_then(|schedule| schedule.job.as_ref());
-                Scope::Any(group_of_queue(job.map_or("", |job| &job.queue), count).into())
-            }
-            Request::Cancel(wire::CancelRequest { id, .. })
-            | Request::Retry(wire::RetryRequest { id, .. })
-            | Request::ChangeJob(wire::ChangeJobRequest { id, .. }) => Scope::Any(GroupSet::of_job(*id, count)),
-            Request::Heartbeat(wire::HeartbeatLeasesRequest { leases, .. })
-            | Request::Release(wire::ReleaseRequest { leases, .. }) => jobs(&mut leases.iter().map(|lease| lease.job)),
-            Request::Ack(all) => jobs(&mut all.acks.iter().map(|ack| ack.lease.unwrap_or_default().job)),
-            Request::Fail(all) => jobs(&mut all.failures.iter().map(|fail| fail.lease.unwrap_or_default().job)),
-            Request::Report(report) => jobs(&mut report.lease.iter().map(|lease| lease.job)),
-            Request::Delete(delete) => jobs(&mut delete.ids.iter().copied()),
-            Request::Claim(claim) => Scope::Each(GroupSet::of_queues(&claim.queues, count)),
-            Request::PauseQueue(pause) => queue(&pause.queue),
-            Request::Purge(purge) => queue(&purge.queue),
-            Request::SetLimits(set) => queue(set.limits.as_ref().map_or("", |limits| &limits.queue)),
-            Request::ChangeSchedule(_) | Request::Event(_) | Request::Register(_) | Request::Quiet(_) => queue(""),
-            Request::Keys(_) => Scope::Any(GroupId::FIRST.into()),
-        })
+        crate::operations::groups(request, count)
     }
 }
 
 /// The groups that can take all these jobs.
-fn of_bulk(jobs: &[wire::NewJob], count: usize) -> Result<GroupSet, String> {
+pub(crate) fn of_bulk(jobs: &[wire::NewJob], count: usize) -> Result<GroupSet, String> {
     jobs.iter().try_fold(GroupSet::all(count), |before, job| {
         let own = GroupSet::of_new_job(job, count)?;
         Some(GroupSet(before.0 & own.0)).filter(|common| common.0 != 0).ok_or_else(|| {

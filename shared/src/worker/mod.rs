@@ -293,7 +293,7 @@ impl Worker {
     }
 
     /// Claims as many jobs of one group as there is room for, again and again, and starts a task for each. The jobs of a claim that
-    /// was under way at the stop are given back.
+    /// was in flight at the stop are given back.
     async fn claim_until_stop(
         &self,
         client: &Client,

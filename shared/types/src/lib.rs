@@ -2,12 +2,16 @@
 //!
 //! There is no clock, I/O or randomness here, so the state machines can use all of it.
 
+pub mod duration;
+pub mod histogram;
 mod job_ids;
 mod job_state;
+pub mod keys;
 pub mod limits;
 mod progress;
 mod queue_name;
 mod raft_ids;
+pub mod random;
 mod role;
 pub mod validation;
 

@@ -142,8 +142,8 @@ pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()
             () = &mut until => break,
         }
         batch.extend(sender.newest.take());
-        for cmd in batch.into_iter().flat_map(|msg| update(&mut model, msg)) {
-            rpc.start(cmd);
+        for effect in batch.into_iter().flat_map(|msg| update(&mut model, msg)) {
+            rpc.start(effect);
         }
         writer.follow(&model.history).with_context(|| format!("cannot write {}", file.display()))?;
     }

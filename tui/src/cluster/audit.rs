@@ -3,7 +3,7 @@
 use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_control::{
-    cluster::{Target, View, ask},
+    cluster::{Target, View, one_node},
     failure::Failure,
     text::{clock, day},
 };
@@ -28,12 +28,12 @@ pub async fn run(target: &Target, args: &Audit, out: Out) -> Result<(), Failure>
     let asked = view
         .rows
         .iter()
-        .map(|row| async move { (row, ask::audit(&target.credentials, &row.member.api, args.lines).await) });
+        .map(|row| async move { (row, one_node::audit(&target.credentials, &row.member.api, args.lines).await) });
     let (mut requests, mut missing) = (Vec::new(), Vec::new());
     for (row, reply) in join_all(asked).await {
         match reply {
             Ok(reply) => requests.extend(reply.requests),
-            Err(status) if ask::refused(&status) => return Err(ask::why(&status).into()),
+            Err(status) if one_node::refused(&status) => return Err(one_node::why(&status).into()),
             Err(_) => missing.push(row.name()),
         }
     }

@@ -19,7 +19,7 @@ use std::{
 use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target, View, ask, groups::State, members::name, view::log_end},
+    cluster::{CALL_WITHIN, Target, View, groups::State, members::name, one_node, view::log_end},
     failure::{Failure, print_to_stderr},
     signals::Signals,
     text::{ms, now_ms},
@@ -176,7 +176,7 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
         file.seek(SeekFrom::Start(start))?;
         let status = why.downcast_ref::<Status>();
         is_lost &= source.request.with_log && status.is_some_and(|status| status.code() == Code::DataLoss);
-        whys.push(format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), ask::why)));
+        whys.push(format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::why)));
     }
     if !is_lost {
         return Err(format!("no node can make a backup: {}", whys.join("; ")).into());
@@ -235,10 +235,10 @@ fn in_order(members: &MembersReply) -> Vec<&Member> {
 }
 
 async fn copy_from(target: &Target, source: &Source, file: &mut File) -> anyhow::Result<()> {
-    let mut admin = ask::admin(&target.credentials, &source.api)?;
+    let mut admin = one_node::admin(&target.credentials, &source.api)?;
     let first = async {
         let mut parts =
-            admin.backup(ask::for_group(tonic::Request::new(source.request), target.group)).await?.into_inner();
+            admin.backup(one_node::for_group(tonic::Request::new(source.request), target.group)).await?.into_inner();
         Ok::<_, Status>((parts.message().await?, parts))
     };
     let (first, mut parts) = patiently(&format!("{} copies its state", source.name), first).await?;

@@ -89,7 +89,7 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let (cluster, folder) = (plan.file.cluster_id.clone(), plan.folder.clone());
     let path = args.file.clone();
-    blocking("the state is written for each node", move || plan.carry_out(&path)).await?;
+    blocking("the state is written for each node", move || plan.execute(&path)).await?;
     let (index, jobs) = (header.index, headers.iter().map(|header| header.jobs).sum::<u64>());
     let (gaps, mut lines) = gaps(&headers);
     lines.extend(notes.iter().map(|note| format!("\n{note}")));
@@ -209,7 +209,7 @@ impl Plan {
     }
 
     /// Prepares all directories or none. The cluster file comes last: without it, `up` starts nothing.
-    fn carry_out(&self, backup: &Path) -> Result<(), String> {
+    fn execute(&self, backup: &Path) -> Result<(), String> {
         let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
         let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
         let founders = founders.collect::<Result<Vec<_>, _>>().map_err(|refusal| refusal.to_string())?;

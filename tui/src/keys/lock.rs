@@ -8,7 +8,6 @@ use raftdeck_control::{
     failure::Failure,
     text::duration,
 };
-use raftdeck_keys::lock_value;
 
 use super::held::{self, Hold};
 
@@ -54,7 +53,7 @@ fn own_name() -> String {
 pub async fn lock(target: &Target, args: &Lock) -> Result<(), Failure> {
     let Lock { name, limit, ttl, group, command } = args;
     let target = &group.select(target.clone()).await?;
-    let (value, what) = (lock_value(&own_name(), *limit as usize), format!("lock {name}"));
+    let (value, what) = (own_name(), format!("lock {name}"));
     held::run(target, &Hold { key: name, limit: Some(*limit), value, ttl: *ttl, what }, command).await
 }
 

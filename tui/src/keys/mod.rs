@@ -7,17 +7,13 @@ use std::{ffi::OsString, time::Duration};
 
 use clap::{Args, Subcommand};
 use raftdeck_control::{
-    cluster::{
-        Target,
-        key_client::{Keys, end_of_prefix},
-    },
+    cluster::Target,
     failure::Failure,
     text::{Table, add_bytes, duration},
 };
 use raftdeck_shared::{
-    etcd::etcdserverpb::{
-        DeleteRangeRequest, KeyValue, PutRequest, WatchCreateRequest, event::EventType, kv_client::KvClient,
-    },
+    client::{KeyRange, Keys},
+    etcd::etcdserverpb::{KeyValue, event::EventType},
     plain::plain,
 };
 use serde_json::{Value, json};
@@ -85,11 +81,12 @@ impl KeysCommand {
 }
 
 impl Range {
-    /// The first key, and the end of the range.
-    fn bounds(&self) -> (Vec<u8>, Vec<u8>) {
-        let key = self.key.as_bytes().to_vec();
-        let end = if self.prefix { end_of_prefix(&key) } else { Vec::new() };
-        (if key.is_empty() { vec![0] } else { key }, end)
+    fn keys(&self) -> KeyRange {
+        match self.key.clone() {
+            key if self.prefix => KeyRange::prefix(key),
+            key if key.is_empty() => KeyRange::one("\0"),
+            key => KeyRange::one(key),
+        }
     }
 }
 
@@ -100,21 +97,15 @@ pub async fn run(target: &Target, command: &KeysCommand, out: Out) -> Result<(),
         let (value, what) = (value.clone(), format!("key {key}"));
         return held::run(target, &Hold { key, limit: None, value, ttl: *ttl, what }, command).await;
     }
-    let keys = Keys::of(target)?;
+    let keys = target.keys()?;
     match command {
         KeysCommand::Get(range) => get(&keys, range, out).await,
         KeysCommand::Put(put) => {
-            let (key, value) = (put.key.clone().into(), put.value.clone().into());
-            let request = PutRequest { key, value, ..Default::default() };
-            let reply = keys.call(async |node| KvClient::new(node).put(request.clone()).await).await?;
-            let revision = reply.header.unwrap_or_default().revision;
+            let revision = keys.put(put.key.clone(), put.value.clone()).await?;
             out.print(&json!({ "revision": revision }), || format!("{} written at revision {revision}", put.key))
         }
         KeysCommand::Delete(range) => {
-            let (key, range_end) = range.bounds();
-            let request = DeleteRangeRequest { key: key.into(), range_end: range_end.into(), prev_kv: false };
-            let reply = keys.call(async |node| KvClient::new(node).delete_range(request.clone()).await).await?;
-            let deleted = reply.deleted;
+            let deleted = keys.delete(range.keys()).await?;
             out.print(&json!({ "deleted": deleted }), || format!("{deleted} deleted"))
         }
         KeysCommand::Watch(Watch { keys: range, from }) => watch(&keys, range, from.unwrap_or(0), out).await,
@@ -136,8 +127,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 async fn get(keys: &Keys, range: &Range, out: Out) -> Result<(), Failure> {
-    let (key, range_end) = range.bounds();
-    let (found, revision) = keys.read_all(key, range_end).await?;
+    let (found, revision) = keys.read_all(range.keys()).await?;
     if found.is_empty() && !range.prefix {
         return Err(format!("there is no key {:?}", range.key).into());
     }
@@ -153,15 +143,8 @@ async fn get(keys: &Keys, range: &Range, out: Out) -> Result<(), Failure> {
 
 /// Prints changes until it is interrupted. If a node fails, another one continues where it was.
 async fn watch(keys: &Keys, range: &Range, mut from: i64, out: Out) -> Result<(), Failure> {
-    let (key, range_end) = range.bounds();
     loop {
-        let request = WatchCreateRequest {
-            key: key.clone().into(),
-            range_end: range_end.clone().into(),
-            start_revision: from,
-            ..Default::default()
-        };
-        let mut changes = keys.watch(request).await?;
+        let mut changes = keys.watch(range.keys().watch(from)).await?;
         while let Ok(Some(response)) = changes.message().await {
             if response.canceled {
                 return Err(response.cancel_reason.into());
@@ -186,8 +169,7 @@ async fn watch(keys: &Keys, range: &Range, mut from: i64, out: Out) -> Result<()
 
 /// Lists the services that are there.
 pub async fn services(target: &Target, out: Out) -> Result<(), Failure> {
-    let (key, end) = (SERVICES.as_bytes().to_vec(), end_of_prefix(SERVICES.as_bytes()));
-    let (found, _) = Keys::of(target)?.read_all(key, end).await?;
+    let (found, _) = target.keys()?.read_all(KeyRange::prefix(SERVICES)).await?;
     let service = |key: &KeyValue| {
         let path = text(&key.key[SERVICES.len()..]);
         let (service, instance) = path.split_once('/').unwrap_or((&path, ""));

@@ -10,7 +10,7 @@ use raftdeck_control::{
 };
 use raftdeck_scenario::{
     part::Part,
-    statement::{Command, Line},
+    statement::{Line, Statement},
 };
 use raftdeck_sim::play;
 
@@ -26,8 +26,8 @@ pub async fn markdown(entry: &Entry, seed: u64) -> Result<String, Failure> {
     played.map_err(|error| format!("{name}: {error}"))?;
     for line in lines.try_iter() {
         match &line.command {
-            Some(Command::Lesson(part)) => page.part(part),
-            Some(Command::Expect(_) | Command::Let(..)) | None => {}
+            Some(Statement::Lesson(part)) => page.part(part),
+            Some(Statement::Expect(_) | Statement::Let(..)) | None => {}
             Some(_) => page.command(line.text.split('#').next().unwrap_or_default().trim()),
         }
     }

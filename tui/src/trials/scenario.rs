@@ -13,7 +13,7 @@ use raftdeck_control::{
     signals::Signals,
     text::{Table, count, ms},
 };
-use raftdeck_scenario::statement::{Command, Line, Scenario};
+use raftdeck_scenario::statement::{Line, Scenario, Statement};
 use raftdeck_shared::{cluster::Timing, ids::NodeId};
 use serde_json::json;
 
@@ -69,7 +69,7 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Run, out: Out) -> Result<(),
     let played = signals.or("scenario", played).await;
     out.note("the cluster stays as the scenario left it; `raftdeck up` and `raftdeck heal` repair it")?;
     played?;
-    let is_expectation = |line: &&Line| matches!(line.command, Some(Command::Expect(_) | Command::Until(..)));
+    let is_expectation = |line: &&Line| matches!(line.command, Some(Statement::Expect(_) | Statement::Until(..)));
     let held = scenario.lines.iter().filter(is_expectation).count();
     let took_ms = ms(start.elapsed());
     out.print(&json!({ "scenario": name, "ok": true, "expectations": held, "took_ms": took_ms }), || {
@@ -80,7 +80,7 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Run, out: Out) -> Result<(),
 /// Checks that the running cluster is one that the scenario is written for.
 fn fits(scenario: &Scenario, view: &View) -> Result<(), String> {
     for line in &scenario.lines {
-        let Some(Command::Cluster { nodes, slow, groups, .. }) = line.command else { continue };
+        let Some(Statement::Cluster { nodes, slow, groups, .. }) = line.command else { continue };
         let wanted = groups.map_or(1, |groups| groups.count);
         let groups = view.groups();
         if wanted != groups.len().max(1) {

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck_control::cluster::ask;
+use raftdeck_control::cluster::one_node;
 use raftdeck_shared::{
     client::Credentials,
     wire::{self, NewJob, Role, fault_spec::Fault},
@@ -91,7 +91,7 @@ impl Watch<'_> {
     async fn check(&mut self) -> Progress {
         let mut leader = None;
         for node in &self.cluster.file.nodes {
-            let status = ask::status(&Credentials::None, &node.api.to_string(), WITHIN).await.unwrap();
+            let status = one_node::status(&Credentials::None, &node.api.to_string(), WITHIN).await.unwrap();
             let leadership = (self.leader.term, self.leader.node);
             assert_eq!((status.term, status.leader), leadership, "{} has another term or leader", status.name);
             if status.node == self.leader.node {
@@ -127,7 +127,7 @@ impl Watch<'_> {
     /// Checks that the learner has no other term or leader and starts no election. Returns its applied index.
     async fn check_learner(&self, leader: &wire::NodeStatus) -> Option<u64> {
         let address = leader.known.iter().find(|known| known.node == self.learner)?;
-        let status = ask::status(&Credentials::None, &address.api, WITHIN).await.ok()?; // It may not be ready yet.
+        let status = one_node::status(&Credentials::None, &address.api, WITHIN).await.ok()?; // It may not be ready yet.
         assert!([0, leader.term].contains(&status.term), "the learner is in term {}", status.term);
         assert!([0, leader.node].contains(&status.leader), "the learner follows {}", status.leader);
         assert_eq!(status.role(), Role::Follower, "the learner campaigns");
@@ -166,14 +166,18 @@ impl Watch<'_> {
         let api = self.api();
         let spec = Some(wire::FaultSpec { fault: Some(Fault::Cut(wire::CutFault { peer: self.learner })) });
         let cut = wire::InjectFaultRequest { spec, ..Default::default() };
-        ask::admin(&Credentials::None, &api).unwrap().inject_fault(cut).await.unwrap();
+        one_node::admin(&Credentials::None, &api).unwrap().inject_fault(cut).await.unwrap();
         let since = Instant::now();
         let progress = wait_for("two election timeouts", WITHIN, async || {
             wanted(self.check().await, |_| since.elapsed() >= 2 * ELECTION_MIN)
         })
         .await;
         let (on_disk, requested) = (self.results.on_disk, self.results.stored);
-        ask::admin(&Credentials::None, &api).unwrap().heal_faults(wire::HealFaultsRequest::default()).await.unwrap();
+        one_node::admin(&Credentials::None, &api)
+            .unwrap()
+            .heal_faults(wire::HealFaultsRequest::default())
+            .await
+            .unwrap();
         if !matches!(progress, Progress::During(stored) if stored < self.results.bytes && on_disk < self.results.bytes)
         {
             return false;

@@ -133,7 +133,7 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
     assert_eq!(call(&anonymous, &api, "/grpc.health.v1.Health/Check").await, Code::Ok);
 }
 
-/// Makes a call with an empty request, which no node carries out. Returns how it begins.
+/// Makes a call with an empty request, which no node executes. Returns how it begins.
 async fn call(credentials: &Credentials, api: &str, path: &str) -> Code {
     let mut grpc = Grpc::new(credentials.channel(api).unwrap());
     grpc.ready().await.unwrap();

@@ -2,8 +2,7 @@
 
 use raftdeck_machine::Table;
 use raftdeck_types::Name;
-
-use crate::ops::submit_checked::LockReading;
+use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug)]
 pub(crate) struct LockTable;
@@ -12,4 +11,12 @@ impl Table for LockTable {
     const NAME: &'static str = "lock_readings";
     type Key = Name;
     type Value = LockReading;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LockReading {
+    /// The token of the oldest holder. All smaller ones have lost the lock.
+    pub oldest: i64,
+    /// In a request, the last entry of this group that was applied before the reading. In the table, the entry that had it.
+    pub index: u64,
 }

@@ -254,3 +254,14 @@ impl fmt::Display for Condition {
         }
     }
 }
+
+/// What is known of a job for which another one is to wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Parent {
+    Live,
+    Finished(JobState),
+    /// It has finished, and nothing says how.
+    Deleted,
+    /// No job ever had this id.
+    Unknown,
+}

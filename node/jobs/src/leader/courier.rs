@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_types::JobId;
 use serde::{Deserialize, Serialize};
 
-use super::lookup::{Lookup, Parent};
+use super::lookup::Lookup;
 use crate::{
+    job::options::Parent,
     ops::{Deliver, Delivered, MESSAGES_MAX, Op, Relay},
     state::{
         Jobs,
@@ -56,7 +57,7 @@ impl Parcel {
     }
 }
 
-/// What a leader has under way. Each receiver gets one parcel at a time, and none delays another.
+/// What a leader has in flight. Each receiver gets one parcel at a time, and none delays another.
 #[derive(Clone, Debug, Default)]
 pub struct Courier {
     busy: BTreeSet<u64>,

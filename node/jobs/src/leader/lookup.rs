@@ -6,25 +6,13 @@
 use std::sync::Arc;
 
 use raftdeck_types::{JobId, JobState};
-use serde::{Deserialize, Serialize};
 
 use crate::{
     Retry,
-    job::{FinishedJobs, Job},
+    job::{FinishedJobs, Job, options::Parent},
     ops::{Op, ReadAt, Requeue},
     state::Jobs,
 };
-
-/// What is known of a job for which another one is to wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Parent {
-    Live,
-    Finished(JobState),
-    /// It has finished, and nothing says how.
-    Deleted,
-    /// No job ever had this id.
-    Unknown,
-}
 
 /// One job, as of one entry of the log.
 #[derive(Clone, Debug)]

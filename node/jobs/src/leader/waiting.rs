@@ -95,29 +95,29 @@ fn names(claim: &Claim, handler: &str, queue: &str) -> bool {
     has(&claim.handlers, handler) && (claim.queues.is_empty() || has(&claim.queues, queue))
 }
 
-/// Claimable jobs that the claims under way leave.
-pub(crate) fn unclaimed<'a>(jobs: &Jobs, under_way: impl Iterator<Item = &'a Claim>) -> u64 {
-    let taken = under_way.map(|claim| u64::from(claim.max_jobs)).sum();
+/// Claimable jobs that the claims in flight leave.
+pub(crate) fn unclaimed<'a>(jobs: &Jobs, in_flight: impl Iterator<Item = &'a Claim>) -> u64 {
+    let taken = in_flight.map(|claim| u64::from(claim.max_jobs)).sum();
     jobs.claimable_count().saturating_sub(taken)
 }
 
 /// Chooses as many waiting claims as there are jobs for them, and returns their numbers, each with the claim for its
-/// share of the jobs. Jobs that a claim under way may take do not count; jobs that are just being submitted do.
+/// share of the jobs. Jobs that a claim in flight may take do not count; jobs that are just being submitted do.
 ///
 /// The claim of a session is not changed, because its client may send it again.
 pub(crate) fn choose<'a>(
     jobs: &Jobs,
     waiting: &WaitingClaims,
     submitted: impl Iterator<Item = &'a NewJob>,
-    under_way: impl Iterator<Item = &'a Claim>,
+    in_flight: impl Iterator<Item = &'a Claim>,
 ) -> Vec<(u64, Claim)> {
     let mut new: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for job in submitted.filter(|job| job.is_due()).filter(|job| jobs.is_open(&job.queue)) {
         *new.entry((&job.handler, &job.queue)).or_default() += 1;
     }
-    let under_way: Vec<_> = under_way.map(|claim| (claim, u64::from(claim.max_jobs))).collect();
-    let left = unclaimed(jobs, under_way.iter().map(|(claim, _)| *claim)) + new.values().sum::<u64>();
-    let mut choice = Choice { jobs, waiting, under_way, left, chosen: BTreeSet::new() };
+    let in_flight: Vec<_> = in_flight.map(|claim| (claim, u64::from(claim.max_jobs))).collect();
+    let left = unclaimed(jobs, in_flight.iter().map(|(claim, _)| *claim)) + new.values().sum::<u64>();
+    let mut choice = Choice { jobs, waiting, in_flight, left, chosen: BTreeSet::new() };
     for (route, lanes) in jobs.ready.routes() {
         if choice.is_complete() {
             break;
@@ -159,7 +159,7 @@ struct Choice<'a> {
     jobs: &'a Jobs,
     waiting: &'a WaitingClaims,
     /// Each with the number of jobs that it may still take.
-    under_way: Vec<(&'a Claim, u64)>,
+    in_flight: Vec<(&'a Claim, u64)>,
     /// The jobs of all lanes for which there is no claim yet.
     left: u64,
     chosen: BTreeSet<u64>,
@@ -180,7 +180,7 @@ impl Choice<'_> {
         if count == 0 || candidates.peek().is_none() || self.is_complete() {
             return count == 0;
         }
-        for (_, takes) in self.under_way.iter_mut().filter(|(claim, takes)| *takes > 0 && fits(claim)) {
+        for (_, takes) in self.in_flight.iter_mut().filter(|(claim, takes)| *takes > 0 && fits(claim)) {
             let taken = count.min(*takes);
             (count, *takes) = (count - taken, *takes - taken);
         }
@@ -234,12 +234,12 @@ mod tests {
     }
 
     /// The numbers of the chosen claims, and their shares.
-    fn shares(log: &TestLog, claims: &[(Claim, bool)], under_way: &[Claim]) -> Vec<(u64, u32)> {
+    fn shares(log: &TestLog, claims: &[(Claim, bool)], in_flight: &[Claim]) -> Vec<(u64, u32)> {
         let mut waiting = WaitingClaims::default();
         for (number, (claim, has_session)) in (0..).zip(claims) {
             waiting.insert(number, &Op::Claim(claim.clone()), *has_session);
         }
-        let chosen = choose(log.machine.service(), &waiting, std::iter::empty(), under_way.iter());
+        let chosen = choose(log.machine.service(), &waiting, std::iter::empty(), in_flight.iter());
         (0..claims.len() as u64).for_each(|number| waiting.remove(number));
         assert!(waiting.by_handler.is_empty() && waiting.by_queue.is_empty() && waiting.by_worker.is_empty());
         chosen.into_iter().map(|(number, claim)| (number, claim.max_jobs)).collect()

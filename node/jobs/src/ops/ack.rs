@@ -22,7 +22,7 @@ use crate::{
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AckBatch {
+pub struct Acks {
     pub acks: Vec<Ack>,
 }
 
@@ -35,7 +35,7 @@ pub struct Ack {
     pub result: Bytes,
 }
 
-impl JobOp for AckBatch {
+impl JobOp for Acks {
     type Reply = Vec<Result<Settled, LeaseRefusal>>;
 
     fn describe(&self) -> String {
@@ -109,7 +109,7 @@ mod tests {
         let mut log = TestLog::new();
         let Lease { job, token } = log.running(job());
         let ack = Ack { job, token, result: Bytes::new() };
-        let reply = log.apply(Op::Ack(AckBatch { acks: vec![ack.clone(), ack] }));
+        let reply = log.apply(Op::Ack(Acks { acks: vec![ack.clone(), ack] }));
         assert_eq!(
             reply,
             Reply::Acked(vec![settled(JobState::Completed, false), settled(JobState::Completed, REPEATED)])

@@ -90,10 +90,10 @@ impl JobOp for Claim {
 }
 
 impl Claim {
-    /// A claim that would get nothing needs no log entry. That also holds if claims of the same kind that are under way
+    /// A claim that would get nothing needs no log entry. That also holds if claims of the same kind that are in flight
     /// may take every available job: every idle worker of the cluster asks when a single job arrives.
-    pub(super) fn admit<'a>(&self, jobs: &Jobs, under_way: impl Iterator<Item = &'a Claim>) -> Admission {
-        let same = under_way.filter(|claim| claim.queues == self.queues && claim.handlers == self.handlers);
+    pub(super) fn admit<'a>(&self, jobs: &Jobs, in_flight: impl Iterator<Item = &'a Claim>) -> Admission {
+        let same = in_flight.filter(|claim| claim.queues == self.queues && claim.handlers == self.handlers);
         let taken: u64 = same.map(|claim| u64::from(claim.max_jobs)).sum();
         let all_taken = taken > 0 && taken >= jobs.claimable_count();
         if all_taken || !jobs.claimable(self) { Admission::Nothing } else { Admission::Propose }

@@ -1,4 +1,4 @@
-//! Deliver: a group carries out commands of another one. Delivered: that one removes them from its outbox (`outbox.rs`).
+//! Deliver: a group executes commands of another one. Delivered: that one removes them from its outbox (`outbox.rs`).
 
 use raftdeck_machine::At;
 use raftdeck_types::validation::{Invalid, at_most};

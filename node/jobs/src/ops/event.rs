@@ -11,11 +11,11 @@ use super::job_op::JobOp;
 use crate::{job::event::JobEvent, state::Jobs};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Happen {
+pub struct SendEvent {
     pub event: Name,
 }
 
-impl JobOp for Happen {
+impl JobOp for SendEvent {
     /// How many jobs waited for it.
     type Reply = u64;
 

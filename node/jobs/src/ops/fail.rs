@@ -18,11 +18,11 @@ use crate::{
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FailBatch {
+pub struct Failures {
     pub failures: Vec<Failure>,
 }
 
-impl JobOp for FailBatch {
+impl JobOp for Failures {
     type Reply = Vec<Result<Settled, LeaseRefusal>>;
 
     fn describe(&self) -> String {

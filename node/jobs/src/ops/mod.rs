@@ -63,8 +63,8 @@ pub enum Op {
     Submit(Submit),
     Claim(Claim),
     Heartbeat(Heartbeat),
-    Ack(AckBatch),
-    Fail(FailBatch),
+    Ack(Acks),
+    Fail(Failures),
     Cancel(Cancel),
     Tick,
     /// Opens a client session. The machine does that: jobs know nothing of it.
@@ -79,7 +79,7 @@ pub enum Op {
     Requeue(Requeue),
     Delete(Delete),
     SubmitWith(SubmitWith),
-    Happen(Happen),
+    SendEvent(SendEvent),
     SetLimits(SetLimits),
     /// Opens a session that only one user may use.
     OpenSessionFor(SessionOwner),
@@ -138,7 +138,7 @@ pub enum Reply {
         /// These have not finished, and stay.
         unfinished: Vec<JobId>,
     },
-    Happened {
+    EventSent {
         /// How many jobs waited for the event.
         waiting: u64,
     },
@@ -186,7 +186,7 @@ impl Reply {
             | Self::Delivered
             | Self::Purged { .. }
             | Self::Deleted { .. }
-            | Self::Happened { .. } => None,
+            | Self::EventSent { .. } => None,
         }
     }
 }
@@ -214,7 +214,7 @@ macro_rules! for_request {
             Op::Requeue($request) => $do,
             Op::Delete($request) => $do,
             Op::SubmitWith($request) => $do,
-            Op::Happen($request) => $do,
+            Op::SendEvent($request) => $do,
             Op::SetLimits($request) => $do,
             Op::ChangeJob($request) => $do,
             Op::Snooze($request) => $do,
@@ -236,13 +236,13 @@ impl Op {
         for_request!(self, request => request.validate())
     }
 
-    /// What the leader does with it before it is in the log. `under_way` are the claims that are not applied yet.
-    pub(crate) fn admit<'a>(&self, jobs: &Jobs, under_way: impl Iterator<Item = &'a Op>) -> Admission {
+    /// What the leader does with it before it is in the log. `in_flight` are the claims that are not applied yet.
+    pub(crate) fn admit<'a>(&self, jobs: &Jobs, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
         match self {
             Op::Submit(submit) => submit.admit(jobs),
             Op::SubmitWith(submit) | Op::SubmitChecked(SubmitChecked { submit, .. }) => submit.admit(jobs),
             Op::Relay(relay) => relay.admit(jobs),
-            Op::Claim(claim) => claim.admit(jobs, under_way.filter_map(Op::as_claim)),
+            Op::Claim(claim) => claim.admit(jobs, in_flight.filter_map(Op::as_claim)),
             Op::Requeue(_) => Requeue::admit(jobs),
             _ => Admission::Propose,
         }
@@ -254,7 +254,7 @@ impl Op {
         match self {
             Submit(_) | Claim(_) | Heartbeat(_) | Ack(_) | Fail(_) | Cancel(_) | Tick | OpenSession | Retry(_)
             | PauseQueue(_) => 0,
-            Purge(_) | Release(_) | SetSchedule(_) | ChangeSchedule(_) | Requeue(_) | Delete(_) | Happen(_)
+            Purge(_) | Release(_) | SetSchedule(_) | ChangeSchedule(_) | Requeue(_) | Delete(_) | SendEvent(_)
             | SetLimits(_) | OpenSessionFor(_) => 1,
             SubmitWith(submit) => submit.options().map(crate::job::options::JobOption::format).max().unwrap_or(1),
             ChangeJob(_) | Snooze(_) | Report(_) | Register(_) | Quiet(_) => 2,
@@ -299,7 +299,7 @@ impl Op {
             Op::Requeue(request) => Reply::Retried(request.apply(jobs, at, events)),
             Op::Delete(request) => Reply::Deleted { unfinished: request.apply(jobs, at, events) },
             Op::SubmitWith(request) => Reply::Submitted(request.apply(jobs, at, events)),
-            Op::Happen(request) => Reply::Happened { waiting: request.apply(jobs, at, events) },
+            Op::SendEvent(request) => Reply::EventSent { waiting: request.apply(jobs, at, events) },
             Op::SetLimits(request) => Reply::LimitsSet(request.apply(jobs, at, events)),
             Op::ChangeJob(request) => Reply::JobChanged(request.apply(jobs, at, events)),
             Op::Snooze(request) => Reply::Released(request.apply(jobs, at, events)),

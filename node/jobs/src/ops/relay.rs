@@ -23,7 +23,7 @@ const LATE_EVENTS_MAX: usize = 100_000;
 pub enum Relay {
     /// Puts an event for these groups into the outbox.
     Keep { event: Name, groups: Vec<u64> },
-    /// Carries out events from the outbox of another group.
+    /// Executes events from the outbox of another group.
     Receive(Vec<LateEvent>),
     /// Removes events that were received from the outbox.
     Confirm(Vec<LateEvent>),

@@ -15,11 +15,10 @@ use crate::{
         Job,
         event::{JobEvent, JobSpan},
         new_job::{NewJob, Submitted},
-        options::{JobOption, JobOptions},
+        options::{JobOption, JobOptions, Parent},
     },
-    leader::lookup::Parent,
     limits::{BULK_BYTES_MAX, BULK_JOBS_MAX, LIVE_JOBS_MAX},
-    state::{Jobs, idempotency::KeyEntry},
+    state::{Jobs, idempotency::IdempotencyEntry},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -199,7 +198,7 @@ impl Jobs {
             let (request_digest, Submitted { id, state, index, .. }) = (new.digest(options), submitted);
             self.keys.insert(
                 key,
-                KeyEntry { request_digest, job: id, state, index, at_ms: self.skipped.to_steady(at.now_ms) },
+                IdempotencyEntry { request_digest, job: id, state, index, at_ms: self.skipped.to_steady(at.now_ms) },
             );
         }
         submitted

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{SubmitRefusal, SubmitWith, job_op::JobOp};
 use crate::{
-    job::{event::JobEvent, new_job::Submitted},
-    leader::lookup::Parent,
+    index::fences::LockReading,
+    job::{event::JobEvent, new_job::Submitted, options::Parent},
     state::Jobs,
 };
 
@@ -28,14 +28,6 @@ pub struct SubmitChecked {
     pub parents: BTreeMap<JobId, Parent>,
     /// If the token of its fence held the lock in group 1. Otherwise the node checks it against the keys of this group.
     pub lock: Option<LockReading>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LockReading {
-    /// The token of the oldest holder. All smaller ones have lost the lock.
-    pub oldest: i64,
-    /// In a request, the last entry of this group that was applied before the reading. In the table, the entry that had it.
-    pub index: u64,
 }
 
 impl JobOp for SubmitChecked {

@@ -14,10 +14,9 @@ use crate::{
     job::{
         event::JobEvent,
         new_job::{NewJob, Submitted},
-        options::{self, IfFailed, JobOption, JobOptions},
+        options::{self, IfFailed, JobOption, JobOptions, Parent},
         unique::IfExists,
     },
-    leader::lookup::Parent,
     state::Jobs,
 };
 
@@ -333,18 +332,18 @@ mod tests {
     #[test]
     fn an_event_reaches_the_jobs_that_wait_for_it_now() {
         let mut log = TestLog::new();
-        let happen = |log: &mut TestLog| log.apply(Op::Happen(Happen { event: "e".into() }));
+        let happen = |log: &mut TestLog| log.apply(Op::SendEvent(SendEvent { event: "e".into() }));
         let submit = |log: &mut TestLog, delay_ms| {
             log.submit_with(NewJob { delay_ms, ..job() }, vec![JobOption::Event("e".into())]).unwrap().id
         };
-        assert_eq!(happen(&mut log), Reply::Happened { waiting: 0 });
+        assert_eq!(happen(&mut log), Reply::EventSent { waiting: 0 });
         let (now, later, retried) = (submit(&mut log, 0), submit(&mut log, 50), submit(&mut log, 50));
         assert_eq!(log.retry(retried), Ok(RetryOutcome::Available), "an operator need not wait");
-        assert_eq!(happen(log.wait(10)), Reply::Happened { waiting: 2 });
+        assert_eq!(happen(log.wait(10)), Reply::EventSent { waiting: 2 });
         assert_eq!((log.state(now), log.state(later)), (JobState::Available, JobState::Scheduled));
         let next = submit(&mut log, 0);
         assert_eq!(log.state(next), JobState::Blocked, "it waits for the next event");
         log.cancel(next).unwrap();
-        assert_eq!(happen(&mut log), Reply::Happened { waiting: 0 });
+        assert_eq!(happen(&mut log), Reply::EventSent { waiting: 0 });
     }
 }

@@ -22,7 +22,7 @@ const DROPPED_WITHIN_MS: u64 = 60_000;
 
 /// The request that was submitted under a key, as a digest, and its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyEntry {
+pub struct IdempotencyEntry {
     /// The digest of the request, without its key.
     pub request_digest: u64,
     pub job: JobId,
@@ -34,7 +34,7 @@ pub struct KeyEntry {
     pub at_ms: u64,
 }
 
-impl KeyEntry {
+impl IdempotencyEntry {
     fn expires_at_ms(&self, bounds: &Bounds) -> u64 {
         self.at_ms.saturating_add(bounds.key_ttl_ms)
     }
@@ -47,7 +47,7 @@ impl Table for KeyTable {
     const NAME: &'static str = "keys";
     const IS_LARGE: bool = true;
     type Key = Name;
-    type Value = KeyEntry;
+    type Value = IdempotencyEntry;
 }
 
 /// Separates a user from its key. The key of a request has no control characters.
@@ -73,7 +73,7 @@ fn user_max(bounds: &Bounds) -> usize {
 
 /// The keys that are kept.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Keys {
+pub(crate) struct IdempotencyKeys {
     pub(crate) table: Tracked<KeyTable>,
     /// The keys by age. Several may have led to one job, if it is unique.
     by_age: BTreeSet<(u64, JobId, Name)>,
@@ -83,12 +83,12 @@ pub(crate) struct Keys {
 
 impl Jobs {
     /// The entry of a key that has not expired at this log time.
-    pub(crate) fn known_key(&self, key: &str, now_ms: u64) -> Option<&KeyEntry> {
+    pub(crate) fn known_key(&self, key: &str, now_ms: u64) -> Option<&IdempotencyEntry> {
         self.keys.get(key, self.skipped.to_steady(now_ms), &self.bounds)
     }
 }
 
-impl Keys {
+impl IdempotencyKeys {
     /// Completes a table that has been loaded.
     pub(crate) fn restore(&mut self) {
         self.by_age = self.table.iter().map(|(key, entry)| (entry.at_ms, entry.job, key.clone())).collect();
@@ -98,12 +98,12 @@ impl Keys {
     }
 
     /// The entry of a key that has not expired.
-    pub(crate) fn get(&self, key: &str, now_ms: u64, bounds: &Bounds) -> Option<&KeyEntry> {
+    pub(crate) fn get(&self, key: &str, now_ms: u64, bounds: &Bounds) -> Option<&IdempotencyEntry> {
         self.table.get(key).filter(|entry| entry.expires_at_ms(bounds) > now_ms)
     }
 
     /// Adds a key, or replaces an expired one.
-    pub(crate) fn insert(&mut self, key: &str, entry: KeyEntry) {
+    pub(crate) fn insert(&mut self, key: &str, entry: IdempotencyEntry) {
         if let Some(expired) = self.table.get(key) {
             self.by_age.remove(&(expired.at_ms, expired.job, key.into()));
         } else if let Some(user) = user_of(key) {
@@ -153,8 +153,9 @@ mod tests {
 
     #[test]
     fn one_user_cannot_take_the_room_of_all_others() {
-        let (mut keys, bounds) = (Keys::default(), Bounds { keys_max: 4, ..Bounds::STANDARD });
-        let entry = KeyEntry { request_digest: 0, job: JobId(1), state: JobState::Available, index: 1, at_ms: 0 };
+        let (mut keys, bounds) = (IdempotencyKeys::default(), Bounds { keys_max: 4, ..Bounds::STANDARD });
+        let entry =
+            IdempotencyEntry { request_digest: 0, job: JobId(1), state: JobState::Available, index: 1, at_ms: 0 };
         for key in ["a", "b"] {
             keys.insert(&of_user("eve", key), entry);
         }

@@ -36,10 +36,10 @@ use self::{
     batches::Batches,
     dependencies::Blocked,
     fairness::TurnTable,
-    idempotency::Keys,
+    idempotency::IdempotencyKeys,
     outbox::Outbox,
     queue_limits::{Limited, QueueLimits},
-    statistics::Figures,
+    statistics::Statistics,
     unique::Uniques,
     withdrawn::Withdrawals,
     workers::Workers,
@@ -82,14 +82,14 @@ pub struct Jobs {
     pub(crate) ready: Ready,
     pub(crate) due: Due,
     pub(crate) counts: Counts,
-    pub(crate) keys: Keys,
+    pub(crate) keys: IdempotencyKeys,
     pub(crate) paused: Paused,
     pub(crate) recents: Recents,
     pub(crate) schedules: Schedules,
     /// Running and retryable jobs: lists find them among millions that wait.
     begun: BTreeSet<JobId>,
     pub(crate) withdrawals: Withdrawals,
-    pub(crate) figures: Figures,
+    pub(crate) statistics: Statistics,
     pub(crate) uniques: Uniques,
     pub(crate) blocked: Blocked,
     pub(crate) lines: Lines,
@@ -135,13 +135,13 @@ impl Jobs {
             ready: Ready::default(),
             due: Due::default(),
             counts: Counts::default(),
-            keys: Keys::default(),
+            keys: IdempotencyKeys::default(),
             paused: Paused::default(),
             recents: Recents::default(),
             schedules: Schedules::default(),
             begun: BTreeSet::new(),
             withdrawals: Withdrawals::default(),
-            figures: Figures::default(),
+            statistics: Statistics::default(),
             uniques: Uniques::default(),
             blocked: Blocked::default(),
             lines: Lines::default(),
@@ -161,7 +161,7 @@ impl Jobs {
         let mut job = self.take(id);
         let claimed_at_ms = job.lease.as_ref().map(|lease| lease.claimed_at_ms);
         edit(Arc::make_mut(&mut job));
-        self.figures.changed(&job, claimed_at_ms, at);
+        self.statistics.changed(&job, claimed_at_ms, at);
         self.put(job, at)
     }
 

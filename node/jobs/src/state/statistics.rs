@@ -1,31 +1,28 @@
 //! What happened to jobs lately, by queue and handler: how many ended, how long they waited, and how long they ran.
 //!
-//! The figures follow from the entries that this replica applied. They are no part of the state: no reply depends on them, and
+//! The statistics follow from the entries that this replica applied. They are no part of the state: no reply depends on them, and
 //! after a restart they begin again. A job costs two look-ups by name.
 
 use std::collections::BTreeMap;
 
 use raftdeck_machine::At;
-use raftdeck_types::{JobState, Name};
+use raftdeck_types::{JobState, Name, histogram::Histogram};
 
 use super::Jobs;
 use crate::job::Job;
 
-/// The figures are of the present minute and the one before.
+/// The statistics are of the present minute and the one before.
 const MINUTE_MS: u64 = 60_000;
 
 /// Most pairs of a queue and a handler that are measured at a time.
 const FLOWS_MAX: usize = 1_000;
 
-/// Buckets for each doubling of a duration: a percentile is at most an eighth off.
-const PER_DOUBLING: u32 = 4;
-
-/// The longest durations share the last bucket: those from a few days on.
-const BUCKETS: usize = 112;
+/// Milliseconds, with four buckets for each doubling. Those from a few days on share the last.
+type Durations = Histogram<2, 112>;
 
 /// What happened to the jobs of one queue and handler.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HandlerFigures {
+pub struct HandlerStatistics {
     pub handler: Name,
     /// Since when, in log time: the beginning of a minute.
     pub since_ms: u64,
@@ -43,7 +40,7 @@ pub struct HandlerFigures {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Figures {
+pub(crate) struct Statistics {
     /// By queue, then by handler.
     flows: BTreeMap<Name, BTreeMap<Name, Box<Flow>>>,
     count: usize,
@@ -69,58 +66,10 @@ struct Minute {
     run: Durations,
 }
 
-/// How many durations were of about each length.
-#[derive(Clone, Debug)]
-struct Durations([u32; BUCKETS]);
-
-impl Default for Durations {
-    fn default() -> Self {
-        Self([0; BUCKETS])
-    }
-}
-
-impl Durations {
-    fn add(&mut self, ms: u64) {
-        let count = &mut self.0[bucket(ms)];
-        *count = count.saturating_add(1);
-    }
-}
-
-/// The first durations have a bucket each; later buckets are fractions of a doubling.
-fn bucket(ms: u64) -> usize {
-    let step = u64::from(PER_DOUBLING);
-    if ms < step {
-        return ms as usize;
-    }
-    let doublings = ms.ilog2() - step.ilog2();
-    let fraction = (ms >> doublings) - step;
-    ((u64::from(doublings + 1) * step + fraction) as usize).min(BUCKETS - 1)
-}
-
-/// The middle of a bucket.
-fn duration_ms(bucket: usize) -> u64 {
-    let (bucket, step) = (bucket as u64, u64::from(PER_DOUBLING));
-    if bucket < step {
-        return bucket;
-    }
-    let doublings = bucket / step - 1;
-    let from = (step + bucket % step) << doublings;
-    from + ((1 << doublings) - 1) / 2
-}
-
-/// The median, and what 99 of 100 stay below.
-fn percentiles(parts: [&Durations; 2]) -> [u64; 2] {
-    let counts = || (0..BUCKETS).map(|bucket| parts.iter().map(|part| u64::from(part.0[bucket])).sum::<u64>());
-    let total: u64 = counts().sum();
-    [50, 99].map(|percent| {
-        let mut left = (total * percent).div_ceil(100);
-        let found = counts().position(|count| {
-            let is_here = left <= count;
-            left = left.saturating_sub(count);
-            is_here
-        });
-        found.filter(|_| total > 0).map_or(0, duration_ms)
-    })
+/// The median, and what 99 of 100 stay below: the middle of their buckets.
+fn percentiles([one, other]: [&Durations; 2]) -> [u64; 2] {
+    let both = one.with(other);
+    [50, 99].map(|percent| both.percentile(percent).map_or(0, |bucket| bucket.start.midpoint(bucket.end - 1)))
 }
 
 impl Flow {
@@ -144,7 +93,7 @@ impl Flow {
     }
 }
 
-impl Figures {
+impl Statistics {
     /// A live job changed. `claimed_at_ms` belongs to the lease that it had before.
     pub(crate) fn changed(&mut self, job: &Job, claimed_at_ms: Option<u64>, at: At) {
         match (claimed_at_ms, job.state) {
@@ -192,15 +141,15 @@ impl Figures {
 
 impl Jobs {
     /// What happened to the jobs of a queue in this minute and the one before, by handler. At most `limit` handlers.
-    pub fn figures(&self, queue: &str, now_ms: u64, limit: usize) -> Vec<HandlerFigures> {
-        let mut found: BTreeMap<&str, HandlerFigures> = BTreeMap::new();
+    pub fn statistics(&self, queue: &str, now_ms: u64, limit: usize) -> Vec<HandlerStatistics> {
+        let mut found: BTreeMap<&str, HandlerStatistics> = BTreeMap::new();
         let now_minute = now_ms / MINUTE_MS;
-        let flows = self.figures.flows.get(queue).into_iter().flatten();
+        let flows = self.statistics.flows.get(queue).into_iter().flatten();
         for (handler, flow) in flows.filter(|(_, flow)| !flow.has_ended(now_ms)).take(limit) {
             let empty = Minute::default();
             let minutes =
                 if flow.minute >= now_minute { [&flow.before, &flow.present] } else { [&flow.present, &empty] };
-            let figures = HandlerFigures {
+            let statistics = HandlerStatistics {
                 handler: handler.clone(),
                 since_ms: now_minute.saturating_sub(1) * MINUTE_MS,
                 completed: minutes.iter().map(|minute| minute.completed).sum(),
@@ -210,13 +159,13 @@ impl Jobs {
                 run_ms: percentiles(minutes.map(|minute| &minute.run)),
                 waiting_since_ms: None,
             };
-            found.insert(handler, figures);
+            found.insert(handler, statistics);
         }
         for (handler, since_ms) in self.ready.oldest(queue).take(limit) {
-            let figures = found
+            let statistics = found
                 .entry(handler)
-                .or_insert_with(|| HandlerFigures { handler: handler.into(), ..Default::default() });
-            figures.waiting_since_ms = Some(since_ms.min(figures.waiting_since_ms.unwrap_or(u64::MAX)));
+                .or_insert_with(|| HandlerStatistics { handler: handler.into(), ..Default::default() });
+            statistics.waiting_since_ms = Some(since_ms.min(statistics.waiting_since_ms.unwrap_or(u64::MAX)));
         }
         found.into_values().take(limit).collect()
     }
@@ -226,15 +175,6 @@ impl Jobs {
 mod tests {
     use super::*;
     use crate::tests::*;
-
-    #[test]
-    fn a_bucket_holds_durations_that_are_about_equal() {
-        for ms in (0..5_000).chain([60_000, 3_600_000, 86_400_000]) {
-            let about = duration_ms(bucket(ms));
-            assert!(about.abs_diff(ms) <= ms / 8, "{ms} is taken for {about}");
-        }
-        assert_eq!(bucket(u64::MAX), BUCKETS - 1);
-    }
 
     #[test]
     fn waits_runs_and_failures_are_measured_by_queue_and_handler() {
@@ -251,7 +191,7 @@ mod tests {
         let waiting_since_ms = Some(log.machine.now_ms());
         let released = log.running(job());
         log.apply(Op::Release(Release { leases: vec![released] }));
-        let expected = HandlerFigures {
+        let expected = HandlerStatistics {
             handler: "h".into(),
             since_ms: 9 * MINUTE_MS,
             completed: 3,
@@ -261,9 +201,9 @@ mod tests {
             run_ms: [10, 103],
             waiting_since_ms,
         };
-        assert_eq!(log.jobs().figures("default", log.machine.now_ms(), 9), std::slice::from_ref(&expected));
-        assert_eq!(log.jobs().figures("other", log.machine.now_ms(), 9), []);
-        let later = |minutes: u64| log.jobs().figures("default", (10 + minutes) * MINUTE_MS, 9).remove(0);
+        assert_eq!(log.jobs().statistics("default", log.machine.now_ms(), 9), std::slice::from_ref(&expected));
+        assert_eq!(log.jobs().statistics("other", log.machine.now_ms(), 9), []);
+        let later = |minutes: u64| log.jobs().statistics("default", (10 + minutes) * MINUTE_MS, 9).remove(0);
         assert_eq!((later(1).completed, later(2).completed), (3, 0));
     }
 }

@@ -38,7 +38,7 @@ fn a_note_is_cut_between_characters() {
     let mut log = TestLog::new();
     let Lease { job, token } = log.running(job());
     let failure = Failure { job, token, error: "ä".repeat(200) + "é", retry_after_ms: None, non_retryable: false };
-    log.apply(Op::Fail(FailBatch { failures: vec![Failure { error: format!("x{}", failure.error), ..failure }] }));
+    log.apply(Op::Fail(Failures { failures: vec![Failure { error: format!("x{}", failure.error), ..failure }] }));
     let note = &log.job(job).history.last().unwrap().note;
     assert_eq!(note.len(), crate::limits::NOTE_BYTES_MAX - 1);
     assert!(note.ends_with('ä'));

@@ -14,24 +14,22 @@ pub(crate) mod tables;
 mod validation;
 mod workers_model;
 
-pub(crate) use std::sync::Arc;
-
+pub(crate) use crate::{
+    Ack, Acks, Backoff, Call, Cancel, CancelOutcome, CancelRefusal, CatchUp, ChangeJob, ChangeRefusal, ChangeSchedule,
+    Claim, ClaimedJob, ClockChange, Command, Cron, Delete, Failure, Failures, Fire, Heartbeat, HistoryKind, IfExists,
+    IfFailed, Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, LeaseRefusal, LeaseToken, LimitsOutcome,
+    LimitsRefusal, Machine, Name, NewJob, Op, Overlap, PauseOutcome, PauseQueue, PauseRefusal, Progress, Purge,
+    QueueLimits, Quiet, Rate, Register, Release, Renewed, Reply, Report, ReportRefusal, Requeue, Retry, RetryOutcome,
+    RetryRefusal, Schedule, ScheduleChange, ScheduleOutcome, ScheduleRefusal, SendEvent, SessionCall, SessionId,
+    SessionRefusal, SetLimits, SetSchedule, Settled, Snooze, Submit, SubmitRefusal, SubmitWith, Submitted, Unique,
+    Until, WorkerRefusal, Zone, limits::*, validate_bulk,
+};
 pub(crate) use bytes::Bytes;
 pub(crate) use raftdeck_machine::{
     Admission, Answer, Key, Service as _, SessionLimits, decode_record, digest, encode_record,
 };
 pub(crate) use serde::{Serialize, de::DeserializeOwned};
-
-pub(crate) use crate::{
-    Ack, AckBatch, Backoff, Call, Cancel, CancelOutcome, CancelRefusal, CatchUp, ChangeJob, ChangeRefusal,
-    ChangeSchedule, Claim, ClaimedJob, ClockChange, Command, Cron, Delete, FailBatch, Failure, Fire, Happen, Heartbeat,
-    HistoryKind, IfExists, IfFailed, Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, LeaseRefusal, LeaseToken,
-    LimitsOutcome, LimitsRefusal, Machine, Name, NewJob, Op, Overlap, PauseOutcome, PauseQueue, PauseRefusal, Progress,
-    Purge, QueueLimits, Quiet, Rate, Register, Release, Renewed, Reply, Report, ReportRefusal, Requeue, Retry,
-    RetryOutcome, RetryRefusal, Schedule, ScheduleChange, ScheduleOutcome, ScheduleRefusal, SessionCall, SessionId,
-    SessionRefusal, SetLimits, SetSchedule, Settled, Snooze, Submit, SubmitRefusal, SubmitWith, Submitted, Unique,
-    Until, WorkerRefusal, Zone, limits::*, validate_bulk,
-};
+pub(crate) use std::sync::Arc;
 
 /// A machine that applies one entry after the other.
 pub(crate) struct TestLog {
@@ -134,7 +132,7 @@ impl TestLog {
 
     pub(crate) fn ack(&mut self, Lease { job, token }: Lease, result: &'static str) -> Result<Settled, LeaseRefusal> {
         let result = Bytes::from_static(result.as_bytes());
-        let reply = self.apply(Op::Ack(AckBatch { acks: vec![Ack { job, token, result }] }));
+        let reply = self.apply(Op::Ack(Acks { acks: vec![Ack { job, token, result }] }));
         let Reply::Acked(replies) = reply else { panic!("not the reply to an ack") };
         replies[0]
     }
@@ -150,7 +148,7 @@ impl TestLog {
         non_retryable: bool,
     ) -> Result<Settled, LeaseRefusal> {
         let failure = Failure { job, token, error: "boom".into(), retry_after_ms, non_retryable };
-        let Reply::Failed(replies) = self.apply(Op::Fail(FailBatch { failures: vec![failure] })) else {
+        let Reply::Failed(replies) = self.apply(Op::Fail(Failures { failures: vec![failure] })) else {
             panic!("not the reply to a fail")
         };
         replies[0]

@@ -218,7 +218,7 @@ impl Model {
             }
             Op::SubmitWith(SubmitWith { jobs }) => Reply::Submitted(self.submit(index, jobs)),
             Op::SetLimits(SetLimits { queue, limits }) => Reply::LimitsSet(self.set_limits(queue, *limits)),
-            Op::Happen(Happen { event }) => Reply::Happened { waiting: self.happen(event) },
+            Op::SendEvent(SendEvent { event }) => Reply::EventSent { waiting: self.happen(event) },
             Op::Claim(claim) => Reply::Claimed(self.claim(index, claim)),
             Op::Heartbeat(Heartbeat { leases, lease_ms }) => {
                 let renewed = leases.iter().map(|&lease| self.heartbeat(lease, *lease_ms)).collect();
@@ -238,10 +238,10 @@ impl Model {
                 unreachable!("the model has one group")
             }
             Op::Quiet(quiet) => Reply::Worker(self.quiet(quiet)),
-            Op::Ack(AckBatch { acks }) => Reply::Acked(
+            Op::Ack(Acks { acks }) => Reply::Acked(
                 acks.iter().map(|ack| self.settle(ack.job, ack.token, Ending::Ack(ack.result.clone()))).collect(),
             ),
-            Op::Fail(FailBatch { failures }) => Reply::Failed(
+            Op::Fail(Failures { failures }) => Reply::Failed(
                 failures
                     .iter()
                     .map(|failure| {

@@ -14,7 +14,7 @@ use super::{
     *,
 };
 use crate::{
-    Batch, Changes, KeyEntry, Meta, Name, QueueCounts, ScheduleState, SessionEntry, Worker,
+    Batch, Changes, IdempotencyEntry, Meta, Name, QueueCounts, ScheduleState, SessionEntry, Worker,
     state::{dependencies::Signal, queue_limits::Starts, unique::Period},
 };
 
@@ -58,7 +58,7 @@ struct Step {
 enum Action {
     Submit(Vec<NewJob>),
     SubmitWith(Vec<(NewJob, Vec<JobOption>)>),
-    Happen(&'static str),
+    SendEvent(&'static str),
     SetLimits(&'static str, QueueLimits),
     Heartbeat {
         picks: Vec<Pick>,
@@ -149,7 +149,7 @@ fn action() -> impl Strategy<Value = Action> {
     prop_oneof![
         5 => vec(new_job(), 0..4).prop_map(Action::Submit),
         10 => vec((new_job(), options()), 0..4).prop_map(Action::SubmitWith),
-        1 => select(vec!["e", "d"]).prop_map(Action::Happen),
+        1 => select(vec!["e", "d"]).prop_map(Action::SendEvent),
         2 => (select(vec!["a", "b"]), queue_limits()).prop_map(|(queue, limits)| Action::SetLimits(queue, limits)),
         20 => prop_oneof![12 => claim, 3 => register, 1 => quiet, 4 => change].prop_map(Action::Op),
         2 => (picks(), 1..500_u64).prop_map(|(pick, delay_ms)| Action::Snooze(pick, delay_ms)),
@@ -359,7 +359,7 @@ impl Bench {
             Action::Submit(jobs) => Op::Submit(Submit { jobs }),
             Action::SubmitWith(jobs) => Op::SubmitWith(SubmitWith { jobs }),
             Action::SetLimits(queue, limits) => Op::SetLimits(SetLimits { queue: queue.into(), limits }),
-            Action::Happen(event) => Op::Happen(Happen { event: event.into() }),
+            Action::SendEvent(event) => Op::SendEvent(SendEvent { event: event.into() }),
             Action::Op(op) => op,
             Action::Snooze(pick, delay_ms) => {
                 Op::Snooze(Snooze { release: Release { leases: vec![self.pick(pick)] }, delay_ms })
@@ -376,14 +376,14 @@ impl Bench {
                     let Lease { job, token } = self.pick(pick);
                     Ack { job, token, result: Bytes::from_static(if other { b"other" } else { b"out" }) }
                 };
-                Op::Ack(AckBatch { acks: acks.into_iter().map(ack).collect() })
+                Op::Ack(Acks { acks: acks.into_iter().map(ack).collect() })
             }
             Action::Fail(failures) => {
                 let failure = |(pick, retry_after_ms, non_retryable)| {
                     let Lease { job, token } = self.pick(pick);
                     Failure { job, token, error: "boom".into(), retry_after_ms, non_retryable }
                 };
-                Op::Fail(FailBatch { failures: failures.into_iter().map(failure).collect() })
+                Op::Fail(Failures { failures: failures.into_iter().map(failure).collect() })
             }
             Action::Release(picks) => {
                 Op::Release(Release { leases: picks.into_iter().map(|pick| self.pick(pick)).collect() })
@@ -595,7 +595,9 @@ fn hash_from_scratch(tables: &Tables, meta: Meta) -> u64 {
     let jobs_digest = tables.all_jobs().fold(tables.withdrawn_digest, |sum, job| sum.wrapping_add(job.digest()));
     let mut tables_digest = 0_u64;
     for (key, record) in tables.rows("keys") {
-        let (Key::Text(key), entry) = (key, decode_record::<KeyEntry>(&record).unwrap()) else { panic!("a number") };
+        let (Key::Text(key), entry) = (key, decode_record::<IdempotencyEntry>(&record).unwrap()) else {
+            panic!("a number")
+        };
         tables_digest = tables_digest.wrapping_add(digest(&(key, entry)));
     }
     for (id, record) in tables.rows("sessions") {

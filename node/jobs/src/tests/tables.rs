@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::{
-    Changes, JobOptions, JobRecords, KeyEntry, Meta, MissingRecent, Outcome, QueueCounts, RestoreError, SessionEntry,
-    Settlement,
+    Changes, IdempotencyEntry, JobOptions, JobRecords, Meta, MissingRecent, Outcome, QueueCounts, RestoreError,
+    SessionEntry, Settlement,
 };
 
 type MachineError = raftdeck_machine::RestoreError<RestoreError>;
@@ -145,7 +145,7 @@ fn altered_tables_are_refused() {
     };
     let hash = |alter| assert!(matches!(refusal(alter), MachineError::Hash { .. }));
     hash(|tables| drop(tables.tables.remove("keys")));
-    hash(|tables| tables.alter::<KeyEntry>("keys", |entry| entry.at_ms += 1));
+    hash(|tables| tables.alter::<IdempotencyEntry>("keys", |entry| entry.at_ms += 1));
     hash(|tables| drop(tables.tables.remove("sessions")));
     hash(|tables| tables.alter::<SessionEntry>("sessions", |entry| entry.active_ms += 1));
     hash(|tables| tables.alter::<SessionEntry>("sessions", |entry| entry.last.as_mut().unwrap().seq += 1));

@@ -15,10 +15,10 @@ fn operations_on_leases_have_limits() {
     assert_eq!(message(claim(&["h"], 1, 999)), "lease is 999 ms, the limits are 1000 to 86400000");
     let (job, token) = (JobId(1), LeaseToken(1));
     let ack = Ack { job, token, result: vec![0; RESULT_BYTES_MAX + 1].into() };
-    assert_eq!(message(Op::Ack(AckBatch { acks: vec![ack] }).validate()), "result is 65537 bytes, the limit is 65536");
+    assert_eq!(message(Op::Ack(Acks { acks: vec![ack] }).validate()), "result is 65537 bytes, the limit is 65536");
     let failure = Failure { job, token, error: "e".repeat(4097), retry_after_ms: None, non_retryable: false };
     assert_eq!(
-        message(Op::Fail(FailBatch { failures: vec![failure] }).validate()),
+        message(Op::Fail(Failures { failures: vec![failure] }).validate()),
         "error is 4097 bytes, the limit is 4096"
     );
     let leases = vec![Lease { job, token }; 1001];
@@ -38,8 +38,8 @@ fn a_decoded_command_equals_the_encoded_one() {
         }),
         Op::Claim(Claim { worker: "w".into(), queues: vec!["q".into()], handlers: vec![], max_jobs: 3, lease_ms: 4 }),
         Op::Heartbeat(Heartbeat { leases: vec![Lease { job: job_id, token }], lease_ms: 5 }),
-        Op::Ack(AckBatch { acks: vec![Ack { job: job_id, token, result: Bytes::from_static(b"out") }] }),
-        Op::Fail(FailBatch {
+        Op::Ack(Acks { acks: vec![Ack { job: job_id, token, result: Bytes::from_static(b"out") }] }),
+        Op::Fail(Failures {
             failures: vec![Failure {
                 job: job_id,
                 token,
@@ -78,7 +78,7 @@ fn the_log_format_has_not_changed() {
         [3, 0xac, 2, 2, 5, 7, 1, 4, 3, 5, 7, 0]
     );
     let ack = Ack { job: JobId(7), token: LeaseToken(9), result: Bytes::from_static(b"ok") };
-    let ack = Command::of(1, Op::Ack(AckBatch { acks: vec![ack] }), None);
+    let ack = Command::of(1, Op::Ack(Acks { acks: vec![ack] }), None);
     assert_eq!(ack.encode().as_ref(), [1, 1, 3, 1, 7, 9, 2, b'o', b'k']);
     let retry = Command::of(1, Op::Retry(Retry { job: JobId(7) }), None);
     assert_eq!(retry.encode().as_ref(), [1, 1, 8, 7]);
@@ -123,7 +123,7 @@ fn a_claim_never_follows_a_failure_in_the_same_entry() {
         retry_after_ms: Some(0),
         non_retryable: false,
     };
-    let fail = Op::Fail(FailBatch { failures: vec![failure] });
+    let fail = Op::Fail(Failures { failures: vec![failure] });
     let submit = Op::Submit(Submit { jobs: vec![job()] });
     let mut command = Command::of(1, submit.clone(), None);
     for op in [&claim, &claim, &fail, &submit] {

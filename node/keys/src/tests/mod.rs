@@ -43,7 +43,7 @@ impl Store {
         };
         let (before, reply) = (seen(self), self.apply(op));
         let Ok(Outcome::Begun { index }) = reply.outcome else { return reply };
-        while self.keys.under_way().is_some() {
+        while self.keys.in_flight().is_some() {
             assert_eq!(seen(self), before);
             self.restart();
             let at = self.at();

@@ -50,7 +50,7 @@ fn no_entry_makes_more_changes_than_one_piece_has() {
     for op in [Some(Op::Do(delete(false))), Some(Op::Do(in_txn)), Some(Op::Revoke { lease: LEASE }), None] {
         let mut store = Store { keys: full.clone(), index: 1 << 20, now_ms: 10_000, ..Store::default() };
         let mut changes = vec![store.changes_of(op.as_ref())];
-        while store.keys.under_way().is_some() {
+        while store.keys.in_flight().is_some() {
             assert_eq!((store.keys.revision(), store.keys.len()), (full.revision(), KEYS), "{op:?}");
             changes.push(store.changes_of(None));
         }
@@ -86,12 +86,12 @@ fn leases_stay_alive_and_other_changes_wait() {
 }
 
 #[test]
-fn a_new_cluster_completes_the_operation_under_way() {
+fn a_new_cluster_completes_the_operation_in_flight() {
     let mut store = large_store(KEYS);
     store.begin(&Op::Do(delete(false))).unwrap();
     let revision = store.keys.revision();
     store.keys.skip_revisions(1000, false);
-    assert_eq!((store.keys.under_way(), store.keys.len(), store.keys.revision()), (None, 0, revision + 1001));
+    assert_eq!((store.keys.in_flight(), store.keys.len(), store.keys.revision()), (None, 0, revision + 1001));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use crate::{
-    Body, Config, Damage, Entry, Envelope, HardState, Index, LogStart, Observation, Output, Raft, ReadError, ReadToken,
+    Body, Config, Damage, Entry, Envelope, HardState, Index, LogStart, Observation, Output, Raft, ReadError, ReadId,
     Restart, Term, TransferOutcome, Write, WriteSeq,
 };
 
@@ -77,7 +77,7 @@ impl Disk {
 pub(super) struct Effects {
     pub(super) sent: Vec<Envelope>,
     pub(super) committed: Vec<Entry>,
-    pub(super) reads: Vec<(ReadToken, Result<Index, ReadError>)>,
+    pub(super) reads: Vec<(ReadId, Result<Index, ReadError>)>,
     pub(super) transferred: bool,
     pub(super) refilled: bool,
     /// A message was refused.
@@ -91,7 +91,7 @@ pub(super) struct Effects {
 pub(super) struct Host {
     pub(super) raft: Raft,
     pub(super) disk: Disk,
-    /// Writes under way, in order.
+    /// Writes in flight, in order.
     pub(super) writes: VecDeque<Write>,
     /// Messages, each with the write that it waits for.
     held: VecDeque<(WriteSeq, Envelope)>,
@@ -105,7 +105,7 @@ impl Host {
         Host { raft: Raft::new(config, found), disk, writes: VecDeque::new(), held: VecDeque::new() }
     }
 
-    /// The oldest write under way completes.
+    /// The oldest write in flight completes.
     pub(super) fn complete_write(&mut self) {
         let write = self.writes.pop_front().expect("a write is under way");
         let seq = write.seq;
@@ -113,8 +113,8 @@ impl Host {
         self.raft.persisted(seq);
     }
 
-    /// Carries out the output of the core; on a fast disk, writes complete at once.
-    pub(super) fn carry_out(&mut self, slow_disk: bool) -> Effects {
+    /// Executes the output of the core; on a fast disk, writes complete at once.
+    pub(super) fn execute(&mut self, slow_disk: bool) -> Effects {
         let mut effects = Effects::default();
         loop {
             let output = self.raft.take_output();
@@ -131,8 +131,8 @@ impl Host {
             for envelope in send_now {
                 self.send(envelope, &mut effects);
             }
-            let under_way = self.writes.front().map_or(WriteSeq(u64::MAX), |w| w.seq);
-            while let Some((_, envelope)) = self.held.pop_front_if(|(after, _)| *after < under_way) {
+            let in_flight = self.writes.front().map_or(WriteSeq(u64::MAX), |w| w.seq);
+            while let Some((_, envelope)) = self.held.pop_front_if(|(after, _)| *after < in_flight) {
                 self.send(envelope, &mut effects);
             }
             if slow_disk || self.writes.is_empty() {

@@ -172,7 +172,7 @@ impl Bounds {
     fn first(&self) -> World {
         let hosts = (1..=self.nodes).map(|n| Host::start(self.config(NodeId(n), storage(NodeId(n))), Disk::default()));
         let hosts = hosts.map(|mut host| {
-            host.carry_out(false);
+            host.execute(false);
             Shared::new(host)
         });
         let hosts = hosts.collect();
@@ -223,12 +223,12 @@ impl Bounds {
         }
     }
 
-    /// Lets one node act, and carries out its output.
+    /// Lets one node act, and executes its output.
     fn with(&self, world: &World, node: NodeId, act: impl FnOnce(&mut Host, &mut History) -> bool) -> Option<World> {
         let mut host = world.host(node).clone();
         let mut history = History::clone(&world.history);
         let outcome =
-            catch_unwind(AssertUnwindSafe(|| act(&mut host, &mut history).then(|| host.carry_out(self.slow_disk))));
+            catch_unwind(AssertUnwindSafe(|| act(&mut host, &mut history).then(|| host.execute(self.slow_disk))));
         let effects = match outcome {
             Ok(effects) => effects?,
             Err(_) => return Some(World { broken: Some(Law::Assertion), ..world.clone() }),

@@ -18,17 +18,17 @@ fn leader() -> Raft {
         for follower in FOLLOWERS {
             receive(&mut raft, follower, Body::Vote { pre: true, asked: Term(1), refused: None });
         }
-        let _ = carry_out(&mut raft);
+        let _ = execute(&mut raft);
     }
     raft.propose(vec![Bytes::from_static(b"a"), Bytes::from_static(b"b")]).unwrap();
-    let _ = (carry_out(&mut raft), carry_out(&mut raft));
+    let _ = (execute(&mut raft), execute(&mut raft));
     assert_eq!(raft.commit(), Index(3));
     raft.compact(Index(3));
     raft
 }
 
 /// Completes the writes of an output at once.
-fn carry_out(raft: &mut Raft) -> Output {
+fn execute(raft: &mut Raft) -> Output {
     let output = raft.take_output();
     if let Some(write) = &output.write {
         raft.persisted(write.seq);
@@ -56,7 +56,7 @@ fn meta(raft: &Raft, checksum: u128) -> SnapshotMeta {
 
 /// The work on snapshots that the leader requests.
 fn tasks(raft: &mut Raft) -> Vec<SnapshotTask> {
-    carry_out(raft).snapshots
+    execute(raft).snapshots
 }
 
 /// The followers that are offered a snapshot, each with its checksum.
@@ -65,7 +65,7 @@ fn offers(raft: &mut Raft) -> Vec<(NodeId, u128)> {
         Body::SnapshotOffer(meta) => Some((e.to, meta.checksum)),
         _ => None,
     };
-    carry_out(raft).send_now.into_iter().filter_map(offered).collect()
+    execute(raft).send_now.into_iter().filter_map(offered).collect()
 }
 
 /// A leader that has offered a snapshot with this checksum to both followers, because they need compacted entries.

@@ -47,13 +47,13 @@ pub(super) struct LongPolls<S: Service> {
     proposed: BTreeMap<Ticket, LongPoll<S::Op>>,
     /// The calls of all long polls that are proposed and not applied, by their entries. Also of those that may not
     /// wait.
-    under_way: BTreeMap<Index, Vec<Call<S::Op>>>,
+    in_flight: BTreeMap<Index, Vec<Call<S::Op>>>,
 }
 
 impl<S: Service> Default for LongPolls<S> {
     fn default() -> Self {
-        let (waiting, by_end, by_call, by_wish, proposed, under_way) = Default::default();
-        Self { waiting, by_end, by_call, by_wish, are_settled: false, swept_to: 0, proposed, under_way }
+        let (waiting, by_end, by_call, by_wish, proposed, in_flight) = Default::default();
+        Self { waiting, by_end, by_call, by_wish, are_settled: false, swept_to: 0, proposed, in_flight }
     }
 }
 
@@ -113,29 +113,29 @@ impl<S: Service> LongPolls<S> {
     }
 
     /// The calls that are proposed and not applied.
-    pub(super) fn under_way(&self) -> impl Iterator<Item = &Call<S::Op>> + Clone {
-        self.under_way.values().flatten()
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = &Call<S::Op>> + Clone {
+        self.in_flight.values().flatten()
     }
 
     /// Records that these calls are in the entry at `index`.
     pub(super) fn entered(&mut self, index: Index, calls: Vec<Call<S::Op>>) {
-        self.under_way.insert(index, calls);
+        self.in_flight.insert(index, calls);
     }
 
     /// Records that the entry at `index` is applied.
     pub(super) fn applied(&mut self, index: Index) {
-        self.under_way.remove(&index);
+        self.in_flight.remove(&index);
         self.are_settled = false;
     }
 
     /// Records that this node no longer leads: another leader may remove the entries from the log.
-    pub(super) fn none_under_way(&mut self) {
-        self.under_way.clear();
+    pub(super) fn none_in_flight(&mut self) {
+        self.in_flight.clear();
     }
 
     /// Whether there may be something for a long poll that waits.
     pub(super) fn can_wake(&self, service: &S) -> bool {
-        !self.waiting.is_empty() && !self.are_settled && service.has_more(self.under_way().map(|poll| &poll.op))
+        !self.waiting.is_empty() && !self.are_settled && service.has_more(self.in_flight().map(|poll| &poll.op))
     }
 
     /// Takes out the long polls that are worth proposing now, behind the operations `ahead`.
@@ -152,7 +152,7 @@ impl<S: Service> LongPolls<S> {
         {
             #[allow(clippy::map_identity, reason = "it shortens the lifetime of the items")]
             let ahead = ahead.clone().map(|op| op);
-            let chosen = service.choose_waiting(&self.by_wish, ahead, self.under_way().map(|poll| &poll.op));
+            let chosen = service.choose_waiting(&self.by_wish, ahead, self.in_flight().map(|poll| &poll.op));
             self.are_settled = chosen.is_empty();
             let tickets = chosen.iter().map(|(number, _)| Ticket(*number));
             let gone = tickets.filter(|ticket| is_gone(*ticket)).filter_map(|ticket| self.take(ticket)).count();

@@ -17,7 +17,7 @@ use super::{
 /// The changes and the transfer that have no answer yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Changes {
-    /// The transfer under way, and the caller that waits for it, if any. It may have ended in the core already, whose
+    /// The transfer in flight, and the caller that waits for it, if any. It may have ended in the core already, whose
     /// next output has the outcome.
     transfer: Option<(Option<Ticket>, NodeId)>,
     /// By the entry of the change.
@@ -34,8 +34,8 @@ impl Changes {
 
     /// Begins a transfer of leadership.
     pub(super) fn transfer(&mut self, raft: &mut Raft, ticket: Ticket, target: NodeId, answers: &mut Answers) {
-        if let Some((_, under_way)) = self.transfer.filter(|_| raft.role() == RoleKind::Leader) {
-            let error = TransferError::UnderWay { target: under_way };
+        if let Some((_, in_flight)) = self.transfer.filter(|_| raft.role() == RoleKind::Leader) {
+            let error = TransferError::UnderWay { target: in_flight };
             answers.push((ticket, Err(transfer_refused(error, target))));
             return;
         }
@@ -45,7 +45,7 @@ impl Changes {
         }
     }
 
-    /// Begins a transfer of leadership for which no caller waits, unless one is under way.
+    /// Begins a transfer of leadership for which no caller waits, unless one is in flight.
     pub(super) fn hand_over(&mut self, raft: &mut Raft, target: NodeId) {
         if self.transfer.is_none() && raft.transfer(target).is_ok() {
             self.transfer = Some((None, target));

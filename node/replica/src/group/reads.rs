@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use raftdeck_raft::{Index, Raft, ReadError, ReadToken};
+use raftdeck_raft::{Index, Raft, ReadError, ReadId};
 
 use super::{
     effects::{Answers, Refused},
@@ -13,7 +13,7 @@ use super::{
 /// The reads that have no answer yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reads {
-    unconfirmed: BTreeMap<ReadToken, Ticket>,
+    unconfirmed: BTreeMap<ReadId, Ticket>,
     /// May be answered when this index is applied.
     confirmed: VecDeque<(Index, Waiting)>,
 }
@@ -35,7 +35,7 @@ impl Reads {
     /// Takes the outcomes of reads from the core, and answers the reads whose index is applied.
     pub(super) fn answer(
         &mut self,
-        outcomes: Vec<(ReadToken, Result<Index, ReadError>)>,
+        outcomes: Vec<(ReadId, Result<Index, ReadError>)>,
         applied: Index,
         now_tick: u64,
         answers: &mut Answers,

@@ -36,7 +36,7 @@ pub struct Order {
 }
 
 impl Order {
-    /// Checks that a replica may carry this out. `lineage` is that of the node's group 1.
+    /// Checks that a replica may execute this. `lineage` is that of the node's group 1.
     ///
     /// # Errors
     /// It may not.

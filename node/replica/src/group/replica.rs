@@ -71,7 +71,7 @@ pub struct Replica<S: Service> {
     durable: WriteSeq,
     log_time: LogTime,
     /// A tick entry of this leader that is not applied yet.
-    tick_under_way: Option<Index>,
+    tick_in_flight: Option<Index>,
     ticks: u64,
     /// Ticks after losing leadership until pending requests are answered with [`Refused::Unknown`].
     unknown_after_ticks: u64,
@@ -114,7 +114,7 @@ impl<S: Founded> Replica<S> {
             held: VecDeque::new(),
             durable: WriteSeq(0),
             log_time,
-            tick_under_way: None,
+            tick_in_flight: None,
             ticks: 0,
             unknown_after_ticks,
             deposed_after_ticks,
@@ -276,7 +276,7 @@ impl<S: Founded> Replica<S> {
             self.join(&mut proposals, now_ms, Some(ticket), op, session);
         }
         self.propose(proposals, now_ms, &mut effects);
-        self.carry_out(&mut effects);
+        self.execute(&mut effects);
         if self.machine.now_ms() > log_ms {
             self.log_time.applied(self.machine.now_ms(), self.raft.role() == RoleKind::Leader, now_ms);
         }
@@ -336,7 +336,7 @@ impl<S: Founded> Replica<S> {
     }
 
     /// Takes the core's output: applies committed entries, and releases the messages whose write is on disk.
-    fn carry_out(&mut self, effects: &mut Effects<S>) {
+    fn execute(&mut self, effects: &mut Effects<S>) {
         let output = self.raft.take_output();
         effects.write = output.write;
         effects.send = output.send_now;
@@ -379,8 +379,8 @@ impl<S: Founded> Replica<S> {
             self.changes.transfer_ended(outcome, self.raft.commit(), &mut effects.answers);
         }
         if self.raft.role() != RoleKind::Leader {
-            self.tick_under_way = None;
-            self.long_polls.none_under_way();
+            self.tick_in_flight = None;
+            self.long_polls.none_in_flight();
         }
         if is_cut_off {
             self.give_up_waiting(|_| true, effects);
@@ -420,8 +420,8 @@ impl<S: Founded> Replica<S> {
 
     fn apply(&mut self, entry: &Entry, effects: &mut Effects<S>) {
         let index = entry.index;
-        if self.tick_under_way == Some(index) {
-            self.tick_under_way = None;
+        if self.tick_in_flight == Some(index) {
+            self.tick_in_flight = None;
         }
         self.long_polls.applied(index);
         let mut answers = match &entry.kind {

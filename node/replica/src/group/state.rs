@@ -323,9 +323,9 @@ impl Service for State {
         }
     }
 
-    fn admit<'a>(&self, op: &Op, under_way: impl Iterator<Item = &'a Op>) -> Admission {
+    fn admit<'a>(&self, op: &Op, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
         match op {
-            Op::Jobs(op) => self.jobs.admit(op, under_way.filter_map(Op::as_jobs)),
+            Op::Jobs(op) => self.jobs.admit(op, in_flight.filter_map(Op::as_jobs)),
             Op::Keys(op) => self.keys.admit(op),
             Op::Users(_) | Op::Placement(_) => Admission::Propose,
         }
@@ -357,18 +357,18 @@ impl Service for State {
         op.as_jobs().and_then(Jobs::nothing).map(Reply::Jobs)
     }
 
-    fn has_more<'a>(&self, under_way: impl Iterator<Item = &'a Op>) -> bool {
-        self.jobs.has_more(under_way.filter_map(Op::as_jobs))
+    fn has_more<'a>(&self, in_flight: impl Iterator<Item = &'a Op>) -> bool {
+        self.jobs.has_more(in_flight.filter_map(Op::as_jobs))
     }
 
     fn choose_waiting<'a>(
         &self,
         waiting: &WaitingClaims,
         proposed: impl Iterator<Item = &'a Op>,
-        under_way: impl Iterator<Item = &'a Op>,
+        in_flight: impl Iterator<Item = &'a Op>,
     ) -> Vec<(u64, Op)> {
-        let (proposed, under_way) = (proposed.filter_map(Op::as_jobs), under_way.filter_map(Op::as_jobs));
-        let chosen = self.jobs.choose_waiting(waiting, proposed, under_way);
+        let (proposed, in_flight) = (proposed.filter_map(Op::as_jobs), in_flight.filter_map(Op::as_jobs));
+        let chosen = self.jobs.choose_waiting(waiting, proposed, in_flight);
         chosen.into_iter().map(|(number, op)| (number, op.into())).collect()
     }
 

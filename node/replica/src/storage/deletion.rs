@@ -4,7 +4,7 @@
 //! what the sums of deleted jobs need, so a step finds the next jobs without a search and without their records. A purge
 //! stays in the table `purges` until it has seen all jobs that finished before it; reads leave out its jobs until then.
 //!
-//! A purge with an empty name of a queue is a [`Trim`]. The general rule carries it out.
+//! A purge with an empty name of a queue is a [`Trim`]. The general rule executes it.
 //!
 //! Each node deletes by itself, by the rules of `retention`. Nodes need not agree on when a job is deleted: no
 //! reply of the state machine depends on the records of finished jobs.

@@ -193,7 +193,7 @@ impl LogStore {
     }
 }
 
-/// Carries out one write inside a transaction.
+/// Executes one write inside a transaction.
 fn apply_write(tx: &Transaction<'_>, group: GroupId, now: &mut Stored, write: &Write) -> Result<(), StorageError> {
     if let Some(start) = &write.start {
         move_start(tx, group, now, start, write.from)?;

@@ -40,7 +40,7 @@ pub(crate) struct Checks {
     campaign_requests: BTreeSet<(NodeId, Term)>,
     /// What each leader knew each follower to have on disk.
     matched: BTreeMap<(NodeId, Term, NodeId), Index>,
-    /// Reads under way, each with the highest index that was acknowledged when it began.
+    /// Reads in flight, each with the highest index that was acknowledged when it began.
     reads: BTreeMap<Ticket, Index>,
     /// The highest index that any client got in an answer.
     acknowledged: Index,

@@ -144,10 +144,10 @@ struct Up {
     replica: Replica,
     steward: Steward,
     started_us: u64,
-    /// Writes that wait for the one under way.
+    /// Writes that wait for the one in flight.
     gathered: Vec<Write>,
-    under_way: Vec<Write>,
-    /// The write under way would have completed, but the disk is stalled.
+    in_flight: Vec<Write>,
+    /// The write in flight would have completed, but the disk is stalled.
     stuck: bool,
     persisted: Index,
     persisted_at: u64,
@@ -182,7 +182,7 @@ struct Node {
     clock: Clock,
     /// The data directory of a founding member; `None` for a node that joined later.
     founded: Option<StorageId>,
-    /// Snapshot tasks under way.
+    /// Snapshot tasks in flight.
     tasks: VecDeque<SnapshotTask>,
     is_installing: bool,
     /// Counts its starts: events of an earlier run are ignored.

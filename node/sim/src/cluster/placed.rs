@@ -129,7 +129,7 @@ impl Cluster {
         standing.tell(&mut up.replica, table);
         let now_ms = (self.now_us - up.started_us) / 1000;
         let input = placement::next_input(&mut up.steward, &up.replica, table, now_ms, ticket);
-        let is_idle = up.under_way.is_empty() && up.asked.is_empty() && node.tasks.is_empty() && !node.disk_held;
+        let is_idle = up.in_flight.is_empty() && up.asked.is_empty() && node.tasks.is_empty() && !node.disk_held;
         if is_idle && placement::has_moved_away(&up.replica, table) {
             return self.delete(id).map(|()| true);
         }

@@ -32,7 +32,7 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(up) = node.up.take() else { return };
         // A stalled disk has not begun the write.
-        node.disk.crash(if node.disk_held { &[] } else { &up.under_way });
+        node.disk.crash(if node.disk_held { &[] } else { &up.in_flight });
         let lost = up.tickets.into_iter().map(|ticket| ClusterEvent::Answered(ticket, None));
         let lost = lost.chain(up.steering.into_iter().map(|ticket| ClusterEvent::Steered(ticket, None)));
         self.events.extend(lost.map(|what| (self.now_us, what)));
@@ -105,7 +105,7 @@ impl Cluster {
             steward,
             started_us: self.now_us,
             gathered: Vec::new(),
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             stuck: false,
             persisted,
             persisted_at: self.now_us,

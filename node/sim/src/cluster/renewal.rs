@@ -66,7 +66,7 @@ impl Cluster {
         let (covered, offset) = (self.committed_on(id), self.id_offset());
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let Some(up) = node.up.as_ref().filter(|up| up.paused.is_none()) else { return Ok(false) };
-        let is_idle = up.under_way.is_empty() && up.asked.is_empty() && node.tasks.is_empty() && !node.disk_held;
+        let is_idle = up.in_flight.is_empty() && up.asked.is_empty() && node.tasks.is_empty() && !node.disk_held;
         if !is_idle || order.check(&up.replica, lineage).is_err() {
             return Ok(false);
         }

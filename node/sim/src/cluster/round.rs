@@ -1,4 +1,4 @@
-//! A round of a node: it handles inputs, and its effects are checked and carried out.
+//! A round of a node: it handles inputs, and its effects are checked and executed.
 
 use std::collections::BTreeSet;
 

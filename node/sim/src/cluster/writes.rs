@@ -18,8 +18,8 @@ impl Cluster {
     pub(super) fn start_write(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(up) = node.up.as_mut() else { return };
-        if up.under_way.is_empty() && !up.gathered.is_empty() {
-            up.under_way = std::mem::take(&mut up.gathered);
+        if up.in_flight.is_empty() && !up.gathered.is_empty() {
+            up.in_flight = std::mem::take(&mut up.gathered);
             let time = node.disk_us.unwrap_or_else(|| self.rng.random_range(self.options.disk_us.clone()));
             self.schedule(time, id, Scheduled::DiskDone(id));
         }
@@ -33,11 +33,11 @@ impl Cluster {
             return Ok(());
         }
         let p = self.options.crash_truncating;
-        if node.disk.truncates(&up.under_way) && self.rng.random_bool(p) {
+        if node.disk.truncates(&up.in_flight) && self.rng.random_bool(p) {
             self.crash(id);
             return Ok(());
         }
-        let writes = std::mem::take(&mut up.under_way);
+        let writes = std::mem::take(&mut up.in_flight);
         node.work.entries += writes.iter().map(|write| write.entries.len() as u64).sum::<u64>();
         match node.disk.write(&writes) {
             Ok(seq) => self.handle(id, vec![Input::Persisted(seq)]),

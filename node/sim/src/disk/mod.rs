@@ -1,7 +1,7 @@
 //! A node's disk: the node's own storage functions on a simulated [`Drive`].
 //!
 //! The simulator decides when a write completes. A crash is the end of the process or a power failure, at random. If a
-//! write was under way, any number of its operations may have happened before.
+//! write was in flight, any number of its operations may have happened before.
 
 pub mod vfs;
 
@@ -206,7 +206,7 @@ impl Disk {
         open.state.scrub(&mut open.state_conn, &self.drive)
     }
 
-    /// Carries out a snapshot task, and returns the answer to the node, if there is one.
+    /// Executes a snapshot task, and returns the answer to the node, if there is one.
     pub(crate) fn snapshot(&mut self, task: SnapshotTask) -> Result<Option<Input>, StorageError> {
         let files = &self.drive;
         let open = self.open.as_mut().expect("the node is up");
@@ -297,13 +297,13 @@ impl Disk {
         restore::restore_group(&files, &mut opened, group, members)
     }
 
-    /// The node crashes while it writes `under_way`.
-    pub(crate) fn crash(&mut self, under_way: &[Write]) {
+    /// The node crashes while it writes `in_flight`.
+    pub(crate) fn crash(&mut self, in_flight: &[Write]) {
         let Some(mut open) = self.open.take() else { return };
-        if !under_way.is_empty() && self.rng.random_bool(0.5) {
+        if !in_flight.is_empty() && self.rng.random_bool(0.5) {
             self.drive.kill_after(self.rng.random_range(0..OPERATIONS_MAX));
             // The write fails in the middle, or completes without being acknowledged. The next start finds out which.
-            let _ = open.log.append(&mut open.log_conn, under_way);
+            let _ = open.log.append(&mut open.log_conn, in_flight);
         }
         match self.rng.random_range(0..4) {
             0 => self.drive.kill(),

@@ -1,4 +1,4 @@
-//! Carries out one fault. Its target is drawn from the seed and the number of the fault alone, so that leaving out one
+//! Executes one fault. Its target is drawn from the seed and the number of the fault alone, so that leaving out one
 //! fault does not change the others.
 
 use std::ops::Range;
@@ -28,7 +28,7 @@ pub(crate) enum Injected {
     Nothing,
 }
 
-/// Carries out the fault with a number, or ends some faults.
+/// Executes the fault with a number, or ends some faults.
 pub(crate) fn inject(cluster: &mut Cluster, plan: &Plan, seed: u64, number: u32) -> Result<Injected, Violation> {
     inject_at(cluster, plan, (seed, number), cluster.leader(), Cluster::may_damage)
 }

@@ -12,9 +12,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
-    Ack, AckBatch, Cancel, Claim, Condition, Courier, HistoryKind, IfFailed, JobId, JobOption, JobState, Jobs,
-    LockReading, Lookup, NewJob, Op, Parcel, Parent, Relay, Reply, SessionCall, SessionId, Submit, SubmitChecked,
-    SubmitWith, Trim,
+    Ack, Acks, Cancel, Claim, Condition, Courier, HistoryKind, IfFailed, JobId, JobOption, JobState, Jobs, LockReading,
+    Lookup, NewJob, Op, Parcel, Parent, Relay, Reply, SessionCall, SessionId, Submit, SubmitChecked, SubmitWith, Trim,
 };
 use raftdeck_raft::{GroupId, Index, NodeId, Term};
 use raftdeck_replica::group::{Applied, Machine, Ticket};
@@ -319,7 +318,7 @@ impl Across {
             (_, Reply::Claimed(jobs)) if !jobs.is_empty() => {
                 let acks =
                     jobs.iter().map(|job| Ack { job: job.id, token: job.token, result: Default::default() }).collect();
-                self.delay(groups, Later::Request(at, Op::Ack(AckBatch { acks }), None, Purpose::Other));
+                self.delay(groups, Later::Request(at, Op::Ack(Acks { acks }), None, Purpose::Other));
             }
             _ => {}
         }

@@ -219,7 +219,7 @@ impl Run<'_> {
         self.frozen.clone().into_iter().for_each(|node| self.note_fault(number, ("freeze-table", node)));
     }
 
-    /// Carries out the same fault in all groups. A fault for a leader hits the leader of the group at `aim`.
+    /// Executes the same fault in all groups. A fault for a leader hits the leader of the group at `aim`.
     fn inject(&mut self, number: u32, plan: &Plan, aim: usize) -> Result<(), Violation> {
         let (leader, controller) = (self.nodes.groups[aim].leader(), self.nodes.first().leader());
         let mut losable = self.nodes.first().ids();

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
-    ChangeJob, ChangeSchedule, Claim, Condition, Happen, Heartbeat, HistoryKind, IfExists, IfFailed, Job, JobChange,
-    JobId, JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet, Register, Reply, ScheduleChange,
+    ChangeJob, ChangeSchedule, Claim, Condition, Heartbeat, HistoryKind, IfExists, IfFailed, Job, JobChange, JobId,
+    JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet, Register, Reply, ScheduleChange, SendEvent,
     SetLimits, Submit, SubmitWith, Unique, Until,
 };
 use raftdeck_machine::SessionOwner;
@@ -103,7 +103,7 @@ impl Features {
                 return (Op::Heartbeat(heartbeat), USERS.into_iter().choose(rng));
             }
             (14, _) => return (Op::OpenSession, USERS.into_iter().choose(rng)),
-            (15, _) => Op::Happen(Happen { event: EVENT.into() }),
+            (15, _) => Op::SendEvent(SendEvent { event: EVENT.into() }),
             (16..18, _) if jobs.workers().any(|(name, ..)| name == worker) => {
                 self.worker += 1;
                 Op::Quiet(Quiet { worker, quiet: true })
@@ -152,7 +152,7 @@ impl Features {
         let broken = |law| Err(Violation::Feature { law, evidence: format!("{op} by {user:?} got {applied:?}") });
         match (&op, &applied.reply) {
             (Op::Quiet(quiet), Reply::Worker(Ok(true))) => _ = self.quiet.insert(quiet.worker.clone(), applied.index.0),
-            (Op::Happen(_), Reply::Happened { .. }) => self.happened = self.happened.max(applied.index.0),
+            (Op::SendEvent(_), Reply::EventSent { .. }) => self.happened = self.happened.max(applied.index.0),
             (Op::ChangeSchedule(change), Reply::Scheduled(Ok(_))) if change.name == self.schedule_name() => {
                 self.paused.get_or_insert(applied.index.0);
             }

@@ -15,8 +15,8 @@ pub(crate) mod watchers;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
-    Ack, AckBatch, Claim, FailBatch, Failure, Heartbeat, JobId, Lease, LeaseToken, NewJob, Op, Progress, Release,
-    Reply, Report, SessionCall, SessionRefusal, Snooze, Submit,
+    Ack, Acks, Claim, Failure, Failures, Heartbeat, JobId, Lease, LeaseToken, NewJob, Op, Progress, Release, Reply,
+    Report, SessionCall, SessionRefusal, Snooze, Submit,
 };
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Machine, Ticket};
@@ -166,7 +166,7 @@ impl Workload {
                 lease_ms: rng.random_range(1_000..LEASE_MS_MAX),
             }),
             (6..9, Some((job, token))) => {
-                Op::Ack(AckBatch { acks: vec![Ack { job, token, result: token.0.to_string().into() }] })
+                Op::Ack(Acks { acks: vec![Ack { job, token, result: token.0.to_string().into() }] })
             }
             (9, Some((job, token))) => {
                 Op::Heartbeat(Heartbeat { leases: vec![Lease { job, token }], lease_ms: LEASE_MS_MAX })
@@ -180,7 +180,7 @@ impl Workload {
                 let release = Release { leases: vec![Lease { job, token }] };
                 if rng.random_bool(0.5) { Op::Release(release) } else { Op::Snooze(Snooze { release, delay_ms: 300 }) }
             }
-            (12.., Some((job, token))) => Op::Fail(FailBatch {
+            (12.., Some((job, token))) => Op::Fail(Failures {
                 failures: vec![Failure {
                     job,
                     token,

@@ -6,8 +6,7 @@ use raftdeck_scenario::{
     action::ActionKind,
     observer::Observer,
     player::Player,
-    programs::Host as _,
-    statement::{Command, Line, ParseError, Scenario},
+    statement::{Line, ParseError, Scenario, Statement},
     world::Stop,
 };
 use thiserror::Error;
@@ -23,7 +22,7 @@ pub enum PlayError {
     /// A law was broken.
     #[error("{command}: {violation}")]
     Violation { command: String, violation: String },
-    /// An expectation does not hold, or a command cannot be carried out.
+    /// An expectation does not hold, or a command cannot be executed.
     #[error("{command}: {found}")]
     Unexpected { command: String, found: String },
 }
@@ -72,7 +71,7 @@ pub(crate) fn perform(
             None => line.clone(),
         };
         let happened = match (&filled.command, &mut player) {
-            (Some(Command::Cluster { nodes, batch, slow, .. }), _) => {
+            (Some(Statement::Cluster { nodes, batch, slow, .. }), _) => {
                 let world = Simulated::new(*nodes, *batch, *slow, seed).map_err(|law| stopped(law.into()))?;
                 let player = player.insert(Player::new(world));
                 if let Some(observer) = observer {
@@ -86,7 +85,7 @@ pub(crate) fn perform(
                     player.world.cluster.announce(action, || filled.text.clone());
                 }
                 let happened = player.run(command).map_err(stopped)?;
-                if let Command::Expect(_) | Command::Until(..) = command {
+                if let Statement::Expect(_) | Statement::Until(..) = command {
                     player.world.cluster.announce(ActionKind::Check, || format!("{}: holds", filled.text));
                 }
                 happened

@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
-use raftdeck_jobs::{Ack, AckBatch, Claim, JobId, LeaseToken, NewJob, Op, Reply, SessionCall, SessionId, Submit};
+use raftdeck_jobs::{Ack, Acks, Claim, JobId, LeaseToken, NewJob, Op, Reply, SessionCall, SessionId, Submit};
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Change, Refused, Replica, Ticket};
 use raftdeck_scenario::{
-    statement::{ClockSetting, Command, Condition, NodeAction, Request, RequestState, View},
+    statement::{ClockSetting, Condition, NodeAction, Request, RequestState, Statement, View},
     world::{Answer, Nodes, Stop, World},
 };
 use raftdeck_shared::cluster::Timing;
@@ -118,7 +118,7 @@ impl Simulated {
                     return unexpected(format!("{who} has no job"));
                 };
                 let ack = Ack { job, token, result: Bytes::new() };
-                self.cluster.request(node, Op::Ack(AckBatch { acks: vec![ack] }))?;
+                self.cluster.request(node, Op::Ack(Acks { acks: vec![ack] }))?;
                 return Ok(());
             }
             Request::Read => Steer::Read,
@@ -252,19 +252,19 @@ impl World for Simulated {
         Ok(self.programs.host(node, self.cluster.now_us()))
     }
 
-    fn act(&mut self, command: &Command) -> Result<Vec<String>, Stop> {
+    fn act(&mut self, command: &Statement) -> Result<Vec<String>, Stop> {
         let mut lines = Vec::new();
         match command {
-            Command::Run(us) => {
+            Statement::Run(us) => {
                 let until_us = self.cluster.now_us() + us;
                 while !self.advance(until_us)? {}
             }
-            Command::Load(jobs) => {
+            Statement::Load(jobs) => {
                 let each_us = 1_000_000_u64.checked_div(*jobs);
                 self.load = each_us.map(|each_us| (each_us, self.cluster.now_us() + each_us));
             }
-            Command::Ask(node, request) => self.ask(*node, request)?,
-            Command::Cut { left, right, one_way, traffic } => {
+            Statement::Ask(node, request) => self.ask(*node, request)?,
+            Statement::Cut { left, right, one_way, traffic } => {
                 let others = || self.cluster.ids().into_iter().filter(|id| !left.contains(id)).collect();
                 let right = if right.is_empty() { others() } else { right.clone() };
                 for (from, to) in left.iter().flat_map(|from| right.iter().map(move |to| (*from, *to))) {
@@ -274,16 +274,16 @@ impl World for Simulated {
                     }
                 }
             }
-            Command::Heal => self.cluster.heal(),
-            Command::Clog(from, to, traffic) => self.cluster.clog(*from, *to, *traffic),
-            Command::Forge(from, to, forgery) => self.cluster.forge(*from, *to, *forgery)?,
-            Command::Unclog(from, to, arrival) => {
+            Statement::Heal => self.cluster.heal(),
+            Statement::Clog(from, to, traffic) => self.cluster.clog(*from, *to, *traffic),
+            Statement::Forge(from, to, forgery) => self.cluster.forge(*from, *to, *forgery)?,
+            Statement::Unclog(from, to, arrival) => {
                 let waited = self.cluster.unclog(*from, *to, *arrival);
                 lines.extend(waited.iter().map(|e| format!("{from} -> {to} {}", transcript::message(e))));
             }
-            Command::Network(sky) => self.conditions(*sky),
-            Command::Do(action, nodes) => nodes.iter().try_for_each(|node| self.do_to(*action, *node))?,
-            Command::Clock(node, setting) => {
+            Statement::Network(sky) => self.conditions(*sky),
+            Statement::Do(action, nodes) => nodes.iter().try_for_each(|node| self.do_to(*action, *node))?,
+            Statement::Clock(node, setting) => {
                 let (rate, ahead_ms) = self.clocks.entry(*node).or_insert((100, 0));
                 match setting {
                     ClockSetting::Ahead(ms) => *ahead_ms = *ms,
@@ -292,24 +292,24 @@ impl World for Simulated {
                 // At twice the speed, a tick is half as long.
                 self.cluster.set_clock(*node, 10_000 / *rate, *ahead_ms);
             }
-            Command::Disk(node, write_us) => self.cluster.slow_disk(*node, *write_us),
-            Command::Age(node, index) => {
+            Statement::Disk(node, write_us) => self.cluster.slow_disk(*node, *write_us),
+            Statement::Age(node, index) => {
                 self.damaged(*node);
                 if !self.cluster.age(*node, Index(*index)) {
                     return unexpected(format!("{node} has never replaced entry {index}"));
                 }
             }
-            Command::Show(view) => lines.extend(self.show(*view)),
-            Command::MoveLeader(..) => return unexpected("this cluster has one group"),
+            Statement::Show(view) => lines.extend(self.show(*view)),
+            Statement::MoveLeader(..) => return unexpected("this cluster has one group"),
             // A player runs these.
-            Command::Cluster { .. }
-            | Command::Until(..)
-            | Command::Lead(_)
-            | Command::Spawn(_)
-            | Command::End { .. }
-            | Command::Let(..)
-            | Command::Expect(_)
-            | Command::Lesson(_) => {}
+            Statement::Cluster { .. }
+            | Statement::Until(..)
+            | Statement::Lead(_)
+            | Statement::Spawn(_)
+            | Statement::End { .. }
+            | Statement::Let(..)
+            | Statement::Expect(_)
+            | Statement::Lesson(_) => {}
         }
         lines.extend(self.hear());
         Ok(lines)

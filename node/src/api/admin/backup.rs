@@ -36,29 +36,29 @@ const WAITING_MAX: usize = 2;
 /// Makes the backups of this node, one at a time.
 #[derive(Debug)]
 pub(super) struct Backups {
-    view: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     state_db: StateDb,
     turn: Arc<Semaphore>,
 }
 
 impl Backups {
-    pub(super) fn new(view: Arc<NodeContext>, state_db: StateDb) -> Backups {
-        Backups { view, state_db, turn: Arc::new(Semaphore::new(1)) }
+    pub(super) fn new(context: Arc<NodeContext>, state_db: StateDb) -> Backups {
+        Backups { context, state_db, turn: Arc::new(Semaphore::new(1)) }
     }
 
     pub(super) fn begin(&self, request: BackupRequest) -> Result<Parts, Status> {
         let turn = Arc::clone(&self.turn).try_acquire_owned();
         let turn = turn.map_err(|_| Status::resource_exhausted("another backup of this node is under way"))?;
         let (parts, outgoing) = mpsc::channel(WAITING_MAX);
-        let backup = Backup { view: Arc::clone(&self.view), state_db: self.state_db.clone(), parts, _turn: turn };
+        let backup = Backup { context: Arc::clone(&self.context), state_db: self.state_db.clone(), parts, _turn: turn };
         tokio::spawn(backup.run(request));
         Ok(ReceiverStream::new(outgoing))
     }
 }
 
-/// A backup under way. It ends by itself when the caller has gone.
+/// A backup in flight. It ends by itself when the caller has gone.
 struct Backup {
-    view: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     state_db: StateDb,
     parts: mpsc::Sender<Result<BackupPart, Status>>,
     _turn: OwnedSemaphorePermit,
@@ -74,15 +74,17 @@ impl Backup {
     }
 
     async fn make_and_send(&self, BackupRequest { min_index, with_log }: BackupRequest) -> Result<(), Status> {
-        let mut pulse = self.view.handle.pulse();
-        let caught_up = async { pulse.wait_for(|pulse| with_log || pulse.persisted >= min_index).await.is_ok() };
-        if !timeout(self.view.limit(CAUGHT_UP_WITHIN), caught_up).await.is_ok_and(|is| is) {
+        let mut replica_state = self.context.handle.replica_state();
+        let caught_up = async {
+            replica_state.wait_for(|replica_state| with_log || replica_state.persisted >= min_index).await.is_ok()
+        };
+        if !timeout(self.context.limit(CAUGHT_UP_WITHIN), caught_up).await.is_ok_and(|is| is) {
             return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
         }
         let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
         let bytes = self.on_disk(size).await?.unwrap_or_default();
-        if !self.view.free_space.has_room_for(bytes) {
-            let (mb, space) = (bytes / MB, self.view.free_space.now());
+        if !self.context.free_space.has_room_for(bytes) {
+            let (mb, space) = (bytes / MB, self.context.free_space.now());
             return Err(Status::resource_exhausted(format!("no disk space for a copy of {mb} MB: {space}")));
         }
         if with_log { self.copy_with_log().await } else { self.copy().await }?;
@@ -91,20 +93,20 @@ impl Backup {
             return Err(Status::unavailable("its replica has moved away"));
         }
         let mut header = BackupHeader {
-            cluster_id: self.view.cluster.cluster_id.clone(),
-            node: self.view.book.name_of(self.view.node),
+            cluster_id: self.context.cluster.cluster_id.clone(),
+            node: self.context.book.name_of(self.context.node),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             at_ms: wall_ms(),
             source: if with_log { BackupSource::Replica } else { BackupSource::Quorum }.into(),
             ..header
         };
-        if self.view.group == GroupId::FIRST {
-            header.cluster_file = self.view.cluster.to_toml();
+        if self.context.group == GroupId::FIRST {
+            header.cluster_file = self.context.cluster.to_toml();
         }
-        let groups = self.view.cluster.groups;
+        let groups = self.context.cluster.groups;
         if groups.count > 1 {
-            (header.group, header.groups) = (self.view.group.0, groups.count as u32);
-            (header.replicas, header.nodes) = (groups.replicas as u32, self.view.book.members().len() as u32);
+            (header.group, header.groups) = (self.context.group.0, groups.count as u32);
+            (header.replicas, header.nodes) = (groups.replicas as u32, self.context.book.members().len() as u32);
         }
         info!("sending a backup as of {}: {} bytes", header.index, header.bytes);
         self.send(Part::Header(header)).await?;
@@ -119,10 +121,10 @@ impl Backup {
 
     /// The log is read first: the state database only advances, so there is no gap between the two.
     async fn copy_with_log(&self) -> Result<(), Status> {
-        let tail = self.view.handle.look(|replica, persisted| Tail::of(replica.raft(), persisted)).await;
+        let tail = self.context.handle.query(|replica, persisted| Tail::of(replica.raft(), persisted)).await;
         let tail = tail.map_err(|error| Status::unavailable(error.to_string()))?;
         self.copy().await?;
-        let (store, group) = (self.state_db.store.clone(), self.view.group);
+        let (store, group) = (self.state_db.store.clone(), self.context.group);
         self.on_disk(move |files| backup::add_entries(files, &store, group, tail)).await
     }
 

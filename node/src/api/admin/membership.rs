@@ -3,8 +3,6 @@
 //! Every call ends by its deadline. A change that has begun continues without its caller: the leader promotes the
 //! learner and ends the joint membership.
 
-use std::{future::Future, time::Duration};
-
 use raftdeck_placement::State;
 use raftdeck_raft::{GroupId, Index, Membership, NodeId, PeerView, RoleKind};
 use raftdeck_replica::{
@@ -16,46 +14,27 @@ use raftdeck_shared::{
     cluster::{Address, check_name},
     wire::{self, MemberRole},
 };
-use tokio::time::timeout;
 use tonic::Status;
 
 use crate::{
-    api::{
-        call::refusal::{refused, unconfirmed},
-        jobs::reads::READ_MAX,
-    },
+    api::call::{CHANGE_MAX, READ_MAX, within},
     context::NodeContext,
-    handle::{Control, RequestError},
+    handle::{Control, Proposal, RequestError},
     net::transport::Links,
 };
 
-/// Time limit of a change, after which its outcome is unknown.
-pub(crate) const CHANGE_MAX: Duration = Duration::from_secs(5);
-
-/// Waits for an answer of the replica until the time limit.
-pub(crate) async fn within<T>(
-    view: &NodeContext,
-    limit: Duration,
-    answer: impl Future<Output = Result<T, RequestError>>,
-) -> Result<T, Status> {
-    match timeout(limit, answer).await {
-        Ok(answered) => answered.map_err(|error| refused(view, &error)),
-        Err(_) => Err(unconfirmed(limit)),
-    }
-}
-
 /// The members of the group, as the leader knows them.
-pub(super) async fn members(view: &NodeContext) -> Result<wire::MembersReply, Status> {
-    let reply = within(view, view.limit(READ_MAX), async {
-        view.handle.control(Control::Read).await?;
-        let seen = view.handle.look(|replica, _| MemberView::of(replica)).await?;
+pub(super) async fn members(context: &NodeContext) -> Result<wire::MembersReply, Status> {
+    let reply = within(context, READ_MAX, async {
+        context.handle.control(Control::Read).await?;
+        let seen = context.handle.query(|replica, _| MemberView::of(replica)).await?;
         seen.map_err(RequestError::Refused)
     });
-    Ok(reply.await?.to_wire(view))
+    Ok(reply.await?.to_wire(context))
 }
 
 /// Adds a member.
-pub(super) async fn add(view: &NodeContext, request: wire::AddMemberRequest) -> Result<wire::ChangeReply, Status> {
+pub(super) async fn add(context: &NodeContext, request: wire::AddMemberRequest) -> Result<wire::ChangeReply, Status> {
     let wire::AddMemberRequest { node, name, peer, api, learner_only } = request;
     if node == 0 {
         return Err(Status::invalid_argument("node id 0: ids start at 1"));
@@ -69,8 +48,8 @@ pub(super) async fn add(view: &NodeContext, request: wire::AddMemberRequest) -> 
     }
     // Only the leader's list of members is current; on another node, the change below is refused with the leader's
     // address.
-    let leads = view.handle.pulse().borrow().leads;
-    for known in view.book.members().iter().filter(|known| leads && known.node != node) {
+    let leads = context.handle.replica_state().borrow().leads;
+    for known in context.book.members().iter().filter(|known| leads && known.node != node) {
         if known.name == name {
             return Err(Status::invalid_argument(format!("node name {name:?} belongs to node id {}", known.node)));
         }
@@ -78,80 +57,75 @@ pub(super) async fn add(view: &NodeContext, request: wire::AddMemberRequest) -> 
             return Err(Status::invalid_argument(format!("address {taken} belongs to {}", known.name)));
         }
     }
-    let is_placed = view.table.borrow().as_ref().is_some_and(|table| table.nodes().contains_key(&NodeId(node)));
-    if leads && is_placed && view.book.members().iter().all(|known| known.node != node) {
+    let is_placed = context.table.borrow().as_ref().is_some_and(|table| table.nodes().contains_key(&NodeId(node)));
+    if leads && is_placed && context.book.members().iter().all(|known| known.node != node) {
         return Err(Status::invalid_argument(format!(
             "node id {node} belongs to a removed node that is not replaced yet"
         )));
     }
     let address = address_bytes(&wire::MemberAddress { node, name, peer, api });
     // With several groups, the controller decides which nodes vote.
-    let promote = !learner_only && view.handles.len() == 1;
-    change(view, Change::Add { node: NodeId(node), address, promote }).await
+    let promote = !learner_only && context.handles.len() == 1;
+    change(context, Change::Add { node: NodeId(node), address, promote }).await
 }
 
 /// Removes a member.
 pub(super) async fn remove(
-    view: &NodeContext,
+    context: &NodeContext,
     request: wire::RemoveMemberRequest,
 ) -> Result<wire::ChangeReply, Status> {
     let node = NodeId(request.node);
-    if view.handles.len() > 1 && view.group == GroupId::FIRST {
-        within(view, view.limit(READ_MAX), view.handle.control(Control::Read)).await?;
-        check_may_leave(view, node)?;
-        within(
-            view,
-            view.limit(CHANGE_MAX),
-            view.handle.request_other(raftdeck_placement::Op::Leave(node).into(), None),
-        )
-        .await?;
-        check_may_leave(view, node)?; // A move to it may have begun in between. None can begin now.
+    if context.handles.len() > 1 && context.group == GroupId::FIRST {
+        within(context, READ_MAX, context.handle.control(Control::Read)).await?;
+        check_may_leave(context, node)?;
+        within(context, CHANGE_MAX, context.handle.request(Proposal::of(raftdeck_placement::Op::Leave(node)))).await?;
+        check_may_leave(context, node)?; // A move to it may have begun in between. None can begin now.
     }
-    change(view, Change::Remove { node }).await
+    change(context, Change::Remove { node }).await
 }
 
 /// A node must be empty before it leaves. A lost node may leave earlier, and stays in the table until its replicas are replaced.
-fn check_may_leave(view: &NodeContext, node: NodeId) -> Result<(), Status> {
-    let Some(table) = &*view.table.borrow() else {
+fn check_may_leave(context: &NodeContext, node: NodeId) -> Result<(), Status> {
+    let Some(table) = &*context.table.borrow() else {
         return Err(Status::failed_precondition("the groups are not placed yet"));
     };
     let is_draining =
         table.nodes().get(&node).is_some_and(|node| matches!(node.state, State::Draining | State::Leaving));
-    if is_draining && view.links.view(node).0 == wire::LinkState::Down && node != view.node {
+    if is_draining && context.links.view(node).0 == wire::LinkState::Down && node != context.node {
         return Ok(());
     }
     table.check_empty(node).map_err(|refusal| Status::aborted(format!("{refusal}; drain it first")))
 }
 
-async fn change(view: &NodeContext, change: Change) -> Result<wire::ChangeReply, Status> {
-    if view.group != GroupId::FIRST {
+async fn change(context: &NodeContext, change: Change) -> Result<wire::ChangeReply, Status> {
+    if context.group != GroupId::FIRST {
         return Err(Status::invalid_argument(format!(
             "nodes join and leave through group 1, not group {}",
-            view.group.0
+            context.group.0
         )));
     }
-    let index = within(view, view.limit(CHANGE_MAX), view.handle.control(Control::Change(change))).await?;
+    let index = within(context, CHANGE_MAX, context.handle.control(Control::Change(change))).await?;
     Ok(wire::ChangeReply { index: index.0 })
 }
 
 /// Transfers leadership to another node.
 pub(super) async fn transfer(
-    view: &NodeContext,
+    context: &NodeContext,
     request: wire::TransferLeadershipRequest,
 ) -> Result<wire::TransferLeadershipReply, Status> {
-    let term = within(view, view.limit(CHANGE_MAX), async {
-        view.handle.control(Control::Transfer(NodeId(request.node))).await?;
-        view.handle.look(|replica, _| replica.raft().term()).await
+    let term = within(context, CHANGE_MAX, async {
+        context.handle.control(Control::Transfer(NodeId(request.node))).await?;
+        context.handle.query(|replica, _| replica.raft().term()).await
     });
     Ok(wire::TransferLeadershipReply { term: term.await?.0 })
 }
 
 /// Compacts this node's log as far as possible.
-pub(super) async fn snapshot(view: &NodeContext) -> Result<wire::SnapshotReply, Status> {
-    let start = || view.handle.look(|replica, _| replica.raft().log().start().index);
-    let (before, now) = within(view, view.limit(CHANGE_MAX), async {
+pub(super) async fn snapshot(context: &NodeContext) -> Result<wire::SnapshotReply, Status> {
+    let start = || context.handle.query(|replica, _| replica.raft().log().start().index);
+    let (before, now) = within(context, CHANGE_MAX, async {
         let before = start().await?;
-        match view.handle.control(Control::Compact).await {
+        match context.handle.control(Control::Compact).await {
             // There is nothing to compact.
             Err(RequestError::Refused(Refused::NotNow(_))) | Ok(_) => {}
             Err(error) => return Err(error),
@@ -195,8 +169,9 @@ impl MemberView {
         })
     }
 
-    fn to_wire(&self, view: &NodeContext) -> wire::MembersReply {
-        let members = self.membership.members().into_iter().map(|node| self.member(node, view, &view.links)).collect();
+    fn to_wire(&self, context: &NodeContext) -> wire::MembersReply {
+        let members =
+            self.membership.members().into_iter().map(|node| self.member(node, context, &context.links)).collect();
         wire::MembersReply {
             index: self.applied,
             term: self.term,
@@ -208,7 +183,7 @@ impl MemberView {
         }
     }
 
-    fn member(&self, node: NodeId, view: &NodeContext, links: &Links) -> wire::Member {
+    fn member(&self, node: NodeId, context: &NodeContext, links: &Links) -> wire::Member {
         let Membership { voters, learners, storages, .. } = &self.membership;
         let learner = learners.get(&node);
         let role = match learner {
@@ -218,7 +193,7 @@ impl MemberView {
             _ => MemberRole::Learner,
         };
         let storage = storages.get(&node).copied().or_else(|| learner?.storage);
-        let address = view.book.find(node).unwrap_or_default();
+        let address = context.book.find(node).unwrap_or_default();
         let is_own = node == self.leader;
         let progress = self.followers.iter().find(|(n, _)| *n == node).map(|(_, p)| p);
         wire::Member {

@@ -1,7 +1,7 @@
 //! The admin service: status, log ranges, faults, and changes of the cluster (see [`membership`]).
 
 mod backup;
-pub(super) mod membership;
+mod membership;
 mod observe;
 mod observer_slots;
 
@@ -11,7 +11,7 @@ use raftdeck_raft::{EntryKind, Index};
 use raftdeck_replica::{
     codec::message::entry_to_wire,
     group::{Command, Op},
-    status::{add_figures, named_queues, page_of_queues},
+    status::{add_statistics, named_queues, page_of_queues},
 };
 use raftdeck_shared::wire::{self, admin_server::Admin, operator_request::Request as Asked};
 use tonic::{Request, Response, Status};
@@ -21,7 +21,7 @@ use self::{
     observe::{Events, Readers},
 };
 use super::{
-    call::{audit, confine},
+    call::{self, scope},
     etcd::Store,
     state_db::StateDb,
 };
@@ -41,18 +41,18 @@ const LOG_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug)]
 pub(super) struct AdminService {
-    view: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     backups: Backups,
     readers: Readers,
     keys: Store,
 }
 
 impl AdminService {
-    pub(super) fn new(view: Arc<NodeContext>, state_db: StateDb, keys: Store) -> AdminService {
+    pub(super) fn new(context: Arc<NodeContext>, state_db: StateDb, keys: Store) -> AdminService {
         AdminService {
-            backups: Backups::new(Arc::clone(&view), state_db),
-            readers: Readers::new(Arc::clone(&view)),
-            view,
+            backups: Backups::new(Arc::clone(&context), state_db),
+            readers: Readers::new(Arc::clone(&context)),
+            context,
             keys,
         }
     }
@@ -61,22 +61,22 @@ impl AdminService {
 #[tonic::async_trait]
 impl Admin for AdminService {
     async fn status(&self, request: Request<wire::StatusRequest>) -> Result<Response<wire::NodeStatus>, Status> {
-        let mut status = self.view.status().await.map_err(|e| stopping(&e))?;
+        let mut status = self.context.status().await.map_err(|e| stopping(&e))?;
         let principal = Caller::of(&request).principal;
         if let Some(after) = request.into_inner().queues_after {
             let only = principal.queues().cloned();
-            let look = self.view.handle.look(move |replica, _| {
+            let query = self.context.handle.query(move |replica, _| {
                 let jobs = &replica.machine().service().jobs;
                 let mut queues = match only {
                     Some(only) => named_queues(jobs, only.iter().filter(|name| name.as_str() > after.as_str())),
                     None => page_of_queues(jobs, &after),
                 };
-                add_figures(&mut queues, replica, crate::clock::wall_ms());
+                add_statistics(&mut queues, replica, crate::clock::wall_ms());
                 queues
             });
-            status.queues = look.await.map_err(|e| stopping(&e))?;
+            status.queues = query.await.map_err(|e| stopping(&e))?;
         }
-        confine::confine_status(&mut status, &principal);
+        scope::confine_status(&mut status, &principal);
         Ok(Response::new(status))
     }
 
@@ -100,13 +100,13 @@ impl Admin for AdminService {
         }
         let from = Index(from);
         let bytes_max = if with_payload { LOG_BYTES_MAX } else { usize::MAX };
-        let look = self.view.handle.look(move |replica, _| {
+        let query = self.context.handle.query(move |replica, _| {
             let log = replica.raft().log();
             let (first, (last, _)) = (log.start().index.next(), log.last());
             (first, last, log.batch(from.max(first), limit as usize, bytes_max))
         });
-        let (first, last, entries) = look.await.map_err(|e| stopping(&e))?;
-        let hides_keys = self.view.handle.key_auth().is_enabled;
+        let (first, last, entries) = query.await.map_err(|e| stopping(&e))?;
+        let hides_keys = self.context.handle.key_auth().is_enabled;
         let rows = entries
             .into_iter()
             .map(|entry| {
@@ -123,11 +123,11 @@ impl Admin for AdminService {
 
     async fn inject_fault(&self, request: Request<wire::InjectFaultRequest>) -> Result<Response<wire::Fault>, Status> {
         let (caller, request) = (Caller::of(&request), request.into_inner());
-        if self.view.faults.enabled() {
+        if self.context.faults.enabled() {
             // Before it is injected, because a kill ends the process.
-            audit::record(&self.view, &caller, request.spec.map(Asked::InjectFault), &Ok(()));
+            call::record(&self.context, &caller, request.spec.map(Asked::InjectFault), &Ok(()));
         }
-        let injected = self.view.faults.inject(request);
+        let injected = self.context.faults.inject(request);
         injected.map(Response::new).map_err(|error| match error {
             FaultError::NotEnabled => Status::permission_denied(error.to_string()),
             FaultError::Invalid(_) => Status::invalid_argument(error.to_string()),
@@ -138,8 +138,8 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::HealFaultsRequest>,
     ) -> Result<Response<wire::HealFaultsReply>, Status> {
-        audit::record(&self.view, &Caller::of(&request), Asked::HealFaults(true), &Ok(()));
-        let healed = self.view.faults.heal(&request.into_inner());
+        call::record(&self.context, &Caller::of(&request), Asked::HealFaults(true), &Ok(()));
+        let healed = self.context.faults.heal(&request.into_inner());
         Ok(Response::new(wire::HealFaultsReply { healed }))
     }
 
@@ -152,8 +152,8 @@ impl Admin for AdminService {
                 )));
             }
         };
-        let view = Arc::clone(&self.view);
-        let read = tokio::task::spawn_blocking(move || view.audit.last(limit)).await;
+        let context = Arc::clone(&self.context);
+        let read = tokio::task::spawn_blocking(move || context.audit.last(limit)).await;
         let requests = read.map_err(|ended| Status::internal(ended.to_string()))?;
         let requests = requests.map_err(|error| Status::data_loss(format!("the audit log cannot be read: {error}")))?;
         Ok(Response::new(wire::AuditReply { requests }))
@@ -163,7 +163,7 @@ impl Admin for AdminService {
 
     async fn backup(&self, request: Request<wire::BackupRequest>) -> Result<Response<Parts>, Status> {
         let begun = self.backups.begin(*request.get_ref());
-        audit::record(&self.view, &Caller::of(&request), Asked::Backup(true), &begun);
+        call::record(&self.context, &Caller::of(&request), Asked::Backup(true), &begun);
         begun.map(Response::new)
     }
 
@@ -175,7 +175,7 @@ impl Admin for AdminService {
     }
 
     async fn members(&self, _: Request<wire::MembersRequest>) -> Result<Response<wire::MembersReply>, Status> {
-        membership::members(&self.view).await.map(Response::new)
+        membership::members(&self.context).await.map(Response::new)
     }
 
     async fn add_member(
@@ -185,8 +185,8 @@ impl Admin for AdminService {
         let caller = Caller::of(&request);
         let wire::AddMemberRequest { node, name, peer, api, .. } = request.get_ref().clone();
         let asked = Asked::AddMember(wire::MemberAddress { node, name, peer, api });
-        let begun = membership::add(&self.view, request.into_inner()).await;
-        audit::record(&self.view, &caller, asked, &begun);
+        let begun = membership::add(&self.context, request.into_inner()).await;
+        call::record(&self.context, &caller, asked, &begun);
         begun.map(Response::new)
     }
 
@@ -195,8 +195,8 @@ impl Admin for AdminService {
         request: Request<wire::RemoveMemberRequest>,
     ) -> Result<Response<wire::ChangeReply>, Status> {
         let (caller, asked) = (Caller::of(&request), Asked::RemoveMember(request.get_ref().node));
-        let begun = membership::remove(&self.view, request.into_inner()).await;
-        audit::record(&self.view, &caller, asked, &begun);
+        let begun = membership::remove(&self.context, request.into_inner()).await;
+        call::record(&self.context, &caller, asked, &begun);
         begun.map(Response::new)
     }
 
@@ -205,14 +205,14 @@ impl Admin for AdminService {
         request: Request<wire::TransferLeadershipRequest>,
     ) -> Result<Response<wire::TransferLeadershipReply>, Status> {
         let (caller, asked) = (Caller::of(&request), Asked::TransferTo(request.get_ref().node));
-        let done = membership::transfer(&self.view, request.into_inner()).await;
-        audit::record(&self.view, &caller, asked, &done);
+        let done = membership::transfer(&self.context, request.into_inner()).await;
+        call::record(&self.context, &caller, asked, &done);
         done.map(Response::new)
     }
 
     async fn snapshot(&self, request: Request<wire::SnapshotRequest>) -> Result<Response<wire::SnapshotReply>, Status> {
-        let done = membership::snapshot(&self.view).await;
-        audit::record(&self.view, &Caller::of(&request), Asked::Snapshot(true), &done);
+        let done = membership::snapshot(&self.context).await;
+        call::record(&self.context, &Caller::of(&request), Asked::Snapshot(true), &done);
         done.map(Response::new)
     }
 }

@@ -16,12 +16,12 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::observer_slots::{OBSERVERS_MAX, Places};
+use super::observer_slots::{OBSERVERS_MAX, Slots};
 use crate::{
     access::Permit,
     clock::wall_ms,
     context::NodeContext,
-    handle::{Pulse, RequestError},
+    handle::{ReplicaState, RequestError},
     legacy,
     telemetry::observer::Page,
 };
@@ -63,8 +63,8 @@ pub(super) struct Readers(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    view: Arc<NodeContext>,
-    places: Places,
+    context: Arc<NodeContext>,
+    slots: Slots,
     last: Mutex<Option<Made>>,
 }
 
@@ -73,16 +73,16 @@ struct Shared {
 struct Made {
     at: Instant,
     /// The status has at least this.
-    pulses: Vec<Pulse>,
+    pulses: Vec<ReplicaState>,
     status: wire::NodeStatus,
 }
 
 impl Readers {
-    pub(super) fn new(view: Arc<NodeContext>) -> Readers {
-        Readers(Arc::new(Shared { view, places: Places::default(), last: Mutex::default() }))
+    pub(super) fn new(context: Arc<NodeContext>) -> Readers {
+        Readers(Arc::new(Shared { context, slots: Slots::default(), last: Mutex::default() }))
     }
 
-    /// Begins a stream, which ends when its reader disconnects or loses its place.
+    /// Begins a stream, which ends when its reader disconnects or loses its slot.
     pub(super) fn begin(
         &self,
         request: wire::ObserveRequest,
@@ -90,15 +90,15 @@ impl Readers {
         permit: Option<Permit>,
     ) -> Result<Events, Status> {
         let full = || Status::resource_exhausted(format!("this node has {OBSERVERS_MAX} observers, the limit"));
-        let mut place = self.0.places.take(client).ok_or_else(full)?;
+        let mut slot = self.0.slots.take(client).ok_or_else(full)?;
         let (events, outgoing) = mpsc::channel(WAITING_MAX);
-        let (view, readers, position) = (Arc::clone(&self.0.view), Arc::clone(&self.0), self.0.count() - 1);
+        let (context, readers, position) = (Arc::clone(&self.0.context), Arc::clone(&self.0), self.0.count() - 1);
         let reader =
-            Reader { view, readers, _permit: permit, request, events: events.clone(), sent_at: Instant::now() };
+            Reader { context, readers, _permit: permit, request, events: events.clone(), sent_at: Instant::now() };
         tokio::spawn(async move {
             tokio::select! {
                 () = reader.run(position) => {}
-                () = place.lost() => drop(events.send(Err(full())).await), // Fails if the reader has gone.
+                () = slot.lost() => drop(events.send(Err(full())).await), // Fails if the reader has gone.
             }
         });
         Ok(ReceiverStream::new(outgoing))
@@ -112,12 +112,12 @@ impl Shared {
     }
 
     fn count(&self) -> u32 {
-        self.places.count().max(1) as u32
+        self.slots.count().max(1) as u32
     }
 
     /// A status shows all groups, so it changes with the pulse of any.
-    fn pulses(&self) -> Vec<Pulse> {
-        self.view.handles.iter().map(|handle| *handle.pulse().borrow()).collect()
+    fn pulses(&self) -> Vec<ReplicaState> {
+        self.context.handles.iter().map(|handle| *handle.replica_state().borrow()).collect()
     }
 
     /// A recent status with everything up to observation `seen`.
@@ -127,7 +127,7 @@ impl Shared {
         if let Some(made) = last.as_ref().filter(is_new) {
             return Ok(made.clone());
         }
-        let made = Made { at: Instant::now(), pulses: self.pulses(), status: self.view.status().await? };
+        let made = Made { at: Instant::now(), pulses: self.pulses(), status: self.context.status().await? };
         *last = Some(made.clone());
         Ok(made)
     }
@@ -135,7 +135,7 @@ impl Shared {
 
 /// One stream of observations.
 struct Reader {
-    view: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     readers: Arc<Shared>,
     _permit: Option<Permit>,
     request: wire::ObserveRequest,
@@ -148,8 +148,8 @@ impl Reader {
     /// Sends events until the reader disconnects. A slow reader never delays the node: it loses observations.
     /// `position` counts the readers before this one: it staggers the messages of readers that connect at the same time.
     async fn run(mut self, position: u32) {
-        let mut newest = self.view.observer.newest();
-        let same_boot = self.request.boot_id == self.view.observer.boot_id();
+        let mut newest = self.context.observer.newest();
+        let same_boot = self.request.boot_id == self.context.observer.boot_id();
         let mut next = match self.request.from_seq {
             Some(seq) if same_boot => seq.clamp(1, *newest.borrow() + 1),
             // The reader knows an earlier run of this node, and no observation of this one.
@@ -192,7 +192,12 @@ impl Reader {
     }
 
     /// Sends a status with everything before observation `next`.
-    async fn send_status(&mut self, wrap: fn(wire::NodeStatus) -> Event, next: u64, pulses: &mut Vec<Pulse>) -> bool {
+    async fn send_status(
+        &mut self,
+        wrap: fn(wire::NodeStatus) -> Event,
+        next: u64,
+        pulses: &mut Vec<ReplicaState>,
+    ) -> bool {
         let Ok(Made { pulses: of, status, .. }) = self.readers.status(next - 1).await else { return false };
         *pulses = of;
         self.send(wrap(status)).await
@@ -210,7 +215,7 @@ impl Reader {
 
     async fn send_observations(&mut self, next: &mut u64) -> bool {
         loop {
-            let Page { dropped, observations } = self.view.observer.page(*next, PAGE_MAX);
+            let Page { dropped, observations } = self.context.observer.page(*next, PAGE_MAX);
             if dropped > 0 && !self.send(Event::Dropped(dropped)).await {
                 return false;
             }
@@ -225,7 +230,7 @@ impl Reader {
             let topics = &self.request.topics;
             let is_wanted = |o: &wire::Observation| {
                 // Observations of the process have no group.
-                [0, self.view.group.0].contains(&o.group)
+                [0, self.context.group.0].contains(&o.group)
                     && (topics.is_empty() || o.what.as_ref().is_some_and(|what| topics.contains(&kind(what).1.into())))
             };
             let wanted = observations.into_iter().filter(is_wanted);

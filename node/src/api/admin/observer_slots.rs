@@ -1,6 +1,6 @@
-//! The places for observers of a node.
+//! The slots for observers of a node.
 //!
-//! One client may use all of them while nobody else needs one. When they are taken, a new observer gets a place of the host that
+//! One client may use all of them while nobody else needs one. When they are taken, a new observer gets a slot of the host that
 //! has the most, or else of the connection of its own host that has the most.
 
 use std::{
@@ -18,55 +18,55 @@ pub(super) const OBSERVERS_MAX: usize = 256;
 type Client = Option<SocketAddr>;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Places(Arc<Mutex<Taken>>);
+pub(super) struct Slots(Arc<Mutex<Taken>>);
 
 #[derive(Debug, Default)]
 struct Taken {
     last: u64,
-    /// By age. To drop the sender tells the observer that it has lost its place.
-    places: BTreeMap<u64, (Client, oneshot::Sender<()>)>,
+    /// By age. To drop the sender tells the observer that it has lost its slot.
+    slots: BTreeMap<u64, (Client, oneshot::Sender<()>)>,
 }
 
-/// Frees its place when it is dropped.
+/// Frees its slot when it is dropped.
 #[derive(Debug)]
-pub(super) struct Place {
-    places: Places,
+pub(super) struct Slot {
+    slots: Slots,
     number: u64,
     lost: oneshot::Receiver<()>,
 }
 
-impl Places {
+impl Slots {
     fn lock(&self) -> MutexGuard<'_, Taken> {
         self.0.lock().expect("no holder panics")
     }
 
     pub(super) fn count(&self) -> usize {
-        self.lock().places.len()
+        self.lock().slots.len()
     }
 
     /// `None` if all are taken, and this client has its share.
-    pub(super) fn take(&self, client: Client) -> Option<Place> {
+    pub(super) fn take(&self, client: Client) -> Option<Slot> {
         let mut taken = self.lock();
-        if taken.places.len() >= OBSERVERS_MAX {
+        if taken.slots.len() >= OBSERVERS_MAX {
             let host = |client: Client| client.map(|address| address.ip());
-            let all = || taken.places.iter().map(|(number, (client, _))| (*number, *client));
+            let all = || taken.slots.iter().map(|(number, (client, _))| (*number, *client));
             let of_host = all().filter(|(_, other)| host(*other) == host(client));
             let surplus = surplus(all().map(|(number, other)| (number, host(other))), &host(client))
                 .or_else(|| surplus(of_host, &client))?;
-            taken.places.remove(&surplus);
+            taken.slots.remove(&surplus);
         }
         let (keeps, lost) = oneshot::channel();
         taken.last += 1;
         let number = taken.last;
-        taken.places.insert(number, (client, keeps));
-        Some(Place { places: self.clone(), number, lost })
+        taken.slots.insert(number, (client, keeps));
+        Some(Slot { slots: self.clone(), number, lost })
     }
 }
 
-/// The newest place of the holder that has the most, if that leaves it no fewer than `asking` then has.
-fn surplus<H: Ord>(places: impl Iterator<Item = (u64, H)>, asking: &H) -> Option<u64> {
+/// The newest slot of the holder that has the most, if that leaves it no fewer than `asking` then has.
+fn surplus<H: Ord>(slots: impl Iterator<Item = (u64, H)>, asking: &H) -> Option<u64> {
     let mut held: BTreeMap<H, (usize, u64)> = BTreeMap::new();
-    for (number, holder) in places {
+    for (number, holder) in slots {
         let (count, newest) = held.entry(holder).or_default();
         (*count, *newest) = (*count + 1, number);
     }
@@ -74,16 +74,16 @@ fn surplus<H: Ord>(places: impl Iterator<Item = (u64, H)>, asking: &H) -> Option
     held.into_values().max().filter(|(most, _)| *most > own + 1).map(|(_, newest)| newest)
 }
 
-impl Place {
-    /// Waits until another observer has got this place.
+impl Slot {
+    /// Waits until another observer has got this slot.
     pub(super) async fn lost(&mut self) {
         let _ = (&mut self.lost).await; // Nothing is ever sent.
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        self.places.lock().places.remove(&self.number);
+        self.slots.lock().slots.remove(&self.number);
     }
 }
 
@@ -93,11 +93,11 @@ mod tests {
 
     #[test]
     fn a_host_with_many_connections_shares_with_another() {
-        let places = Places::default();
-        let from = |host: u8, port| places.take(Some(SocketAddr::from(([192, 0, 2, host], port))));
+        let slots = Slots::default();
+        let from = |host: u8, port| slots.take(Some(SocketAddr::from(([192, 0, 2, host], port))));
         let first: Vec<_> = (0..1000).map_while(|port| from(1, port)).collect();
         let second: Vec<_> = (0..1000).map_while(|_| from(2, 1)).collect();
-        assert_eq!((first.len(), second.len(), places.count()), (256, 128, 256));
+        assert_eq!((first.len(), second.len(), slots.count()), (256, 128, 256));
         assert!(from(1, 2000).is_none());
         assert!(from(2, 2).is_some(), "another connection of the second host");
     }

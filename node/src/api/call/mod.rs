@@ -1,5 +1,125 @@
-//! The path of a call.
+//! The path of a call. It is the same for jobs, keys, users, members and placement, and each step is in one place:
+//!
+//! 1. identity and role: [`Caller::enter`], for each request, and [`Caller::check`] for each call on a stream;
+//! 2. routing: the listener picks the services of the group that the header names. For jobs, the request decides otherwise;
+//! 3. scope: [`scope`] confines a user to its queues and its sessions;
+//! 4. quota and deadline: [`Call::begin`];
+//! 5. the replica decides, and [`refusal`] has the status for each of its reasons;
+//! 6. audit: [`Call::end`].
 
-pub(crate) mod audit;
-pub(super) mod confine;
+mod audit;
 pub(super) mod refusal;
+pub(super) mod scope;
+
+use std::time::Duration;
+
+use raftdeck_machine::Operation as _;
+use raftdeck_replica::group::{Applied, Op, Reply};
+use raftdeck_shared::wire::operator_request::Request as Audit;
+use tokio::time::timeout;
+use tonic::Status;
+
+use self::refusal::{refused, stopping, unconfirmed};
+use crate::{
+    access::{Caller, Permit, Resource},
+    context::NodeContext,
+    handle::{Control, Proposal, RequestError},
+};
+
+pub(super) use self::audit::record;
+
+/// Time limit of a change, after which its outcome is unknown. The caller's own deadline may be shorter.
+pub(super) const CHANGE_MAX: Duration = Duration::from_secs(5);
+
+/// Time limit of a linearizable read. A client waits two seconds for a node.
+pub(super) const READ_MAX: Duration = Duration::from_millis(1500);
+
+/// A change that was let in, until its outcome is known.
+#[derive(Debug)]
+pub(super) struct Call {
+    /// Its time limit.
+    pub(super) within: Duration,
+    audit: Option<Audit>,
+    _quota: Option<Permit>,
+}
+
+impl Call {
+    /// Takes the `bytes` of a request from the quota of its caller.
+    pub(super) fn begin(
+        context: &NodeContext,
+        caller: &Caller,
+        bytes: usize,
+        audit: Option<Audit>,
+    ) -> Result<Call, Status> {
+        Ok(Call { within: context.limit(CHANGE_MAX), audit, _quota: caller.take(Resource::RequestBytes, bytes)? })
+    }
+
+    /// Extends the time limit of a call that may wait, such as a claim.
+    pub(super) fn waiting(self, wait: Option<Duration>) -> Call {
+        Call { within: self.within + wait.unwrap_or_default(), ..self }
+    }
+
+    /// Waits for the outcome until the time limit, and ends the call.
+    pub(super) async fn run<T>(
+        self,
+        context: &NodeContext,
+        caller: &Caller,
+        outcome: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let outcome = timeout(self.within, outcome).await.unwrap_or_else(|_| Err(unconfirmed(self.within)));
+        self.end(context, caller, outcome)
+    }
+
+    /// Records the call if an operator asked for it, and returns its quota.
+    pub(super) fn end<T>(
+        self,
+        context: &NodeContext,
+        caller: &Caller,
+        outcome: Result<T, Status>,
+    ) -> Result<T, Status> {
+        record(context, caller, self.audit, &outcome);
+        outcome
+    }
+}
+
+/// Takes an operation on users or placement along the whole path. `answer` converts its reply, which may be a refusal.
+pub(super) async fn propose<T>(
+    context: &NodeContext,
+    caller: &Caller,
+    (op, audit): (Op, Audit),
+    answer: impl FnOnce(Applied<Reply>) -> Result<T, Status>,
+) -> Result<T, Status> {
+    let call = Call::begin(context, caller, op.weight_bytes(), Some(audit))?;
+    let applied = context.handle.request(Proposal::of(op));
+    call.run(context, caller, async { answer(applied.await.map_err(|error| refused(context, &error))?) }).await
+}
+
+/// Waits for an answer of the replica, as one step of a call or for the node itself.
+pub(super) async fn within<T>(
+    context: &NodeContext,
+    limit: Duration,
+    answer: impl Future<Output = Result<T, RequestError>>,
+) -> Result<T, Status> {
+    let limit = context.limit(limit);
+    timeout(limit, answer).await.map_err(|_| unconfirmed(limit))?.map_err(|error| refused(context, &error))
+}
+
+/// Waits until a majority has confirmed this leader after the call, and both what was committed then and `min_index` are
+/// applied. The caller may have that index from another node.
+pub(super) async fn until_readable(context: &NodeContext, min_index: u64) -> Result<(), Status> {
+    let (mut state, limit) = (context.handle.replica_state(), context.limit(READ_MAX));
+    let confirmed = async {
+        context.handle.control(Control::Read).await?;
+        state.wait_for(|state| state.applied >= min_index).await.map(drop).map_err(|_| RequestError::Stopping)
+    };
+    match timeout(limit, confirmed).await {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(RequestError::Stopping)) => Err(stopping()),
+        Ok(Err(error)) => Err(refused(context, &error)),
+        Err(_) => Err(Status::unavailable(format!(
+            "no majority confirmed {} as leader within {} ms, or it has not applied index {min_index}",
+            context.book.name_of(context.node),
+            limit.as_millis()
+        ))),
+    }
+}

@@ -27,22 +27,24 @@ use tonic::{
 use crate::{address_book::AddressBook, context::NodeContext, handle::RequestError};
 
 /// The status of a request that has no reply.
-pub(crate) fn refused(view: &NodeContext, error: &RequestError) -> Status {
-    let mut status = status(view, error);
-    if view.handles.len() > 1 {
-        let epoch = view.table.borrow().as_ref().and_then(|table| Some(table.groups().get(&view.group)?.epoch.0));
+pub(crate) fn refused(context: &NodeContext, error: &RequestError) -> Status {
+    let mut status = status(context, error);
+    if context.handles.len() > 1 {
+        let epoch = context.table.borrow().as_ref().and_then(|table| Some(table.groups().get(&context.group)?.epoch.0));
         let headers = status.metadata_mut();
-        headers.insert(GROUP_HEADER, view.group.0.into());
-        headers.insert(GROUPS_HEADER, view.handles.len().into());
+        headers.insert(GROUP_HEADER, context.group.0.into());
+        headers.insert(GROUPS_HEADER, context.handles.len().into());
         headers.insert(EPOCH_HEADER, epoch.unwrap_or(0).into());
     }
     status
 }
 
-fn status(view: &NodeContext, error: &RequestError) -> Status {
-    let book = &view.book;
+fn status(context: &NodeContext, error: &RequestError) -> Status {
+    let book = &context.book;
     match error {
-        RequestError::Refused(Refused::NotLeader { leader }) => not_leader(book, view.node, view.redirect(*leader)),
+        RequestError::Refused(Refused::NotLeader { leader }) => {
+            not_leader(book, context.node, context.redirect(*leader))
+        }
         RequestError::Refused(Refused::NoMajority | Refused::Transferring { .. } | Refused::AskAgain(_)) => {
             Status::failed_precondition(error.to_string())
         }

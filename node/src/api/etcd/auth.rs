@@ -7,18 +7,17 @@ use raftdeck_shared::etcd::etcdserverpb::{self as pb, auth_server, permission::T
 use tonic::{Request, Response, Status};
 
 use super::{errors::refused, store::Store};
-use crate::access::Caller;
 
 type Answer<T = pb::AuthResponse> = Result<Response<T>, Status>;
 
 impl Store {
     /// Makes the change that a request asks for, and records it in the audit log.
     async fn change<T>(&self, request: Request<T>, change: impl FnOnce(T) -> AuthChange) -> Answer {
-        let (store, caller) = (self.enter(&request).await?, Caller::of(&request));
+        let store = self.enter(&request).await?;
         let change = change(request.into_inner());
         let (method, names) = audited(&change);
         let reply = store.run(Op::Auth(change)).await;
-        store.audit(&caller, method, names, &reply);
+        store.audit(method, names, &reply);
         Ok(Response::new(pb::AuthResponse { header: self.header(reply?.revision) }))
     }
 
@@ -76,7 +75,7 @@ impl auth_server::Auth for Store {
         }
         let stored = group.key_auth().users.get(&name).and_then(|user| user.password);
         let token = self.logins.log_in(&name, password, stored).await?;
-        let counts = &self.view.observer.counts;
+        let counts = &self.context.observer.counts;
         let count = if token.is_some() { &counts.logins } else { &counts.failed_logins };
         count.fetch_add(1, Ordering::Relaxed);
         let token = token.ok_or_else(|| refused(Refusal::WrongPassword))?;

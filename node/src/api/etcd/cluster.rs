@@ -13,7 +13,7 @@ use super::{
     VERSION, bolt,
     errors::{refused, stopped, timed_out},
     reader, snapshot,
-    store::{REQUEST_MAX, Store},
+    store::Store,
 };
 use crate::{
     access::{CHANGE_ALARM, Caller},
@@ -22,11 +22,11 @@ use crate::{
 
 impl Store {
     fn members(&self) -> Vec<pb::Member> {
-        let scheme = if self.view.cluster.tls.is_some() { "https" } else { "http" };
+        let scheme = if self.context.cluster.tls.is_some() { "https" } else { "http" };
         let url = |address: &str| format!("{scheme}://{address}");
         let member = |known: raftdeck_shared::wire::MemberAddress| {
             // A node without a port for clients of etcd serves them on its api port, except over HTTP/1.1.
-            let entry = self.view.cluster.by_id(NodeId(known.node));
+            let entry = self.context.cluster.by_id(NodeId(known.node));
             let client = entry.and_then(|entry| entry.etcd.as_ref()).map_or(known.api, ToString::to_string);
             pb::Member {
                 id: known.node,
@@ -36,13 +36,13 @@ impl Store {
                 is_learner: false,
             }
         };
-        self.view.book.members().into_iter().map(member).collect()
+        self.context.book.members().into_iter().map(member).collect()
     }
 
     /// Returns the current revision, the hash of all keys as of `revision`, and the revision of the last compaction.
     async fn hash(&self, revision: i64) -> Result<(i64, u32, i64), Status> {
         loop {
-            let (now, compacted) = self.look(|keys| (keys.revision(), keys.compacted())).await?;
+            let (now, compacted) = self.query(|keys| (keys.revision(), keys.compacted())).await?;
             let as_of = if revision == 0 { now } else { revision };
             match reader::hash(self.handle(), as_of).await.map_err(|_| stopped())? {
                 Err(Refusal::Compacted) if revision == 0 => {} // The compaction came between two pieces.
@@ -54,19 +54,19 @@ impl Store {
     /// Lists the alarms that operators have raised, and one for this node if the store is full.
     async fn alarms(&self) -> Result<Vec<Alarm>, Status> {
         self.catch_up().await?;
-        let full = self.full().await?.map(|_| Alarm { member: self.view.node.0, kind: AlarmKind::NoSpace });
-        self.look(move |keys| keys.alarms().chain(full).collect()).await
+        let full = self.full().await?.map(|_| Alarm { member: self.context.node.0, kind: AlarmKind::NoSpace });
+        self.query(move |keys| keys.alarms().chain(full).collect()).await
     }
 
     /// Raises or clears an alarm. Returns it, unless there was none to clear.
     async fn set_alarm(&self, caller: &Caller, alarm: Alarm, is_raised: bool) -> Result<Vec<Alarm>, Status> {
         caller.check(CHANGE_ALARM)?;
-        if is_raised && alarm.member != 0 && self.view.book.find(NodeId(alarm.member)).is_none() {
+        if is_raised && alarm.member != 0 && self.context.book.find(NodeId(alarm.member)).is_none() {
             return Err(Status::not_found("etcdserver: member not found"));
         }
         let reply = self.run(Op::Alarm { alarm, is_raised }).await;
         let action = if is_raised { "raise" } else { "clear" };
-        self.audit(caller, "Alarm", vec![action.into(), alarm_type(alarm.kind).as_str_name().into()], &reply);
+        self.audit("Alarm", vec![action.into(), alarm_type(alarm.kind).as_str_name().into()], &reply);
         let is_changed = reply?.outcome == Ok(Outcome::Alarm { is_changed: true });
         Ok(Vec::from_iter((is_raised || is_changed).then_some(alarm)))
     }
@@ -113,12 +113,12 @@ impl Maintenance for Store {
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<snapshot::Chunks>, Status> {
         let store = self.enter_as_root(&request).await?;
         let chunks = snapshot::export(&store).await;
-        store.audit(&Caller::of(&request), "Snapshot", Vec::new(), &chunks);
+        store.audit("Snapshot", Vec::new(), &chunks);
         chunks.map(Response::new)
     }
 
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
-        let look = |replica: &Replica, _| {
+        let query = |replica: &Replica, _| {
             let (raft, machine) = (replica.raft(), replica.machine());
             let bytes = i64::try_from(machine.service().keys.bytes() + bolt::EMPTY_BYTES as u64).unwrap_or(i64::MAX);
             pb::StatusResponse {
@@ -134,7 +134,7 @@ impl Maintenance for Store {
                 header: None,
             }
         };
-        let status = self.handle().look(look).await.map_err(|_| stopped())?;
+        let status = self.handle().query(query).await.map_err(|_| stopped())?;
         Ok(Response::new(pb::StatusResponse { header: self.header(self.revision()), ..status }))
     }
 
@@ -163,14 +163,18 @@ impl Maintenance for Store {
         if !self.leads() {
             return Err(Status::failed_precondition("etcdserver: not leader"));
         }
-        let moved = match timeout(self.view.limit(REQUEST_MAX), self.handle().control(Control::Transfer(target))).await
+        let moved = match timeout(
+            self.context.limit(crate::api::call::CHANGE_MAX),
+            self.handle().control(Control::Transfer(target)),
+        )
+        .await
         {
             Ok(Ok(_)) => Ok(Response::new(pb::MoveLeaderResponse { header: self.header(self.revision()) })),
             Ok(Err(RequestError::Stopping)) => Err(stopped()),
             Ok(Err(_)) => Err(Status::failed_precondition("etcdserver: bad leader transferee")),
             Err(_) => Err(timed_out()),
         };
-        store.audit(&Caller::of(&request), "MoveLeader", vec![self.view.book.name_of(target)], &moved);
+        store.audit("MoveLeader", vec![self.context.book.name_of(target)], &moved);
         moved
     }
 }

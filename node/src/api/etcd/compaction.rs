@@ -7,7 +7,7 @@ use raftdeck_replica::group::MemoryUse;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tracing::{info, warn};
 
-use super::{leader::carry_out, store::Store};
+use super::{leader::execute, store::Store};
 
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 
@@ -28,14 +28,14 @@ pub(super) async fn turn_pieces_on(store: Store) {
         if !store.leads() {
             continue;
         }
-        let looked = store.handle().look(|replica, _| {
+        let looked = store.handle().query(|replica, _| {
             // A member that is down may run an older release. Time is skipped only once it is known that none does.
             let (keys, all_can_read) = (&replica.machine().service().keys, replica.machine().skipped().is_some());
             (keys.has_pieces(), keys.wanted_pieces().filter(|_| all_can_read))
         });
         let Ok((false, wanted)) = looked.await else { return };
         if let Some(op) = wanted
-            && carry_out(store.handle(), op.sent_by(&Sender::Node), None).await.is_err()
+            && execute(store.handle(), op.sent_by(&Sender::Node), None).await.is_err()
         {
             sleep(LOOKED_AT_EVERY).await;
         }
@@ -44,7 +44,7 @@ pub(super) async fn turn_pieces_on(store: Store) {
 
 /// Ends with the node.
 pub(super) async fn run(store: Store) {
-    let keep = store.view.cluster.keys.keep_changes;
+    let keep = store.context.cluster.keys.keep_changes;
     let mut clock = interval(LOOKED_AT_EVERY);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_full = false;
@@ -54,9 +54,9 @@ pub(super) async fn run(store: Store) {
             continue;
         }
         let Ok(full) = store.full().await else { return };
-        let look =
-            store.handle().look(move |replica, _| due(&replica.machine().service().keys, keep, replica.memory_use()));
-        let Ok(revision) = look.await else { return };
+        let query =
+            store.handle().query(move |replica, _| due(&replica.machine().service().keys, keep, replica.memory_use()));
+        let Ok(revision) = query.await else { return };
         if let Some(revision) = revision
             && as_node(&store).run(Op::Compact { revision }).await.is_ok()
         {

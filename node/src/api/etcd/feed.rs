@@ -114,7 +114,7 @@ pub(super) async fn run(feed: Arc<Feed>, handle: Handle) {
     let (mut revisions, mut next) = (handle.revision(), 1);
     while revisions.wait_for(|revision| *revision >= next).await.is_ok() {
         let feed = Arc::clone(&feed);
-        let advanced = handle.look(move |replica, _| feed.advance(&replica.machine().service().keys));
+        let advanced = handle.query(move |replica, _| feed.advance(&replica.machine().service().keys));
         let Ok((unread, pause)) = advanced.await else { return };
         next = unread;
         if !pause.is_zero() {

@@ -9,7 +9,7 @@ use axum::{
     Router,
     body::{Body, Bytes, to_bytes},
     extract::{Path, State},
-    http::{HeaderMap, Request as HttpRequest, StatusCode, header::CONTENT_TYPE, uri::PathAndQuery},
+    http::{Request as HttpRequest, StatusCode, header::CONTENT_TYPE, uri::PathAndQuery},
     response::{IntoResponse, Response},
     routing::{get, post},
 };
@@ -118,9 +118,9 @@ pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Routes {
 
 /// Whether the node knows a leader, and there is no alarm.
 async fn health(State(gateway): State<Gateway>) -> Response {
-    let has_leader = gateway.store.handle().pulse().borrow().leader.is_some();
+    let has_leader = gateway.store.handle().replica_state().borrow().leader.is_some();
     let is_healthy = has_leader
-        && gateway.store.look(|keys| keys.alarms().next().is_none()).await.is_ok_and(|is| is)
+        && gateway.store.query(|keys| keys.alarms().next().is_none()).await.is_ok_and(|is| is)
         && matches!(gateway.store.full().await, Ok(None));
     let code = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, json_body(&json!({ "health": is_healthy.to_string() }))).into_response()
@@ -163,12 +163,10 @@ impl Gateway {
         let caller = request.extensions().get::<Caller>().cloned();
         let caller = caller.ok_or_else(|| Status::unauthenticated("the caller is unknown"))?;
         caller.check(&rpc)?;
-        let headers = request.headers().clone();
         let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
         let body = body.map_err(|_| Status::invalid_argument("etcdserver: request is too large"))?;
         let mut call = Request::new(stream::iter(read(&method, &body)?));
         call.extensions_mut().insert(caller);
-        add_headers(&mut call, &headers);
         let mut grpc = Grpc::new(self.grpc.clone()).max_decoding_message_size(usize::MAX);
         let Ok(()) = grpc.ready().await;
         let rpc = PathAndQuery::try_from(rpc).map_err(|error| Status::internal(error.to_string()))?;
@@ -195,13 +193,6 @@ fn read(method: &MethodDescriptor, body: &[u8]) -> Result<Vec<DynamicMessage>, S
         }
     }
     Err(Status::invalid_argument(format!("expected at most {MESSAGES_MAX} messages in a request")))
-}
-
-fn add_headers<T>(call: &mut Request<T>, headers: &HeaderMap) {
-    let token = headers.get("authorization").and_then(|token| token.to_str().ok()?.parse().ok());
-    if let Some(token) = token {
-        call.metadata_mut().insert("token", token);
-    }
 }
 
 /// One reply a line, as long as there are more.

@@ -11,7 +11,7 @@ use super::{
 };
 
 impl Store {
-    /// Carries out an action. The response is of the same kind as the action.
+    /// Executes an action. The response is of the same kind as the action.
     async fn act(&self, action: Action) -> Result<Reply, Status> {
         self.respond(self.run(Op::Do(action)).await?)
     }

@@ -8,24 +8,27 @@ use raftdeck_replica::group::{self, Refused};
 use tokio::{sync::MutexGuard, task::yield_now, time::timeout};
 
 use super::reader;
-use crate::handle::{Control, Handle, RequestError};
+use crate::handle::{Control, Handle, Proposal, RequestError};
 
-/// After this time an operation is proposed although another is under way. Only the log can say that it was not done: it may be a
+/// After this time an operation is proposed although another is in flight. Only the log can say that it was not done: it may be a
 /// call that is sent again.
 const TURN_WITHIN: Duration = Duration::from_secs(2);
 
-/// Waits for the end of the operation under way. Small operations go first then, and large ones follow one at a time.
+/// Waits for the end of the operation in flight. Small operations go first then, and large ones follow one at a time.
 async fn take_turn<'a>(handle: &'a Handle, op: &Op) -> Option<MutexGuard<'a, ()>> {
     let turn = if op.may_be_large() { Some(handle.keys_turn.lock().await) } else { None };
-    let _ = handle.pulse().wait_for(|pulse| pulse.keys_under_way.is_none() || !pulse.leads).await; // Fails if the node stops.
+    let _ = handle
+        .replica_state()
+        .wait_for(|replica_state| replica_state.keys_in_flight.is_none() || !replica_state.leads)
+        .await; // Fails if the node stops.
     if turn.is_some() {
         yield_now().await;
     }
     turn
 }
 
-/// Carries out an operation if this node leads. A read-only operation needs no log entry.
-pub(crate) async fn carry_out(
+/// Executes an operation if this node leads. A read-only operation needs no log entry.
+pub(crate) async fn execute(
     handle: &Handle,
     op: Op,
     session: Option<SessionCall>,
@@ -34,9 +37,9 @@ pub(crate) async fn carry_out(
         handle.control(Control::Read).await?;
         return reader::read(handle, op).await.map(Ok);
     }
-    let must_wait = op.waits_for_others() && handle.pulse().borrow().keys_under_way.is_some();
+    let must_wait = op.waits_for_others() && handle.replica_state().borrow().keys_in_flight.is_some();
     let _turn = if must_wait { Box::pin(timeout(TURN_WITHIN, take_turn(handle, &op))).await.ok() } else { None };
-    match handle.request_other(op.into(), session).await.map(|applied| applied.reply) {
+    match handle.request(Proposal { session, ..Proposal::of(op) }).await.map(|applied| applied.reply) {
         Ok(group::Reply::Keys(reply)) => Ok(Ok(*reply)),
         Ok(group::Reply::Jobs(raftdeck_jobs::Reply::SessionRefused(refusal))) => Ok(Err(refusal)),
         Ok(reply) => panic!("not the reply to an operation on keys: {reply:?}"),

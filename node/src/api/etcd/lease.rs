@@ -14,7 +14,7 @@ const RENEWALS_MAX: usize = 256;
 impl Store {
     /// Grants a lease. One that is shorter than an election would end whenever a leader fails.
     pub(super) async fn grant(&self, lease: i64, ttl_s: i64) -> Result<pb::LeaseGrantResponse, Status> {
-        let least_s = (self.view.cluster.timing.election_max_ms * 3).div_ceil(2000);
+        let least_s = (self.context.cluster.timing.election_max_ms * 3).div_ceil(2000);
         let ttl_s = ttl_s.max(least_s.try_into().unwrap_or(i64::MAX));
         let lease = if lease == 0 { random_id() } else { lease };
         let reply = self.run(Op::Grant { lease: LeaseId(lease), ttl_s }).await?;

@@ -76,7 +76,7 @@ impl Store {
                     status = self.moved_away() => return Err(status),
                 },
                 Taken::Some(batch) => Ok(batch),
-                Taken::TooOld => self.look(watcher.history_reader()).await?,
+                Taken::TooOld => self.query(watcher.history_reader()).await?,
             };
             let Ok(batch) = batch else { return Ok(None) };
             if let Some(event) = batch.events.first() {

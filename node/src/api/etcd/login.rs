@@ -14,31 +14,13 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use raftdeck_keys::{Auth, Password, Sender};
 use ring::pbkdf2;
 use tokio::{sync::Semaphore, task::spawn_blocking};
-use tonic::{Request, Status};
+use tonic::Status;
 
 use super::errors::stopped;
 use crate::{access::Caller, clock::wall_ms};
 
 /// The rounds of PBKDF2 that OWASP recommends. Stored hashes depend on this number.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
-
-/// What a request offers to prove its sender.
-pub(super) struct Credentials {
-    token: Option<String>,
-    /// The user that the node's gate has established over TLS.
-    certified: Option<Arc<str>>,
-}
-
-impl Credentials {
-    pub(super) fn of<T>(request: &Request<T>) -> Credentials {
-        let header =
-            ["token", "authorization"].into_iter().find_map(|name| request.metadata().get(name)?.to_str().ok());
-        let is_for_gate = |token: &str| token.contains(' '); // `Bearer ...`
-        let token = header.filter(|token| !token.is_empty() && !is_for_gate(token)).map(str::to_owned);
-        let certified = request.extensions().get::<Caller>().and_then(|caller| caller.principal.user().cloned());
-        Credentials { token, certified }
-    }
-}
 
 #[derive(Debug)]
 pub(super) struct Logins {
@@ -84,8 +66,8 @@ impl Logins {
     }
 
     /// Returns the sender of a request; `None` if it has an invalid token.
-    pub(super) fn identify(&self, credentials: &Credentials, auth: &Auth) -> Option<Sender> {
-        match (&credentials.token, &credentials.certified) {
+    pub(super) fn identify(&self, caller: &Caller, auth: &Auth) -> Option<Sender> {
+        match (&caller.login_token, caller.principal.user()) {
             (Some(token), _) => self.verify(token, auth, wall_ms()),
             // Members of an older release cannot read an operation with a sender; they cannot have users either.
             (None, Some(name)) if !auth.users.is_empty() => Some(Sender::Certified { name: name.to_string() }),

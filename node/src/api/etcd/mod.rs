@@ -6,7 +6,7 @@
 //! | file | content |
 //! |---|---|
 //! | `store` | what the services share: operations on keys, whichever node leads |
-//! | `leader` | carries out an operation on the node that leads |
+//! | `leader` | executes an operation on the node that leads |
 //! | `reader` | reads the keys of this node in pieces |
 //! | `bulky` | encodes large responses on another thread |
 //! | `convert`, `errors` | conversions between messages and the values of the store |
@@ -65,14 +65,14 @@ use crate::{
     status::metrics::Source,
 };
 
-pub(crate) use self::{leader::carry_out, store::Store};
+pub(crate) use self::{forwarded::serve_forwarded, store::Store};
 
 /// The release of etcd whose behaviour this is. Kubernetes looks at it before it uses a feature.
 const VERSION: &str = "3.5.21";
 
 /// Creates the store and starts its background tasks, which end with the node.
-pub(crate) fn start(view: Arc<NodeContext>, client: Client) -> Store {
-    let store = Store::new(view, client);
+pub(crate) fn start(context: Arc<NodeContext>, client: Client) -> Store {
+    let store = Store::new(context, client);
     tokio::spawn(feed::run(Arc::clone(&store.feed), store.handle().clone()));
     tokio::spawn(compaction::run(store.clone()));
     tokio::spawn(compaction::turn_pieces_on(store.clone()));

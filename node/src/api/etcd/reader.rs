@@ -52,7 +52,7 @@ async fn in_pieces<S: Send + 'static, T: Send + 'static>(
     step: impl Fn(S, &Keys) -> ControlFlow<T, S> + Copy + Send + Sync + 'static,
 ) -> Result<T, RequestError> {
     let next = async move |handle: &Handle, state| {
-        handle.look(move |replica, _| step(state, &replica.machine().service().keys)).await
+        handle.query(move |replica, _| step(state, &replica.machine().service().keys)).await
     };
     let mut state = match next(handle, start).await? {
         ControlFlow::Continue(state) => state,

@@ -41,11 +41,11 @@ struct StoredLease {
 pub(super) async fn export(store: &Store) -> Result<Chunks, Status> {
     let permit = Arc::clone(&store.snapshots).try_acquire_owned();
     let permit = permit.map_err(|_| Status::resource_exhausted("another snapshot of this node is under way"))?;
-    let (revision, leases) = store.look(|keys| (keys.revision(), keys.lease_ttls())).await?;
+    let (revision, leases) = store.query(|keys| (keys.revision(), keys.lease_ttls())).await?;
     let mut all: Vec<KeyValue> = Vec::new();
     let mut rest = Some(Span::prefix(""));
     while let Some(span) = rest {
-        let read = store.look(move |keys| {
+        let read = store.query(move |keys| {
             let (piece, rest) = keys.split_span(&span, revision, PAGE_KEYS);
             keys.page(&piece, revision, PAGE_KEYS).map(|page| (page, rest))
         });

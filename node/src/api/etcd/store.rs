@@ -30,19 +30,16 @@ use tonic::{Code, Request, Status};
 use super::{
     errors::{no_leader, refused, stopped, timed_out, too_many},
     feed::Feed,
-    leader::carry_out,
-    login::{Credentials, Logins},
+    leader::execute,
+    login::Logins,
     reader,
 };
 use crate::{
     access::Caller,
-    api::call::audit,
+    api::call::{self, CHANGE_MAX, Call},
     context::NodeContext,
-    handle::{Control, Handle, Pulse, RequestError},
+    handle::{Control, Handle, ReplicaState, RequestError},
 };
-
-/// Time limit of a request, with the elections in between.
-pub(super) const REQUEST_MAX: Duration = Duration::from_secs(5);
 
 /// Time that a write waits for large operations of others.
 const PIECES_MAX: Duration = Duration::from_secs(60);
@@ -61,11 +58,13 @@ const NEEDS_LEADER: &str = "hasleader";
 pub(crate) struct Store {
     shared: Arc<Shared>,
     pub(super) sender: Sender,
+    /// `None` for what the node does by itself.
+    pub(super) caller: Option<Arc<Caller>>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Shared {
-    pub(super) view: Arc<NodeContext>,
+    pub(super) context: Arc<NodeContext>,
     pub(super) feed: Arc<Feed>,
     /// Finds the leader.
     client: Client,
@@ -87,70 +86,77 @@ impl Deref for Store {
 }
 
 impl Store {
-    pub(super) fn new(view: Arc<NodeContext>, client: Client) -> Store {
-        let cluster_id = digest(&view.cluster.cluster_id);
-        let (logins, snapshots) = (Logins::new(view.cluster.keys.token_ttl_s), Arc::new(Semaphore::new(1)));
+    pub(super) fn new(context: Arc<NodeContext>, client: Client) -> Store {
+        let cluster_id = digest(&context.cluster.cluster_id);
+        let (logins, snapshots) = (Logins::new(context.cluster.keys.token_ttl_s), Arc::new(Semaphore::new(1)));
         let (feed, started_round, finished_round) = Default::default();
-        let shared = Shared { view, feed, client, cluster_id, logins, snapshots, started_round, finished_round };
-        Store { shared: Arc::new(shared), sender: Sender::Anonymous }
+        let shared = Shared { context, feed, client, cluster_id, logins, snapshots, started_round, finished_round };
+        Store { shared: Arc::new(shared), sender: Sender::Anonymous, caller: None }
     }
 
     pub(super) fn handle(&self) -> &Handle {
-        &self.view.handle
+        &self.context.handle
     }
 
     pub(super) fn for_sender(&self, sender: Sender) -> Store {
-        Store { shared: Arc::clone(&self.shared), sender }
+        Store { sender, ..self.clone() }
     }
 
     /// Returns the store for the sender of a request. Refuses an invalid token, and a request that needs a leader if there is none.
     pub(super) fn enter<T>(&self, request: &Request<T>) -> impl Future<Output = Result<Store, Status>> {
         // The future must not hold the request, because a stream is not `Sync`.
-        let (needs_leader, credentials) = (needs_leader(request), Credentials::of(request));
+        let (needs_leader, caller) = (needs_leader(request), Arc::new(Caller::of(request)));
         async move {
-            if !self.has_replica(self.view.table.borrow().as_ref()) {
+            let entered =
+                |sender| Store { shared: Arc::clone(&self.shared), sender, caller: Some(Arc::clone(&caller)) };
+            if !self.has_replica(self.context.table.borrow().as_ref()) {
                 return Err(self.no_replica());
             }
             if needs_leader {
-                let mut pulse = self.handle().pulse();
-                let elected = timeout(self.view.limit(LEADER_WAIT_MAX), pulse.wait_for(|pulse| pulse.leader.is_some()));
+                let mut replica_state = self.handle().replica_state();
+                let elected = timeout(
+                    self.context.limit(LEADER_WAIT_MAX),
+                    replica_state.wait_for(|replica_state| replica_state.leader.is_some()),
+                );
                 elected.await.map(drop).map_err(|_| no_leader())?;
             }
             if let Some(first) = self.guarding_group() {
                 let auth = first.key_auth();
-                let sender = self.logins.identify(&credentials, &auth).ok_or(Refusal::InvalidToken);
+                let sender = self.logins.identify(&caller, &auth).ok_or(Refusal::InvalidToken);
                 sender.and_then(|sender| auth.rights(&sender)?.check_root()).map_err(refused)?;
-                return Ok(self.for_sender(Sender::Anonymous));
+                return Ok(entered(Sender::Anonymous));
             }
-            let identify = || self.logins.identify(&credentials, &self.handle().key_auth());
+            let identify = || self.logins.identify(&caller, &self.handle().key_auth());
             if let Some(sender) = identify() {
-                return Ok(self.for_sender(sender));
+                return Ok(entered(sender));
             }
             // The user may be newer than the state of this node.
             Box::pin(self.try_catch_up()).await;
             let is_enabled = self.handle().key_auth().is_enabled;
             let sender = identify().or((!is_enabled).then_some(Sender::Anonymous));
-            sender.map(|sender| self.for_sender(sender)).ok_or_else(|| refused(Refusal::InvalidToken))
+            sender.map(entered).ok_or_else(|| refused(Refusal::InvalidToken))
         }
     }
 
     /// Returns group 1 if it has authentication and this group has none. Only its root may use this group's keys then.
     pub(super) fn guarding_group(&self) -> Option<&Handle> {
-        let is_open = self.view.group != GroupId::FIRST && !self.handle().key_auth().is_enabled;
-        self.view.handles.first().filter(|first| is_open && first.key_auth().is_enabled)
+        let is_open = self.context.group != GroupId::FIRST && !self.handle().key_auth().is_enabled;
+        self.context.handles.first().filter(|first| is_open && first.key_auth().is_enabled)
     }
 
     /// Whether this node has the keys of this group. Every node has those of group 1.
     fn has_replica(&self, table: Option<&Table>) -> bool {
-        let NodeContext { group, node, .. } = *self.view;
+        let NodeContext { group, node, .. } = *self.context;
         group == GroupId::FIRST || table.is_some_and(|table| table.groups()[&group].replicas.contains(&node))
     }
 
     /// The error that sends a client to another node. A header names one.
     fn no_replica(&self) -> Status {
-        let mut status =
-            Status::unavailable(format!("this node has no replica of group {}, and so no leader", self.view.group.0));
-        let other = self.view.redirect(None).and_then(|node| self.view.book.find(node)?.api.parse().ok());
+        let mut status = Status::unavailable(format!(
+            "this node has no replica of group {}, and so no leader",
+            self.context.group.0
+        ));
+        let other = self.context.redirect(None).and_then(|node| self.context.book.find(node)?.api.parse().ok());
         if let Some(address) = other {
             status.metadata_mut().insert(LEADER_HEADER, address);
         }
@@ -159,7 +165,7 @@ impl Store {
 
     /// Waits until the replica has moved to another node. A watch would wait in vain from then on.
     pub(super) async fn moved_away(&self) -> Status {
-        let _ = self.view.table.subscribe().wait_for(|table| !self.has_replica(table.as_ref())).await; // The sender is in the view.
+        let _ = self.context.table.subscribe().wait_for(|table| !self.has_replica(table.as_ref())).await; // The sender is in the view.
         self.no_replica()
     }
 
@@ -177,22 +183,20 @@ impl Store {
     }
 
     /// Records an administrative call in the audit log, unless it was refused.
-    pub(super) fn audit<T>(&self, caller: &Caller, method: &str, arguments: Vec<String>, outcome: &Result<T, Status>) {
-        if outcome
-            .as_ref()
-            .err()
-            .is_none_or(|status| status.code() == Code::Unavailable && status.message() != no_leader().message())
-        {
+    pub(super) fn audit<T>(&self, method: &str, arguments: Vec<String>, outcome: &Result<T, Status>) {
+        let is_unknown =
+            |status: &Status| status.code() == Code::Unavailable && status.message() != no_leader().message();
+        if let Some(caller) = self.caller.as_ref().filter(|_| outcome.as_ref().err().is_none_or(is_unknown)) {
             let call = EtcdCall {
                 method: method.into(),
                 arguments,
                 user: self.sender.name().unwrap_or_default().escape_debug().to_string(),
             };
-            audit::record(&self.view, caller, operator_request::Request::Etcd(call), &Ok(()));
+            call::record(&self.context, caller, operator_request::Request::Etcd(call), &Ok(()));
         }
     }
 
-    /// Carries out an operation. A read is linearizable, and a write takes effect once, also if a leader fails meanwhile.
+    /// Executes an operation. A read is linearizable, and a write takes effect once, also if a leader fails meanwhile.
     pub(super) async fn run(&self, op: Op) -> Result<Reply, Status> {
         if op.only_reads() {
             self.catch_up().await?;
@@ -215,8 +219,10 @@ impl Store {
             && span.single().is_none()
         {
             let span = span.clone();
-            self.look(move |keys| keys.check_delete(&span)).await?.map_err(refused)?;
+            self.query(move |keys| keys.check_delete(&span)).await?.map_err(refused)?;
         }
+        let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
+        let _call = call.transpose().map_err(|_| too_many())?;
         let until = Instant::now() + PIECES_MAX;
         loop {
             let here = if self.leads() { self.run_here(op.clone()).await? } else { None };
@@ -234,13 +240,16 @@ impl Store {
 
     /// Waits for the end of the operation that an entry began, for as long as this node applies entries.
     async fn reply_to(&self, index: u64) -> Result<Reply, Status> {
-        let mut pulse = self.handle().pulse();
+        let mut replica_state = self.handle().replica_state();
         loop {
-            let Pulse { applied, keys_under_way, .. } = *pulse.borrow();
-            if applied >= index && keys_under_way != Some(index) {
-                return self.look(move |keys| keys.reply_to(index).cloned()).await?.ok_or_else(timed_out);
+            let ReplicaState { applied, keys_in_flight, .. } = *replica_state.borrow();
+            if applied >= index && keys_in_flight != Some(index) {
+                return self.query(move |keys| keys.reply_to(index).cloned()).await?.ok_or_else(timed_out);
             }
-            let advanced = timeout(self.view.limit(REQUEST_MAX), pulse.wait_for(|pulse| pulse.applied > applied));
+            let advanced = timeout(
+                self.context.limit(CHANGE_MAX),
+                replica_state.wait_for(|replica_state| replica_state.applied > applied),
+            );
             advanced.await.map_err(|_| timed_out())?.map_err(|_| stopped())?;
         }
     }
@@ -252,21 +261,21 @@ impl Store {
     }
 
     /// Calls a function with the keys of this node. It checks no permission.
-    pub(super) async fn look<T: Send + 'static>(
+    pub(super) async fn query<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Keys) -> T + Send + 'static,
+        query: impl FnOnce(&Keys) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        self.handle().look(|replica, _| look(&replica.machine().service().keys)).await.map_err(|_| stopped())
+        self.handle().query(|replica, _| query(&replica.machine().service().keys)).await.map_err(|_| stopped())
     }
 
     /// Why the store takes no more keys, if it does not.
     pub(super) async fn full(&self) -> Result<Option<String>, Status> {
-        let look = self.handle().look(|replica, _| {
+        let query = self.handle().query(|replica, _| {
             let grant = Op::Grant { lease: LeaseId::NONE, ttl_s: 1 };
             (replica.machine().service().keys.full(), replica.lacks_memory(&grant.into(), || 0))
         });
-        let (full, memory) = look.await.map_err(|_| stopped())?;
-        Ok(full.or_else(|| memory.map(|used| used.describe(self.view.book.name_of(used.node)))))
+        let (full, memory) = query.await.map_err(|_| stopped())?;
+        Ok(full.or_else(|| memory.map(|used| used.describe(self.context.book.name_of(used.node)))))
     }
 
     fn prepare(&self, op: Op) -> Result<Op, Status> {
@@ -278,13 +287,13 @@ impl Store {
     }
 
     pub(super) fn leads(&self) -> bool {
-        self.handle().pulse().borrow().leads
+        self.handle().replica_state().borrow().leads
     }
 
     /// The reply of this node; `None` if it certainly did nothing, and another node may lead.
     async fn run_here(&self, op: Op) -> Result<Option<Reply>, Status> {
         let unknown = || Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure");
-        match timeout(self.view.limit(REQUEST_MAX), carry_out(self.handle(), op, None)).await {
+        match timeout(self.context.limit(CHANGE_MAX), execute(self.handle(), op, None)).await {
             Ok(Ok(reply)) => Ok(reply.ok()), // It has no session that could refuse it.
             Ok(Err(RequestError::Refused(Refused::Unknown) | RequestError::Stopping)) | Err(_) => Err(unknown()),
             Ok(Err(RequestError::Refused(Refused::Overloaded { .. }) | RequestError::QueueFull)) => Err(too_many()),
@@ -296,7 +305,7 @@ impl Store {
     async fn forward(&self, op: &Op) -> Result<(Reply, u64), Status> {
         let operation = encode(op, 64 + op.weight_bytes()).into();
         let reply =
-            self.client.call(wire::KeysRequest { operation, session: None }, self.view.limit(REQUEST_MAX)).await;
+            self.client.call(wire::KeysRequest { operation, session: None }, self.context.limit(CHANGE_MAX)).await;
         let reply = reply.map_err(|error| match error {
             ClientError::NotDone(_) => no_leader(),
             ClientError::Refused { code: Code::ResourceExhausted, .. } => too_many(),
@@ -309,8 +318,8 @@ impl Store {
     }
 
     pub(super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
-        let raft_term = self.handle().pulse().borrow().term;
-        Some(ResponseHeader { cluster_id: self.cluster_id, member_id: self.view.node.0, revision, raft_term })
+        let raft_term = self.handle().replica_state().borrow().term;
+        Some(ResponseHeader { cluster_id: self.cluster_id, member_id: self.context.node.0, revision, raft_term })
     }
 
     /// The revision of this node, which may be behind that of the leader.
@@ -332,7 +341,7 @@ impl Store {
             }
             Ok(())
         };
-        timeout(self.view.limit(REQUEST_MAX), caught_up).await.map_err(|_| no_leader())?
+        timeout(self.context.limit(CHANGE_MAX), caught_up).await.map_err(|_| no_leader())?
     }
 
     async fn reach_leader(&self) -> Result<(), Status> {
@@ -341,25 +350,29 @@ impl Store {
         }
         // Any read will do, even a refused one. A leader of an older release sends only the revision.
         let (reply, applied) = self.forward(&Op::Lease { lease: LeaseId::NONE }).await?;
-        self.handle().pulse().wait_for(|pulse| pulse.applied >= applied).await.map_err(|_| stopped())?;
+        self.handle()
+            .replica_state()
+            .wait_for(|replica_state| replica_state.applied >= applied)
+            .await
+            .map_err(|_| stopped())?;
         self.handle().revision().wait_for(|own| *own >= reply.revision).await.map(drop).map_err(|_| stopped())
     }
 
     /// Like [`Store::catch_up`]. Without a leader, the caller continues with what this node has.
     pub(super) async fn try_catch_up(&self) {
-        let _ = timeout(self.view.limit(LEADER_WAIT_MAX), self.catch_up()).await;
+        let _ = timeout(self.context.limit(LEADER_WAIT_MAX), self.catch_up()).await;
     }
 
     /// Waits until there was no leader for some time.
     pub(super) async fn leader_lost(&self) {
-        let mut pulse = self.handle().pulse();
+        let mut replica_state = self.handle().replica_state();
         loop {
-            if pulse.wait_for(|pulse| pulse.leader.is_none()).await.is_err() {
+            if replica_state.wait_for(|replica_state| replica_state.leader.is_none()).await.is_err() {
                 return; // The node stops.
             }
             tokio::select! {
-                _ = pulse.wait_for(|pulse| pulse.leader.is_some()) => {}
-                () = sleep(self.view.limit(NO_LEADER_MAX)) => return,
+                _ = replica_state.wait_for(|replica_state| replica_state.leader.is_some()) => {}
+                () = sleep(self.context.limit(NO_LEADER_MAX)) => return,
             }
         }
     }

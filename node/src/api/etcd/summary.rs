@@ -12,7 +12,7 @@ impl Store {
     pub(crate) async fn summarize<T>(&self, request: &Request<T>) -> Result<KeysSummary, Status> {
         let store = self.enter(request).await?;
         let (watched, watchers) = self.feed.watched(LOOKED_AT_MAX);
-        let mut all = self.look(move |keys| summarize_keys(keys, &watched, watchers, wall_ms())).await?;
+        let mut all = self.query(move |keys| summarize_keys(keys, &watched, watchers, wall_ms())).await?;
         if store.check(|rights| rights.check_root()).is_err() {
             all.more_locks += all.locks.drain(..).len() as u64;
             all.more_keys += all.keys.drain(..).len() as u64;

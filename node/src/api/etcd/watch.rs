@@ -160,11 +160,11 @@ impl Stream {
         // Otherwise a watch from now on could send changes that were acknowledged before.
         self.store.try_catch_up().await;
         let feed = Arc::clone(&self.store.feed);
-        let look = move |keys: &Keys| {
+        let query = move |keys: &Keys| {
             feed.advance(keys); // A watch that is ahead of the feed cannot report its progress.
             (keys.revision(), keys.compacted())
         };
-        let (now, compacted) = self.store.look(look).await.map_err(|_| Gone)?;
+        let (now, compacted) = self.store.query(query).await.map_err(|_| Gone)?;
         let created = pb::WatchResponse { header: self.store.header(now), created: true, ..Default::default() };
         let start = if request.start_revision == 0 { now + 1 } else { request.start_revision };
         match self.add(request, start) {
@@ -248,7 +248,7 @@ impl Stream {
         let events = match watch.watcher.take() {
             Taken::Nothing => return Ok(()),
             Taken::Some(events) => events,
-            Taken::TooOld => match in_turn(self.store.look(watch.watcher.history_reader())).await.map_err(|_| Gone)? {
+            Taken::TooOld => match in_turn(self.store.query(watch.watcher.history_reader())).await.map_err(|_| Gone)? {
                 Ok(events) => events,
                 Err(compacted) => return self.end_compacted(id, compacted).await,
             },

@@ -10,30 +10,34 @@ use raftdeck_replica::group::Reply;
 use raftdeck_shared::wire::{self, groups_server::Groups, operator_request::Request as Asked, place_request::Change};
 use tonic::{Request, Response, Status};
 
-use super::{
-    admin::membership::{CHANGE_MAX, within},
-    call::audit,
-    jobs::service::JobsService,
-};
-use crate::access::Caller;
+use super::{call, jobs::service::JobsService};
+use crate::{access::Caller, context::NodeContext};
+
+#[derive(Debug)]
+pub(super) struct GroupsService {
+    /// That of group 1, which has the placement table.
+    pub(super) context: std::sync::Arc<NodeContext>,
+    /// Takes what other nodes send about jobs.
+    pub(super) jobs: JobsService,
+}
 
 #[tonic::async_trait]
-impl Groups for JobsService {
+impl Groups for GroupsService {
     async fn deliver(&self, request: Request<wire::DeliverRequest>) -> Result<Response<wire::DeliverReply>, Status> {
         let messages =
             decode(&request.get_ref().messages).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.receive(Parcel::Commands(messages)).await.map(|()| Response::new(wire::DeliverReply {}))
+        self.jobs.receive(Parcel::Commands(messages)).await.map(|()| Response::new(wire::DeliverReply {}))
     }
 
     async fn forward(&self, request: Request<wire::ForwardRequest>) -> Result<Response<wire::ForwardReply>, Status> {
         let node = Caller::of(&request);
         Ok(Response::new(wire::ForwardReply {
-            message: self.serve_forwarded(request.into_inner(), node).await?.into(),
+            message: self.jobs.serve_forwarded(request.into_inner(), node).await?.into(),
         }))
     }
 
     async fn place(&self, request: Request<wire::PlaceRequest>) -> Result<Response<wire::PlaceReply>, Status> {
-        if self.groups.len() == 1 {
+        if self.context.handles.len() == 1 {
             return Err(Status::aborted("this cluster has one group, and every node has a replica of it"));
         }
         let op = match request.get_ref().change.ok_or_else(|| Status::invalid_argument("the request has no change"))? {
@@ -44,9 +48,7 @@ impl Groups for JobsService {
             }
             Change::Leader(wire::LeaderMove { group, to }) => Op::MoveLeader { group: GroupId(group), to: NodeId(to) },
         };
-        let placed = self.change_table(op).await;
-        audit::record(&self.view, &Caller::of(&request), Asked::Place(*request.get_ref()), &placed);
-        Ok(Response::new(wire::PlaceReply { index: placed? }))
+        self.change_table(&Caller::of(&request), op, Asked::Place(*request.get_ref())).await
     }
 
     async fn announce_recovery(
@@ -57,29 +59,26 @@ impl Groups for JobsService {
         if recovery.group == GroupId::FIRST {
             return Err(Status::invalid_argument("the recovery of group 1 is not announced"));
         }
-        let placed = self.change_table(Op::Recover(recovery)).await;
-        audit::record(&self.view, &Caller::of(&request), Asked::Recover(request.get_ref().clone()), &placed);
-        Ok(Response::new(wire::PlaceReply { index: placed? }))
+        self.change_table(&Caller::of(&request), Op::Recover(recovery), Asked::Recover(request.into_inner())).await
     }
 
     async fn recover(&self, request: Request<wire::RecoverRequest>) -> Result<Response<wire::RecoverReply>, Status> {
         let reply = self.continue_group(request.get_ref()).await;
         let asked = Some(request.get_ref().clone()).filter(|asked| !asked.trial).map(Asked::Recover);
-        audit::record(&self.view, &Caller::of(&request), asked, &reply);
+        call::record(&self.context, &Caller::of(&request), asked, &reply);
         reply.map(Response::new)
     }
 }
 
-impl JobsService {
-    /// Returns the index of the change.
-    async fn change_table(&self, op: Op) -> Result<u64, Status> {
-        let applied =
-            within(&self.view, self.view.limit(CHANGE_MAX), self.handle().request_other(op.into(), None)).await;
-        applied.and_then(|applied| match applied.reply {
-            Reply::Placement(outcome) => {
-                outcome.map(|()| applied.index.0).map_err(|refusal| Status::aborted(refusal.to_string()))
-            }
+impl GroupsService {
+    async fn change_table(&self, caller: &Caller, op: Op, audit: Asked) -> Result<Response<wire::PlaceReply>, Status> {
+        call::propose(&self.context, caller, (op.into(), audit), |applied| match applied.reply {
+            Reply::Placement(outcome) => match *outcome {
+                Ok(()) => Ok(Response::new(wire::PlaceReply { index: applied.index.0 })),
+                Err(refusal) => Err(Status::aborted(refusal.to_string())),
+            },
             other => Err(Status::internal(format!("not the reply to a change of the placement: {other:?}"))),
         })
+        .await
     }
 }

@@ -6,19 +6,16 @@ use raftdeck_replica::group::recovery::{Order, Source};
 use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
 use tonic::Status;
 
-use crate::{
-    api::{call::refusal::refused, jobs::service::JobsService},
-    clock::wall_ms,
-    handle::Control,
-};
+use super::GroupsService;
+use crate::{api::call::refusal::refused, clock::wall_ms, handle::Control};
 
-impl JobsService {
+impl GroupsService {
     pub(super) fn recovery_of(&self, request: &RecoverRequest) -> Result<Recovery, Status> {
-        let (group, count) = (GroupId(request.group), self.groups.len());
+        let (group, count) = (GroupId(request.group), self.context.handles.len());
         if group.position() >= count {
             return Err(Status::invalid_argument(format!("group {}: expected 1 to {count}", group.0)));
         }
-        let table = self.view.table.borrow();
+        let table = self.context.table.borrow();
         let nodes = table.iter().flat_map(|table| table.nodes().keys().copied());
         let silent = nodes.filter(|node| !request.answering.contains(&node.0)).collect();
         Ok(Recovery { group, node: NodeId(request.node), generation: request.generation, silent })
@@ -27,8 +24,8 @@ impl JobsService {
     /// Has no time limit, because it copies the state database.
     pub(super) async fn continue_group(&self, request: &RecoverRequest) -> Result<RecoverReply, Status> {
         let recovery = self.recovery_of(request)?;
-        if recovery.node != self.view.node {
-            return Err(Status::invalid_argument(format!("this is {}, not {}", self.view.node, recovery.node)));
+        if recovery.node != self.context.node {
+            return Err(Status::invalid_argument(format!("this is {}, not {}", self.context.node, recovery.node)));
         }
         let source = match RecoverySource::try_from(request.source) {
             Ok(RecoverySource::Replica) => Source::Replica,
@@ -36,7 +33,7 @@ impl JobsService {
             Ok(RecoverySource::Empty) => Source::Empty,
             Err(_) => return Err(Status::invalid_argument(format!("source {}: expected 0 to 2", request.source))),
         };
-        let handle = &self.view.handles[recovery.group.position()];
+        let handle = &self.context.handles[recovery.group.position()];
         let last = handle
             .control(Control::Recover(Box::new(Order {
                 recovery,
@@ -45,6 +42,6 @@ impl JobsService {
                 is_trial: request.trial,
             })))
             .await;
-        Ok(RecoverReply { last: last.map_err(|error| refused(&self.view, &error))?.0 })
+        Ok(RecoverReply { last: last.map_err(|error| refused(&self.context, &error))?.0 })
     }
 }

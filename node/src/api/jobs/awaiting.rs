@@ -23,21 +23,22 @@ impl JobsService {
     ) -> Result<bool, Status> {
         let wire::AwaitJobsRequest { claim, after_index } = request;
         let claim = claim.ok_or_else(|| Status::invalid_argument("the request has no claim"))?;
-        let (terms, ask) = operations::prepare(self, claim, caller)?;
-        let Op::Claim(claim) = ask.op else { unreachable!("the request is a claim") };
-        let (claim, end) = (Arc::new(claim), Instant::now() + terms.wait.unwrap_or_default());
-        let mut pulse = self.handle().pulse();
+        let operations::Prepared { details, proposal, .. } = operations::prepare(self, claim, caller)?;
+        let Op::Claim(claim) = proposal.op else { unreachable!("the request is a claim") };
+        let (claim, end) = (Arc::new(claim), Instant::now() + details.wait.unwrap_or_default());
+        let mut replica_state = self.handle().replica_state();
         loop {
-            let (now, claim, next_look) = (*pulse.borrow_and_update(), Arc::clone(&claim), Instant::now() + LOOK_EVERY);
+            let (now, claim, next_look) =
+                (*replica_state.borrow_and_update(), Arc::clone(&claim), Instant::now() + LOOK_EVERY);
             if !now.leads || !now.in_touch {
                 let refused = if now.leads { Refused::NoMajority } else { Refused::NotLeader { leader: now.leader } };
                 return Err(self.status(&refused.into()));
             }
-            let look = self.handle().look(move |replica, _| replica.machine().service().jobs.claimable(&claim));
-            if now.applied > after_index && look.await.map_err(|_| stopping())? {
+            let query = self.handle().query(move |replica, _| replica.machine().service().jobs.claimable(&claim));
+            if now.applied > after_index && query.await.map_err(|_| stopping())? {
                 return Ok(true);
             }
-            match timeout_at(end, pulse.changed()).await {
+            match timeout_at(end, replica_state.changed()).await {
                 Ok(Err(_)) => return Err(stopping()),
                 Ok(Ok(())) if Instant::now() < end => sleep_until(next_look).await,
                 _ => return Ok(false),

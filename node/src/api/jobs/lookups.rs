@@ -10,7 +10,7 @@ use raftdeck_replica::group::Applied;
 use tonic::{Code, Status};
 
 use super::{across::inquiry::Inquiry, service::JobsService};
-use crate::handle::Ask;
+use crate::handle::Proposal;
 
 /// Most parents that are looked up while the replica waits.
 const LOOKUPS_MAX: usize = 256;
@@ -29,16 +29,16 @@ impl JobsService {
         }
     }
 
-    /// Carries out such an operation, and reads again if a reading is outdated. The caller sets the time limit.
-    pub(super) async fn read_and_propose(&self, ask: Ask) -> Result<Applied, Status> {
+    /// Executes such an operation, and reads again if a reading is outdated. The caller sets the time limit.
+    pub(super) async fn read_and_propose(&self, proposal: Proposal) -> Result<Applied, Status> {
         loop {
-            let applied = match &ask.op {
+            let applied = match &proposal.op {
                 Op::Retry(retry) => {
-                    self.propose(Ask { op: self.look_up(retry.job).await?.retry(), ..ask.clone() }).await?
+                    self.propose(Proposal { op: self.look_up(retry.job).await?.retry(), ..proposal.clone() }).await?
                 }
-                Op::SubmitWith(submit) => self.submit_checked(submit, &ask).await?,
-                Op::SetSchedule(set) => self.set_unique_schedule(&set.name, &ask).await?,
-                _ => self.propose(ask.clone()).await?,
+                Op::SubmitWith(submit) => self.submit_checked(submit, &proposal).await?,
+                Op::SetSchedule(set) => self.set_unique_schedule(&set.name, &proposal).await?,
+                _ => self.propose(proposal.clone()).await?,
             };
             if !applied.reply.is_outdated() {
                 return Ok(applied);
@@ -46,14 +46,14 @@ impl JobsService {
         }
     }
 
-    async fn submit_checked(&self, submit: &SubmitWith, ask: &Ask) -> Result<Applied, Status> {
+    async fn submit_checked(&self, submit: &SubmitWith, proposal: &Proposal) -> Result<Applied, Status> {
         let checked = self.check(submit).await?;
         let has_lock = checked.lock.is_some();
         let live = checked.parents.iter().filter(|(_, parent)| **parent == Parent::Live).map(|(id, _)| *id);
-        let live = Vec::from_iter(live.filter(|id| id.group() != self.view.group.0));
-        let applied = match self.propose(Ask { op: Op::SubmitChecked(checked), ..ask.clone() }).await {
+        let live = Vec::from_iter(live.filter(|id| id.group() != self.context.group.0));
+        let applied = match self.propose(Proposal { op: Op::SubmitChecked(checked), ..proposal.clone() }).await {
             // A member is older. The submit works as it did in that release.
-            Err(status) if status.code() == Code::Unimplemented && !has_lock => self.propose(ask.clone()).await?,
+            Err(status) if status.code() == Code::Unimplemented && !has_lock => self.propose(proposal.clone()).await?,
             applied => applied?,
         };
         if !live.is_empty() && matches!(applied.reply, Reply::Submitted(Ok(_))) {
@@ -94,7 +94,7 @@ impl JobsService {
     /// Reads parents that are in one group. Returns none if that is another group, and it does not answer.
     async fn parents_anywhere(&self, ids: &[JobId]) -> Result<Vec<(JobId, Parent)>, Status> {
         let group = GroupId(ids[0].group());
-        if self.groups.len() == 1 || group == self.view.group {
+        if self.groups.len() == 1 || group == self.context.group {
             return self.parents(ids).await;
         }
         Ok(self
@@ -121,9 +121,9 @@ impl JobsService {
             return Ok(None);
         };
         let own = lock.clone();
-        let look =
+        let query =
             self.read_machine(move |machine| (machine.service().keys.holds_lock(&own, token), machine.applied()));
-        let (false, index) = look.await? else { return Ok(None) };
+        let (false, index) = query.await? else { return Ok(None) };
         let inquiry = Inquiry::Lock { lock: lock.clone(), token };
         let oldest: Option<i64> = match self.inquire(GroupId::FIRST, None, &inquiry, self.limit(OTHER_GROUP_MAX)).await
         {

@@ -1,19 +1,24 @@
 //! The operations on jobs: how a request on the wire becomes an operation of the state machine, and how the machine's
 //! reply becomes a reply on the wire.
 //!
-//! There is one `impl` of [`Serve`] for each operation. An operation may arrive as a request of its own (`jobs`) or as
-//! a call on a stream (`calls`); both use [`prepare`] and [`answer`].
+//! There is one `impl` of [`Serve`] for each operation. An operation may arrive as a request of its own (`rpc`) or as
+//! a call on a stream (`stream`); both use [`prepare`] and [`answer`].
 
 use std::time::Duration;
 
 use raftdeck_jobs::{
-    AckBatch, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, Delete, FailBatch, Heartbeat, JobId, JobState,
+    Acks, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, Delete, Failures, Heartbeat, JobId, JobState,
     LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
     Settled, Snooze,
 };
+use raftdeck_machine::Operation as _;
 use raftdeck_raft::Index;
 use raftdeck_replica::group::Applied;
-use raftdeck_shared::{client::CLAIM_WAIT_MAX, operations::OperationRequest, wire};
+use raftdeck_shared::{
+    client::CLAIM_WAIT_MAX,
+    operations::{Declared, Queues},
+    wire,
+};
 use tonic::Status;
 
 use super::{
@@ -25,63 +30,70 @@ use super::{
 };
 use crate::{
     access::Caller,
-    api::call::{confine, refusal::session_refused},
-    handle::Ask,
+    api::call::{Call, refusal::session_refused, scope},
+    handle::Proposal,
 };
 
-/// An operation that this node carries out.
-pub(super) trait Serve: OperationRequest {
+/// An operation that this node executes.
+pub(super) trait Serve: Declared {
     /// What the call and its reply depend on beside the operation itself.
-    fn terms(&self) -> Terms {
-        Terms::default()
+    fn details(&self) -> Details {
+        Details::default()
     }
 
     /// Converts the request. Limits are checked afterwards, by [`Op::validate`].
     fn into_op(self) -> Result<Op, Status>;
 
     /// Converts the machine's reply.
-    fn to_reply(terms: Terms, index: Index, reply: Reply) -> Result<Self::Reply, Status>;
+    fn to_reply(details: Details, index: Index, reply: Reply) -> Result<Self::Reply, Status>;
 }
 
 /// The part of a request that is needed for its reply.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Terms {
+pub(super) struct Details {
     /// How long a claim may wait for a job.
     pub(super) wait: Option<Duration>,
     /// How long each job of a claim is leased.
     pub(super) lease_ms: u64,
-    /// The job that the operation is about, if the reply states how that job ended.
+    /// The one job that the operation is about.
     pub(super) job: Option<JobId>,
 }
 
-/// Checks a request and converts it.
+/// A request that has passed its checks.
+pub(super) struct Prepared {
+    pub(super) details: Details,
+    pub(super) proposal: Proposal,
+    pub(super) call: Call,
+}
+
+/// Checks a request, converts it, and begins its call.
 ///
 /// # Errors
 /// A limit is exceeded, or the request is beyond what the caller may use.
-pub(super) fn prepare<O: Serve>(
-    service: &JobsService,
-    mut request: O,
-    caller: &Caller,
-) -> Result<(Terms, Ask), Status> {
-    let terms = request.terms();
-    let session =
-        caller.logged(service.session(request.session().take(), caller.principal.user().map(|user| &**user)))?;
+pub(super) fn prepare<O: Serve>(service: &JobsService, mut request: O, caller: &Caller) -> Result<Prepared, Status> {
+    let user = caller.principal.user().map(|user| &**user);
+    let session = caller.logged(service.session(request.session().take(), user))?;
+    let job = if let Queues::OfJob(id) = request.queues() { Some(JobId(id)) } else { None };
+    let (details, audit) = (Details { job, ..request.details() }, request.audit());
+    // A request that is invalid is told so first.
+    let in_scope = scope::check_queues(request.queues(), &caller.principal);
     let op = request.into_op()?;
     op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
     options::check_parents(&op, service.groups.len())?;
-    let mut ask = Ask { op, session, wait: terms.wait, user: None };
-    caller.logged(confine::confine(&mut ask, &caller.principal))?;
-    Ok((terms, ask))
+    let mut proposal = Proposal { op, session, wait: details.wait, user: None };
+    caller.logged(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;
+    let call = Call::begin(&service.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);
+    Ok(Prepared { details, proposal, call })
 }
 
 /// Converts the outcome of a request.
 ///
 /// # Errors
 /// The machine refused it.
-pub(super) fn answer<O: Serve>(terms: Terms, applied: Applied) -> Result<O::Reply, Status> {
+pub(super) fn answer<O: Serve>(details: Details, applied: Applied) -> Result<O::Reply, Status> {
     match applied.reply {
         Reply::SessionRefused(refusal) => Err(session_refused(refusal)),
-        reply => O::to_reply(terms, applied.index, reply),
+        reply => O::to_reply(details, applied.index, reply),
     }
 }
 
@@ -105,7 +117,7 @@ impl Serve for wire::SubmitRequest {
         options::submit(vec![job])
     }
 
-    fn to_reply(_: Terms, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
+    fn to_reply(_: Details, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
         let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
         let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
         Ok(wire::SubmitReply { job: jobs.first().map(submitted_to_wire) })
@@ -117,7 +129,7 @@ impl Serve for wire::SubmitBulkRequest {
         options::submit(self.jobs)
     }
 
-    fn to_reply(_: Terms, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
+    fn to_reply(_: Details, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
         let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
         let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
         Ok(wire::SubmitBulkReply { jobs: jobs.iter().map(submitted_to_wire).collect() })
@@ -125,9 +137,9 @@ impl Serve for wire::SubmitBulkRequest {
 }
 
 impl Serve for wire::ClaimRequest {
-    fn terms(&self) -> Terms {
+    fn details(&self) -> Details {
         let wait = Duration::from_millis(self.wait_ms).min(CLAIM_WAIT_MAX);
-        Terms { wait: Some(wait), lease_ms: self.lease_ms, ..Terms::default() }
+        Details { wait: Some(wait), lease_ms: self.lease_ms, ..Details::default() }
     }
 
     fn into_op(self) -> Result<Op, Status> {
@@ -142,9 +154,9 @@ impl Serve for wire::ClaimRequest {
         }))
     }
 
-    fn to_reply(terms: Terms, index: Index, reply: Reply) -> Result<wire::ClaimReply, Status> {
+    fn to_reply(details: Details, index: Index, reply: Reply) -> Result<wire::ClaimReply, Status> {
         let Reply::Claimed(jobs) = reply else { return Err(unexpected(&reply)) };
-        let jobs = jobs.into_iter().map(|job| claimed_to_wire(job, terms.lease_ms)).collect();
+        let jobs = jobs.into_iter().map(|job| claimed_to_wire(job, details.lease_ms)).collect();
         Ok(wire::ClaimReply { jobs, index: index.0 })
     }
 }
@@ -155,7 +167,7 @@ impl Serve for wire::HeartbeatLeasesRequest {
         Ok(Op::Heartbeat(Heartbeat { leases, lease_ms: self.lease_ms }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::HeartbeatLeasesReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::HeartbeatLeasesReply, Status> {
         let quiet = matches!(reply, Reply::QuietHeartbeats(_));
         let (Reply::Heartbeats(renewals) | Reply::QuietHeartbeats(renewals)) = reply else {
             return Err(unexpected(&reply));
@@ -167,10 +179,10 @@ impl Serve for wire::HeartbeatLeasesRequest {
 
 impl Serve for wire::AckRequest {
     fn into_op(self) -> Result<Op, Status> {
-        Ok(Op::Ack(AckBatch { acks: self.acks.into_iter().map(ack).collect::<Result<_, _>>()? }))
+        Ok(Op::Ack(Acks { acks: self.acks.into_iter().map(ack).collect::<Result<_, _>>()? }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
         let Reply::Acked(settled) = reply else { return Err(unexpected(&reply)) };
         Ok(settle_reply(index, settled))
     }
@@ -178,10 +190,10 @@ impl Serve for wire::AckRequest {
 
 impl Serve for wire::FailRequest {
     fn into_op(self) -> Result<Op, Status> {
-        Ok(Op::Fail(FailBatch { failures: self.failures.into_iter().map(failure).collect::<Result<_, _>>()? }))
+        Ok(Op::Fail(Failures { failures: self.failures.into_iter().map(failure).collect::<Result<_, _>>()? }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
         let Reply::Failed(settled) = reply else { return Err(unexpected(&reply)) };
         Ok(settle_reply(index, settled))
     }
@@ -197,7 +209,7 @@ impl Serve for wire::ReleaseRequest {
         })
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
         let Reply::Released(settled) = reply else { return Err(unexpected(&reply)) };
         Ok(settle_reply(index, settled))
     }
@@ -208,15 +220,11 @@ fn settle_reply(index: Index, settled: Vec<Result<Settled, LeaseRefusal>>) -> wi
 }
 
 impl Serve for wire::CancelRequest {
-    fn terms(&self) -> Terms {
-        Terms { job: Some(JobId(self.id)), ..Terms::default() }
-    }
-
     fn into_op(self) -> Result<Op, Status> {
         Ok(Op::Cancel(Cancel { job: JobId(self.id) }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::CancelReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::CancelReply, Status> {
         let Reply::Cancelled(outcome) = reply else { return Err(unexpected(&reply)) };
         let state = match outcome.map_err(|refusal| Status::not_found(refusal.to_string()))? {
             CancelOutcome::Cancelled => Some(JobState::Cancelled),
@@ -228,15 +236,11 @@ impl Serve for wire::CancelRequest {
 }
 
 impl Serve for wire::RetryRequest {
-    fn terms(&self) -> Terms {
-        Terms { job: Some(JobId(self.id)), ..Terms::default() }
-    }
-
     fn into_op(self) -> Result<Op, Status> {
         Ok(Op::Retry(Retry { job: JobId(self.id) }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::RetryReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::RetryReply, Status> {
         let Reply::Retried(outcome) = reply else { return Err(unexpected(&reply)) };
         let (state, refused) = match &outcome {
             Ok(RetryOutcome::Available | RetryOutcome::AlreadyAvailable) => (Some(JobState::Available), String::new()),
@@ -252,15 +256,11 @@ impl Serve for wire::RetryRequest {
 }
 
 impl Serve for wire::ChangeJobRequest {
-    fn terms(&self) -> Terms {
-        Terms { job: Some(JobId(self.id)), ..Terms::default() }
-    }
-
     fn into_op(self) -> Result<Op, Status> {
         Ok(Op::ChangeJob(ChangeJob { job: JobId(self.id), change: choice(&self.change)? }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::ChangeJobReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::ChangeJobReply, Status> {
         match reply {
             Reply::JobChanged(Ok(state)) => Ok(wire::ChangeJobReply { state: state.number().into(), index: index.0 }),
             Reply::JobChanged(Err(refusal @ ChangeRefusal::Unknown(_))) => Err(Status::not_found(refusal.to_string())),
@@ -275,7 +275,7 @@ impl Serve for wire::PauseQueueRequest {
         Ok(Op::PauseQueue(PauseQueue { queue: self.queue.into(), paused: self.paused }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::PauseQueueReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::PauseQueueReply, Status> {
         let Reply::QueuePaused(outcome) = reply else { return Err(unexpected(&reply)) };
         let PauseOutcome { changed } = outcome.map_err(|refusal| Status::out_of_range(refusal.to_string()))?;
         Ok(wire::PauseQueueReply { changed, index: index.0 })
@@ -289,7 +289,7 @@ impl Serve for wire::PurgeRequest {
         Ok(Op::Purge(Purge { queue, state, older_than_ms: self.older_than_ms }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::PurgeReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::PurgeReply, Status> {
         let Reply::Purged { before_ms } = reply else { return Err(unexpected(&reply)) };
         Ok(wire::PurgeReply { before_ms, index: index.0 })
     }
@@ -300,7 +300,7 @@ impl Serve for wire::DeleteRequest {
         Ok(Op::Delete(Delete { jobs: self.ids.into_iter().map(JobId).collect() }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::DeleteReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::DeleteReply, Status> {
         let Reply::Deleted { unfinished } = reply else { return Err(unexpected(&reply)) };
         Ok(wire::DeleteReply { unfinished: unfinished.into_iter().map(|job| job.0).collect(), index: index.0 })
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_jobs::{Happen, JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SetLimits};
+use raftdeck_jobs::{JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SendEvent, SetLimits};
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
 use tonic::Status;
 
 use super::{
-    operations::{Serve, Terms, unexpected},
+    operations::{Details, Serve, unexpected},
     service::JobsService,
 };
 use crate::api::call::refusal::stopping;
@@ -22,11 +22,11 @@ const BEHIND_MAX: usize = 5;
 
 impl Serve for wire::EventRequest {
     fn into_op(self) -> Result<Op, Status> {
-        Ok(Op::Happen(Happen { event: self.name.into() }))
+        Ok(Op::SendEvent(SendEvent { event: self.name.into() }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::EventReply, Status> {
-        let Reply::Happened { waiting } = reply else { return Err(unexpected(&reply)) };
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::EventReply, Status> {
+        let Reply::EventSent { waiting } = reply else { return Err(unexpected(&reply)) };
         Ok(wire::EventReply { waiting, index: index.0 })
     }
 }
@@ -47,7 +47,7 @@ impl Serve for wire::SetLimitsRequest {
         }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::SetLimitsReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::SetLimitsReply, Status> {
         let Reply::LimitsSet(outcome) = reply else { return Err(unexpected(&reply)) };
         let LimitsOutcome { changed } = outcome.map_err(|refusal| Status::out_of_range(refusal.to_string()))?;
         Ok(wire::SetLimitsReply { changed, index: index.0 })
@@ -56,13 +56,13 @@ impl Serve for wire::SetLimitsRequest {
 
 impl JobsService {
     pub(super) async fn read_limits(&self, request: wire::LimitsRequest) -> Result<wire::LimitsReply, Status> {
-        self.until_readable(request.min_index).await?;
-        let look = self.handle().look(|replica, _| {
+        crate::api::call::until_readable(&self.context, request.min_index).await?;
+        let query = self.handle().query(|replica, _| {
             let jobs = &replica.machine().service().jobs;
             let queues = jobs.limited_queues().map(|(queue, limits)| to_wire(queue, limits)).collect();
             wire::LimitsReply { queues, applied: replica.machine().applied(), waits: waits(jobs) }
         });
-        look.await.map_err(|_| stopping())
+        query.await.map_err(|_| stopping())
     }
 }
 

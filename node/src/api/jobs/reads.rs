@@ -11,24 +11,19 @@ use raftdeck_replica::{
     storage::{JobFilter, JobPart, StateStore, StorageError},
 };
 use raftdeck_shared::wire;
-use tokio::time::timeout;
 use tonic::Status;
 
 use super::{
     convert::{job_to_wire, known_state},
-    operations::{self, Terms},
+    operations::{self, Details},
     service::JobsService,
 };
 use crate::{
     access::Caller,
-    api::call::{confine, refusal::stopping},
+    api::call::{refusal::stopping, scope},
     clock::wall_ms,
-    handle::{Control, RequestError},
     legacy,
 };
-
-/// Time limit for a majority to confirm the leader, and for the wanted index to be applied.
-pub(crate) const READ_MAX: Duration = Duration::from_millis(1500);
 
 const LIST_DEFAULT: u32 = 50;
 const LIST_MAX: u32 = 1000;
@@ -47,7 +42,7 @@ const ERROR_CHARS: usize = 200;
 
 impl JobsService {
     pub(super) async fn read_job(&self, request: wire::GetRequest, caller: &Caller) -> Result<wire::GetReply, Status> {
-        self.until_readable(request.min_index).await?;
+        crate::api::call::until_readable(&self.context, request.min_index).await?;
         let (job, applied) = self.find_existing(JobId(request.id)).await?;
         if !caller.principal.may_use(&job.queue) {
             return Err(no_job(job.id));
@@ -65,8 +60,8 @@ impl JobsService {
         request: wire::ListRequest,
         caller: &Caller,
     ) -> Result<wire::ListReply, Status> {
-        confine::check_queue(&request.queue, &caller.principal)?;
-        self.until_readable(request.min_index).await?;
+        scope::check_queue(&request.queue, &caller.principal)?;
+        crate::api::call::until_readable(&self.context, request.min_index).await?;
         let limit = match request.limit {
             0 => LIST_DEFAULT,
             n if n <= LIST_MAX => n,
@@ -82,38 +77,16 @@ impl JobsService {
     /// read, so each call looks at a limited number of jobs.
     async fn next_jobs(&self, mut filter: JobFilter, limit: usize) -> Result<(JobPart, u64), Status> {
         // The machine first: a job that finishes between the two reads is then found twice, not missed.
-        let look = self.handle().look(move |replica, _| {
+        let query = self.handle().query(move |replica, _| {
             let (machine, jobs) = (replica.machine(), &replica.machine().service().jobs);
             filter.deleted = jobs.deleted().to_vec();
             filter.withdrawn = jobs.withdrawn().clone();
             (held_jobs(jobs, &filter, limit), machine.applied(), filter)
         });
-        let (held, applied, filter) = look.await.map_err(|_| stopping())?;
+        let (held, applied, filter) = query.await.map_err(|_| stopping())?;
         let down_to = held.next.unwrap_or(JobId(0));
         let stored = self.read_state_db(move |conn, store| store.list_finished(conn, &filter, down_to, limit)).await?;
         Ok((JobPart::join(vec![held, stored], limit), applied))
-    }
-
-    /// Waits until a majority has confirmed this leader after the call, and both what was committed then and `min_index`
-    /// are applied. The caller may have that index from another node.
-    pub(crate) async fn until_readable(&self, min_index: u64) -> Result<(), Status> {
-        let mut pulse = self.handle().pulse();
-        let confirmed = async {
-            self.handle().control(Control::Read).await?;
-            pulse.wait_for(|p| p.applied >= min_index).await.map(|_| ()).map_err(|_| RequestError::Stopping)
-        };
-        match timeout(self.limit(READ_MAX), confirmed).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(RequestError::Stopping)) => Err(stopping()),
-            Ok(Err(error)) => Err(self.status(&error)),
-            Err(_) => {
-                let name = self.view.book.name_of(self.view.node);
-                let within = self.limit(READ_MAX).as_millis();
-                Err(Status::unavailable(format!(
-                    "no majority confirmed {name} as leader within {within} ms, or it has not applied index {min_index}"
-                )))
-            }
-        }
     }
 
     /// Finds a job and the index up to which it was read.
@@ -123,9 +96,9 @@ impl JobsService {
     }
 
     /// Looks up how a job ended if the machine no longer knows it.
-    pub(super) async fn complete(&self, terms: Terms, mut applied: Applied) -> Result<Applied, Status> {
+    pub(super) async fn complete(&self, details: Details, mut applied: Applied) -> Result<Applied, Status> {
         if let Some(state) = operations::missing_state(&mut applied.reply)
-            && let Some(id) = terms.job
+            && let Some(id) = details.job
         {
             *state = Some(self.find_existing(id).await?.0.state);
         }

@@ -21,7 +21,7 @@ static TURN: AtomicUsize = AtomicUsize::new(0);
 impl JobsService {
     /// Returns the group that the header of a request names. The listener has chosen this service by it.
     pub(super) fn named<T>(&self, request: &Request<T>) -> Option<GroupId> {
-        (self.groups.len() == 1 || request.metadata().contains_key(GROUP_HEADER)).then_some(self.view.group)
+        (self.groups.len() == 1 || request.metadata().contains_key(GROUP_HEADER)).then_some(self.context.group)
     }
 
     /// Whether this node passes a request to its groups, because the caller does not find them itself.
@@ -34,7 +34,7 @@ impl JobsService {
         call.map_or_else(|| TURN.fetch_add(1, Ordering::Relaxed), |call| digest(&(call.id, call.seq)) as usize)
     }
 
-    /// Returns the group that carries out an operation.
+    /// Returns the group that executes an operation.
     pub(super) fn group_for(&self, named: Option<GroupId>, request: &mut call::Request) -> Result<GroupId, Status> {
         if named.is_none() && request.session().is_some() {
             return Err(self.session_without_group());
@@ -70,7 +70,8 @@ impl JobsService {
                 .ok_or_else(|| format!("the call concerns {groups}; send it to each with the header {GROUP_HEADER}")),
             (None, Scope::Any(groups)) => {
                 // One that this node leads, or else redirects might never end.
-                let follows = |group: &GroupId| !self.groups[group.position()].view.handle.pulse().borrow().leads;
+                let follows =
+                    |group: &GroupId| !self.groups[group.position()].context.handle.replica_state().borrow().leads;
                 Ok(groups.in_turn(TURN.fetch_add(1, Ordering::Relaxed)).min_by_key(follows).expect("no scope is empty"))
             }
         };
@@ -97,7 +98,7 @@ impl JobsService {
         let Some(wire::SessionCall { id, seq }) = call else { return Ok(None) };
         let session = Some(SessionId(id)).filter(|id| id.is_shared()).unwrap_or(SessionId(id ^ self.session_mask()));
         if self.groups.len() > 1 && session.owner() != user.map_or(SessionOwner::NONE, SessionOwner::named) {
-            let group = self.view.group.0;
+            let group = self.context.group.0;
             return Err(Status::permission_denied(format!(
                 "session {id} was not opened by this user in group {group}"
             )));
@@ -108,6 +109,6 @@ impl JobsService {
     /// The bits in which the id of a session on the wire differs from that in the log. Two groups may open sessions at the same
     /// index. These bits are among those of the owner, so in any other group the session does not belong to its caller.
     pub(super) fn session_mask(&self) -> u64 {
-        (self.view.group.0 - 1) << 40
+        (self.context.group.0 - 1) << 40
     }
 }

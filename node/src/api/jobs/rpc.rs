@@ -1,34 +1,28 @@
 //! The job service: one method for each request. Conversions of operations are in `operations`, calls on a stream in
-//! `calls`, reads in `reads`.
+//! `stream`, reads in `reads`.
 
 use raftdeck_jobs::{JobId, Op, Reply, limits::SESSION_TTL_MS};
-use raftdeck_machine::Operation as _;
 use raftdeck_replica::group::Applied;
 use raftdeck_shared::{
     groups::GroupSet,
     wire::{self, answer::Outcome, call, jobs_server::Jobs},
 };
-use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     across::{forward::LEADER_MAX, reads::merged},
-    operations::{self, Serve, Terms},
-    service::{JobsService, OPERATION_MAX},
+    operations::{self, Prepared, Serve},
+    service::JobsService,
     stream::{self, Answers},
 };
 use crate::{
-    access::{Caller, Resource},
-    api::call::{
-        audit::{self, request_of},
-        confine,
-        refusal::unconfirmed,
-    },
-    handle::Ask,
+    access::Caller,
+    api::call::{CHANGE_MAX, scope, within},
+    handle::Proposal,
 };
 
 impl JobsService {
-    /// Carries out an operation that came as a request of its own.
+    /// Executes an operation that came as a request of its own.
     async fn perform<O: Serve>(&self, request: Request<O>) -> Result<Response<O::Reply>, Status> {
         let caller = Caller::of(&request);
         if self.passes_on(&request) {
@@ -38,48 +32,48 @@ impl JobsService {
                 .ok_or_else(|| Status::unknown("a node replied to another operation"));
         }
         let group = match self.groups.len() {
-            1 => self.view.group,
+            1 => self.context.group,
             _ => self.group_for(self.named(&request), &mut request.get_ref().clone().into_call())?,
         };
         let service = self.in_group(group)?;
-        let (terms, ask) = operations::prepare(&service, request.into_inner(), &caller)?;
-        let applied = service.carry_out(terms, ask, &caller).await?;
-        operations::answer::<O>(terms, applied).map(Response::new)
+        let prepared = operations::prepare(&service, request.into_inner(), &caller)?;
+        let details = prepared.details;
+        let applied = service.execute(prepared, &caller).await?;
+        operations::answer::<O>(details, applied).map(Response::new)
     }
 
-    /// Carries out any operation in this group.
+    /// Executes any operation in this group.
     pub(super) async fn call(&self, mut request: call::Request, caller: &Caller) -> Result<Outcome, Status> {
-        self.group_for(Some(self.view.group), &mut request)?;
-        let (terms, ask, convert) = stream::prepare(self, request, caller)?;
-        convert(terms, self.carry_out(terms, ask, caller).await?)
+        self.group_for(Some(self.context.group), &mut request)?;
+        let (prepared, convert) = stream::prepare(self, request, caller)?;
+        convert(prepared.details, self.execute(prepared, caller).await?)
     }
 
-    /// Carries out an operation, and records it if an operator asked for it.
-    pub(super) async fn carry_out(&self, terms: Terms, ask: Ask, caller: &Caller) -> Result<Applied, Status> {
-        let _bytes = caller.take(Resource::RequestBytes, ask.op.weight_bytes())?;
-        if let Some(job) = terms.job.filter(|_| caller.principal.queues().is_some()) {
+    /// Executes an operation that has passed its checks.
+    pub(super) async fn execute(&self, prepared: Prepared, caller: &Caller) -> Result<Applied, Status> {
+        let Prepared { details, proposal, call } = prepared;
+        if let Some(job) = details.job.filter(|_| caller.principal.queues().is_some()) {
             // To this caller, the jobs of other queues do not exist.
             self.read_job(wire::GetRequest { id: job.0, min_index: 0 }, caller).await?;
         }
-        let asked = request_of(&ask.op);
-        let applied = self.decide(ask).await;
-        audit::record(&self.view, caller, asked, &applied);
-        self.complete(terms, applied?).await
-    }
-
-    pub(super) async fn decide(&self, ask: Ask) -> Result<Applied, Status> {
-        let within = self.limit(OPERATION_MAX) + ask.wait.unwrap_or_default();
         let decided = async {
-            if self.reads_first(&ask.op) { Box::pin(self.read_and_propose(ask)).await } else { self.propose(ask).await }
+            match self.reads_first(&proposal.op) {
+                true => Box::pin(self.read_and_propose(proposal)).await,
+                false => self.propose(proposal).await,
+            }
         };
-        timeout(within, decided).await.map_err(|_| unconfirmed(within))?
+        self.complete(details, call.run(&self.context, caller, decided).await?).await
     }
 
-    /// Carries out an operation that no client has asked for.
+    /// Executes an operation that needs no reading first, and is charged to no caller.
+    pub(super) async fn decide(&self, proposal: Proposal) -> Result<Applied, Status> {
+        within(&self.context, CHANGE_MAX, self.handle().request(proposal)).await.map(Applied::of_jobs)
+    }
+
+    /// Executes an operation that no client has asked for.
     pub(super) async fn decide_own(&self, op: Op) -> Result<Applied, Status> {
         op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
-        let proposal = self.propose(Ask { op, session: None, wait: None, user: None });
-        timeout(self.limit(OPERATION_MAX), proposal).await.map_err(|_| unconfirmed(self.limit(OPERATION_MAX)))?
+        self.decide(Proposal::of(op)).await
     }
 }
 
@@ -107,9 +101,9 @@ macro_rules! serve {
                     return Ok(Response::new(wire::OpenSessionReply { session, idle_ms_max: SESSION_TTL_MS }));
                 }
                 self.named(&request).ok_or_else(|| self.session_without_group())?;
-                let mut ask = Ask { op: Op::OpenSession, session: None, wait: None, user: None };
-                confine::confine(&mut ask, &Caller::of(&request).principal)?;
-                match self.decide(ask).await?.reply {
+                let mut proposal = Proposal::of(Op::OpenSession);
+                scope::confine(&mut proposal, &Caller::of(&request).principal)?;
+                match self.decide(proposal).await?.reply {
                     Reply::SessionOpened { session } => {
                         let session = session.0 ^ self.session_mask();
                         Ok(Response::new(wire::OpenSessionReply { session, idle_ms_max: SESSION_TTL_MS }))
@@ -145,7 +139,7 @@ macro_rules! serve {
 
             async fn list(&self, request: Request<wire::ListRequest>) -> Result<Response<wire::ListReply>, Status> {
                 let caller = Caller::of(&request);
-                confine::check_queue(&request.get_ref().queue, &caller.principal)?;
+                scope::check_queue(&request.get_ref().queue, &caller.principal)?;
                 if self.passes_on(&request)
                     && let Some(reply) = merged(self.list_all(request.get_ref().clone(), &caller).await)
                 {

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::{
     convert::{choice, new_job},
-    operations::{Serve, Terms, unexpected},
+    operations::{Details, Serve, unexpected},
     options::has_options,
     service::JobsService,
 };
@@ -53,7 +53,7 @@ impl Serve for wire::SetScheduleRequest {
         }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::ScheduleReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::ScheduleReply, Status> {
         schedule_reply(index, reply)
     }
 }
@@ -72,7 +72,7 @@ impl Serve for wire::ChangeScheduleRequest {
         Ok(Op::ChangeSchedule(ChangeSchedule { name: self.name.into(), change }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::ScheduleReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::ScheduleReply, Status> {
         schedule_reply(index, reply)
     }
 }
@@ -101,7 +101,7 @@ fn zone(name: &str) -> Result<Zone, Status> {
 
 impl JobsService {
     pub(super) async fn read_schedules(&self, request: wire::SchedulesRequest) -> Result<wire::SchedulesReply, Status> {
-        self.until_readable(request.min_index).await?;
+        crate::api::call::until_readable(&self.context, request.min_index).await?;
         let name = Name::from(request.name);
         if !name.is_empty() {
             let (schedules, applied) = self.schedules(move |jobs| one(jobs, &name).ok_or(name)).await?;

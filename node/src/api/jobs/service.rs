@@ -16,17 +16,14 @@ use crate::{
         state_db::StateDb,
     },
     context::NodeContext,
-    handle::{Ask, Handle, Pulse, RequestError},
+    handle::{Handle, Proposal, ReplicaState, RequestError},
     net::listener::no_group,
 };
 
-/// Time limit of an operation, after which its outcome is unknown. The caller's own deadline may be shorter.
-pub(crate) const OPERATION_MAX: Duration = Duration::from_secs(5);
-
 /// What the api needs of one group.
 #[derive(Debug)]
-pub(crate) struct Served {
-    pub(crate) view: Arc<NodeContext>,
+pub(crate) struct GroupParts {
+    pub(crate) context: Arc<NodeContext>,
     pub(crate) state_db: StateDb,
     pub(crate) keys: etcd::Store,
 }
@@ -34,42 +31,42 @@ pub(crate) struct Served {
 /// The job service of one group. Clones share everything.
 #[derive(Clone, Debug)]
 pub(crate) struct JobsService {
-    pub(crate) view: Arc<NodeContext>,
+    pub(crate) context: Arc<NodeContext>,
     pub(super) state_db: StateDb,
-    pub(crate) groups: Arc<[Served]>,
+    pub(crate) groups: Arc<[GroupParts]>,
     pub(super) peers: Arc<Peers>,
 }
 
 impl JobsService {
     /// Returns the job service of group 1. `client` reaches the other nodes.
-    pub(crate) fn new(groups: Arc<[Served]>, client: &Client) -> JobsService {
-        let (view, state_db) = (Arc::clone(&groups[0].view), groups[0].state_db.clone());
-        JobsService { view, state_db, peers: Arc::new(Peers::new(client, groups.len())), groups }
+    pub(crate) fn new(groups: Arc<[GroupParts]>, client: &Client) -> JobsService {
+        let (context, state_db) = (Arc::clone(&groups[0].context), groups[0].state_db.clone());
+        JobsService { context, state_db, peers: Arc::new(Peers::new(client, groups.len())), groups }
     }
 
     /// Returns the job service of a group.
     pub(crate) fn in_group(&self, group: GroupId) -> Result<JobsService, Status> {
         let served = self.groups.get(group.position()).ok_or_else(|| no_group(group.0, self.groups.len()))?;
         let (groups, peers) = (Arc::clone(&self.groups), Arc::clone(&self.peers));
-        Ok(JobsService { view: Arc::clone(&served.view), state_db: served.state_db.clone(), groups, peers })
+        Ok(JobsService { context: Arc::clone(&served.context), state_db: served.state_db.clone(), groups, peers })
     }
 
     /// Redirects unless this node leads the group.
     pub(super) fn must_lead(&self) -> Result<(), Status> {
-        let Pulse { leads, leader, .. } = *self.handle().pulse().borrow();
+        let ReplicaState { leads, leader, .. } = *self.handle().replica_state().borrow();
         if leads { Ok(()) } else { Err(self.status(&Refused::NotLeader { leader }.into())) }
     }
 
     /// Hands an operation to the replica as it is. The caller sets the time limit.
-    pub(super) async fn propose(&self, ask: Ask) -> Result<Applied, Status> {
-        self.handle().request(ask).await.map_err(|error| self.status(&error))
+    pub(super) async fn propose(&self, proposal: Proposal) -> Result<Applied, Status> {
+        self.handle().request(proposal).await.map(Applied::of_jobs).map_err(|error| self.status(&error))
     }
 
     pub(super) async fn read_machine<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Machine) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        self.handle().look(move |replica, _| read(replica.machine())).await.map_err(|_| stopping())
+        self.handle().query(move |replica, _| read(replica.machine())).await.map_err(|_| stopping())
     }
 
     /// Reads the jobs. `read` also gets the last index that was applied.
@@ -82,15 +79,15 @@ impl JobsService {
 
     /// See [`NodeContext::limit`].
     pub(crate) fn limit(&self, default: Duration) -> Duration {
-        self.view.limit(default)
+        self.context.limit(default)
     }
 
     pub(crate) fn handle(&self) -> &Handle {
-        &self.view.handle
+        &self.context.handle
     }
 
     /// Converts the reason why a request has no reply.
     pub(crate) fn status(&self, error: &RequestError) -> Status {
-        refused(&self.view, error)
+        refused(&self.context, error)
     }
 }

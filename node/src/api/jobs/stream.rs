@@ -15,13 +15,12 @@ use std::{
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use raftdeck_jobs::SessionId;
-use raftdeck_machine::Operation as _;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::{self, Applied};
 use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
     operations::OperationRequest as _,
-    wire::{self, answer::Outcome, call, operator_request::Request},
+    wire::{self, answer::Outcome, call},
 };
 use tokio::{
     sync::mpsc,
@@ -31,16 +30,15 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{
-    operations::{self, Serve, Terms},
-    service::{JobsService, OPERATION_MAX},
+    operations::{self, Details, Prepared, Serve},
+    service::JobsService,
 };
 use crate::{
-    access::{Caller, Permit, Resource},
-    api::call::{
-        audit::{self, request_of},
-        refusal::unconfirmed,
+    access::Caller,
+    api::{
+        call::{Call, refusal::unconfirmed},
+        etcd,
     },
-    handle::Ask,
 };
 
 /// Interval at which calls past their deadline are looked for.
@@ -56,18 +54,15 @@ const LARGE_FRAME_CALLS: usize = 256;
 pub(super) type Answers = ReceiverStream<Result<wire::AnswerFrame, Status>>;
 
 /// Converts the outcome of a call. There is one function for each operation.
-pub(super) type Convert = fn(Terms, Applied) -> Result<Outcome, Status>;
+pub(super) type Convert = fn(Details, Applied) -> Result<Outcome, Status>;
 
 /// A call without an answer.
 struct Pending {
     service: Arc<JobsService>,
-    terms: Terms,
+    details: Details,
     convert: Convert,
     deadline: Instant,
-    within: Duration,
-    /// If it is a request of an operator.
-    asked: Option<Request>,
-    _bytes: Option<Permit>,
+    call: Call,
 }
 
 /// Serves a stream until its end. `named` is the group in its header.
@@ -208,7 +203,7 @@ impl CallStream {
     fn take_for(&mut self, service: &Arc<JobsService>, calls: Vec<wire::Call>) {
         let is_limited = self.caller.principal.queues().is_some();
         let now = Instant::now();
-        let mut asks = Vec::with_capacity(calls.len());
+        let mut proposals = Vec::with_capacity(calls.len());
         for wire::Call { number, request, .. } in calls {
             let request = match request {
                 Some(call::Request::Keys(request)) => {
@@ -220,37 +215,24 @@ impl CallStream {
             match self.prepare(service, number, request) {
                 Err(status) => self.answer(number, Err(status)),
                 // The leader reads something first.
-                Ok((terms, ask, convert)) if service.reads_first(&ask.op) || (is_limited && terms.job.is_some()) => {
-                    let (service, caller) = (Arc::clone(service), self.caller.clone());
+                Ok((prepared, convert))
+                    if service.reads_first(&prepared.proposal.op) || (is_limited && prepared.details.job.is_some()) =>
+                {
+                    let (service, caller, details) = (Arc::clone(service), self.caller.clone(), prepared.details);
                     self.lookups.push(Box::pin(async move {
-                        let applied = service.carry_out(terms, ask, &caller).await;
-                        (number, applied.and_then(|applied| convert(terms, applied)))
+                        let applied = service.execute(prepared, &caller).await;
+                        (number, applied.and_then(|applied| convert(details, applied)))
                     }));
                 }
-                Ok((terms, ask, convert)) => match self.caller.take(Resource::RequestBytes, ask.op.weight_bytes()) {
-                    Err(status) => self.answer(number, Err(status)),
-                    Ok(bytes) => {
-                        let within = service.limit(OPERATION_MAX) + terms.wait.unwrap_or_default();
-                        let (asked, deadline) = (request_of(&ask.op), now + within);
-                        self.pending.insert(
-                            number,
-                            Pending {
-                                service: Arc::clone(service),
-                                terms,
-                                convert,
-                                deadline,
-                                within,
-                                asked,
-                                _bytes: bytes,
-                            },
-                        );
-                        asks.push((number, ask));
-                    }
-                },
+                Ok((Prepared { details, proposal, call }, convert)) => {
+                    let (service, deadline) = (Arc::clone(service), now + call.within);
+                    self.pending.insert(number, Pending { service, details, convert, deadline, call });
+                    proposals.push((number, proposal));
+                }
             }
         }
-        let numbers: Vec<u64> = asks.iter().map(|(number, _)| *number).collect();
-        if let Err(error) = service.handle().request_all(asks, &self.replies) {
+        let numbers: Vec<u64> = proposals.iter().map(|(number, _)| *number).collect();
+        if let Err(error) = service.handle().request_all(proposals, &self.replies) {
             for number in numbers {
                 self.pending.remove(&number);
                 self.answer(number, Err(service.status(&error)));
@@ -264,7 +246,7 @@ impl CallStream {
         self.lookups.push(Box::pin(async move {
             let outcome = async {
                 is_allowed?;
-                service.keys(request).await
+                etcd::serve_forwarded(&service.context, &request, service.session(request.session, None)?).await
             };
             (number, outcome.await)
         }));
@@ -275,7 +257,7 @@ impl CallStream {
         service: &JobsService,
         number: u64,
         request: Option<call::Request>,
-    ) -> Result<(Terms, Ask, Convert), Status> {
+    ) -> Result<(Prepared, Convert), Status> {
         let request = request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
         if self.pending.contains_key(&number) {
             return Err(Status::invalid_argument(format!("call {number} is already pending")));
@@ -285,19 +267,18 @@ impl CallStream {
 
     /// Answers a call that the replica has decided, unless it was answered at its deadline.
     fn decided(&mut self, number: u64, outcome: group::Outcome) {
-        let Some(Pending { service, terms, convert, asked, .. }) = self.pending.remove(&number) else { return };
+        let Some(Pending { service, details, convert, call, .. }) = self.pending.remove(&number) else { return };
         let outcome = outcome.map_err(|refused| service.status(&refused.into()));
-        audit::record(&self.service.view, &self.caller, asked, &outcome);
-        let mut applied = match outcome {
+        let mut applied = match call.end(&service.context, &self.caller, outcome) {
             Ok(applied) => applied,
             Err(status) => return self.answer(number, Err(status)),
         };
         if operations::missing_state(&mut applied.reply).is_none() {
-            return self.answer(number, convert(terms, applied));
+            return self.answer(number, convert(details, applied));
         }
         self.lookups.push(Box::pin(async move {
-            let applied = service.complete(terms, applied).await;
-            (number, applied.and_then(|applied| convert(terms, applied)))
+            let applied = service.complete(details, applied).await;
+            (number, applied.and_then(|applied| convert(details, applied)))
         }));
     }
 
@@ -311,8 +292,8 @@ impl CallStream {
         let now = Instant::now();
         let late: Vec<_> = self.pending.extract_if(.., |_, pending| pending.deadline <= now).collect();
         for (number, pending) in late {
-            let outcome = Err(unconfirmed(pending.within));
-            audit::record(&self.service.view, &self.caller, pending.asked, &outcome);
+            let outcome = Err(unconfirmed(pending.call.within));
+            let outcome = pending.call.end(&pending.service.context, &self.caller, outcome);
             self.answer(number, outcome);
         }
     }
@@ -325,12 +306,9 @@ macro_rules! prepare {
             service: &JobsService,
             request: call::Request,
             caller: &Caller,
-        ) -> Result<(Terms, Ask, Convert), Status> {
+        ) -> Result<(Prepared, Convert), Status> {
             match request {
-                $(call::Request::$variant(request) => {
-                    caller.check(concat!("/raftdeck.v1.Jobs/", stringify!($variant)))?;
-                    prepare_as(service, request, caller)
-                })*
+                $(call::Request::$variant(request) => prepare_as(service, request, caller),)*
                 call::Request::Keys(_) => Err(Status::invalid_argument("expected an operation on jobs, got one on keys")),
             }
         }
@@ -339,7 +317,8 @@ macro_rules! prepare {
 
 raftdeck_shared::operations!(prepare);
 
-fn prepare_as<O: Serve>(service: &JobsService, request: O, caller: &Caller) -> Result<(Terms, Ask, Convert), Status> {
-    let (terms, ask) = operations::prepare(service, request, caller)?;
-    Ok((terms, ask, |terms, applied| operations::answer::<O>(terms, applied).map(O::into_outcome)))
+fn prepare_as<O: Serve>(service: &JobsService, request: O, caller: &Caller) -> Result<(Prepared, Convert), Status> {
+    caller.check(O::PATH)?;
+    let prepared = operations::prepare(service, request, caller)?;
+    Ok((prepared, |details, applied| operations::answer::<O>(details, applied).map(O::into_outcome)))
 }

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::{
     convert::lease,
-    operations::{Serve, Terms, unexpected},
+    operations::{Details, Serve, unexpected},
     service::JobsService,
 };
 use crate::api::call::refusal::stopping;
@@ -27,7 +27,7 @@ impl Serve for wire::RegisterRequest {
         }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::WorkerReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::WorkerReply, Status> {
         match reply {
             Reply::Worker(Ok(quiet)) => Ok(wire::WorkerReply { quiet, index: index.0 }),
             Reply::Worker(Err(refusal @ WorkerRefusal::Unknown(_))) => Err(Status::not_found(refusal.to_string())),
@@ -42,8 +42,8 @@ impl Serve for wire::QuietRequest {
         Ok(Op::Quiet(Quiet { worker: self.worker.into(), quiet: self.quiet }))
     }
 
-    fn to_reply(terms: Terms, index: Index, reply: Reply) -> Result<wire::WorkerReply, Status> {
-        wire::RegisterRequest::to_reply(terms, index, reply)
+    fn to_reply(details: Details, index: Index, reply: Reply) -> Result<wire::WorkerReply, Status> {
+        wire::RegisterRequest::to_reply(details, index, reply)
     }
 }
 
@@ -54,7 +54,7 @@ impl Serve for wire::ReportRequest {
         Ok(Op::Report(Report { lease: lease(self.lease)?, progress: Box::new(Progress { steps, done, total, log }) }))
     }
 
-    fn to_reply(_: Terms, index: Index, reply: Reply) -> Result<wire::ReportReply, Status> {
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::ReportReply, Status> {
         match reply {
             Reply::Reported(Ok(())) => Ok(wire::ReportReply { index: index.0 }),
             Reply::Reported(Err(ReportRefusal::Lease(refusal))) => Err(Status::not_found(refusal.to_string())),
@@ -66,8 +66,8 @@ impl Serve for wire::ReportRequest {
 
 impl JobsService {
     pub(super) async fn read_workers(&self, request: wire::WorkersRequest) -> Result<wire::WorkersReply, Status> {
-        self.until_readable(request.min_index).await?;
-        let look = self.handle().look(move |replica, _| {
+        crate::api::call::until_readable(&self.context, request.min_index).await?;
+        let query = self.handle().query(move |replica, _| {
             let workers = replica.machine().service().jobs.workers();
             let alive = workers.filter(|(_, worker, running)| *running > 0 || !worker.stopping);
             let skipped = replica.machine().skipped().unwrap_or_default();
@@ -76,7 +76,7 @@ impl JobsService {
                 applied: replica.machine().applied(),
             }
         });
-        look.await.map_err(|_| stopping())
+        query.await.map_err(|_| stopping())
     }
 }
 

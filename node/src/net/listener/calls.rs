@@ -1,4 +1,4 @@
-//! Checks and counts the calls of a connection, and refuses those for which there is no place.
+//! Checks and counts the calls of a connection, and refuses those for which there is no slot.
 
 use std::{
     convert::Infallible,
@@ -20,7 +20,7 @@ use tonic::{
 
 use super::{
     body::{ReplyBody, RequestBody},
-    slots::Place,
+    slots::Slot,
 };
 use crate::access::Caller;
 
@@ -31,7 +31,7 @@ const CHANGE_USER: &str = "/raftdeck.v1.Access/ChangeUser";
 #[derive(Clone, Debug)]
 pub(super) struct Counted {
     pub(super) routes: Vec<Routes>,
-    pub(super) place: Arc<Place>,
+    pub(super) slot: Arc<Slot>,
     pub(super) caller: Caller,
     /// See [`super::Services::reserved_for`].
     pub(super) reserved_for: &'static str,
@@ -57,7 +57,7 @@ impl Service<Request<Body>> for Counted {
             return refuse(no_group(group, groups));
         };
         let path = request.uri().path();
-        let call = match self.place.begin_call(path.starts_with(self.reserved_for)) {
+        let call = match self.slot.begin_call(path.starts_with(self.reserved_for)) {
             Ok(call) => call,
             Err(busy) => {
                 return refuse(Status::resource_exhausted(format!("{busy} connections have calls, the limit")));

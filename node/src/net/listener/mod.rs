@@ -4,19 +4,19 @@
 //! |---|---|
 //! | `silent` | accepts connections, and waits for the first bytes of HTTP/2 |
 //! | `turns` | shares the thread between new connections and other tasks |
-//! | `places` | decides which connections are served |
+//! | `slots` | decides which connections are served |
 //! | `calls` | counts the calls of each connection |
 //! | `body` | ends a call when the permissions of its user change |
 //! | `connection` | the bytes of a connection |
 //!
 //! Laws:
-//! - idle connections keep no client out. If all places are taken, a new connection gets the place of the one that has been
+//! - idle connections keep no client out. If all slots are taken, a new connection gets the slot of the one that has been
 //!   without a call for longest. The client of that one is told with GOAWAY, and connects again for its next call;
 //! - at most [`CONNECTIONS_MAX`] connections have calls at a time. [`RESERVED`] more are for a kind of calls, so that operators
-//!   can reach a node whose clients take all places;
+//!   can reach a node whose clients take all slots;
 //! - new connections and all other tasks take turns. Thousands may come at once, and each takes
 //!   a fraction of a millisecond of the thread that also sends heartbeats;
-//! - an address other than this machine has at most a quarter of the places.
+//! - an address other than this machine has at most a quarter of the slots.
 
 mod body;
 mod calls;
@@ -41,7 +41,7 @@ use self::{
     calls::Counted,
     connection::Connection,
     silent::accept_all,
-    slots::{Place, Places},
+    slots::{Slot, Slots},
     turns::Turns,
 };
 use crate::access::{Caller, Gate, Stream};
@@ -51,14 +51,14 @@ pub(crate) use self::calls::no_group;
 /// Most connections with calls.
 const CONNECTIONS_MAX: usize = 1024;
 
-/// Places beyond that.
+/// Slots beyond that.
 const RESERVED: usize = 64;
 
 /// Most concurrent requests on one connection. After a stall of the node, the client may have given up as many of them.
 /// By default, 20 of these close the connection, and the other requests lose their answers.
 const STREAMS_MAX: u32 = 1024;
 
-/// Time for a client to close a connection that has lost its place.
+/// Time for a client to close a connection that has lost its slot.
 const CLOSED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The services of a listener, and how they are served.
@@ -67,7 +67,7 @@ pub(crate) struct Services {
     pub(crate) server: Server,
     /// For each group. A header of the call selects one.
     pub(crate) routes: Vec<Routes>,
-    /// The paths of the calls that may use the reserved places begin with this.
+    /// The paths of the calls that may use the reserved slots begin with this.
     pub(crate) reserved_for: &'static str,
     /// Authenticates the callers of connections.
     pub(crate) gate: Gate,
@@ -86,11 +86,11 @@ pub(crate) fn for_clients() -> Server {
 
 /// Serves a listener. When `stop` is true, accepts nothing more, and ends with the last call.
 pub(crate) async fn serve(listener: TcpListener, services: Services, stop: watch::Receiver<bool>) {
-    serve_in(Places::new(CONNECTIONS_MAX, RESERVED), listener, services, stop).await;
+    serve_in(Slots::new(CONNECTIONS_MAX, RESERVED), listener, services, stop).await;
 }
 
-async fn serve_in(places: Places, listener: TcpListener, services: Services, stop: watch::Receiver<bool>) {
-    let (places, mut stops) = (Arc::new(places), stop.clone());
+async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop: watch::Receiver<bool>) {
+    let (slots, mut stops) = (Arc::new(slots), stop.clone());
     let (ready, mut accepted) = mpsc::channel(CONNECTIONS_MAX);
     tokio::spawn(accept_all(listener, services.gate.clone(), services.takes_http1, ready));
     let (mut served, mut turns) = (JoinSet::new(), Turns::default());
@@ -101,9 +101,9 @@ async fn serve_in(places: Places, listener: TcpListener, services: Services, sto
             next = accepted.recv() => next,
         };
         let Some((stream, caller)) = next else { break };
-        let place = caller.address.and_then(|address| places.take(address.ip()));
-        match place {
-            Some(place) => drop(served.spawn(serve_one((stream, caller), place, services.clone(), stop.clone()))),
+        let slot = caller.address.and_then(|address| slots.take(address.ip()));
+        match slot {
+            Some(slot) => drop(served.spawn(serve_one((stream, caller), slot, services.clone(), stop.clone()))),
             None => debug!("a connection is refused: the others take all places"),
         }
         turns.share().await;
@@ -116,7 +116,7 @@ async fn serve_in(places: Places, listener: TcpListener, services: Services, sto
 /// connections in order.
 async fn serve_one(
     (stream, caller): (Stream, Caller),
-    place: Place,
+    slot: Slot,
     services: Services,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -124,21 +124,21 @@ async fn serve_one(
     let (stays, cut) = oneshot::channel();
     let connection = Connection::new(stream, cut, is_open);
     let incoming = stream::once(async { Ok::<_, Infallible>(connection) }).chain(stream::pending());
-    let place = Arc::new(place);
+    let slot = Arc::new(slot);
     let ends = async {
         tokio::select! {
             _ = closed => {}
-            () = place.lost() => {}
+            () = slot.lost() => {}
             _ = stop.wait_for(|stop| *stop) => {}
         }
     };
     let Services { server, routes, reserved_for, gate: _, takes_http1 } = services;
     let server = server.accept_http1(takes_http1);
-    let calls = Counted { routes, place: Arc::clone(&place), caller, reserved_for };
+    let calls = Counted { routes, slot: Arc::clone(&slot), caller, reserved_for };
     let cuts = async {
-        place.lost().await;
+        slot.lost().await;
         sleep(CLOSED_WITHIN).await;
-        while place.has_calls() {
+        while slot.has_calls() {
             sleep(CLOSED_WITHIN).await;
         }
         drop(stays);
@@ -176,7 +176,7 @@ mod tests {
 
     const BOUND: Duration = Duration::from_secs(10);
 
-    /// A listener with two places, and one more for streams.
+    /// A listener with two slots, and one more for streams.
     struct Listener {
         address: String,
         _reporter: HealthReporter,
@@ -185,10 +185,10 @@ mod tests {
 
     impl Listener {
         async fn start() -> Listener {
-            Listener::with_places(Places::new(2, 1)).await
+            Listener::with_places(Slots::new(2, 1)).await
         }
 
-        async fn with_places(places: Places) -> Listener {
+        async fn with_places(slots: Slots) -> Listener {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap().to_string();
             let (reporter, health) = tonic_health::server::health_reporter();
@@ -196,7 +196,7 @@ mod tests {
             let (server, routes, gate) = (Server::builder(), vec![Routes::new(health)], Gate::default());
             let services = Services { server, routes, reserved_for, gate, takes_http1: false };
             let (stop, stops) = watch::channel(false);
-            tokio::spawn(serve_in(places, listener, services, stops));
+            tokio::spawn(serve_in(slots, listener, services, stops));
             Listener { address, _reporter: reporter, _stop: stop }
         }
 
@@ -256,7 +256,7 @@ mod tests {
     /// are served, and the most tasks that were begun in one.
     async fn connect_at_once(turn: Duration) -> (usize, usize) {
         const CONNECTIONS: usize = 100;
-        let listener = Listener::with_places(Places::new(CONNECTIONS, 0)).await;
+        let listener = Listener::with_places(Slots::new(CONNECTIONS, 0)).await;
         let tasks = tokio::runtime::Handle::current().metrics();
         let connect = |_| {
             let mut stream = std::net::TcpStream::connect(&listener.address).unwrap();

@@ -1,4 +1,4 @@
-//! The places of a listener: which connections are served, and which one makes room for another.
+//! The slots of a listener: which connections are served, and which one makes room for another.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ struct Connection {
     address: IpAddr,
     calls: usize,
     idle_since: Instant,
-    /// Another connection has got the place of this one.
+    /// Another connection has got the slot of this one.
     is_lost: watch::Sender<bool>,
 }
 
@@ -27,12 +27,12 @@ struct Connections {
 }
 
 impl Connections {
-    /// The connections that have a place.
+    /// The connections that have a slot.
     fn with_place(&self) -> impl Iterator<Item = &Connection> {
         self.by_id.values().filter(|connection| !*connection.is_lost.borrow())
     }
 
-    /// Takes the place of the connection that has been without a call for longest. Returns false if all of them have calls.
+    /// Takes the slot of the connection that has been without a call for longest. Returns false if all of them have calls.
     fn make_room(&self, may_go: impl Fn(&Connection) -> bool) -> bool {
         let idle = self.with_place().filter(|connection| connection.calls == 0 && may_go(connection));
         let longest = idle.min_by_key(|connection| connection.idle_since);
@@ -41,21 +41,21 @@ impl Connections {
 }
 
 #[derive(Debug)]
-pub(super) struct Places {
+pub(super) struct Slots {
     connections: Mutex<Connections>,
     /// Most connections with calls, if these are not reserved calls.
     limit: usize,
-    /// Places beyond that.
+    /// Slots beyond that.
     reserved: usize,
 }
 
-impl Places {
-    pub(super) fn new(limit: usize, reserved: usize) -> Places {
-        Places { connections: Mutex::default(), limit, reserved }
+impl Slots {
+    pub(super) fn new(limit: usize, reserved: usize) -> Slots {
+        Slots { connections: Mutex::default(), limit, reserved }
     }
 
-    /// A place for a connection from this address; `None` if all places have calls.
-    pub(super) fn take(self: &Arc<Places>, address: IpAddr) -> Option<Place> {
+    /// A slot for a connection from this address; `None` if all slots have calls.
+    pub(super) fn take(self: &Arc<Slots>, address: IpAddr) -> Option<Slot> {
         let mut connections = self.lock();
         let is_from_there = |connection: &Connection| connection.address == address;
         let from_there = connections.with_place().filter(|connection| is_from_there(connection)).count();
@@ -70,7 +70,7 @@ impl Places {
         connections.last += 1;
         let (id, (sender, is_lost)) = (connections.last, watch::channel(false));
         connections.by_id.insert(id, Connection { address, calls: 0, idle_since: Instant::now(), is_lost: sender });
-        Some(Place { places: Arc::clone(self), id, is_lost })
+        Some(Slot { slots: Arc::clone(self), id, is_lost })
     }
 
     fn lock(&self) -> MutexGuard<'_, Connections> {
@@ -78,34 +78,34 @@ impl Places {
     }
 }
 
-/// The place of a connection.
+/// The slot of a connection.
 #[derive(Debug)]
-pub(super) struct Place {
-    places: Arc<Places>,
+pub(super) struct Slot {
+    slots: Arc<Slots>,
     id: u64,
     is_lost: watch::Receiver<bool>,
 }
 
-impl Place {
-    /// Waits until another connection gets this place.
+impl Slot {
+    /// Waits until another connection gets this slot.
     pub(super) async fn lost(&self) {
         let _ = self.is_lost.clone().wait_for(|lost| *lost).await; // The sender lives as long as this.
     }
 
     pub(super) fn has_calls(&self) -> bool {
-        self.places.lock().by_id[&self.id].calls > 0
+        self.slots.lock().by_id[&self.id].calls > 0
     }
 
     /// Begins a call.
     ///
     /// # Errors
     /// The number of other connections that have calls, if they are too many and this is not a reserved call.
-    pub(super) fn begin_call(self: &Arc<Place>, is_reserved: bool) -> Result<Call, usize> {
-        let mut connections = self.places.lock();
+    pub(super) fn begin_call(self: &Arc<Slot>, is_reserved: bool) -> Result<Call, usize> {
+        let mut connections = self.slots.lock();
         let Connections { by_id, busy, .. } = &mut *connections;
         let connection = by_id.get_mut(&self.id).expect("it stays until this is dropped");
         if connection.calls == 0 {
-            if *busy >= self.places.limit && !is_reserved {
+            if *busy >= self.slots.limit && !is_reserved {
                 return Err(*busy);
             }
             *busy += 1;
@@ -115,19 +115,19 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        self.places.lock().by_id.remove(&self.id);
+        self.slots.lock().by_id.remove(&self.id);
     }
 }
 
 /// A call that has not ended.
 #[derive(Debug)]
-pub(super) struct Call(Arc<Place>);
+pub(super) struct Call(Arc<Slot>);
 
 impl Drop for Call {
     fn drop(&mut self) {
-        let mut connections = self.0.places.lock();
+        let mut connections = self.0.slots.lock();
         let Connections { by_id, busy, .. } = &mut *connections;
         let connection = by_id.get_mut(&self.0.id).expect("it stays as long as the place");
         connection.calls -= 1;
@@ -144,35 +144,35 @@ mod tests {
         [10, 0, 0, last].into()
     }
 
-    fn is_lost(place: &Place) -> bool {
-        *place.is_lost.borrow()
+    fn is_lost(slot: &Slot) -> bool {
+        *slot.is_lost.borrow()
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_connection_that_is_idle_for_longest_makes_room() {
-        let places = Arc::new(Places::new(2, 1));
+        let slots = Arc::new(Slots::new(2, 1));
         let mut taken = Vec::new();
         for _ in 0..3 {
-            taken.push(Arc::new(places.take([127, 0, 0, 1].into()).unwrap()));
+            taken.push(Arc::new(slots.take([127, 0, 0, 1].into()).unwrap()));
             tokio::time::advance(std::time::Duration::from_secs(1)).await;
         }
         let call = taken[0].begin_call(false).unwrap();
-        let fourth = places.take([127, 0, 0, 1].into()).unwrap();
-        assert_eq!(taken.iter().map(|place| is_lost(place)).collect::<Vec<_>>(), [false, true, false]);
+        let fourth = slots.take([127, 0, 0, 1].into()).unwrap();
+        assert_eq!(taken.iter().map(|slot| is_lost(slot)).collect::<Vec<_>>(), [false, true, false]);
         drop(call);
         drop(fourth);
-        let _fifth = places.take([127, 0, 0, 1].into()).unwrap();
+        let _fifth = slots.take([127, 0, 0, 1].into()).unwrap();
         assert!(!is_lost(&taken[0]), "the fourth has left its place");
     }
 
     #[test]
     fn the_last_places_are_reserved() {
-        let places = Arc::new(Places::new(2, 1));
-        let taken: Vec<_> = (1..=3).map(|last| Arc::new(places.take(address(last)).unwrap())).collect();
-        let calls: Vec<_> = taken[..2].iter().map(|place| place.begin_call(false).unwrap()).collect();
+        let slots = Arc::new(Slots::new(2, 1));
+        let taken: Vec<_> = (1..=3).map(|last| Arc::new(slots.take(address(last)).unwrap())).collect();
+        let calls: Vec<_> = taken[..2].iter().map(|slot| slot.begin_call(false).unwrap()).collect();
         assert_eq!(taken[2].begin_call(false).unwrap_err(), 2);
         let reserved = taken[2].begin_call(true).unwrap();
-        assert!(places.take(address(4)).is_none(), "all places have calls");
+        assert!(slots.take(address(4)).is_none(), "all places have calls");
         drop(calls);
         drop(reserved);
         taken[2].begin_call(false).unwrap();
@@ -180,12 +180,12 @@ mod tests {
 
     #[test]
     fn one_address_has_at_most_a_quarter_of_the_places() {
-        let places = Arc::new(Places::new(8, 0));
-        let taken: Vec<_> = (0..3).map(|_| places.take(address(1)).unwrap()).collect();
+        let slots = Arc::new(Slots::new(8, 0));
+        let taken: Vec<_> = (0..3).map(|_| slots.take(address(1)).unwrap()).collect();
         assert_eq!(taken.iter().map(is_lost).collect::<Vec<_>>(), [true, false, false]);
-        let calls: Vec<_> = taken.into_iter().map(|place| Arc::new(place).begin_call(false)).collect();
-        assert!(places.take(address(1)).is_none());
-        assert!(places.take(address(2)).is_some());
+        let calls: Vec<_> = taken.into_iter().map(|slot| Arc::new(slot).begin_call(false)).collect();
+        assert!(slots.take(address(1)).is_none());
+        assert!(slots.take(address(2)).is_some());
         drop(calls);
     }
 }

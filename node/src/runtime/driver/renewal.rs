@@ -58,7 +58,7 @@ impl Driver {
 
     fn handle_alone(&mut self, input: Input) {
         let effects = self.replica.handle(self.now_ms(), [input]);
-        self.carry_out(effects);
+        self.execute(effects);
     }
 
     /// Gives up a replica whose state differs from that of a majority, and no other.

@@ -4,7 +4,7 @@ use prometheus_client::metrics::MetricType::{self, Counter, Gauge};
 use raftdeck_shared::system;
 
 /// The name of each figure, what it is, its kind and its value. Those that the system does not tell are left out.
-pub(super) fn figures() -> Vec<(&'static str, &'static str, MetricType, f64)> {
+pub(super) fn statistics() -> Vec<(&'static str, &'static str, MetricType, f64)> {
     let pid = std::process::id();
     let memory = system::resident_bytes(pid).map(|bytes| bytes as f64);
     let files = system::open_files().map(|files| files as f64);

@@ -49,17 +49,17 @@ struct Led {
 }
 
 impl Led {
-    async fn of(view: &NodeContext, status: NodeStatus) -> Result<Led, RequestError> {
+    async fn of(context: &NodeContext, status: NodeStatus) -> Result<Led, RequestError> {
         let queues: Vec<Name> = status.queues.iter().map(|queue| queue.name.as_str().into()).collect();
-        let look = move |jobs: &raftdeck_jobs::Jobs| {
-            let figures = queues.iter().flat_map(|queue| {
-                let figures = jobs.figures(queue, wall_ms(), HANDLERS_MAX).into_iter();
-                figures.map(|figures| (queue.clone(), figures.handler, figures.ever))
+        let query = move |jobs: &raftdeck_jobs::Jobs| {
+            let statistics = queues.iter().flat_map(|queue| {
+                let statistics = jobs.statistics(queue, wall_ms(), HANDLERS_MAX).into_iter();
+                statistics.map(|statistics| (queue.clone(), statistics.handler, statistics.ever))
             });
-            figures.collect()
+            statistics.collect()
         };
-        let ended = view.handle.look(move |replica, _| look(&replica.machine().service().jobs)).await?;
-        Ok(Led { group: (view.handles.len() > 1).then(|| view.group.0.to_string()), status, ended })
+        let ended = context.handle.query(move |replica, _| query(&replica.machine().service().jobs)).await?;
+        Ok(Led { group: (context.handles.len() > 1).then(|| context.group.0.to_string()), status, ended })
     }
 
     fn labels<'a>(&'a self, queue: &'a str, others: &[(&'static str, &'a str)]) -> Labels<'a> {
@@ -73,17 +73,17 @@ impl Led {
 /// # Errors
 /// The node is stopping.
 pub(super) async fn text(Source { groups, tls }: &Source) -> Result<String, RequestError> {
-    let (view, mut led) = (&groups[0], Vec::new());
-    let status = view.status().await?;
+    let (context, mut led) = (&groups[0], Vec::new());
+    let status = context.status().await?;
     if status.role() == Role::Leader {
-        led.push(Led::of(view, status.clone()).await?);
+        led.push(Led::of(context, status.clone()).await?);
     }
-    for (view, own) in groups.iter().zip(&status.groups).skip(1) {
+    for (context, own) in groups.iter().zip(&status.groups).skip(1) {
         if own.leader == status.node {
-            led.push(Led::of(view, view.status().await?).await?);
+            led.push(Led::of(context, context.status().await?).await?);
         }
     }
-    let keys = view.handle.look(|replica, _| {
+    let keys = context.handle.query(|replica, _| {
         let keys = &replica.machine().service().keys;
         [
             ("raftdeck_keys", "Coordination keys", keys.len() as f64),
@@ -91,18 +91,18 @@ pub(super) async fn text(Source { groups, tls }: &Source) -> Result<String, Requ
             ("raftdeck_keys_bytes", "The size of the keys and their history", keys.bytes() as f64),
         ]
     });
-    let (keys, counts) = (keys.await?, &view.observer.counts);
+    let (keys, counts) = (keys.await?, &context.observer.counts);
     let logins = [("OK", &counts.logins), ("InvalidArgument", &counts.failed_logins)];
     let peers = status.peers.iter().map(|peer| {
         let is_up = peer.link() == LinkState::Up;
-        (view.book.name_of(NodeId(peer.node)), is_up, view.links.round_trips(NodeId(peer.node)))
+        (context.book.name_of(NodeId(peer.node)), is_up, context.links.round_trips(NodeId(peer.node)))
     });
     let scrape = Scrape {
         counts: counts.all(),
         keys,
         logins: logins.map(|(code, count)| (code, count.load(Ordering::Relaxed))),
-        fsync: view.latencies.fsync.histogram(),
-        commit: view.latencies.commit.histogram(),
+        fsync: context.latencies.fsync.histogram(),
+        commit: context.latencies.commit.histogram(),
         peers: peers.collect(),
         led,
         certificate_expires: tls
@@ -189,7 +189,7 @@ impl Collector for Scrape {
         self.memory(&mut out)?;
         self.groups(&mut out)?;
         self.jobs(&mut out)?;
-        for (name, help, kind, value) in process::figures() {
+        for (name, help, kind, value) in process::statistics() {
             out.family(kind, name, help, [(Vec::new(), value)])?;
         }
         Ok(())
@@ -309,12 +309,12 @@ impl Scrape {
                 let line =
                     |state: JobState| (led.labels(name, &[("state", state.as_str())]), queue.count(state) as f64);
                 states.extend(JobState::ALL.map(line));
-                for figures in &queue.handlers {
-                    let handler = ("handler", &*figures.handler);
+                for statistics in &queue.handlers {
+                    let handler = ("handler", &*statistics.handler);
                     let line = |percentile, ms| (led.labels(name, &[handler, ("percentile", percentile)]), seconds(ms));
-                    waits.extend([line("50", figures.wait_p50_ms), line("99", figures.wait_p99_ms)]);
-                    runs.extend([line("50", figures.run_p50_ms), line("99", figures.run_p99_ms)]);
-                    let since = figures.waiting_since_ms.map_or(0, |since| led.status.at_ms.saturating_sub(since));
+                    waits.extend([line("50", statistics.wait_p50_ms), line("99", statistics.wait_p99_ms)]);
+                    runs.extend([line("50", statistics.run_p50_ms), line("99", statistics.run_p99_ms)]);
+                    let since = statistics.waiting_since_ms.map_or(0, |since| led.status.at_ms.saturating_sub(since));
                     waiting.push((led.labels(name, &[handler]), seconds(since)));
                 }
             }

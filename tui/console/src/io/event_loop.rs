@@ -29,7 +29,7 @@ use crate::{
     history::{recording::Writer, simulation::Stretch},
     model::{
         FRAME, Model, NEWS_EVERY,
-        msg::{Body, Cmd, Msg},
+        msg::{Body, Effect, Msg},
     },
     update::{playback, update},
     views,
@@ -184,11 +184,11 @@ impl EventLoop {
                 }
                 urgent |= matches!(msg.body, Body::Key(_) | Body::Paste(_) | Body::Resize(_, _) | Body::Wheel(_));
                 changed |= changes_screen(&self.model, &msg.body);
-                for cmd in update(&mut self.model, msg) {
-                    if cmd == Cmd::Quit {
+                for effect in update(&mut self.model, msg) {
+                    if effect == Effect::Quit {
                         return Ok(());
                     }
-                    self.execute(cmd).await?;
+                    self.execute(effect).await?;
                 }
             }
             changed |= self.simulate();
@@ -236,23 +236,23 @@ impl EventLoop {
         Msg { at: self.sender.clock.now(), body }
     }
 
-    async fn execute(&mut self, cmd: Cmd) -> io::Result<()> {
-        match cmd {
-            Cmd::Suspend => self.suspend().await?,
-            Cmd::Repaint => self.screen.repaint()?,
-            Cmd::Mouse(on) => self.screen.mouse(on)?,
-            Cmd::Copy(text) => {
+    async fn execute(&mut self, effect: Effect) -> io::Result<()> {
+        match effect {
+            Effect::Suspend => self.suspend().await?,
+            Effect::Repaint => self.screen.repaint()?,
+            Effect::Mouse(on) => self.screen.mouse(on)?,
+            Effect::Copy(text) => {
                 self.screen.copy(&text)?;
                 to_tmux(text);
             }
-            Cmd::Dump => {
+            Effect::Dump => {
                 let mut buffer = Buffer::empty(self.screen.size()?);
                 views::render(&self.model, buffer.area, &mut buffer);
                 let theme = self.model.skin.theme;
                 let written = screenshot::write(buffer, theme, Path::new("."), self.sender.clock.now().unix_ms);
                 self.notice(written.map(|path| format!("screen written to {}, .ansi and .svg", path.display())));
             }
-            Cmd::Record(true) => {
+            Effect::Record(true) => {
                 let path = PathBuf::from(format!("raftdeck-{}.jsonl", self.sender.clock.now().unix_ms));
                 match Writer::begin(&path, &self.model.live, &self.model.history) {
                     Ok(writer) => {
@@ -263,15 +263,15 @@ impl EventLoop {
                     Err(e) => self.notice(Err(e)),
                 }
             }
-            Cmd::Record(false) => {
+            Effect::Record(false) => {
                 if let Some(writer) = self.writer.take() {
                     let path = raftdeck_control::text::shell_path(&writer.path);
                     self.notice(Ok(format!("recorded; to replay: raftdeck replay {path}")));
                 }
             }
-            cmd => {
+            effect => {
                 if let Some(rpc) = &self.rpc {
-                    rpc.start(cmd);
+                    rpc.start(effect);
                 }
             }
         }

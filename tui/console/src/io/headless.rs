@@ -17,7 +17,7 @@ use crate::{
     model::{
         Model,
         keymap::Key,
-        msg::{Body, Cmd, Msg},
+        msg::{Body, Effect, Msg},
     },
     update::{playback, update},
     views,
@@ -169,6 +169,6 @@ impl Headless {
     fn update(&mut self, run_ms: u64, body: Body) {
         let at = Time { run_ms, unix_ms: UNIX_MS.saturating_add(run_ms) };
         // There is no cluster for the commands.
-        let _: Vec<Cmd> = update(&mut self.model, Msg { at, body });
+        let _: Vec<Effect> = update(&mut self.model, Msg { at, body });
     }
 }

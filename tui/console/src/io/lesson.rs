@@ -23,7 +23,7 @@ use raftdeck_scenario::{
     lesson::Lesson,
     part::Part,
     player::Player,
-    statement::{Command, Line},
+    statement::{Line, Statement},
 };
 use tokio::runtime::Handle;
 
@@ -124,13 +124,13 @@ impl Runner {
     /// Sends the texts at the beginning of a step. Its commands wait until the reader has read them.
     fn begin(&mut self, step: usize) -> Result<(), String> {
         let lines = &self.lesson.steps[step].lines;
-        let is_text = |line: &Line| matches!(line.command, None | Some(Command::Lesson(_) | Command::Let(..)));
+        let is_text = |line: &Line| matches!(line.command, None | Some(Statement::Lesson(_) | Statement::Let(..)));
         let texts = lines.iter().take_while(|line| is_text(line)).count();
         self.begun = (step, texts);
         lines[..texts].to_vec().iter().try_for_each(|line| self.line(line))?;
         let lines = &self.lesson.steps[step].lines;
         let is_read =
-            |line: &Line| matches!(line.command, Some(Command::Lesson(Part::Say(_) | Part::Ask(_) | Part::Try(_))));
+            |line: &Line| matches!(line.command, Some(Statement::Lesson(Part::Say(_) | Part::Ask(_) | Part::Try(_))));
         match (texts < lines.len(), lines[..texts].iter().any(is_read)) {
             (true, true) => self.send(News::Ready),
             (true, false) => return self.act(), // There is nothing to read before.
@@ -159,17 +159,17 @@ impl Runner {
         let line = self.player.fill(line).map_err(|stop| stop.to_string())?;
         let Some(command) = line.command else { return Ok(()) };
         match &command {
-            Command::Cluster { .. } => return Ok(()),
-            Command::Lesson(part) => {
+            Statement::Cluster { .. } => return Ok(()),
+            Statement::Lesson(part) => {
                 self.send(News::Part(part.clone()));
                 return Ok(());
             }
-            Command::Let(..) | Command::Expect(_) => {}
+            Statement::Let(..) | Statement::Expect(_) => {}
             command => self.send(News::Acts(line.text, command.action().unwrap_or(ActionKind::Request))),
         }
         self.player.run(&command).map_err(|stop| stop.to_string())?;
         self.sender.retry.notify_waiters(); // The console connects at once to a node that was started.
-        if matches!(command, Command::Until(..)) {
+        if matches!(command, Statement::Until(..)) {
             thread::sleep(SEEN_AFTER);
         }
         Ok(())

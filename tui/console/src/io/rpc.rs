@@ -28,7 +28,7 @@ use super::{
 use crate::{
     model::{
         lesson::Order,
-        msg::{ActId, Body, Cmd, Msg},
+        msg::{ActId, Body, Effect, Msg},
     },
     style::text::clean,
     world::{fact::Slot, jobs, schedules::Flow},
@@ -86,40 +86,46 @@ impl Rpc {
     }
 
     /// Starts a command. The event loop runs those for the terminal itself.
-    pub(crate) fn start(&self, cmd: Cmd) {
+    pub(crate) fn start(&self, effect: Effect) {
         let rpc = self.clone();
-        match cmd {
-            Cmd::Quit | Cmd::Suspend | Cmd::Repaint | Cmd::Dump | Cmd::Copy(_) | Cmd::Mouse(_) | Cmd::Record(_) => {}
-            Cmd::Lesson(order) => {
+        match effect {
+            Effect::Quit
+            | Effect::Suspend
+            | Effect::Repaint
+            | Effect::Dump
+            | Effect::Copy(_)
+            | Effect::Mouse(_)
+            | Effect::Record(_) => {}
+            Effect::Lesson(order) => {
                 if let Some(lesson) = &rpc.lesson {
                     let _ = lesson.send(order); // The runner ends only after the console.
                 }
             }
-            Cmd::Reach { slot, api } => self.reach(slot, &api),
-            Cmd::Run { act, command } => self.spawn(act, async move { rpc.run(command).await }),
-            Cmd::Tab { act, node, close } => self.spawn(act, async move {
+            Effect::Reach { slot, api } => self.reach(slot, &api),
+            Effect::Run { act, command } => self.spawn(act, async move { rpc.run(command).await }),
+            Effect::Tab { act, node, close } => self.spawn(act, async move {
                 let tab = move |folder: &Folder, node: &NodeEntry| match close {
                     true => folder.close_ended_tab(node),
                     false => folder.show_tab(node),
                 };
                 rpc.in_folder(node, tab).await
             }),
-            Cmd::List(request) => self.answer(async move {
+            Effect::List(request) => self.answer(async move {
                 let listed = rpc.jobs.list(ListRequest { allow_empty: true, ..request }, CALL_MAX).await;
                 Body::Jobs(
                     listed.map(|reply| Arc::new(jobs::clean_page(reply))).map_err(|e| clean(&format!("jobs: {e}"))),
                 )
             }),
-            Cmd::Count(request) => self.answer(async move {
+            Effect::Count(request) => self.answer(async move {
                 let counted = rpc.jobs.summarize(request.clone(), CALL_MAX).await;
                 Body::Counted(request, counted.ok().map(|summary| Arc::new(jobs::clean_summary(summary))))
             }),
-            Cmd::Get(id) => self.answer(async move {
+            Effect::Get(id) => self.answer(async move {
                 let reply = rpc.jobs.get(JobId(id), 0, CALL_MAX).await.map_err(|e| e.to_string());
                 let job = reply.and_then(|r| r.job.ok_or_else(|| "no such job".into()));
                 Body::Job(job.map(|job| Arc::new(jobs::clean_job(job))).map_err(|e| clean(&format!("job {id}: {e}"))))
             }),
-            Cmd::ReadFlow => self.answer(async move {
+            Effect::ReadFlow => self.answer(async move {
                 let read = tokio::try_join!(
                     rpc.jobs.schedules("", CALL_MAX),
                     rpc.jobs.limits(CALL_MAX),
@@ -129,14 +135,14 @@ impl Rpc {
                     Arc::new(Flow { schedules: schedules.schedules, limits, workers: workers.workers })
                 }))
             }),
-            Cmd::ReadLog { slot, id } => self.answer(async move {
+            Effect::ReadLog { slot, id } => self.answer(async move {
                 let read = |folder: &Folder, node: &NodeEntry| {
                     let lines = Log::new(folder.log(node), 0, LOG_BYTES_MAX).more().map_err(|e| e.to_string())?;
                     Ok(lines.iter().map(|line| clean(line)).collect())
                 };
                 Body::Log(slot, rpc.in_folder(id, read).await)
             }),
-            Cmd::Submit { act, job } => self.spawn(act, async move {
+            Effect::Submit { act, job } => self.spawn(act, async move {
                 let done = rpc.jobs.submit(*job, SUBMIT_MAX).await.map_err(|e| e.to_string())?;
                 Ok(format!("job {} is {}, at index {}", done.id, job_state(done.state), done.index))
             }),

@@ -166,7 +166,7 @@ fn row(cells: &[Cell], inks: &Inks) -> String {
         if text.trim().is_empty() && !is_underlined {
             continue;
         }
-        let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        let text = raftdeck_control::text::values::xml(&text);
         let fill = if fore == inks.text { String::new() } else { format!(" style=\"fill:{fore}\"") };
         let bold = if run[0].modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
         let line = if is_underlined { " text-decoration=\"underline\"" } else { "" };

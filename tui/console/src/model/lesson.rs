@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part, statement::Command};
+use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part, statement::Statement};
 use raftdeck_shared::ids::NodeId;
 
 use super::view::{Pane, View};
@@ -133,7 +133,7 @@ impl Progress {
             acts: None,
             is_simulated: false,
             shows_keys: lesson.steps.iter().flat_map(|step| &step.lines).any(|line| {
-                matches!(&line.command, Some(Command::Lesson(Part::Look { view, .. })) if view == View::Keys.name())
+                matches!(&line.command, Some(Statement::Lesson(Part::Look { view, .. })) if view == View::Keys.name())
             }),
         }
     }

@@ -58,7 +58,7 @@ pub enum Body {
 
 /// Something to be done outside of the model. Each command with an [`ActId`] is answered with [`Body::Done`].
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Cmd {
+pub(crate) enum Effect {
     Quit,
     /// Give the terminal back and stop the process, as Ctrl-Z does elsewhere.
     Suspend,

@@ -1,84 +1,66 @@
 //! An editable line of text, as the dialogs have it.
 
-use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use crossterm::event::{Event, KeyCode, KeyEvent};
+use tui_input::{Input, InputRequest, backend::crossterm::to_input_request};
 
-use crate::style::text;
+use crate::style::text::{CHARS_MAX, clean};
 
-const CHARS_MAX: usize = text::CHARS_MAX;
+/// A line of text and its cursor.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Field(Input);
 
-/// A line of text and its cursor, in characters.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Field {
-    chars: Vec<char>,
-    cursor: usize,
+impl PartialEq for Field {
+    fn eq(&self, other: &Field) -> bool {
+        self.halves() == other.halves()
+    }
 }
+
+impl Eq for Field {}
 
 impl Field {
     pub(crate) fn new(text: &str) -> Field {
-        let chars: Vec<char> = text.chars().collect();
-        Field { cursor: chars.len(), chars }
+        Field(Input::from(text))
     }
 
     pub(crate) fn text(&self) -> String {
-        self.chars.iter().collect()
+        self.0.value().to_owned()
     }
 
     /// Returns the text before the cursor, and the text from the cursor on.
     pub(crate) fn halves(&self) -> (String, String) {
-        (self.chars[..self.cursor].iter().collect(), self.chars[self.cursor..].iter().collect())
+        let (text, cursor) = (self.0.value(), self.0.cursor());
+        (text.chars().take(cursor).collect(), text.chars().skip(cursor).collect())
     }
 
     pub(crate) fn at_end(&self) -> bool {
-        self.cursor == self.chars.len()
+        self.halves().1.is_empty()
     }
 
     /// Inserts pasted text, without control characters.
     pub(crate) fn insert(&mut self, text: &str) {
-        for c in text::clean(text).chars().take(CHARS_MAX - self.chars.len().min(CHARS_MAX)) {
-            self.chars.insert(self.cursor, c);
-            self.cursor += 1;
+        for c in clean(text).chars().take(CHARS_MAX.saturating_sub(self.0.value().chars().count())) {
+            self.0.handle(InputRequest::InsertChar(c));
         }
     }
 
-    /// Handles a key. Returns false if it is not one that edits text.
+    /// Handles a key. Returns false if it changes neither the text nor the cursor.
     pub(crate) fn key(&mut self, key: &KeyEvent) -> bool {
-        let control = key.modifiers.contains(KeyModifiers::CONTROL);
-        match key.code {
-            KeyCode::Char('u') if control => {
-                self.chars.drain(..self.cursor);
-                self.cursor = 0;
-            }
-            KeyCode::Char('w') if control => {
-                while self.cursor > 0 {
-                    self.cursor -= 1;
-                    self.chars.remove(self.cursor);
-                    if self.cursor > 0 && self.chars[self.cursor - 1] == ' ' {
-                        break;
-                    }
-                }
-            }
-            KeyCode::Char(c) if !control && !key.modifiers.contains(KeyModifiers::ALT) => {
-                self.insert(c.encode_utf8(&mut [0; 4]));
-            }
-            KeyCode::Backspace if self.cursor > 0 => {
-                self.cursor -= 1;
-                self.chars.remove(self.cursor);
-            }
-            KeyCode::Delete if self.cursor < self.chars.len() => {
-                self.chars.remove(self.cursor);
-            }
-            KeyCode::Left => self.cursor = self.cursor.saturating_sub(1),
-            KeyCode::Right if self.cursor < self.chars.len() => self.cursor += 1,
-            KeyCode::Home => self.cursor = 0,
-            KeyCode::End => self.cursor = self.chars.len(),
-            _ => return false,
+        let before = self.halves();
+        match to_input_request(&Event::Key(*key)).filter(|_| key.code != KeyCode::Tab) {
+            Some(InputRequest::InsertChar(c)) => self.insert(c.encode_utf8(&mut [0; 4])),
+            // As in a shell, ctrl-u keeps what follows the cursor.
+            Some(InputRequest::DeleteLine) => self.0 = Input::from(&*before.1).with_cursor(0),
+            Some(request) => drop(self.0.handle(request)),
+            None => {}
         }
-        true
+        self.halves() != before
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use crossterm::event::KeyModifiers;
+
     use super::*;
 
     fn press(field: &mut Field, code: KeyCode, modifiers: KeyModifiers) {

@@ -5,53 +5,21 @@
 //!
 //! Law: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
 
-use raftdeck_control::text::{clock as clock_ms, span_ms};
+pub(crate) use raftdeck_control::text::cells::width;
+use raftdeck_control::text::{cells, clock as clock_ms, span_ms};
 use raftdeck_shared::plain::plain;
-use ratatui::text::Span;
 
 /// The greatest length of a text.
 pub(crate) const CHARS_MAX: usize = 400;
 
 /// Makes a text from outside safe to draw.
 pub(crate) fn clean(text: &str) -> String {
-    plain(text).chars().filter(|c| cells(*c) > 0).take(CHARS_MAX).collect()
-}
-
-/// Returns the cells that a character takes; 0 if it is not drawn.
-fn cells(c: char) -> usize {
-    // Most characters are these.
-    if matches!(c, ' '..='~') {
-        return 1;
-    }
-    if c.is_control() {
-        return 0;
-    }
-    Span::raw(c.encode_utf8(&mut [0; 4]) as &str).width()
-}
-
-pub(crate) fn width(text: &str) -> usize {
-    Span::raw(text).width()
+    plain(text).chars().filter(|c| cells::width_of(*c) > 0).take(CHARS_MAX).collect()
 }
 
 /// Pads a text to `cells` cells, or cuts it and ends it with `~`.
 pub(crate) fn fit(text: &str, cells: usize, right: bool) -> String {
-    let wide = width(text);
-    if wide <= cells {
-        let pad = " ".repeat(cells - wide);
-        return if right { pad + text } else { format!("{text}{pad}") };
-    }
-    let mut cut = String::new();
-    for c in text.chars() {
-        if width(&cut) + self::cells(c) + 1 > cells {
-            break;
-        }
-        cut.push(c);
-    }
-    if cells > 0 {
-        cut.push('~');
-    }
-    let short = cells - width(&cut).min(cells);
-    cut + &" ".repeat(short)
+    cells::fit(text, cells, right, '~')
 }
 
 /// Breaks a text between words into lines of at most `cells` cells.

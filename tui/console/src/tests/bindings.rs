@@ -10,7 +10,7 @@ use super::{
 use crate::{
     model::{
         Dialog,
-        msg::{ActId, Body, Cmd},
+        msg::{ActId, Body, Effect},
         view::{Pane, View},
     },
     update::commands,
@@ -62,8 +62,8 @@ fn a_cut_isolates_the_marked_nodes() {
     console.keys(" x");
     console.press(KeyCode::Up);
     console.press(KeyCode::Tab);
-    let cmds = console.press(KeyCode::Enter);
-    assert_eq!(cmds, [run(1, "cut n1,n2 --for 2m")]);
+    let effects = console.press(KeyCode::Enter);
+    assert_eq!(effects, [run(1, "cut n1,n2 --for 2m")]);
     assert_eq!(events(&console).last().map(String::as_str), Some("YOU cut n1,n2 --for 2m"));
 }
 
@@ -123,8 +123,8 @@ fn the_submit_form_completes_handler_names() {
     console.press(KeyCode::Right);
     console.press(KeyCode::Tab);
     console.keys("hello quick k");
-    let cmds = console.press(KeyCode::Enter);
-    let [Cmd::Submit { job, .. }] = &cmds[..] else { panic!("{cmds:?}") };
+    let effects = console.press(KeyCode::Enter);
+    let [Effect::Submit { job, .. }] = &effects[..] else { panic!("{effects:?}") };
     assert_eq!((job.handler.as_str(), &job.payload[..]), ("echo", &b"hello quick k"[..]));
     console.tell(Body::Done(ActId(1), Ok("job 313 is available, at index 1844".into())));
     assert_eq!(toast(&console), "job 313 is available, at index 1844");
@@ -143,8 +143,8 @@ fn control_c_quits_in_every_state() {
         console.model.keys.set("quit", Vec::new()).unwrap();
         console.model.keys.set("suspend", Vec::new()).unwrap();
         let control_z = KeyEvent::new(KeyCode::Char('z'), KeyModifiers::CONTROL);
-        assert_eq!(console.tell(Body::Key(control_z)), [Cmd::Suspend], "the config file cannot disable it");
-        assert_eq!(console.tell(Body::Key(control_c)), [Cmd::Quit], "after {keys:?}");
+        assert_eq!(console.tell(Body::Key(control_z)), [Effect::Suspend], "the config file cannot disable it");
+        assert_eq!(console.tell(Body::Key(control_c)), [Effect::Quit], "after {keys:?}");
     }
 }
 
@@ -285,10 +285,10 @@ fn an_invalid_filter_is_explained_and_the_last_valid_one_stays() {
 #[test]
 fn copy_takes_the_command_of_the_open_dialog() {
     let mut console = TestConsole::healthy();
-    assert_eq!(console.keys("y"), [Cmd::Copy("n1 127.0.0.1:7101".into())]);
+    assert_eq!(console.keys("y"), [Effect::Copy("n1 127.0.0.1:7101".into())]);
     console.model.flags = vec!["--dir".into(), "/c".into()];
     console.keys("K");
-    assert_eq!(console.keys("c"), [Cmd::Copy("raftdeck kill n1 --dir /c".into())]);
+    assert_eq!(console.keys("c"), [Effect::Copy("raftdeck kill n1 --dir /c".into())]);
     assert!(console.model.dialog.is_some(), "the dialog stays open");
 }
 
@@ -353,14 +353,14 @@ fn errors_in_the_config_file_are_shown_one_after_the_other() {
 #[test]
 fn an_open_view_requests_its_data_once_a_second() {
     let mut console = TestConsole::healthy();
-    assert!(matches!(console.keys("4")[..], [Cmd::List(_)]));
+    assert!(matches!(console.keys("4")[..], [Effect::List(_)]));
     assert!(console.model.redraw_after().is_some());
     console.run_ms = 400;
     assert_eq!(console.tell(Body::Tick), []);
     console.run_ms = 1_000;
-    assert!(matches!(console.tell(Body::Tick)[..], [Cmd::List(_)]));
-    assert_eq!(console.keys("6"), [Cmd::ReadLog { slot: Slot(0), id: NodeId(1) }]);
-    assert_eq!(console.press(KeyCode::Tab), [Cmd::ReadLog { slot: Slot(1), id: NodeId(2) }]);
+    assert!(matches!(console.tell(Body::Tick)[..], [Effect::List(_)]));
+    assert_eq!(console.keys("6"), [Effect::ReadLog { slot: Slot(0), id: NodeId(1) }]);
+    assert_eq!(console.press(KeyCode::Tab), [Effect::ReadLog { slot: Slot(1), id: NodeId(2) }]);
     console.tell(Body::Log(Slot(0), Ok(vec!["a late reply of another node".into()])));
     assert!(console.model.browse.log.lines.is_empty());
     console.keys("1");
@@ -381,10 +381,10 @@ fn marked_jobs_are_cancelled_together_after_a_confirmation() {
     console.press(KeyCode::Enter);
     console.keys("  c");
     console.press(KeyCode::Tab);
-    let cmds = console.press(KeyCode::Enter);
-    assert_eq!(cmds, [run(1, "cancel 309 312")]);
+    let effects = console.press(KeyCode::Enter);
+    assert_eq!(effects, [run(1, "cancel 309 312")]);
     console.keys("k");
-    assert_eq!(console.press(KeyCode::Enter), [Cmd::Get(309)]);
+    assert_eq!(console.press(KeyCode::Enter), [Effect::Get(309)]);
     assert_eq!(console.model.view, View::Job);
     console.press(KeyCode::Esc);
     assert_eq!(console.model.view, View::Jobs);
@@ -430,13 +430,14 @@ fn a_screen_that_is_too_small_accepts_only_quit() {
     let mut console = TestConsole::healthy();
     console.tell(Body::Resize(40, 10));
     let before = (console.model.view, console.model.focus, console.model.cursor);
-    for cmds in [console.keys("4jK"), console.press(KeyCode::Tab), console.press(KeyCode::Enter), console.keys("H")] {
-        assert!(cmds.is_empty(), "{cmds:?}");
+    for effects in [console.keys("4jK"), console.press(KeyCode::Tab), console.press(KeyCode::Enter), console.keys("H")]
+    {
+        assert!(effects.is_empty(), "{effects:?}");
     }
     console.tell(Body::Wheel(3));
     assert_eq!((console.model.view, console.model.focus, console.model.cursor), before);
     assert!(console.model.dialog.is_none());
-    assert_eq!(console.keys("q"), [Cmd::Quit]);
+    assert_eq!(console.keys("q"), [Effect::Quit]);
     console.tell(Body::Resize(120, 40));
     console.keys("K");
     assert!(console.model.dialog.is_none(), "the larger screen is not drawn yet");
@@ -450,7 +451,7 @@ fn a_screen_that_is_too_small_accepts_only_quit() {
         [[], []],
         "the dialog is no longer visible"
     );
-    assert_eq!(console.keys("q"), [Cmd::Quit]);
+    assert_eq!(console.keys("q"), [Effect::Quit]);
     console.model.drawn(59, 40);
     assert_eq!(console.press(KeyCode::Enter), []);
     console.model.drawn(60, 16);
@@ -483,10 +484,12 @@ fn the_palette_refuses_an_unknown_command() {
     console.press(KeyCode::Up);
     console.press(KeyCode::Backspace);
     assert_eq!(console.press(KeyCode::Enter), [], "typing clears the selection");
-    for (typed, cmd) in [("exit", Cmd::Quit), ("quit", Cmd::Quit), ("REPAINT", Cmd::Repaint), ("du", Cmd::Dump)] {
+    for (typed, effect) in
+        [("exit", Effect::Quit), ("quit", Effect::Quit), ("REPAINT", Effect::Repaint), ("du", Effect::Dump)]
+    {
         console.keys(":");
         console.keys(typed);
-        assert_eq!(console.press(KeyCode::Enter), [cmd], "{typed}");
+        assert_eq!(console.press(KeyCode::Enter), [effect], "{typed}");
     }
 }
 
@@ -523,13 +526,13 @@ fn the_filter_for_jobs_is_sent_to_the_leader() {
     console.status(raw);
     // The second row is the queue Mail.
     console.keys("5j");
-    let cmds = console.press(KeyCode::Enter);
-    let [Cmd::List(request), Cmd::Count(_)] = &cmds[..] else { panic!("{cmds:?}") };
+    let effects = console.press(KeyCode::Enter);
+    let [Effect::List(request), Effect::Count(_)] = &effects[..] else { panic!("{effects:?}") };
     assert_eq!((console.model.view, request.queue.as_str()), (View::Jobs, "Mail"));
     console.keys("/state:disc handler:echo");
     console.press(KeyCode::Enter);
-    let cmds = console.tell(Body::Tick);
-    let [Cmd::List(request), Cmd::Count(_)] = &cmds[..] else { panic!("{cmds:?}") };
+    let effects = console.tell(Body::Tick);
+    let [Effect::List(request), Effect::Count(_)] = &effects[..] else { panic!("{effects:?}") };
     let discarded = i32::from(wire::JobState::Discarded);
     assert_eq!(
         (request.queue.as_str(), request.handler.as_str(), &request.states[..]),
@@ -543,8 +546,8 @@ fn the_list_of_jobs_continues_on_the_next_page() {
     console.keys("4");
     let page = wire::ListReply { next_before: 301, ..jobs() };
     console.tell(Body::Jobs(Ok(std::sync::Arc::new(clean_page(page)))));
-    let before = |cmds: &[Cmd]| match cmds {
-        [Cmd::List(request)] => request.before_id,
+    let before = |effects: &[Effect]| match effects {
+        [Effect::List(request)] => request.before_id,
         other => panic!("{other:?}"),
     };
     assert_eq!(console.keys("G"), []);

@@ -15,7 +15,7 @@ use crate::{
         Dialog,
         bindings::Action,
         form,
-        msg::{Body, Cmd},
+        msg::{Body, Effect},
         view::View,
     },
     update::{actions, commands, palette},
@@ -31,12 +31,12 @@ fn asked(console: &TestConsole) -> (String, Preview) {
 }
 
 /// Confirms a dialog that does not require a typed phrase.
-fn confirm(console: &mut TestConsole) -> Vec<Cmd> {
+fn confirm(console: &mut TestConsole) -> Vec<Effect> {
     console.press(KeyCode::Tab);
     console.press(KeyCode::Enter)
 }
 
-fn enter(console: &mut TestConsole, line: &str) -> Vec<Cmd> {
+fn enter(console: &mut TestConsole, line: &str) -> Vec<Effect> {
     console.model.dialog = None;
     console.keys(":");
     console.keys(line);
@@ -203,7 +203,7 @@ fn the_shown_command_line_is_the_command_that_runs() {
         console.model.flags = vec!["--dir".into(), "/c".into()];
         assert_eq!(enter(&mut console, line), [], "{line}: {}", toast(&console));
         assert_eq!(asked(&console).0, format!("raftdeck {line} --dir /c"));
-        assert_eq!(console.keys("c"), [Cmd::Copy(format!("raftdeck {line} --dir /c"))], "the dialog stays open");
+        assert_eq!(console.keys("c"), [Effect::Copy(format!("raftdeck {line} --dir /c"))], "the dialog stays open");
         assert_eq!(confirm(&mut console), [run(1, line)]);
     }
 }
@@ -469,8 +469,8 @@ fn all_jobs_that_match_are_retried_by_one_command() {
     console.tell(Body::Jobs(Ok(Arc::new(clean_page(jobs())))));
     console.keys("a");
     assert_eq!(toast(&console), "filter the jobs first: press / or f");
-    let cmds = console.keys("f");
-    let [Cmd::List(_), Cmd::Count(request)] = &cmds[..] else { panic!("{cmds:?}") };
+    let effects = console.keys("f");
+    let [Effect::List(_), Effect::Count(request)] = &effects[..] else { panic!("{effects:?}") };
     let (handler, error) = ("count".into(), "refused".into());
     let group = wire::JobGroup { state: request.states[0], handler, error, jobs: 3_000, newest: 308 };
     let summary = wire::JobSummary { jobs: 3_000, groups: vec![group], incomplete: false };

@@ -12,7 +12,7 @@ use raftdeck_shared::{
 use crate::{
     model::{
         Model,
-        msg::{ActId, Body, Cmd, Msg},
+        msg::{ActId, Body, Effect, Msg},
     },
     style::theme::{Skin, Theme, UNICODE},
     update::update,
@@ -59,7 +59,7 @@ impl TestConsole {
         Time { run_ms: self.run_ms, unix_ms: UNIX_MS + self.run_ms }
     }
 
-    pub(super) fn tell(&mut self, body: Body) -> Vec<Cmd> {
+    pub(super) fn tell(&mut self, body: Body) -> Vec<Effect> {
         let at = self.at();
         update(&mut self.model, Msg { at, body })
     }
@@ -85,18 +85,18 @@ impl TestConsole {
         self.node(o.node, NodeMsg::Observed(Arc::new(o)));
     }
 
-    pub(super) fn press(&mut self, code: KeyCode) -> Vec<Cmd> {
+    pub(super) fn press(&mut self, code: KeyCode) -> Vec<Effect> {
         self.tell(Body::Key(KeyEvent::new(code, KeyModifiers::NONE)))
     }
 
-    pub(super) fn keys(&mut self, keys: &str) -> Vec<Cmd> {
+    pub(super) fn keys(&mut self, keys: &str) -> Vec<Effect> {
         keys.chars().flat_map(|c| self.press(KeyCode::Char(c))).collect()
     }
 }
 
 /// The effect that runs this command line.
-pub(super) fn run(act: u64, line: &str) -> Cmd {
-    Cmd::Run { act: ActId(act), command: Command::parse(line.split(' ')).expect("a command") }
+pub(super) fn run(act: u64, line: &str) -> Effect {
+    Effect::Run { act: ActId(act), command: Command::parse(line.split(' ')).expect("a command") }
 }
 
 pub(super) fn toast(console: &TestConsole) -> &str {

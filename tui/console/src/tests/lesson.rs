@@ -13,7 +13,7 @@ use crate::{
     io,
     model::{
         lesson::{News, Order, Progress, Text},
-        msg::{Body, Cmd},
+        msg::{Body, Effect},
     },
 };
 
@@ -43,7 +43,7 @@ fn acted() -> TestConsole {
     let mut console = console();
     say(&mut console, "First.");
     console.tell(Body::Lesson(News::Ready));
-    assert_eq!(console.press(KeyCode::Char(' ')), [Cmd::Lesson(Order::Act)]);
+    assert_eq!(console.press(KeyCode::Char(' ')), [Effect::Lesson(Order::Act)]);
     console.run_ms = 1_000;
     console.tell(Body::Lesson(News::Acts("crash n2".into(), ActionKind::Kill)));
     console.run_ms = 1_500;
@@ -73,7 +73,7 @@ fn a_page_shows_the_moment_that_it_is_about() {
     assert_eq!(at_ms(&console), Some(2_000));
     console.keys("  ");
     assert_eq!(at_ms(&console), Some(4_000));
-    assert_eq!(console.press(KeyCode::Char(' ')), [Cmd::Lesson(Order::Begin(1))]);
+    assert_eq!(console.press(KeyCode::Char(' ')), [Effect::Lesson(Order::Begin(1))]);
     assert_eq!(at_ms(&console), None);
 }
 
@@ -114,10 +114,10 @@ fn a_changed_cluster_is_put_right_and_a_free_reader_has_all_keys() {
     console.press(KeyCode::Esc);
     console.tell(Body::Lesson(News::Wrong("n3 is down".into())));
     assert!(text(&console.model, 80, 24).contains("n3 is down"));
-    assert_eq!(console.press(KeyCode::Char('r')), [Cmd::Lesson(Order::Restart(0))]);
+    assert_eq!(console.press(KeyCode::Char('r')), [Effect::Lesson(Order::Restart(0))]);
     console.press(KeyCode::Esc);
     assert!(toast(&console).contains("again"));
-    assert_eq!(console.press(KeyCode::Esc), [Cmd::Quit]);
+    assert_eq!(console.press(KeyCode::Esc), [Effect::Quit]);
 }
 
 /// Law: a simulated lesson shows the same pages with the same keys, without a cluster.

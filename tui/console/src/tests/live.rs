@@ -82,8 +82,8 @@ impl Console {
     }
 
     fn handle(&mut self, msg: Msg) {
-        for cmd in update(&mut self.model, msg) {
-            self.rpc.start(cmd);
+        for effect in update(&mut self.model, msg) {
+            self.rpc.start(effect);
         }
     }
 

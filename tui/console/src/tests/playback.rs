@@ -10,7 +10,7 @@ use crate::{
     history::recording::{self, Writer},
     model::{
         Model,
-        msg::{ActId, Body, Cmd},
+        msg::{ActId, Body, Effect},
     },
     style::theme::{Skin, Theme, UNICODE},
     update::playback,
@@ -178,8 +178,8 @@ fn a_node_that_joins_gets_a_row_and_a_connection() {
         let raw = wire::NodeStatus { known: known.to_vec(), ..status(id) };
         std::sync::Arc::new(Status::from_wire(raw))
     };
-    let cmds = console.tell(Body::Node(Slot(2), NodeMsg::Status(status_of(3, &known))));
-    assert_eq!(cmds, [Cmd::Reach { slot: Slot(5), api: "127.0.0.1:7106".into() }]);
+    let effects = console.tell(Body::Node(Slot(2), NodeMsg::Status(status_of(3, &known))));
+    assert_eq!(effects, [Effect::Reach { slot: Slot(5), api: "127.0.0.1:7106".into() }]);
     assert_eq!(console.model.live.nodes[5].id, Some(NodeId(6)));
     let again = console.tell(Body::Node(Slot(1), NodeMsg::Status(status_of(2, &known))));
     assert_eq!(again, []);
@@ -191,7 +191,7 @@ fn a_node_that_joins_gets_a_row_and_a_connection() {
     assert_eq!(tell(&mut console, 2), [], "the console is still connecting");
     console.lose(6);
     assert_eq!(tell(&mut console, 3), []);
-    assert_eq!(tell(&mut console, 2), [Cmd::Reach { slot: Slot(5), api: "127.0.0.1:9999".into() }]);
+    assert_eq!(tell(&mut console, 2), [Effect::Reach { slot: Slot(5), api: "127.0.0.1:9999".into() }]);
     // n6 moved again and leads: only a follower in the newest term can know its address.
     let moved = vec![address(6, "127.0.0.1:8888")];
     let mut status_in_term = |term| {
@@ -200,7 +200,7 @@ fn a_node_that_joins_gets_a_row_and_a_connection() {
         console.tell(Body::Node(Slot(2), NodeMsg::Status(status)))
     };
     assert_eq!(status_in_term(6), [], "the term is old");
-    assert_eq!(status_in_term(8), [Cmd::Reach { slot: Slot(5), api: "127.0.0.1:8888".into() }]);
+    assert_eq!(status_in_term(8), [Effect::Reach { slot: Slot(5), api: "127.0.0.1:8888".into() }]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::{
     model::{
         Dialog, Model, Palette, Source,
         bindings::{Action, Binding, Direction, NODE, When},
-        msg::Cmd,
+        msg::Effect,
         text_field::Field,
         view::View,
     },
@@ -17,7 +17,7 @@ use crate::{
 const PAGE: isize = 10;
 
 /// Runs an action that was chosen by name, unless its cursor is not on the screen.
-pub(crate) fn by_name(model: &mut Model, binding: &Binding) -> Vec<Cmd> {
+pub(crate) fn by_name(model: &mut Model, binding: &Binding) -> Vec<Effect> {
     if matches!(binding.when, When::Cursor(_)) && !binding.when.holds(model.place()) {
         is_elsewhere(model, binding.name, binding.when);
         return Vec::new();
@@ -31,12 +31,12 @@ pub(crate) fn is_elsewhere(model: &mut Model, name: &str, when: When) {
 }
 
 /// Runs an action. If it is refused, shows why.
-pub(crate) fn act(model: &mut Model, action: Action) -> Vec<Cmd> {
+pub(crate) fn act(model: &mut Model, action: Action) -> Vec<Effect> {
     let done = perform(model, action);
     commands::or_notify(model, done)
 }
 
-fn perform(model: &mut Model, action: Action) -> Result<Vec<Cmd>, String> {
+fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
     let row = model.keys.rows.iter().find(|row| row.binding.action == action);
     if let Some(row) = row.filter(|_| action.changes_cluster()) {
         if model.read_only {
@@ -45,10 +45,10 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Cmd>, String> {
         commands::check_live(model, row.binding.name)?;
     }
     match action {
-        Action::Quit => return Ok(vec![Cmd::Quit]),
-        Action::Suspend => return Ok(vec![Cmd::Suspend]),
-        Action::Repaint => return Ok(vec![Cmd::Repaint]),
-        Action::Dump => return Ok(vec![Cmd::Dump]),
+        Action::Quit => return Ok(vec![Effect::Quit]),
+        Action::Suspend => return Ok(vec![Effect::Suspend]),
+        Action::Repaint => return Ok(vec![Effect::Repaint]),
+        Action::Dump => return Ok(vec![Effect::Dump]),
         Action::Record => return record(model),
         Action::Copy => return copy::copy(model),
         Action::Mouse => return Ok(mouse(model)),
@@ -120,7 +120,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Cmd>, String> {
     Ok(Vec::new())
 }
 
-fn record(model: &mut Model) -> Result<Vec<Cmd>, String> {
+fn record(model: &mut Model) -> Result<Vec<Effect>, String> {
     if matches!(model.source, Source::Recording) {
         return Err("this is already a recording".into());
     }
@@ -128,10 +128,10 @@ fn record(model: &mut Model) -> Result<Vec<Cmd>, String> {
     if !on {
         model.recording = None;
     }
-    Ok(vec![Cmd::Record(on)])
+    Ok(vec![Effect::Record(on)])
 }
 
-fn mouse(model: &mut Model) -> Vec<Cmd> {
+fn mouse(model: &mut Model) -> Vec<Effect> {
     model.mouse = !model.mouse;
     let said = if model.mouse {
         "the mouse wheel scrolls; hold shift to select text"
@@ -139,5 +139,5 @@ fn mouse(model: &mut Model) -> Vec<Cmd> {
         "the terminal has the mouse again"
     };
     model.notify(Tone::Plain, said);
-    vec![Cmd::Mouse(model.mouse)]
+    vec![Effect::Mouse(model.mouse)]
 }

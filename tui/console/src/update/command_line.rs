@@ -9,7 +9,7 @@ use raftdeck_control::{
 use super::{commands, groups, navigation, playback};
 use crate::{
     history::simulation::{Goal, Stop},
-    model::{Model, Source, bindings::Direction, msg::Cmd, view::View},
+    model::{Model, Source, bindings::Direction, msg::Effect, view::View},
     style::{text::clock, theme::Theme},
     world::{fact::Slot, order::Order},
 };
@@ -32,14 +32,15 @@ pub(crate) fn usages() -> impl Iterator<Item = (&'static str, &'static str)> {
     commands.chain(OWN)
 }
 
-pub(crate) fn run(model: &mut Model, name: &str, word: &str) -> Result<Vec<Cmd>, String> {
+pub(crate) fn run(model: &mut Model, name: &str, word: &str) -> Result<Vec<Effect>, String> {
     // `pause` alone pauses the screen; `pause QUEUE` pauses a queue.
     if name == "pause-node" || Command::usages().iter().any(|(known, _)| known == name) {
         if model.read_only {
             return Err(format!("read-only mode: {name} is disabled"));
         }
         commands::check_live(model, name)?;
-        return commands::ask_words(model, std::iter::once(name).chain(word.split_whitespace()));
+        let words = shlex::split(word).ok_or("a quote is not closed")?;
+        return commands::ask_words(model, std::iter::once(name).chain(words.iter().map(String::as_str)));
     }
     match name {
         "node" => model.cursor = node(model, word)?.0,
@@ -58,7 +59,7 @@ pub(crate) fn run(model: &mut Model, name: &str, word: &str) -> Result<Vec<Cmd>,
         "sort" => model.order = Order::named(word)?,
         "theme" => {
             model.skin.theme = Theme::parse(word)?;
-            return Ok(vec![Cmd::Repaint]);
+            return Ok(vec![Effect::Repaint]);
         }
         "filter" => navigation::set_filter(model, word)?,
         _ => {

@@ -13,7 +13,7 @@ use crate::{
         Button, Confirm, Dialog, Model, Source,
         form::{Form, FormSpec, Names},
         lists,
-        msg::Cmd,
+        msg::Effect,
         view::View,
     },
     style::theme::Tone,
@@ -59,7 +59,7 @@ pub(crate) fn preview(model: &Model, command: &Command) -> Preview {
 }
 
 /// Asks the operator about a command, or runs it at once if it takes nothing away. Fails if it would be refused.
-pub(crate) fn ask(model: &mut Model, mut command: Command) -> Result<Vec<Cmd>, String> {
+pub(crate) fn ask(model: &mut Model, mut command: Command) -> Result<Vec<Effect>, String> {
     let preview = command.preview(&cluster(model)).map_err(|failure| failure.message().to_owned())?;
     if !command.asks() {
         return Ok(start(model, command));
@@ -73,20 +73,23 @@ pub(crate) fn ask(model: &mut Model, mut command: Command) -> Result<Vec<Cmd>, S
 }
 
 /// Parses the words of a command line, and asks about the command.
-pub(crate) fn ask_words<'a>(model: &mut Model, words: impl IntoIterator<Item = &'a str>) -> Result<Vec<Cmd>, String> {
+pub(crate) fn ask_words<'a>(
+    model: &mut Model,
+    words: impl IntoIterator<Item = &'a str>,
+) -> Result<Vec<Effect>, String> {
     ask(model, Command::parse(words)?)
 }
 
-pub(crate) fn start(model: &mut Model, command: Command) -> Vec<Cmd> {
+pub(crate) fn start(model: &mut Model, command: Command) -> Vec<Effect> {
     let words = command.words().join(" ");
     model.add_fact(Fact::Did { text: format!("YOU {words}"), action: command.action() });
     model.same_as = command.line(&model.flags);
     model.browse.unmark_jobs();
     let act = model.begin(words, false);
-    vec![Cmd::Run { act, command }]
+    vec![Effect::Run { act, command }]
 }
 
-pub(crate) fn or_notify(model: &mut Model, asked: Result<Vec<Cmd>, String>) -> Vec<Cmd> {
+pub(crate) fn or_notify(model: &mut Model, asked: Result<Vec<Effect>, String>) -> Vec<Effect> {
     asked.unwrap_or_else(|why| {
         model.notify(Tone::Warn, why);
         Vec::new()
@@ -114,14 +117,14 @@ fn marked(model: &Model) -> Vec<String> {
 // The functions below ask about a command for what is marked or under the cursor. Their errors say why there is no question.
 
 /// Asks about a command for a node, such as `kill`.
-pub(crate) fn on_node(model: &mut Model, name: &str) -> Result<Vec<Cmd>, String> {
+pub(crate) fn on_node(model: &mut Model, name: &str) -> Result<Vec<Effect>, String> {
     let node = model.live.node(Slot(model.cursor)).map(|node| node.name.clone());
     let group = model.live.selected.filter(|_| name == "transfer").map(|group| format!("--group={}", group.0));
     node.map_or_else(|| Ok(Vec::new()), |node| ask_words(model, [name, &node].into_iter().chain(group.as_deref())))
 }
 
 /// Asks about a command for jobs, such as `cancel`.
-pub(crate) fn on_jobs(model: &mut Model, name: &str) -> Result<Vec<Cmd>, String> {
+pub(crate) fn on_jobs(model: &mut Model, name: &str) -> Result<Vec<Effect>, String> {
     if model.browse.jobs_all && model.view == View::Jobs {
         let words = jobs::selection(&lists::wanted(model))?;
         return ask_words(model, std::iter::once(name).chain(words.iter().map(String::as_str)));
@@ -140,23 +143,23 @@ pub(crate) fn on_jobs(model: &mut Model, name: &str) -> Result<Vec<Cmd>, String>
     }
 }
 
-pub(crate) fn cut(model: &mut Model) -> Result<Vec<Cmd>, String> {
+pub(crate) fn cut(model: &mut Model) -> Result<Vec<Effect>, String> {
     ask_words(model, ["cut", &marked(model).join(",")])
 }
 
-pub(crate) fn pause(model: &mut Model) -> Result<Vec<Cmd>, String> {
+pub(crate) fn pause(model: &mut Model) -> Result<Vec<Effect>, String> {
     let queue = lists::queue_under_cursor(model).ok_or("no queue under the cursor")?;
     ask_words(model, [if queue.paused { "resume" } else { "pause" }, &queue.name])
 }
 
 /// Heals a fault; at both ends if it is a cut link.
-pub(crate) fn heal_one(model: &mut Model) -> Result<Vec<Cmd>, String> {
+pub(crate) fn heal_one(model: &mut Model) -> Result<Vec<Effect>, String> {
     let faults = lists::faults(&model.live);
     let fault = faults.get(model.browse.row(View::Faults)).ok_or("no active fault under the cursor")?;
     ask_words(model, std::iter::once("heal").chain(fault.ids.iter().map(String::as_str)))
 }
 
-pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Cmd>, String> {
+pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String> {
     let Some(node) = model.live.nodes.get(model.cursor) else { return Ok(Vec::new()) };
     let name = node.name.clone();
     if !model.is_local {
@@ -167,7 +170,7 @@ pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Cmd>, String> {
     }
     let node = node.id.ok_or_else(|| format!("the id of {name} is not known yet"))?;
     let act = model.begin(format!("{} the tab of {name}", if close { "close" } else { "show" }), false);
-    Ok(vec![Cmd::Tab { act, node, close }])
+    Ok(vec![Effect::Tab { act, node, close }])
 }
 
 /// Opens a form, filled in with the marked nodes.
@@ -186,7 +189,7 @@ pub(crate) fn open_form(model: &mut Model, spec: &'static FormSpec) -> Result<()
     Ok(())
 }
 
-pub(crate) fn submit(model: &mut Model, form: &Form) -> Result<Vec<Cmd>, String> {
+pub(crate) fn submit(model: &mut Model, form: &Form) -> Result<Vec<Effect>, String> {
     let [handler, payload, queue] = &form.entries[..] else { return Err("expected handler, payload and queue".into()) };
     let (handler, queue, payload) = (handler.value(), queue.value(), payload.text.text().into_bytes().into());
     if handler.is_empty() {
@@ -194,5 +197,5 @@ pub(crate) fn submit(model: &mut Model, form: &Form) -> Result<Vec<Cmd>, String>
     }
     let job = wire::NewJob { handler, payload, queue, ..Default::default() };
     let act = model.begin(format!("submit {}", job.handler), true);
-    Ok(vec![Cmd::Submit { act, job: Box::new(job) }])
+    Ok(vec![Effect::Submit { act, job: Box::new(job) }])
 }

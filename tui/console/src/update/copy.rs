@@ -3,15 +3,15 @@
 use raftdeck_control::text::values::shell_line;
 
 use crate::{
-    model::{Dialog, Model, lists, msg::Cmd, view::View},
+    model::{Dialog, Model, lists, msg::Effect, view::View},
     style::theme::Tone,
     world::fact::Slot,
 };
 
-pub(crate) fn copy(model: &mut Model) -> Result<Vec<Cmd>, String> {
+pub(crate) fn copy(model: &mut Model) -> Result<Vec<Effect>, String> {
     let text = text(model).filter(|text| !text.is_empty()).ok_or("nothing to copy here")?;
     model.notify(Tone::Good, format!("copied: {text}"));
-    Ok(vec![Cmd::Copy(text)])
+    Ok(vec![Effect::Copy(text)])
 }
 
 fn text(model: &Model) -> Option<String> {

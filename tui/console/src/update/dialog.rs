@@ -14,7 +14,7 @@ use crate::{
         Button, Confirm, Dialog, Model,
         form::{self, Form},
         lists,
-        msg::Cmd,
+        msg::Effect,
         text_field::Field,
     },
     style::theme::Tone,
@@ -24,7 +24,7 @@ use crate::{
 /// The durations of a fault that the arrow keys offer.
 const DURATIONS_S: [u64; 6] = [15, 30, 60, 120, 300, 600];
 
-pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Cmd> {
+pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Effect> {
     let Some(open) = model.dialog.take() else { return Vec::new() };
     if key.code == KeyCode::Esc {
         if matches!(open, Dialog::Filter(_)) {
@@ -76,7 +76,7 @@ fn filtered(model: &mut Model, text: &str) {
     }
 }
 
-fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<Cmd> {
+fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<Effect> {
     let preview = commands::preview(model, &confirm.command);
     match key.code {
         KeyCode::Char('y') if !preview.loses_quorum => return commands::start(model, confirm.command),
@@ -114,7 +114,7 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<C
     Vec::new()
 }
 
-fn cancelled(model: &mut Model) -> Vec<Cmd> {
+fn cancelled(model: &mut Model) -> Vec<Effect> {
     model.notify(Tone::Plain, "cancelled: nothing was done");
     Vec::new()
 }
@@ -130,7 +130,7 @@ impl Confirm {
     }
 }
 
-fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Cmd> {
+fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Effect> {
     let count = form.entries.len();
     let entry = &mut form.entries[form.at];
     match (key.code, entry.completion()) {
@@ -140,7 +140,7 @@ fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Cmd> {
                 _ => form.command().and_then(|command| commands::ask(model, command)),
             };
             match asked {
-                Ok(cmds) => return cmds,
+                Ok(effects) => return effects,
                 Err(why) => form.wrong = why,
             }
         }

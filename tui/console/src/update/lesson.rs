@@ -10,7 +10,7 @@ use crate::{
         Model,
         bindings::Direction,
         lesson::{News, Order, Phase, Text},
-        msg::Cmd,
+        msg::Effect,
         view::View,
     },
     style::theme::Tone,
@@ -115,7 +115,7 @@ fn replay_to(model: &mut Model, until_ms: u64) {
 }
 
 /// Goes on: to the next event, the next page, or the next step.
-pub(crate) fn next(model: &mut Model) -> Vec<Cmd> {
+pub(crate) fn next(model: &mut Model) -> Vec<Effect> {
     let Some(lesson) = model.lesson.as_mut() else { return Vec::new() };
     if let Some(until_ms) = lesson.replays_to {
         playback::jump(model, Direction::Forward, step_of(model));
@@ -156,7 +156,7 @@ pub(crate) fn next(model: &mut Model) -> Vec<Cmd> {
 }
 
 /// Gives an order, and shows the present until there is something to read.
-fn begin(model: &mut Model, order: Order) -> Vec<Cmd> {
+fn begin(model: &mut Model, order: Order) -> Vec<Effect> {
     let Some(lesson) = model.lesson.as_mut() else { return Vec::new() };
     (lesson.phase, lesson.turns, lesson.is_free) = (Phase::Busy, true, false);
     if let Order::Begin(step) | Order::Restart(step) = order {
@@ -165,11 +165,11 @@ fn begin(model: &mut Model, order: Order) -> Vec<Cmd> {
         lesson.at = lesson.pages.len().checked_sub(1);
     }
     model.playback = None;
-    vec![Cmd::Lesson(order)]
+    vec![Effect::Lesson(order)]
 }
 
 /// Handles a key of the lesson. Returns none if the key means what it does without a lesson.
-pub(crate) fn key(model: &mut Model, event: &KeyEvent) -> Option<Vec<Cmd>> {
+pub(crate) fn key(model: &mut Model, event: &KeyEvent) -> Option<Vec<Effect>> {
     let lesson = model.lesson.as_mut()?;
     let has_left_once = std::mem::take(&mut lesson.leaves);
     if !event.modifiers.difference(crossterm::event::KeyModifiers::SHIFT).is_empty() {
@@ -216,7 +216,7 @@ pub(crate) fn key(model: &mut Model, event: &KeyEvent) -> Option<Vec<Cmd>> {
             }
             Vec::new()
         }
-        KeyCode::Esc if has_left_once => vec![Cmd::Quit],
+        KeyCode::Esc if has_left_once => vec![Effect::Quit],
         KeyCode::Esc => {
             lesson.leaves = true;
             model.notify(Tone::Warn, "Press esc again to leave the lesson; its cluster is removed");

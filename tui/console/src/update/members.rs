@@ -10,7 +10,7 @@ use raftdeck_shared::{
 };
 
 use crate::{
-    model::{Model, msg::Cmd},
+    model::{Model, msg::Effect},
     style::theme::Tone,
     world::{
         NODES_MAX,
@@ -21,13 +21,13 @@ use crate::{
 };
 
 /// Takes the members that a node reported with a status. The commands connect to the new ones.
-pub(crate) fn update(model: &mut Model, from: Slot, status: &Status, known: Vec<MemberAddress>) -> Vec<Cmd> {
+pub(crate) fn update(model: &mut Model, from: Slot, status: &Status, known: Vec<MemberAddress>) -> Vec<Effect> {
     // The members of another cluster do not count.
     if !model.live.node(from).is_some_and(Node::live) {
         return Vec::new();
     }
     let is_newest = model.live.nodes.iter().filter_map(Node::live_status).all(|s| s.term <= status.term);
-    let mut cmds = Vec::new();
+    let mut effects = Vec::new();
     for MemberAddress { node, name, api, .. } in
         known.into_iter().filter(|known| !known.api.is_empty() && known.node != 0)
     {
@@ -48,7 +48,7 @@ pub(crate) fn update(model: &mut Model, from: Slot, status: &Status, known: Vec<
                 Slot(model.live.nodes.len() - 1)
             }
         };
-        cmds.push(Cmd::Reach { slot, api });
+        effects.push(Effect::Reach { slot, api });
     }
-    cmds
+    effects
 }

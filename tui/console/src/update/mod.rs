@@ -24,7 +24,7 @@ use crate::{
         bindings::{Action, When},
         is_too_small,
         keymap::{self, Row},
-        msg::{Body, Cmd, Msg},
+        msg::{Body, Effect, Msg},
         view::View,
     },
     style::theme::Tone,
@@ -34,17 +34,17 @@ use crate::{
     },
 };
 
-pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Cmd> {
-    let cmds = take(model, msg);
+pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
+    let effects = take(model, msg);
     if model.view == View::Placement
         && let Some(new) = model.browse.placement.renewed(model.shown())
     {
         model.browse.placement = new;
     }
-    cmds
+    effects
 }
 
-fn take(model: &mut Model, msg: Msg) -> Vec<Cmd> {
+fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
     // Senders stamp their messages, so one may be slightly older than the one before.
     if msg.at.run_ms >= model.now.run_ms {
         model.now = msg.at;
@@ -110,7 +110,7 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Cmd> {
 }
 
 /// Takes a message about a node. Its status may name members that the console does not know yet.
-fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Cmd> {
+fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
     if model.live.node(slot).is_none() {
         return Vec::new();
     }
@@ -126,7 +126,7 @@ fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Cmd> {
     status.map_or_else(Vec::new, |(status, known)| members::update(model, slot, &status, known))
 }
 
-fn key(model: &mut Model, event: &KeyEvent) -> Vec<Cmd> {
+fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
     if event.kind == KeyEventKind::Release {
         return Vec::new();
     }
@@ -136,13 +136,13 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Cmd> {
     }
     if model.is_cramped {
         let row = model.keys.find(event, model.place());
-        return row.filter(|row| row.binding.action == Action::Quit).map_or_else(Vec::new, |_| vec![Cmd::Quit]);
+        return row.filter(|row| row.binding.action == Action::Quit).map_or_else(Vec::new, |_| vec![Effect::Quit]);
     }
     if model.dialog.is_some() {
         return dialog::key(model, event);
     }
-    if let Some(cmds) = lesson::key(model, event) {
-        return cmds;
+    if let Some(effects) = lesson::key(model, event) {
+        return effects;
     }
     let place = model.place();
     if let Some(row) = model.keys.find(event, place) {

@@ -14,7 +14,7 @@ use crate::{
         LogText, Model, Source,
         bindings::Direction,
         lists,
-        msg::Cmd,
+        msg::Effect,
         view::{Pane, View},
     },
     style::theme::Tone,
@@ -93,7 +93,7 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
 }
 
 /// Moves by some rows. Beyond the last job of a page is the next page, and above the first the one before.
-pub(crate) fn rows(model: &mut Model, by: isize) -> Vec<Cmd> {
+pub(crate) fn rows(model: &mut Model, by: isize) -> Vec<Effect> {
     let last = lists::jobs(model).len().saturating_sub(1);
     let row = model.browse.row(View::Jobs).min(last);
     let next = model.shown().jobs.as_ref().filter(|page| page.more).map(|page| page.next_before);
@@ -157,7 +157,7 @@ pub(crate) fn found(model: &mut Model, way: Direction) -> Result<(), String> {
     Ok(())
 }
 
-pub(crate) fn open(model: &mut Model) -> Result<Vec<Cmd>, String> {
+pub(crate) fn open(model: &mut Model) -> Result<Vec<Effect>, String> {
     match model.view {
         View::Cluster => return Ok(go(model, View::Log)),
         View::Messages => cause(model)?,
@@ -205,14 +205,14 @@ fn cause(model: &mut Model) -> Result<(), String> {
     Ok(())
 }
 
-pub(crate) fn job(model: &mut Model, id: u64) -> Vec<Cmd> {
+pub(crate) fn job(model: &mut Model, id: u64) -> Vec<Effect> {
     model.browse.job = id;
     model.browse.rows.insert(View::Job, 0);
     go(model, View::Job)
 }
 
 /// Opens a view, and requests what it shows. [`back`] returns from it.
-pub(crate) fn go(model: &mut Model, view: View) -> Vec<Cmd> {
+pub(crate) fn go(model: &mut Model, view: View) -> Vec<Effect> {
     if view != model.view {
         let before = model.view;
         model.views_before.retain(|known| *known != view && *known != before);
@@ -221,7 +221,7 @@ pub(crate) fn go(model: &mut Model, view: View) -> Vec<Cmd> {
     show(model, view)
 }
 
-fn show(model: &mut Model, view: View) -> Vec<Cmd> {
+fn show(model: &mut Model, view: View) -> Vec<Effect> {
     if view != model.view {
         model.marked.clear();
     }
@@ -240,7 +240,7 @@ fn show(model: &mut Model, view: View) -> Vec<Cmd> {
 
 /// Closes what is open in the view, follows the newest rows again, and clears the filter and the marks. If there is nothing to close, goes
 /// back to the view before; from the first one, to the present.
-pub(crate) fn back(model: &mut Model) -> Vec<Cmd> {
+pub(crate) fn back(model: &mut Model) -> Vec<Effect> {
     model.toast = None;
     let browse = &mut model.browse;
     let is_open = match model.view {
@@ -275,7 +275,7 @@ pub(crate) fn back(model: &mut Model) -> Vec<Cmd> {
 }
 
 /// Requests the shown jobs or log again, if it is time.
-pub(crate) fn request_data(model: &mut Model) -> Vec<Cmd> {
+pub(crate) fn request_data(model: &mut Model) -> Vec<Effect> {
     let now = model.now.run_ms;
     let is_soon = model.browse.requested_run_ms.is_some_and(|at| now.saturating_sub(at) < ASK_EVERY_MS);
     if is_soon || !model.needs_data() {
@@ -288,12 +288,12 @@ pub(crate) fn request_data(model: &mut Model) -> Vec<Cmd> {
             let request = lists::wanted(model).request;
             let before_id = model.browse.jobs_pages.last().copied().unwrap_or_default();
             let list = wire::ListRequest { limit: jobs::PAGE_MAX, before_id, ..request.clone() };
-            return [Some(Cmd::List(list)), count(model, request)].into_iter().flatten().collect();
+            return [Some(Effect::List(list)), count(model, request)].into_iter().flatten().collect();
         }
-        View::Flow => Some(Cmd::ReadFlow),
-        View::Job => Some(Cmd::Get(model.browse.job)),
+        View::Flow => Some(Effect::ReadFlow),
+        View::Job => Some(Effect::Get(model.browse.job)),
         View::Log if model.browse.log.held.is_none() => {
-            model.live.node(slot).and_then(|node| node.id).map(|id| Cmd::ReadLog { slot, id })
+            model.live.node(slot).and_then(|node| node.id).map(|id| Effect::ReadLog { slot, id })
         }
         _ => None,
     };
@@ -301,14 +301,14 @@ pub(crate) fn request_data(model: &mut Model) -> Vec<Cmd> {
 }
 
 /// Counts the jobs that match a filter, from time to time.
-fn count(model: &mut Model, request: wire::ListRequest) -> Option<Cmd> {
+fn count(model: &mut Model, request: wire::ListRequest) -> Option<Effect> {
     let now = model.now.run_ms;
     let is_soon = model.browse.counted_run_ms.is_some_and(|at| now.saturating_sub(at) < COUNT_EVERY_MS);
     if is_soon || request == wire::ListRequest::default() {
         return None;
     }
     model.browse.counted_run_ms = Some(now);
-    Some(Cmd::Count(request))
+    Some(Effect::Count(request))
 }
 
 /// Marks all jobs that match the filter, or removes the marks.
@@ -321,19 +321,19 @@ pub(crate) fn mark_all(model: &mut Model) -> Result<(), String> {
 }
 
 /// Shows the jobs that have failed for good, or all jobs again.
-pub(crate) fn failed(model: &mut Model) -> Result<Vec<Cmd>, String> {
+pub(crate) fn failed(model: &mut Model) -> Result<Vec<Effect>, String> {
     let is_shown = model.filter().is_some_and(|filter| filter.text == FAILED);
     list_jobs(model, if is_shown { "" } else { FAILED })
 }
 
 /// Shows the jobs that have the state and the handler of the one under the cursor.
-pub(crate) fn similar(model: &mut Model) -> Result<Vec<Cmd>, String> {
+pub(crate) fn similar(model: &mut Model) -> Result<Vec<Effect>, String> {
     let job = lists::job_under_cursor(model).ok_or("no job under the cursor")?;
     let filter = format!("state:{} handler:{}", jobs::state(job), job.handler);
     list_jobs(model, &filter)
 }
 
-fn list_jobs(model: &mut Model, filter: &str) -> Result<Vec<Cmd>, String> {
+fn list_jobs(model: &mut Model, filter: &str) -> Result<Vec<Effect>, String> {
     set_filter(model, filter)?;
     model.browse.rows.insert(View::Jobs, 0);
     Ok(request_data(model))
@@ -369,7 +369,7 @@ pub(crate) fn toggle<T: Ord>(set: &mut BTreeSet<T>, item: T) {
     }
 }
 
-pub(crate) fn next_node(model: &mut Model) -> Vec<Cmd> {
+pub(crate) fn next_node(model: &mut Model) -> Vec<Effect> {
     model.cursor = (model.cursor + 1) % model.live.nodes.len().max(1);
     go(model, View::Log)
 }

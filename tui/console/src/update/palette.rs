@@ -13,7 +13,7 @@ use super::{
     command_line::{run, usages},
     commands, fuzzy,
 };
-use crate::model::{Dialog, Model, Palette, keymap::Row, msg::Cmd, text_field::Field};
+use crate::model::{Dialog, Model, Palette, keymap::Row, msg::Effect, text_field::Field};
 
 /// Returns the rows that match the typed text, best first; all rows in the order of the table if nothing is typed. Rows that
 /// cannot be used now are left out.
@@ -70,7 +70,7 @@ fn chosen<'a>(model: &'a Model, palette: &Palette) -> Result<Option<&'a Row>, St
     row.filter(starts).or(only).ok_or_else(|| format!("no such command: {typed}")).map(Some)
 }
 
-pub(crate) fn key(model: &mut Model, mut palette: Palette, key: &KeyEvent) -> Vec<Cmd> {
+pub(crate) fn key(model: &mut Model, mut palette: Palette, key: &KeyEvent) -> Vec<Effect> {
     let highlighted = || highlighted(model, &palette);
     let selected = match key.code {
         KeyCode::Enter => {

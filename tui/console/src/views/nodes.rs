@@ -116,7 +116,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     canvas.below(1).lines(rows.iter().map(|row| line(row, &columns)));
 }
 
-/// Describes a change of members that is under way: the old and the new ones, and what is missing to a majority of each.
+/// Describes a change of members that is in flight: the old and the new ones, and what is missing to a majority of each.
 fn change_of_members(model: &Model, overview: &Overview) -> Option<String> {
     let voters = &overview.network.voters;
     let reached = overview.network.strongest();

@@ -282,7 +282,7 @@ impl World {
         let is_other = |id: u64| id != 0 && id != group.0;
         let node = &mut self.nodes[slot.0];
         match news {
-            // These were under way when another group was selected.
+            // These were in flight when another group was selected.
             NodeMsg::Observed(o) | NodeMsg::Earlier(o) if is_other(o.group) => return,
             NodeMsg::Status(status) if is_other(status.group) => return,
             NodeMsg::Snapshot(status) if is_other(status.group) => {

@@ -10,11 +10,10 @@
 //! - [`quorum`]: whether the cluster has a quorum, now and after a fault;
 //! - [`find`], [`wait`]: the node that a name means, and waiting for something to happen.
 
-pub mod ask;
 pub mod diagnosis;
 pub mod groups;
-pub mod key_client;
 pub mod members;
+pub mod one_node;
 pub mod placing;
 pub mod poll;
 pub mod quorum;

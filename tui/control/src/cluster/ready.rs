@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use raftdeck_shared::{cluster::NodeEntry, ids::NodeId};
 
 use super::{
-    Row, Target, View, ask,
+    Row, Target, View, one_node,
     poll::{self, Seen},
 };
 use crate::launch::{
@@ -32,7 +32,7 @@ pub enum Answer {
 
 /// Asks for the status at the address of a node.
 pub async fn identify(folder: &Folder, node: &NodeEntry) -> Answer {
-    let Ok(status) = ask::status(&folder.credentials, &node.api.to_string(), ask::STATUS_WITHIN).await else {
+    let Ok(status) = one_node::status(&folder.credentials, &node.api.to_string(), one_node::STATUS_WITHIN).await else {
         return Answer::Silent;
     };
     if status.cluster_id == folder.file.cluster_id && status.node == node.id.0 {

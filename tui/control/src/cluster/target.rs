@@ -11,7 +11,7 @@ use std::{
 use clap::Args;
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Files},
-    client::{Client, Credentials},
+    client::{Client, Credentials, Keys},
     cluster::{ClusterFile, NodeEntry, check_address},
     ids::GroupId,
     plain::plain,
@@ -238,6 +238,11 @@ impl Target {
         let flags = ["--connect".to_owned(), apis.join(",")].into();
         let (caller, credentials) = (Caller::default(), Credentials::None);
         Ok(Target { members, file: None, folder: None, flags, caller, credentials, group: None })
+    }
+
+    pub fn keys(&self) -> Result<Keys, Failure> {
+        let keys = Keys::new(&self.credentials, self.addresses())?;
+        Ok(self.group.map_or_else(|| keys.clone(), |group| keys.in_group(group)))
     }
 
     /// A client that follows the leader.

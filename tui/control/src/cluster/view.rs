@@ -15,8 +15,8 @@ use raftdeck_shared::{
 };
 
 use super::{
-    ask,
     groups::{self, Group},
+    one_node,
     quorum::{Network, Nodes, Voters},
     target::{Member, Target},
 };
@@ -54,7 +54,7 @@ impl View {
     /// Asks all nodes at the same time, then the members that they name and the target does not.
     pub async fn gather(target: &Target) -> View {
         let timing = target.file.as_ref().map(|file| file.timing).unwrap_or_default();
-        View::gather_within(target, timing.stretch(ask::STATUS_WITHIN)).await
+        View::gather_within(target, timing.stretch(one_node::STATUS_WITHIN)).await
     }
 
     /// As [`View::gather`], with so much time for a node to answer.
@@ -199,7 +199,7 @@ pub fn log_end(status: &NodeStatus) -> (u64, u64) {
 async fn ask_all(target: &Target, members: &[Member], within: Duration) -> View {
     let Target { credentials, group, .. } = target;
     let answers =
-        join_all(members.iter().map(|member| ask::group_status(credentials, &member.api, *group, within))).await;
+        join_all(members.iter().map(|member| one_node::group_status(credentials, &member.api, *group, within))).await;
     let (mut rows, mut unreached, mut ended) = (Vec::new(), Vec::new(), Vec::new());
     for (member, answer) in members.iter().zip(answers) {
         if let Err(status) = &answer {

@@ -20,7 +20,7 @@ use tokio::runtime::Handle;
 use tonic::{Code, Status};
 
 use crate::{
-    cluster::{Target, ask},
+    cluster::{Target, one_node},
     commands::Command,
 };
 
@@ -65,7 +65,7 @@ pub(super) struct Clients {
     ended: mpsc::Receiver<()>,
 }
 
-/// A command of the operator that is under way at the end has this long to finish.
+/// A command of the operator that is in flight at the end has this long to finish.
 const OPERATED_WITHIN: Duration = Duration::from_secs(15);
 
 impl Drop for Clients {
@@ -222,7 +222,7 @@ impl Clients {
 
     pub(super) fn compact(&mut self, api: String) {
         let credentials = self.credentials.clone();
-        self.send(async move { Ok(format!("{:?}", ask::snapshot(&credentials, &api, None).await?)) });
+        self.send(async move { Ok(format!("{:?}", one_node::snapshot(&credentials, &api, None).await?)) });
     }
 
     /// Runs a command of the operator as a request. It finds the leader by itself.
@@ -255,9 +255,9 @@ fn answer(reply: Reply) -> Answer {
     match reply {
         Ok(reply) => Answer { state: RequestState::Done, reply },
         Err(status) => {
-            let is_refused = ask::refused(&status) || status.code() == Code::ResourceExhausted;
+            let is_refused = one_node::refused(&status) || status.code() == Code::ResourceExhausted;
             let state = if is_refused { RequestState::Refused } else { RequestState::Unknown };
-            Answer { state, reply: ask::why(&status) }
+            Answer { state, reply: one_node::why(&status) }
         }
     }
 }

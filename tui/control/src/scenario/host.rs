@@ -5,36 +5,20 @@ use std::time::{Duration, Instant};
 use raftdeck_keys::{KeyValue, LeaseId, Span};
 use raftdeck_scenario::programs::{Changes, Host};
 use raftdeck_shared::{
-    client::{Channel, admin},
-    etcd::etcdserverpb::{
-        self as pb,
-        compare::{CompareTarget, TargetUnion},
-        kv_client::KvClient,
-        lease_client::LeaseClient,
-        request_op,
-        watch_client::WatchClient,
-        watch_create_request::FilterType,
-        watch_request::RequestUnion,
-    },
+    client::{Channel, KeyRange, Keys, admin},
+    etcd::etcdserverpb::{PutRequest, WatchCreateRequest, watch_create_request::FilterType},
     ids::NodeId,
     wire::{LinkState, StatusRequest},
 };
 use tokio::runtime::Handle;
-use tokio_stream::once;
-use tonic::{Request, metadata::MetadataValue};
 
 #[derive(Clone, Debug)]
 pub struct RealHost {
     pub(super) runtime: Handle,
+    /// Both reach only the node of this machine.
     pub(super) channel: Channel,
+    pub(super) keys: Keys,
     pub(super) started: Instant,
-}
-
-/// A request that a node without a leader refuses at once.
-fn with_leader<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-    request
 }
 
 impl Host for RealHost {
@@ -56,39 +40,30 @@ impl Host for RealHost {
         peers.iter().filter(|peer| peer.link() == LinkState::Up).map(|peer| NodeId(peer.node)).collect()
     }
 
-    async fn grant(&self, lease: LeaseId, ttl: i64) -> Option<()> {
-        let request = with_leader(pb::LeaseGrantRequest { id: lease.0, ttl });
-        LeaseClient::new(self.channel.clone()).lease_grant(request).await.ok().map(drop)
+    async fn grant(&self, lease: LeaseId, ttl_s: i64) -> Option<()> {
+        self.keys.grant(lease.0, Duration::from_secs(ttl_s.unsigned_abs())).await.ok().map(drop)
     }
 
     async fn renew(&self, lease: LeaseId) -> Option<()> {
-        let request = with_leader(once(pb::LeaseKeepAliveRequest { id: lease.0 }));
-        let mut replies = LeaseClient::new(self.channel.clone()).lease_keep_alive(request).await.ok()?.into_inner();
-        (replies.message().await.ok()??.ttl > 0).then_some(())
+        self.keys.renew(lease.0).await.ok()?.then_some(())
     }
 
     async fn revoke(&self, lease: LeaseId) -> Option<()> {
-        let request = with_leader(pb::LeaseRevokeRequest { id: lease.0 });
-        LeaseClient::new(self.channel.clone()).lease_revoke(request).await.ok().map(drop)
+        self.keys.revoke(lease.0).await.ok()
     }
 
     async fn put(&self, key: &str, value: &str, lease: LeaseId, fence: Option<&KeyValue>) -> Option<()> {
-        let exists = fence.map(|fence| pb::Compare {
-            key: fence.key.clone(),
-            target: CompareTarget::Create.into(),
-            target_union: Some(TargetUnion::CreateRevision(fence.created)),
+        let put = PutRequest {
+            key: key.to_owned().into(),
+            value: value.to_owned().into(),
+            lease: lease.0,
             ..Default::default()
-        });
-        let (key, value) = (key.to_owned().into(), value.to_owned().into());
-        let put = pb::PutRequest { key, value, lease: lease.0, ..Default::default() };
-        let success = vec![pb::RequestOp { request: Some(request_op::Request::RequestPut(put)) }];
-        let request = with_leader(pb::TxnRequest { compare: Vec::from_iter(exists), success, failure: Vec::new() });
-        KvClient::new(self.channel.clone()).txn(request).await.ok()?.into_inner().succeeded.then_some(())
+        };
+        self.keys.put_if(fence.map(|fence| (fence.key.clone(), fence.created)), put).await.ok()?.map(drop)
     }
 
-    async fn list(&self, span: Span) -> Option<(i64, Vec<KeyValue>)> {
-        let request = with_leader(pb::RangeRequest { key: span.key, range_end: span.end, ..Default::default() });
-        let found = KvClient::new(self.channel.clone()).range(request).await.ok()?.into_inner();
+    async fn list(&self, Span { key, end }: Span) -> Option<(i64, Vec<KeyValue>)> {
+        let found = self.keys.range(KeyRange { key, end }.read()).await.ok()?;
         let keys = found.kvs.into_iter().map(|key| KeyValue {
             key: key.key,
             value: key.value,
@@ -100,17 +75,8 @@ impl Host for RealHost {
         Some((found.header?.revision, keys.collect()))
     }
 
-    async fn watch(&self, span: Span, after: i64, changes: Changes) -> Option<()> {
-        let create = pb::WatchCreateRequest {
-            key: span.key,
-            range_end: span.end,
-            start_revision: after + 1,
-            filters: if changes == Changes::Deletions { vec![FilterType::Noput.into()] } else { Vec::new() },
-            ..Default::default()
-        };
-        let request = once(pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
-        let mut replies = WatchClient::new(self.channel.clone()).watch(request).await.ok()?.into_inner();
-        while replies.message().await.ok()?.filter(|reply| !reply.canceled)?.events.is_empty() {}
-        Some(())
+    async fn watch(&self, Span { key, end }: Span, after: i64, changes: Changes) -> Option<()> {
+        let filters = Vec::from_iter((changes == Changes::Deletions).then_some(FilterType::Noput.into()));
+        self.keys.changed(WatchCreateRequest { filters, ..KeyRange { key, end }.watch(after + 1) }).await.then_some(())
     }
 }

@@ -3,7 +3,7 @@
 //! - [`library`]: the lessons and scenarios in the binary; [`handout`]: a lesson as text;
 //! - [`real`]: a real cluster as the world of a scenario; `clients`: the requests of its clients; `host`: those of its programs;
 //! - [`state`]: what a step of a lesson needs of a cluster;
-//! - [`support`]: which commands a real cluster can carry out;
+//! - [`support`]: which commands a real cluster can execute;
 //! - [`throwaway`]: a cluster that is started for one scenario.
 
 mod clients;
@@ -25,7 +25,7 @@ use std::{
 
 use raftdeck_scenario::{
     player::Player,
-    statement::{Command, Line},
+    statement::{Line, Statement},
     world::Stop,
 };
 
@@ -49,7 +49,7 @@ pub async fn play(
         lines.iter().try_for_each(|line| {
             let stopped = |stop: Stop| format!("line {}: {}: {stop}", line.number, line.text.trim());
             let line = player.fill(line).map_err(stopped)?;
-            let Some(command) = line.command.as_ref().filter(|command| !matches!(command, Command::Cluster { .. }))
+            let Some(command) = line.command.as_ref().filter(|command| !matches!(command, Statement::Cluster { .. }))
             else {
                 return Ok(());
             };

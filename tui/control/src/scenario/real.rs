@@ -14,7 +14,7 @@ use std::{
 use futures_util::future::join_all;
 use raftdeck_scenario::{
     group_rows::{GroupRow, GroupRows},
-    statement::{ClockSetting, Command, Condition, NodeAction, Request},
+    statement::{ClockSetting, Condition, NodeAction, Request, Statement},
     world::{Answer, Nodes, Stop, World},
 };
 use raftdeck_shared::{
@@ -30,7 +30,7 @@ use super::{
     host::RealHost,
 };
 use crate::{
-    cluster::{CALL_WITHIN, Row, Target, View, ask, groups, ready},
+    cluster::{CALL_WITHIN, Row, Target, View, groups, one_node, ready},
     commands,
     launch::Folder,
 };
@@ -140,8 +140,8 @@ impl Real {
         let faults = faults.into_iter().map(|(node, fault)| Ok((node, self.api(node)?, fault)));
         let faults = faults.collect::<Result<Vec<_>, Stop>>()?;
         let set = faults.into_iter().map(|(node, api, fault)| async move {
-            let set = ask::inject(&self.target.credentials, &api, fault, TTL_MAX, LABEL).await;
-            set.map(drop).map_err(|status| unexpected(format!("{node}: {}", ask::why(&status))))
+            let set = one_node::inject(&self.target.credentials, &api, fault, TTL_MAX, LABEL).await;
+            set.map(drop).map_err(|status| unexpected(format!("{node}: {}", one_node::why(&status))))
         });
         self.runtime.block_on(join_all(set)).into_iter().collect()
     }
@@ -154,10 +154,10 @@ impl Real {
             let faults = &row.status.as_ref()?.faults;
             let is_it = |fault: &&wire::Fault| fault.spec.and_then(|spec| spec.fault).as_ref().is_some_and(&is_meant);
             let ids: Vec<u64> = faults.iter().filter(is_it).map(|fault| fault.id).collect();
-            (!ids.is_empty()).then(|| ask::heal(&self.target.credentials, &row.member.api, ids))
+            (!ids.is_empty()).then(|| one_node::heal(&self.target.credentials, &row.member.api, ids))
         });
         let healed: Result<Vec<_>, _> = self.runtime.block_on(join_all(heal)).into_iter().collect();
-        healed.map(drop).map_err(|status| unexpected(ask::why(&status)))
+        healed.map(drop).map_err(|status| unexpected(one_node::why(&status)))
     }
 
     fn ask(&mut self, node: NodeId, request: &Request) -> Result<(), Stop> {
@@ -344,56 +344,59 @@ impl World for Real {
     type Host = RealHost;
 
     fn host(&mut self, node: NodeId) -> Result<RealHost, Stop> {
-        let channel =
-            self.target.credentials.channel(&self.api(node)?).map_err(|error| unexpected(error.to_string()))?;
-        Ok(RealHost { runtime: self.runtime.clone(), channel, started: self.started })
+        let (api, credentials) = (self.api(node)?, &self.target.credentials);
+        let connected = credentials
+            .channel(&api)
+            .and_then(|channel| Ok((channel, raftdeck_shared::client::Keys::new(credentials, [api])?)));
+        let (channel, keys) = connected.map_err(|error| unexpected(error.to_string()))?;
+        Ok(RealHost { runtime: self.runtime.clone(), channel, keys: keys.without_waiting(), started: self.started })
     }
 
-    fn act(&mut self, command: &Command) -> Result<Vec<String>, Stop> {
+    fn act(&mut self, command: &Statement) -> Result<Vec<String>, Stop> {
         self.sleep(Duration::ZERO)?; // Nothing begins after an interrupt.
         match command {
-            Command::Run(us) => self.sleep(Duration::from_micros(*us))?,
-            Command::Load(jobs) => self.load(*jobs)?,
-            Command::MoveLeader(group, node) => {
+            Statement::Run(us) => self.sleep(Duration::from_micros(*us))?,
+            Statement::Load(jobs) => self.load(*jobs)?,
+            Statement::MoveLeader(group, node) => {
                 let change = wire::place_request::Change::Leader(wire::LeaderMove { group: group.0, to: node.0 });
                 let placed = self.runtime.block_on(self.client()?.place(change, CALL_WITHIN));
                 placed.map_err(|error| unexpected(error.to_string()))?;
             }
-            Command::Ask(node, request) => {
+            Statement::Ask(node, request) => {
                 let before = self.last(*node);
                 self.ask(*node, request)?;
                 self.wait_until_taken(*node, before)?;
             }
-            Command::Cut { left, right, one_way, traffic: _ } => self.cut(left, right, *one_way)?,
-            Command::Heal => self.heal(&[], |fault| matches!(fault, Fault::Cut(_) | Fault::OneWayCut(_)))?,
-            Command::Network(condition) => self.network(*condition)?,
-            Command::Do(action, nodes) => self.do_to(*action, nodes)?,
-            Command::Clock(node, ClockSetting::Ahead(0)) => {
+            Statement::Cut { left, right, one_way, traffic: _ } => self.cut(left, right, *one_way)?,
+            Statement::Heal => self.heal(&[], |fault| matches!(fault, Fault::Cut(_) | Fault::OneWayCut(_)))?,
+            Statement::Network(condition) => self.network(*condition)?,
+            Statement::Do(action, nodes) => self.do_to(*action, nodes)?,
+            Statement::Clock(node, ClockSetting::Ahead(0)) => {
                 self.heal(&[*node], |fault| matches!(fault, Fault::Clock(_)))?;
             }
-            Command::Clock(node, ClockSetting::Ahead(offset_ms)) => {
+            Statement::Clock(node, ClockSetting::Ahead(offset_ms)) => {
                 self.inject(vec![(*node, Fault::Clock(wire::ClockFault { offset_ms: *offset_ms }))])?;
             }
-            Command::Disk(node, write_us) => {
+            Statement::Disk(node, write_us) => {
                 let write_ms = u32::try_from(write_us / 1000).unwrap_or(u32::MAX);
                 self.inject(vec![(*node, Fault::DiskStall(wire::DiskStallFault { write_ms }))])?;
             }
             // The simulator prints the state here. A real cluster has `raftdeck status`, or the console.
-            Command::Show(_) => {}
+            Statement::Show(_) => {}
             // A player runs these.
-            Command::Cluster { .. }
-            | Command::Until(..)
-            | Command::Lead(_)
-            | Command::Spawn(_)
-            | Command::End { .. }
-            | Command::Let(..)
-            | Command::Expect(_)
-            | Command::Lesson(_) => {}
-            Command::Clog(..)
-            | Command::Unclog(..)
-            | Command::Forge(..)
-            | Command::Age(..)
-            | Command::Clock(_, ClockSetting::Rate(_)) => return Err(unexpected("only the simulator can do this")),
+            Statement::Cluster { .. }
+            | Statement::Until(..)
+            | Statement::Lead(_)
+            | Statement::Spawn(_)
+            | Statement::End { .. }
+            | Statement::Let(..)
+            | Statement::Expect(_)
+            | Statement::Lesson(_) => {}
+            Statement::Clog(..)
+            | Statement::Unclog(..)
+            | Statement::Forge(..)
+            | Statement::Age(..)
+            | Statement::Clock(_, ClockSetting::Rate(_)) => return Err(unexpected("only the simulator can do this")),
         }
         Ok(Vec::new())
     }

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use raftdeck_jobs::JobState;
 use raftdeck_scenario::{
     player::{Mark, Player},
-    statement::{Command, NodeAction},
+    statement::{NodeAction, Statement},
     world::{Nodes, Stop, World as _},
 };
 use raftdeck_shared::{
@@ -115,7 +115,7 @@ impl State {
     }
 
     fn lead(&self, player: &mut Player<Real>) -> Result<(), Stop> {
-        self.leader.map_or(Ok(()), |leader| player.run(&Command::Lead(leader)).map(drop))
+        self.leader.map_or(Ok(()), |leader| player.run(&Statement::Lead(leader)).map(drop))
     }
 
     /// Gives back the jobs that workers took, cancels those that are too many, and submits those that are missing.

@@ -1,8 +1,8 @@
-//! The commands that a real cluster can carry out. The others are refused before anything starts.
+//! The commands that a real cluster can execute. The others are refused before anything starts.
 
 use raftdeck_scenario::{
     messages::Traffic,
-    statement::{ClockSetting, Command, Condition, NodeAction, ParseError, Request, Scenario},
+    statement::{ClockSetting, Condition, NodeAction, ParseError, Request, Scenario, Statement},
 };
 
 /// Checks that a real cluster can run every line.
@@ -17,8 +17,8 @@ pub fn check(scenario: &Scenario) -> Result<(), ParseError> {
 /// yet, as only the simulator has it.
 pub fn waits_for_leader(scenario: &Scenario) -> bool {
     let mut commands = scenario.lines.iter().filter_map(|line| line.command.as_ref());
-    let first = commands.find(|command| !matches!(command, Command::Cluster { .. } | Command::Lesson(_)));
-    matches!(first, Some(Command::Lead(_) | Command::Until(..)))
+    let first = commands.find(|command| !matches!(command, Statement::Cluster { .. } | Statement::Lesson(_)));
+    matches!(first, Some(Statement::Lead(_) | Statement::Until(..)))
 }
 
 /// A scenario that runs for less time than this relies on the fixed latencies of the simulator.
@@ -26,17 +26,17 @@ const RUN_US_MIN: u64 = 5_000;
 
 const ONLY_SIMULATED: &str = "only the simulator can do this";
 
-fn why_not(command: &Command) -> Option<&'static str> {
+fn why_not(command: &Statement) -> Option<&'static str> {
     match command {
-        Command::Cluster { batch: Some(_), .. } => Some("only the simulator can limit the size of an append"),
-        Command::Cut { traffic, .. } if *traffic != Traffic::All => {
+        Statement::Cluster { batch: Some(_), .. } => Some("only the simulator can limit the size of an append"),
+        Statement::Cut { traffic, .. } if *traffic != Traffic::All => {
             Some("only the simulator can cut a link for some kinds of messages")
         }
-        Command::Run(..RUN_US_MIN) => Some("only the simulator can stop between two messages"),
-        Command::Clog(..) | Command::Unclog(..) | Command::Forge(..) | Command::Age(..) => Some(ONLY_SIMULATED),
-        Command::Network(Condition::Replay(_)) | Command::Clock(_, ClockSetting::Rate(_)) => Some(ONLY_SIMULATED),
-        Command::Do(NodeAction::Reset | NodeAction::Tear | NodeAction::Join, _) => Some(ONLY_SIMULATED),
-        Command::Ask(_, Request::Voters(_)) => Some("real nodes are added and removed one at a time"),
+        Statement::Run(..RUN_US_MIN) => Some("only the simulator can stop between two messages"),
+        Statement::Clog(..) | Statement::Unclog(..) | Statement::Forge(..) | Statement::Age(..) => Some(ONLY_SIMULATED),
+        Statement::Network(Condition::Replay(_)) | Statement::Clock(_, ClockSetting::Rate(_)) => Some(ONLY_SIMULATED),
+        Statement::Do(NodeAction::Reset | NodeAction::Tear | NodeAction::Join, _) => Some(ONLY_SIMULATED),
+        Statement::Ask(_, Request::Voters(_)) => Some("real nodes are added and removed one at a time"),
         _ => None,
     }
 }

@@ -1,6 +1,6 @@
 //! A cluster that is started for one scenario, as its `cluster` line describes it, and removed afterwards.
 
-use raftdeck_scenario::statement::{Command, Line, Scenario};
+use raftdeck_scenario::statement::{Line, Scenario, Statement};
 use raftdeck_shared::cluster::Timing;
 use tokio::sync::Mutex;
 
@@ -16,7 +16,7 @@ static STARTING: Mutex<()> = Mutex::const_new(());
 /// Starts the nodes. They have no leader yet: a scenario may want to see the first election.
 pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String> {
     let cluster = scenario.lines.iter().find_map(|line| match line.command {
-        Some(Command::Cluster { nodes, slow, groups, .. }) => Some((nodes, slow, groups)),
+        Some(Statement::Cluster { nodes, slow, groups, .. }) => Some((nodes, slow, groups)),
         _ => None,
     });
     let (nodes, slow, groups) = cluster.ok_or("expected a cluster, such as: cluster 3")?;

@@ -1,5 +1,6 @@
 //! What people type and read: durations, times, sizes, tables, and the payloads of jobs.
 
+pub mod cells;
 pub mod excerpt;
 pub mod job;
 pub mod placement;

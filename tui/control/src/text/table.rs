@@ -4,6 +4,8 @@
 use raftdeck_shared::plain::plain;
 use serde_json::Value;
 
+use super::cells;
+
 pub struct Table<const N: usize> {
     /// The head of each column, and its field.
     pub columns: [(&'static str, &'static str); N],
@@ -62,8 +64,8 @@ impl<const N: usize> Table<N> {
 }
 
 fn widths<const N: usize>(heads: &[&str; N], rows: &[[String; N]]) -> [usize; N] {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    std::array::from_fn(|column| width(column).max(heads[column].chars().count()))
+    let width = |column: usize| rows.iter().map(|row| cells::width(&row[column])).max().unwrap_or(0);
+    std::array::from_fn(|column| width(column).max(heads[column].len()))
 }
 
 fn total<const N: usize>(widths: &[usize; N], kept: &[usize]) -> usize {
@@ -73,23 +75,12 @@ fn total<const N: usize>(widths: &[usize; N], kept: &[usize]) -> usize {
 fn draw<const N: usize>(heads: &[&str; N], rows: &[[String; N]], kept: &[usize], widths: &[usize; N]) -> String {
     let is_number = |cell: &str| cell == "-" || cell.chars().all(|c| c.is_ascii_digit());
     let is_numeric = |column: usize| !rows.is_empty() && rows.iter().all(|row| is_number(&row[column]));
-    let line = |cells: [&str; N]| {
-        let padded = kept.iter().map(|&column| {
-            let (cell, width) = (cut(cells[column], widths[column]), widths[column]);
-            if is_numeric(column) { format!("{cell:>width$}") } else { format!("{cell:<width$}") }
-        });
+    let line = |row: [&str; N]| {
+        let padded = kept.iter().map(|&column| cells::fit(row[column], widths[column], is_numeric(column), '…'));
         padded.collect::<Vec<_>>().join(&" ".repeat(GAP)).trim_end().to_owned()
     };
     let body = rows.iter().map(|row| line(row.each_ref().map(String::as_str)));
     std::iter::once(line(*heads)).chain(body).collect::<Vec<_>>().join("\n")
-}
-
-/// Cuts a text to a width, and marks the cut.
-fn cut(text: &str, width: usize) -> String {
-    match text.chars().count() > width {
-        true => text.chars().take(width.saturating_sub(1)).chain(['…']).collect(),
-        false => text.to_owned(),
-    }
 }
 
 #[cfg(test)]
@@ -103,6 +94,8 @@ mod tests {
         assert_eq!(table.text(None, &rows), "NODE  LAST  WHO\nn1       7  -\nn10    123  x");
         let table = Table { columns: ["NODE", "LAST"].map(|head| (head, "")), short: None, optional: &[] };
         assert_eq!(table.text(None, &[]), "NODE  LAST");
+        let wide = [["日本語", "1"], ["abc", "2"]].map(|row| row.map(str::to_owned));
+        assert_eq!(table.text(None, &wide), "NODE    LAST\n日本語     1\nabc        2");
     }
 
     #[test]

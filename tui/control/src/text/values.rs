@@ -5,34 +5,16 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raftdeck_shared::faults::{CLOCK_OFFSET_MAX, DELAY_MAX, WHOLE_PPM};
+use raftdeck_types::duration::{decimal, parse};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+pub use raftdeck_types::duration::millis as ms;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Above this, `f64` does not hold every millisecond.
-const DURATION_MS_MAX: f64 = (1_u64 << 53) as f64;
-
-/// Parses digits with an optional fraction. `f64` alone would also take `1e3`, `.5`, `-1` and `inf`.
-fn decimal(text: &str) -> Option<f64> {
-    let is_decimal =
-        text.chars().all(|c| c.is_ascii_digit() || c == '.') && !text.starts_with('.') && !text.ends_with('.');
-    text.parse().ok().filter(|_| is_decimal)
-}
-
-/// `500ms`, `5s`, `2m`, `1h`, `7d`; fractions (`1.5s`) too.
+/// `500ms`, `5s`, `2m`, `1h`, `7d`; fractions (`1.5s`) too. It is rounded to milliseconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let unit_at = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit_at);
-    let unit_ms = match unit {
-        "ms" => Some(1.0),
-        "s" => Some(1_000.0),
-        "m" => Some(60_000.0),
-        "h" => Some(3_600_000.0),
-        "d" => Some(DAY_MS as f64),
-        _ => None,
-    };
-    let ms = decimal(number).zip(unit_ms).map(|(number, unit_ms)| number * unit_ms).filter(|ms| *ms <= DURATION_MS_MAX);
-    let duration = ms.map(|ms| Duration::from_millis(ms.round() as u64));
+    let duration = parse(text).map(|exact| Duration::from_millis(ms(exact + Duration::from_micros(500))));
     duration.ok_or_else(|| "expected a duration such as 500ms, 5s, 2m, 1h or 7d".to_owned())
 }
 
@@ -117,14 +99,14 @@ pub fn shell_path(path: &std::path::Path) -> String {
     shell_line(&[path.display().to_string()])
 }
 
+/// Makes a text safe for the content or an attribute of an element of HTML or SVG.
+pub fn xml(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+}
+
 /// `1 node`, `2 nodes`.
 pub fn count(number: usize, noun: &str) -> String {
     if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
-}
-
-/// Whole milliseconds; a time beyond 580 million years stays there.
-pub fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 pub fn now_ms() -> u64 {

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use raftdeck_control::{
     cluster::{
-        CALL_WITHIN, Target, View, ask,
+        CALL_WITHIN, Target, View,
         groups::{self, Group, State},
+        one_node,
         poll::{self, Seen},
     },
     failure::Failure,
@@ -56,7 +57,7 @@ pub(super) async fn run(target: &Target, args: &Recover, out: Out) -> Result<(),
         if args.accept_data_loss {
             let group = plan.request.group;
             let halted = |why: Failure| format!("{}; group {group} may be halted until it is recovered", why.message());
-            last = carry_out(target, plan).await.map_err(halted)?;
+            last = execute(target, plan).await.map_err(halted)?;
         }
         report(plan, last, args.accept_data_loss, out)?;
     }
@@ -122,11 +123,11 @@ async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<u64, Fail
     let (Plan { name, api, .. }, request) = (plan, RecoverRequest { trial, ..plan.request.clone() });
     let mut groups = GroupsClient::new(target.credentials.channel(api)?);
     let reply = patiently(&format!("{name} copies its state"), groups.recover(request)).await;
-    Ok(reply.map_err(|status| format!("{name}: {}", ask::why(&status)))?.into_inner().last)
+    Ok(reply.map_err(|status| format!("{name}: {}", one_node::why(&status)))?.into_inner().last)
 }
 
 /// Returns the last entry of the source, when the group can commit again.
-async fn carry_out(target: &Target, plan: &Plan) -> Result<u64, Failure> {
+async fn execute(target: &Target, plan: &Plan) -> Result<u64, Failure> {
     let request = &plan.request;
     if GroupId(request.group) != GroupId::FIRST {
         target.client_of_caller()?.announce_recovery(request.clone(), CALL_WITHIN).await?;
@@ -147,7 +148,7 @@ async fn until(
 ) -> Result<(), Failure> {
     let id = GroupId(plan.request.group);
     poll::until(STEP_WITHIN, async || {
-        let status = ask::status(&target.credentials, &plan.api, STATUS_WITHIN).await.ok();
+        let status = one_node::status(&target.credentials, &plan.api, STATUS_WITHIN).await.ok();
         let own =
             status.map(|status| status.groups.get(id.position()).cloned().unwrap_or_else(|| groups::only(&status)));
         Ok(match own {

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
+use raftdeck_control::text::values::xml;
+
 use super::{
     plan::Kind,
     run::{Fault, Record, since},
@@ -60,7 +62,7 @@ impl Chart {
 
     fn row_label(&mut self, text: &str, y: f64) {
         let x = LEFT - 8.0;
-        self.add(format_args!("<text class=\"label\" x=\"{x}\" y=\"{:.1}\">{}</text>", y + 13.0, escape(text)));
+        self.add(format_args!("<text class=\"label\" x=\"{x}\" y=\"{:.1}\">{}</text>", y + 13.0, xml(text)));
     }
 
     fn bar(&mut self, class: &str, from: Duration, to: Duration, text: &str, tip: &str) {
@@ -69,11 +71,11 @@ impl Chart {
         let height = ROW - 3.0;
         self.add(format_args!(
             "<rect class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height}\"><title>{}</title></rect>",
-            escape(tip)
+            xml(tip)
         ));
         if width > 7.0 * text.len() as f64 + 3.0 {
             let (x, y) = (x + width / 2.0, y + 11.5);
-            self.add(format_args!("<text class=\"bar\" x=\"{x:.1}\" y=\"{y:.1}\">{}</text>", escape(text)));
+            self.add(format_args!("<text class=\"bar\" x=\"{x:.1}\" y=\"{y:.1}\">{}</text>", xml(text)));
         }
     }
 
@@ -228,8 +230,4 @@ impl Chart {
         let points = points.iter().map(point).collect::<Vec<_>>().join(" ");
         self.add(format_args!("<polyline class=\"{class}\" points=\"{points}\"/>"));
     }
-}
-
-pub(super) fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

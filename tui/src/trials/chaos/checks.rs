@@ -11,21 +11,14 @@ use std::{
 
 use futures_util::future::join_all;
 use raftdeck_control::{
-    cluster::{
-        CALL_WITHIN, Target,
-        key_client::{Keys, end_of_prefix},
-    },
+    cluster::{CALL_WITHIN, Target},
     failure::Failure,
     load::{Clients, VIOLATIONS_MAX},
     text::{ms, now_ms},
 };
 use raftdeck_shared::{
-    etcd::etcdserverpb::{
-        Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RequestOp, TxnRequest,
-        compare::{CompareTarget, TargetUnion},
-        kv_client::KvClient,
-        request_op::Request,
-    },
+    client::{KeyRange, Keys},
+    etcd::etcdserverpb::KeyValue,
     wire::{
         ChangeScheduleRequest, ListRequest, NewJob, Schedule, ScheduleFire, SetScheduleRequest,
         change_schedule_request::Change,
@@ -194,15 +187,11 @@ impl Checks {
         if self.checked.borrow().puts == 0 {
             return Ok(());
         }
-        let keys = Keys::of(&self.targets.borrow())?;
+        let keys = self.targets.borrow().keys()?;
         for place in 0..KEYS {
             retry(within, async || self.check_key(&keys, place).await).await?;
         }
-        let key = format!("{}/", self.name).into_bytes();
-        let all = DeleteRangeRequest { range_end: end_of_prefix(&key).into(), key: key.into(), ..Default::default() };
-        retry(within, async || keys.call(async |node| KvClient::new(node).delete_range(all.clone()).await).await)
-            .await
-            .map(drop)
+        retry(within, async || Ok(keys.delete(KeyRange::prefix(format!("{}/", self.name))).await?)).await.map(drop)
     }
 
     async fn run_schedule(&self, number: usize, length: Duration) {
@@ -251,7 +240,7 @@ impl Checks {
     async fn with_keys(&self, pause: Duration, step: impl AsyncFn(&Keys, usize) -> Result<(), Failure>) {
         let (mut targets, mut number) = (self.targets.clone(), 0);
         loop {
-            let Ok(keys) = Keys::of(&targets.borrow_and_update()) else { return };
+            let Ok(keys) = targets.borrow_and_update().keys() else { return };
             while !targets.has_changed().unwrap_or(false) {
                 number += 1;
                 let asked = Instant::now();
@@ -267,9 +256,7 @@ impl Checks {
         self.with_keys(Duration::from_secs(4) / rate, async |keys, number| {
             let (place, value) = (number % KEYS, number.to_string());
             self.check_key(keys, place).await?;
-            let put = PutRequest { key: self.key(place).into(), value: value.clone().into(), ..Default::default() };
-            let reply = keys.call(async |node| KvClient::new(node).put(put.clone()).await).await?;
-            let revision = reply.header.unwrap_or_default().revision;
+            let revision = keys.put(self.key(place), value.clone()).await?;
             let before = newest.replace(revision);
             if revision <= before {
                 self.violated(format!("a put got revision {revision} after another one had got {before}"));
@@ -287,7 +274,7 @@ impl Checks {
     }
 
     async fn check_key(&self, keys: &Keys, place: usize) -> Result<(), Failure> {
-        let found = keys.range(RangeRequest { key: self.key(place).into(), ..Default::default() }).await?.kvs.pop();
+        let found = keys.get(self.key(place)).await?;
         let written = &mut self.written.borrow_mut()[place];
         if !written.is_in(found.as_ref()) {
             let Written { puts, revision, .. } = std::mem::take(written);
@@ -304,15 +291,13 @@ impl Checks {
     async fn contend(&self) {
         let key = format!("{}/lock", self.name);
         self.with_keys(PAUSE, async |keys, number| {
-            if keys.range(RangeRequest { key: key.clone().into(), ..Default::default() }).await?.count > 0 {
+            if keys.get(key.clone()).await?.is_some() {
                 return Ok(());
             }
             let until = Instant::now() + LOCK_TRUSTED;
-            let lease = keys.grant(LOCK_TTL).await?;
-            let request = create(&key, lease);
-            let reply = keys.call(async |node| KvClient::new(node).txn(request.clone()).await).await?;
-            let (token, now) = (reply.header.unwrap_or_default().revision, Instant::now());
-            if reply.succeeded && now < until {
+            let lease = keys.grant(0, LOCK_TTL).await?;
+            let (created, now) = (keys.create(key.clone(), "", lease).await?, Instant::now());
+            if let Some(token) = created.filter(|_| now < until) {
                 if let Err(why) = self.lock.replace(Holder { token, until: Some(until) }).judge(token, now) {
                     self.violated(format!("lock {key}: {why}"));
                 }
@@ -325,7 +310,7 @@ impl Checks {
                     self.lock.set(Holder { token, until: None });
                 }
             }
-            keys.revoke(lease).await
+            Ok(keys.revoke(lease).await?)
         })
         .await;
     }
@@ -333,19 +318,6 @@ impl Checks {
 
 fn fires_queue(number: usize) -> String {
     format!("chaos-schedule-{number}")
-}
-
-/// Puts a key with a lease, unless it exists.
-fn create(key: &str, lease: i64) -> TxnRequest {
-    let put = PutRequest { key: key.to_owned().into(), lease, ..Default::default() };
-    let is_new = Compare {
-        key: key.to_owned().into(),
-        target: CompareTarget::Create.into(),
-        target_union: Some(TargetUnion::CreateRevision(0)),
-        ..Default::default()
-    };
-    let success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
-    TxnRequest { compare: vec![is_new], success, failure: Vec::new() }
 }
 
 #[cfg(test)]

@@ -2,11 +2,11 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use raftdeck_control::text::{clock, ms};
+use raftdeck_control::text::{clock, ms, values::xml};
 use time::OffsetDateTime;
 
 use super::{
-    chart::{self, escape},
+    chart,
     run::{Fault, Record, Verdict, since},
 };
 
@@ -41,12 +41,12 @@ pub(super) fn html(record: &Record, verdict: &Verdict, repeat: &str) -> String {
     let mut add = |text: String| page.push_str(&text);
     add(summary(record, verdict));
     if !verdict.violations.is_empty() {
-        let items = verdict.violations.iter().map(|violation| format!("<li>{}</li>\n", escape(violation)));
+        let items = verdict.violations.iter().map(|violation| format!("<li>{}</li>\n", xml(violation)));
         add(format!("<h2>Violations</h2>\n<ul class=\"failed\">\n{}</ul>\n", items.collect::<String>()));
     }
     add(chart::draw(record));
     add(faults(record));
-    add(format!("<h2>Run it again</h2>\n<p><code>{}</code></p>\n</html>\n", escape(repeat)));
+    add(format!("<h2>Run it again</h2>\n<p><code>{}</code></p>\n</html>\n", xml(repeat)));
     page
 }
 
@@ -72,7 +72,7 @@ fn summary(record: &Record, verdict: &Verdict) -> String {
         ("Without a leader", format!("{:.1} s in all, {:.1} s the longest", sum.as_secs_f64(), longest.as_secs_f64())),
         ("Leader after the end of the faults", format!("within {} ms", verdict.leader_after_ms)),
     ];
-    let row = |(name, value): &(&str, String)| format!("<tr><td>{name}</td><td>{}</td></tr>\n", escape(value));
+    let row = |(name, value): &(&str, String)| format!("<tr><td>{name}</td><td>{}</td></tr>\n", xml(value));
     format!("<table>\n{}</table>\n", rows.iter().map(row).collect::<String>())
 }
 
@@ -88,7 +88,7 @@ fn faults(record: &Record) -> String {
     for (place, fault) in record.faults.iter().enumerate() {
         let Fault { kind: _, command, from, to, refused } = fault;
         let (lasted, note) = match refused {
-            Some(why) => ("-".to_owned(), format!("<br>not injected: {}", escape(why))),
+            Some(why) => ("-".to_owned(), format!("<br>not injected: {}", xml(why))),
             None => (format!("{:.1} s", (*to - *from).as_secs_f64()), String::new()),
         };
         // The round of a fault ends with the first heal after it.
@@ -103,7 +103,7 @@ fn faults(record: &Record) -> String {
             "<tr><td class=\"n\">{}</td><td class=\"n\">{}</td><td class=\"n\">{lasted}</td><td><code>{}</code>{note}</td><td class=\"n\">{leader}</td></tr>",
             place + 1,
             since(*from),
-            escape(command)
+            xml(command)
         );
     }
     format!(

@@ -18,7 +18,7 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, stream::FuturesUnordered};
 use raftdeck_control::{
     cluster::{
-        Target, View, ask,
+        Target, View, one_node,
         poll::{self, Seen},
     },
     commands::{Cluster, Command},
@@ -428,7 +428,7 @@ impl<'a> Rounds<'a> {
             let mut seen = Seen::Done(());
             for node in &folder.file.nodes {
                 let name = &node.name;
-                let status = ask::status(&folder.credentials, &node.api.to_string(), STATUS_WITHIN).await;
+                let status = one_node::status(&folder.credentials, &node.api.to_string(), STATUS_WITHIN).await;
                 if status.is_ok_and(|status| status.cluster_id == folder.file.cluster_id) {
                     continue;
                 }

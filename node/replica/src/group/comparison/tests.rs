@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
-    Ack, AckBatch, CatchUp, Claim, ClockChange, Cron, Deliver, IfExists, JobId, JobOption, LeaseToken, LockReading,
+    Ack, Acks, CatchUp, Claim, ClockChange, Cron, Deliver, IfExists, JobId, JobOption, LeaseToken, LockReading,
     Message, MessageKind, NewJob, Op as JobOp, Overlap, PauseQueue, Purge, QueueLimits, Rate, Register, Relay,
     Schedule, SetLimits, SetSchedule, Submit, SubmitChecked, SubmitWith, Unique, Until, limits::TICK_MOVES_MAX,
 };
@@ -51,7 +51,7 @@ fn operations() -> Vec<Op> {
         JobOp::Claim(claim),
         JobOp::SubmitWith(SubmitWith { jobs: vec![(job("c"), vec![after]); children] }),
         JobOp::Deliver(Deliver(vec![watch])),
-        JobOp::Ack(AckBatch { acks: vec![Ack { job: JobId(1), token: LeaseToken(3), result: "r".into() }] }),
+        JobOp::Ack(Acks { acks: vec![Ack { job: JobId(1), token: LeaseToken(3), result: "r".into() }] }),
         JobOp::SetSchedule(SetSchedule { name: "s".into(), schedule: Box::new(schedule), replace: false }),
         JobOp::Tick,
         JobOp::Submit(Submit { jobs: vec![job("d")] }),

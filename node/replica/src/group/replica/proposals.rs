@@ -78,11 +78,11 @@ impl<S: Founded> Replica<S> {
             return Some(Err(Refused::NoMemory(used)));
         }
         let proposed = proposals.iter().flat_map(|proposal| &proposal.polls);
-        let under_way = || self.long_polls.under_way().chain(proposed.clone());
-        match self.machine.service().admit(op, under_way().map(|poll| &poll.op)) {
+        let in_flight = || self.long_polls.in_flight().chain(proposed.clone());
+        match self.machine.service().admit(op, in_flight().map(|poll| &poll.op)) {
             Admission::Propose => None,
             Admission::Full(why) => Some(Err(Refused::Full(why))),
-            Admission::Nothing if call.is_some_and(|call| self.may_be_under_way(call, under_way())) => None,
+            Admission::Nothing if call.is_some_and(|call| self.may_be_in_flight(call, in_flight())) => None,
             Admission::Nothing => {
                 let index = Index(self.machine.applied());
                 S::nothing(op).map(|reply| Ok(Applied { index, reply }))
@@ -93,15 +93,15 @@ impl<S: Founded> Replica<S> {
     /// Whether this long poll may already be in the log and not applied yet. It may then still get something, and must
     /// not be answered with nothing. A leader knows all long polls of its own term; of earlier terms it knows only that
     /// they are applied once an entry of its own is.
-    fn may_be_under_way<'a>(&self, call: SessionCall, mut under_way: impl Iterator<Item = &'a Call<S::Op>>) -> bool {
+    fn may_be_in_flight<'a>(&self, call: SessionCall, mut in_flight: impl Iterator<Item = &'a Call<S::Op>>) -> bool {
         self.raft.log().term_at(Index(self.machine.applied())) != Some(self.raft.term())
-            || under_way.any(|poll| poll.session == Some(call))
+            || in_flight.any(|poll| poll.session == Some(call))
     }
 
-    /// Whether to propose a tick: it would change something, or a comparison needs more entries, and none is under way.
+    /// Whether to propose a tick: it would change something, or a comparison needs more entries, and none is in flight.
     pub(super) fn time_matters(&mut self, now_ms: u64, proposals: &[Proposal<S>]) -> bool {
         self.raft.role() == RoleKind::Leader
-            && self.tick_under_way.is_none()
+            && self.tick_in_flight.is_none()
             && !proposals.iter().any(Proposal::is_tick)
             && (self.comparison.is_behind(Index(self.machine.applied()))
                 || self.machine.service().next_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now_ms)))
@@ -168,7 +168,7 @@ impl<S: Founded> Replica<S> {
                 self.log_time.proposed(term, stamp_ms, now_ms);
                 for (index, proposal) in (first.0..).map(Index).zip(proposals) {
                     if proposal.is_tick() {
-                        self.tick_under_way = Some(index);
+                        self.tick_in_flight = Some(index);
                     }
                     let Proposal { tickets, polls, .. } = proposal;
                     if tickets.iter().any(Option::is_some) {

@@ -13,6 +13,8 @@ use super::{
     wal,
 };
 
+pub(super) use raftdeck_types::random::next as draw;
+
 /// An operation on a file, of SQLite or of the mark. A node can crash after each of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
@@ -180,12 +182,4 @@ impl Shared {
         }
         self.files.values_mut().for_each(|file| file.crash(survivors));
     }
-}
-
-/// The next random number of a drive (SplitMix64).
-pub(super) fn draw(seed: &mut u64) -> u64 {
-    *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mixed = (*seed ^ (*seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }

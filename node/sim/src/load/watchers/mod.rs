@@ -86,7 +86,7 @@ impl Watchers {
         self.processes.retain(|process, _| up.contains_key(process));
         for (process, keys) in &up {
             self.truth.check_atomic(keys)?;
-            if keys.under_way().is_some() {
+            if keys.in_flight().is_some() {
                 *self.reached.entry("keys-read-in-pieces").or_default() += 1;
             }
             let watches = self.processes.entry(*process).or_insert_with(|| Watches::new(BUFFER_BYTES));

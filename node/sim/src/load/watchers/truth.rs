@@ -30,7 +30,7 @@ pub(super) struct Truth {
     contents: BTreeMap<i64, Content>,
     leases: BTreeSet<LeaseId>,
     machine: Machine,
-    /// The operation under way, and the entry that began it.
+    /// The operation in flight, and the entry that began it.
     begun: Option<(u64, Op)>,
     applied: usize,
 }
@@ -50,7 +50,7 @@ impl Truth {
             let index = self.machine.applied() + 1;
             let EntryKind::Command(bytes) = &entry.kind else {
                 self.machine.apply_nothing(index);
-                if self.real().under_way().is_some() {
+                if self.real().in_flight().is_some() {
                     self.reach("keys-leader-changed-in-pieces");
                 }
                 continue;
@@ -64,7 +64,7 @@ impl Truth {
                 }
             }
             if let Some((index, op)) =
-                self.begun.take_if(|(index, _)| self.machine.service().keys.under_way() != Some(*index))
+                self.begun.take_if(|(index, _)| self.machine.service().keys.in_flight() != Some(*index))
             {
                 self.reach("keys-ended-in-pieces");
                 let reply = self.real().reply_to(index).cloned();

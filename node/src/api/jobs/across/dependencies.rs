@@ -50,10 +50,10 @@ impl JobsService {
         });
         let Some((tree, own, watchers)) = own.await? else { return Ok(()) };
         let inquiry = Inquiry::Children(id);
-        let asks = watchers
+        let proposals = watchers
             .into_iter()
             .map(|group| self.inquire::<Vec<u64>>(GroupId(group), Some(caller), &inquiry, self.limit(GROUP_MAX)));
-        let (tree, others) = join(self.with_other_groups(tree, caller), join_all(Vec::from_iter(asks))).await;
+        let (tree, others) = join(self.with_other_groups(tree, caller), join_all(Vec::from_iter(proposals))).await;
         job.dependents = own.into_iter().chain(others.into_iter().flatten().flatten()).take(SHOWN_MAX).collect();
         let to_wire = |Branch { depth, name, handler, state, finished, total, .. }| wire::Dependency {
             depth,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use raftdeck_jobs::{Op, SessionId};
-use raftdeck_machine::{Operation as _, SessionOwner};
+use raftdeck_machine::SessionOwner;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     client::{SESSION_HEADER, parts},
@@ -24,7 +24,7 @@ use super::{
     inquiry::{Inquiry, Prospect},
 };
 use crate::{
-    access::{Caller, Resource},
+    access::Caller,
     api::jobs::{lookups::OTHER_GROUP_MAX, service::JobsService, stream},
 };
 
@@ -56,16 +56,15 @@ impl JobsService {
             .map_err(without_count)
     }
 
-    /// Carries out an operation in the groups that it concerns.
+    /// Executes an operation in the groups that it concerns.
     pub(crate) async fn fan_out(&self, mut request: Request, caller: &Caller) -> Result<Outcome, Status> {
         let session = *request.session();
         if session.is_some_and(|call| !SessionId(call.id).is_shared()) {
             return Err(self.session_without_group());
         }
         // What is wrong with any part is refused before a group has done its own.
-        let (_, ask, _) = stream::prepare(self, request.clone(), caller)?;
-        let _bytes = caller.take(Resource::RequestBytes, ask.op.weight_bytes())?;
-        if let (Request::Claim(asked), Op::Claim(confined)) = (&mut request, ask.op) {
+        let (prepared, _) = stream::prepare(self, request.clone(), caller)?;
+        if let (Request::Claim(asked), Op::Claim(confined)) = (&mut request, prepared.proposal.op) {
             asked.queues = confined.queues.iter().map(ToString::to_string).collect();
         }
         let (count, turn) = (self.groups.len(), self.turn(session));
@@ -79,7 +78,7 @@ impl JobsService {
                 (Some(group), request) => self.send(group, request, caller).await,
                 (None, Request::Claim(claim)) => self.claim_in(groups, claim, turn, caller).await.map(Outcome::Claim),
                 (None, request @ Request::Heartbeat(_)) => self.renew_in(groups, &request, caller).await,
-                (None, Request::Event(event)) => self.happen_in(groups, event, caller).await,
+                (None, Request::Event(event)) => self.send_event_in(groups, event, caller).await,
                 (None, request @ Request::ChangeSchedule(_)) => self.change_schedule_in(groups, request, caller).await,
                 (None, request) => self.send_to_each(groups, &request, caller).await,
             },
@@ -139,7 +138,12 @@ impl JobsService {
     }
 
     /// A group that does not answer gets the event through the outbox of one that does.
-    async fn happen_in(&self, groups: GroupSet, event: wire::EventRequest, caller: &Caller) -> Result<Outcome, Status> {
+    async fn send_event_in(
+        &self,
+        groups: GroupSet,
+        event: wire::EventRequest,
+        caller: &Caller,
+    ) -> Result<Outcome, Status> {
         let request = &Request::Event(event.clone());
         let asks = groups.iter().map(|group| self.prospect(group, request.clone(), caller, self.limit(EVENT_STEP_MAX)));
         let prospects = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(asks)).await));

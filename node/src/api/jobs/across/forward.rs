@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use crate::{
     access::Caller,
-    api::jobs::service::{JobsService, OPERATION_MAX},
+    api::{call::CHANGE_MAX, jobs::service::JobsService},
 };
 
 /// How long a node looks for the leader of a group before it tells the caller that nothing was done.
@@ -35,15 +35,15 @@ impl JobsService {
         let client = caller
             .map_or_else(|| client.in_group(group), |caller| client.on_behalf_of(caller.origin()).in_group(group));
         if let Some(served) = self.groups.get(group.position()) {
-            let leader = served.view.handle.pulse().borrow().leader;
-            if let Some(leader) = served.view.redirect(leader).and_then(|node| served.view.book.find(node)) {
+            let leader = served.context.handle.replica_state().borrow().leader;
+            if let Some(leader) = served.context.redirect(leader).and_then(|node| served.context.book.find(node)) {
                 client.expect_leader(&leader.api);
             }
         }
         client
     }
 
-    /// Carries out an operation in one group, here or at its leader.
+    /// Executes an operation in one group, here or at its leader.
     pub(super) async fn send(
         &self,
         group: GroupId,
@@ -58,7 +58,7 @@ impl JobsService {
             }
         }
         let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
-        let grace = self.limit(OPERATION_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
+        let grace = self.limit(CHANGE_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
         let call = wire::Call { number: 0, group: group.0, request: Some(request) };
         let client = self.client_of(group, Some(caller), wait_ms > 0);
         match client.forward(Method::Call, &call, self.limit(LEADER_MAX), grace).await {

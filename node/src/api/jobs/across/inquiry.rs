@@ -121,7 +121,7 @@ impl JobsService {
             let principal = caller.principal.clone();
             Ok(match inquiry {
                 Inquiry::Parents(ids) => {
-                    self.until_readable(0).await?;
+                    crate::api::call::until_readable(&self.context, 0).await?;
                     encode(&self.parents(&ids).await?, 64)
                 }
                 Inquiry::Lock { lock, token } => {
@@ -162,26 +162,26 @@ impl JobsService {
         &self,
         read: impl FnOnce(&Machine) -> T + Send + 'static,
     ) -> Result<Vec<u8>, Status> {
-        self.until_readable(0).await?;
+        crate::api::call::until_readable(&self.context, 0).await?;
         Ok(encode(&self.read_machine(read).await?, 64))
     }
 
     async fn own_prospect(&self, call: wire::Call, caller: &Caller) -> Result<Prospect, Status> {
         let request = call.request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
-        let (_, ask, _) = stream::prepare(self, request, caller)?;
-        self.until_readable(0).await?;
-        let checked = match &ask.op {
+        let proposal = stream::prepare(self, request, caller)?.0.proposal;
+        crate::api::call::until_readable(&self.context, 0).await?;
+        let checked = match &proposal.op {
             Op::SubmitWith(submit) if submit.needs_check() => Some(self.check(submit).await?),
             _ => None,
         };
         let (parents, has_lock) = checked.map(|checked| (checked.parents, checked.lock.is_some())).unwrap_or_default();
-        let cluster = self.view.cluster.clone();
+        let cluster = self.context.cluster.clone();
         self.read_machine(move |machine| {
             let (state, at) = (machine.service(), At { index: machine.applied(), now_ms: machine.now_ms() });
             let is_known = |handler: &str| cluster.knows_handler(handler) || state.jobs.has_handler(handler);
-            let is_session = |is: fn(&Machine, SessionCall) -> bool| ask.session.map(|call| is(machine, call));
-            let idle_ms = ask.session.and_then(|call| machine.idle_ms(call.session));
-            match &ask.op {
+            let is_session = |is: fn(&Machine, SessionCall) -> bool| proposal.session.map(|call| is(machine, call));
+            let idle_ms = proposal.session.and_then(|call| machine.idle_ms(call.session));
+            match &proposal.op {
                 _ if is_session(Machine::has_run) == Some(true) => Prospect::Done,
                 _ if is_session(Machine::is_new_call) == Some(false) => Prospect::Refused,
                 Op::Claim(claim) if !state.jobs.claimable(claim) => Prospect::Idle,

@@ -12,7 +12,7 @@ use tonic::Status;
 use tracing::debug;
 
 use super::{forward::not_done, inquiry::Inquiry};
-use crate::api::jobs::service::{JobsService, OPERATION_MAX};
+use crate::api::{call::CHANGE_MAX, jobs::service::JobsService};
 
 /// Pause between a change of the group and the next look into its outbox.
 const LOOK_AFTER: Duration = Duration::from_millis(20);
@@ -23,19 +23,22 @@ const PAUSE: Duration = Duration::from_millis(500);
 impl JobsService {
     /// Sends the parcels of this group whenever this node leads it. Ends with the node.
     pub(crate) async fn send_forever(self) {
-        let (mut pulse, started, groups) = (self.handle().pulse(), Instant::now(), self.groups.len() as u64);
+        let (mut replica_state, started, groups) =
+            (self.handle().replica_state(), Instant::now(), self.groups.len() as u64);
         let (mut deliveries, mut courier) = (FuturesUnordered::new(), Courier::default());
         loop {
-            if pulse.borrow_and_update().leads {
+            if replica_state.borrow_and_update().leads {
                 let now_ms = started.elapsed().as_millis() as u64;
-                let look = self.read_jobs(move |jobs, _| (courier.take(jobs, groups, now_ms), courier));
-                let Ok((parcels, changed)) = look.await else { return };
+                let query = self.read_jobs(move |jobs, _| (courier.take(jobs, groups, now_ms), courier));
+                let Ok((parcels, changed)) = query.await else { return };
                 courier = changed;
                 deliveries.extend(parcels.into_iter().map(|(to, parcel)| self.deliver(GroupId(to), parcel)));
             }
             let changed = async {
-                let _ = timeout(Duration::from_millis(REMIND_EVERY_MS), pulse.changed()).await;
-                let leads = pulse.has_changed().and(pulse.wait_for(|pulse| pulse.leads).await.map(drop));
+                let _ = timeout(Duration::from_millis(REMIND_EVERY_MS), replica_state.changed()).await;
+                let leads = replica_state
+                    .has_changed()
+                    .and(replica_state.wait_for(|replica_state| replica_state.leads).await.map(drop));
                 sleep(LOOK_AFTER).await;
                 leads
             };
@@ -50,7 +53,7 @@ impl JobsService {
 
     async fn deliver(&self, to: GroupId, parcel: Parcel) -> u64 {
         let delivery = async {
-            self.send_parcel(to, &parcel, self.limit(OPERATION_MAX)).await?;
+            self.send_parcel(to, &parcel, self.limit(CHANGE_MAX)).await?;
             match parcel.receipt() {
                 Some(receipt) => self.decide_own(receipt).await.map(drop),
                 None => Ok(()),
@@ -75,13 +78,13 @@ impl JobsService {
         }
     }
 
-    /// Carries out a parcel in the group that it is for.
+    /// Executes a parcel in the group that it is for.
     pub(crate) async fn receive(&self, parcel: Parcel) -> Result<(), Status> {
         let Some(to) = parcel.to(self.groups.len() as u64) else {
             return Err(Status::invalid_argument(format!("expected at most {MESSAGES_MAX} commands for one group")));
         };
         let service = self.in_group(GroupId(to))?;
-        service.until_readable(0).await?;
+        crate::api::call::until_readable(&service.context, 0).await?;
         let mut arrival = service.read_jobs(move |jobs, applied| jobs.arrival(parcel, applied)).await?;
         arrival.lookups = service.completed(std::mem::take(&mut arrival.lookups)).await?;
         match arrival.op() {

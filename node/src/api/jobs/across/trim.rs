@@ -17,9 +17,11 @@ const EVERY: Duration = Duration::from_secs(2);
 impl JobsService {
     /// Ends with the node.
     pub(crate) async fn trim_forever(self) {
-        let (mut pulse, keep) = (self.handle().pulse(), self.view.cluster.jobs.keep_finished);
+        let (mut replica_state, keep) = (self.handle().replica_state(), self.context.cluster.jobs.keep_finished);
         let groups = GroupSet::all(self.groups.len());
-        while pulse.has_changed().is_ok() && pulse.wait_for(|pulse| pulse.leads).await.is_ok() {
+        while replica_state.has_changed().is_ok()
+            && replica_state.wait_for(|replica_state| replica_state.leads).await.is_ok()
+        {
             sleep(EVERY).await;
             let asked = Trim::surplus(&self.kept_in(groups, 0).await, keep);
             if asked == 0 {
@@ -39,8 +41,8 @@ impl JobsService {
 
     async fn kept_in(&self, groups: GroupSet, surplus: u64) -> Vec<Kept> {
         let inquiry = Inquiry::Kept { surplus };
-        let asks =
+        let proposals =
             Vec::from_iter(groups.iter().map(|group| self.inquire(group, None, &inquiry, self.limit(OTHER_GROUP_MAX))));
-        join_all(asks).await.into_iter().map(Result::unwrap_or_default).collect()
+        join_all(proposals).await.into_iter().map(Result::unwrap_or_default).collect()
     }
 }

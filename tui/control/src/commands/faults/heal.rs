@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 
 use crate::{
-    cluster::{Target, ask},
+    cluster::{Target, one_node},
     commands::{
         cluster::{Cluster, Node},
         execute::{ActionKind, Execute, Outcome, Preview},
@@ -67,7 +67,8 @@ impl Execute for Heal {
         let cluster = Cluster::gather(target).await?;
         let orders = self.orders(&cluster)?;
         let answers =
-            join_all(orders.iter().map(|(node, ids)| ask::heal(&target.credentials, &node.api, ids.clone()))).await;
+            join_all(orders.iter().map(|(node, ids)| one_node::heal(&target.credentials, &node.api, ids.clone())))
+                .await;
         let (mut healed, mut unreachable, mut lines) = (Vec::new(), Vec::new(), Vec::new());
         for ((node, _), answer) in orders.iter().zip(answers) {
             let name = &node.name;
@@ -77,9 +78,11 @@ impl Execute for Heal {
                     healed.push(json!({ "node": name, "faults": faults }));
                     lines.push(format!("{name}: {} healed", count(faults, "fault")));
                 }
-                Err(status) if ask::refused(&status) => return Err(format!("{name}: {}", ask::why(&status)).into()),
+                Err(status) if one_node::refused(&status) => {
+                    return Err(format!("{name}: {}", one_node::why(&status)).into());
+                }
                 Err(status) if !self.what.is_empty() => {
-                    return Err(format!("{name} is not reachable: {}", ask::why(&status)).into());
+                    return Err(format!("{name} is not reachable: {}", one_node::why(&status)).into());
                 }
                 Err(_) => unreachable.push(name),
             }

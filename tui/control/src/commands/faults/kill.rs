@@ -12,7 +12,7 @@ use tonic::Code;
 use super::timed;
 use crate::{
     cluster::{
-        Row, Target, View, ask,
+        Row, Target, View, one_node,
         poll::{self, Seen},
     },
     commands::{
@@ -68,14 +68,15 @@ pub async fn kill(target: &Target, row: &Row) -> Result<u32, String> {
     let (name, api) = (row.name(), &row.member.api);
     let before = row.status.as_ref().ok_or_else(|| format!("{name} is not reachable at {api}"))?;
     let killed =
-        ask::inject(&target.credentials, api, Fault::Kill(KillFault {}), Duration::ZERO, target.caller.label()).await;
+        one_node::inject(&target.credentials, api, Fault::Kill(KillFault {}), Duration::ZERO, target.caller.label())
+            .await;
     if let Err(status) = killed
-        && ask::refused(&status)
+        && one_node::refused(&status)
     {
-        return Err(format!("{name}: {}", ask::why(&status)));
+        return Err(format!("{name}: {}", one_node::why(&status)));
     }
     poll::until(GONE_WITHIN, async || {
-        let is_gone = match ask::status(&target.credentials, api, ask::STATUS_WITHIN).await {
+        let is_gone = match one_node::status(&target.credentials, api, one_node::STATUS_WITHIN).await {
             Ok(now) => now.boot_id != before.boot_id,
             // A stopped process does not answer either: only a refused connection shows that it is gone.
             Err(status) => status.code() != Code::DeadlineExceeded,

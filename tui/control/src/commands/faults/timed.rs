@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    cluster::{Target, ask, quorum::Network},
+    cluster::{Target, one_node, quorum::Network},
     commands::{
         cluster::Cluster,
         execute::{Execute, Outcome, Preview},
@@ -119,9 +119,9 @@ pub(super) async fn set(
     let set = set.map(|(node, fault)| async move {
         let (name, what) = (&node.name, faults::words(&fault));
         let place = place(name, &fault, |id| cluster.name(id));
-        match ask::inject(&target.credentials, &node.api, fault, lasts, target.caller.label()).await {
+        match one_node::inject(&target.credentials, &node.api, fault, lasts, target.caller.label()).await {
             Ok(set) => Ok(Set { id: format!("{name}:{}", set.id), kind: faults::kind(&fault), what, place }),
-            Err(status) => Err(format!("{place}: cannot set {what}: {}", ask::why(&status))),
+            Err(status) => Err(format!("{place}: cannot set {what}: {}", one_node::why(&status))),
         }
     });
     Ok(join_all(set).await.into_iter().collect::<Result<Vec<_>, String>>()?)

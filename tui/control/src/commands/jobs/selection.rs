@@ -40,7 +40,7 @@ pub(super) const LIVE: [JobState; 6] = [
 /// Jobs of one page.
 const PAGE: u32 = 1_000;
 
-/// Most calls that are under way at a time.
+/// Most calls that are in flight at a time.
 const PARALLEL: usize = 32;
 
 /// Time limit for counting jobs; there may be millions.

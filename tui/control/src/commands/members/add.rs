@@ -23,9 +23,9 @@ use tonic::Code;
 use super::drain;
 use crate::{
     cluster::{
-        CALL_WITHIN, Target, View, address, ask,
+        CALL_WITHIN, Target, View, address,
         members::{begin, name, role, until},
-        placing,
+        one_node, placing,
         poll::Seen,
         ready,
     },
@@ -161,8 +161,9 @@ impl Add {
         view: &View,
     ) -> Result<AddMemberRequest, Failure> {
         let (peer, api) = (self.peer.clone().unwrap_or_default(), self.api.clone().unwrap_or_default());
-        let status = ask::status(&target.credentials, &api, ask::STATUS_WITHIN).await;
-        let status = status.map_err(|why| format!("no node answers at {api} ({}): start it first", ask::why(&why)))?;
+        let status = one_node::status(&target.credentials, &api, one_node::STATUS_WITHIN).await;
+        let status =
+            status.map_err(|why| format!("no node answers at {api} ({}): start it first", one_node::why(&why)))?;
         let name = plain(&status.name);
         if name != self.node && status.node.to_string() != self.node {
             return Err(format!("{name} answers at {api}, not {}", self.node).into());

@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::{
-    cluster::{InGroup, Target, ask},
+    cluster::{InGroup, Target, one_node},
     commands::{
         cluster::Cluster,
         execute::{ActionKind, Execute, Outcome, Preview},
@@ -41,8 +41,8 @@ impl Execute for Snapshot {
         let cluster = Cluster::gather(target).await?;
         let node = cluster.node(&self.node)?;
         node.check_reachable()?;
-        let reply = ask::snapshot(&target.credentials, &node.api, target.group).await;
-        let reply = reply.map_err(|status| format!("{}: {}", node.name, ask::why(&status)))?;
+        let reply = one_node::snapshot(&target.credentials, &node.api, target.group).await;
+        let reply = reply.map_err(|status| format!("{}: {}", node.name, one_node::why(&status)))?;
         let (name, first) = (&node.name, reply.first);
         let text = match reply.cut {
             0 => format!("{name}: nothing to compact; log starts at {first}"),

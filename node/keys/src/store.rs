@@ -5,14 +5,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Action, Alarm, Auth, Done, Events, Found, KeyValue, LeaseId, LeaseView, Op, Outcome, Put, Range, Refusal, Reply,
-    Sender, Span, cost,
+    Sender, Span,
+    auth::restrictions::Restrictions,
+    cost,
     execution::{Execution, length},
     history::History,
     leases::{LeaseRef, Leases},
     limits::{ALMOST_FULL_BYTES, AUTH_WORK, BYTES_MAX, CHANGE_WORK, LEASES_MAX, TICK_CHANGES_MAX, VISITED_KEYS_MAX},
     locks::Fences,
     pieces::{Pieces, Task},
-    restrictions::Restrictions,
 };
 
 /// The coordination store behind the log.
@@ -118,16 +119,16 @@ impl Keys {
         Reply { revision: self.revision(), outcome }
     }
 
-    /// Checks that the sender may carry out an operation, and that no alarm forbids it.
+    /// Checks that the sender may execute an operation, and that no alarm forbids it.
     pub(crate) fn permits(&self, sender: &Sender, op: &Op) -> Result<(), Refusal> {
         self.restrictions.check(sender, op, &self.leases)
     }
 
-    /// Lets time take effect: the operation under way continues, or else leases end and the history is cleaned up behind a compaction.
+    /// Lets time take effect: the operation in flight continues, or else leases end and the history is cleaned up behind a compaction.
     pub fn tick(&mut self, at: At) {
         self.begin_leases(at);
         self.pieces.begin_entry(at);
-        if self.under_way().is_some() {
+        if self.in_flight().is_some() {
             self.resume(self.pieces.left());
         } else {
             self.end_leases(self.numbers().leases_from_ms, at);
@@ -151,7 +152,7 @@ impl Keys {
     /// The earliest time at which [`Keys::tick`] would change something.
     pub fn next_due_ms(&self) -> Option<u64> {
         let Numbers { compacted, cleaned, has_new_leader, .. } = self.numbers();
-        let is_due = has_new_leader || self.under_way().is_some() || self.history.has_unclean(cleaned, compacted);
+        let is_due = has_new_leader || self.in_flight().is_some() || self.history.has_unclean(cleaned, compacted);
         if is_due { Some(0) } else { self.leases.due_ms() }
     }
 
@@ -336,7 +337,7 @@ impl Keys {
                 Ok(()) => Ok(Outcome::Done(self.look(action, now)?)),
                 Err(refusal) => Err(refusal),
             },
-            Op::Lease { lease } if self.under_way().is_some() && self.leases.has(*lease) => Err(Refusal::Busy),
+            Op::Lease { lease } if self.in_flight().is_some() && self.leases.has(*lease) => Err(Refusal::Busy),
             Op::Lease { lease } => Ok(Outcome::Lease(self.lease(*lease))),
             Op::LeaseTime { lease } => Ok(Outcome::Lease(self.lease_time(*lease))),
             Op::Leases => Ok(self.all_leases()),
@@ -478,7 +479,7 @@ impl Keys {
         Ok(self.history.read(span, revision).map(digest).fold(0, u64::wrapping_add))
     }
 
-    /// A lease with its keys. An operation under way may have changed some of them.
+    /// A lease with its keys. An operation in flight may have changed some of them.
     pub(crate) fn lease(&self, lease: LeaseId) -> Option<LeaseView> {
         Some(LeaseView { keys: self.leases.keys(lease).iter().cloned().collect(), ..self.lease_time(lease)? })
     }

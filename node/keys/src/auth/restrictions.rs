@@ -66,7 +66,7 @@ impl Restrictions {
         is_changed
     }
 
-    /// Checks that the sender may carry out an operation, and that no alarm forbids it.
+    /// Checks that the sender may execute an operation, and that no alarm forbids it.
     pub(crate) fn check(&self, sender: &Sender, op: &Op, leases: &Leases) -> Result<(), Refusal> {
         let Row { auth, alarms } = self.get();
         match auth.rights(sender)? {

@@ -1,0 +1,62 @@
+//! Confines a user to its own sessions, and to the queues that it may use.
+
+use raftdeck_jobs::{NewJob, Op, limits::NAME_BYTES_MAX};
+use raftdeck_machine::SessionOwner;
+use raftdeck_shared::{operations::Queues, wire};
+use tonic::Status;
+
+use crate::{access::Principal, handle::Proposal};
+
+/// Checks the queues that a request names.
+pub(crate) fn check_queues(queues: Queues<'_>, principal: &Principal) -> Result<(), Status> {
+    let check = |queue: &str| check_queue(queue, principal);
+    match queues {
+        _ if principal.queues().is_none() => Ok(()),
+        Queues::None | Queues::OfJob(_) => Ok(()),
+        Queues::Named(queue) => check(queue),
+        Queues::Listed(queues) => queues.iter().try_for_each(|queue| check(queue)),
+        Queues::OfNewJobs(jobs) if jobs.iter().any(|job| job.fence.is_some()) => {
+            Err(principal.beyond_queues("use locks"))
+        }
+        Queues::OfNewJobs(jobs) => {
+            let default = NewJob::default().queue;
+            jobs.iter().try_for_each(|job| check(if job.queue.is_empty() { &default } else { &job.queue }))
+        }
+        Queues::All => check(""),
+    }
+}
+
+/// Checks the session of a valid request, and marks what it creates as the property of the user. A claim that names no queue gets
+/// those of the user.
+pub(crate) fn confine(proposal: &mut Proposal, principal: &Principal) -> Result<(), Status> {
+    let Some(user) = principal.user() else { return Ok(()) };
+    if let Some(call) = proposal.session.filter(|call| call.session.owner() != SessionOwner::named(user)) {
+        return Err(Status::permission_denied(format!("session {} does not belong to user {user}", call.session)));
+    }
+    if let (Op::Claim(claim), Some(own)) = (&mut proposal.op, principal.queues())
+        && claim.queues.is_empty()
+    {
+        claim.queues.extend(own.iter().cloned());
+    }
+    proposal.op.assign_to(user);
+    proposal.user = Some(user.clone());
+    Ok(())
+}
+
+/// Checks the queue of a request. An empty name stands for all queues.
+pub(crate) fn check_queue(queue: &str, principal: &Principal) -> Result<(), Status> {
+    match queue {
+        _ if principal.may_use(queue) => Ok(()),
+        "" => Err(principal.beyond_queues("omit the queue")),
+        _ => Err(principal
+            .beyond_queues(&format!("use the queue {:?}", queue.chars().take(NAME_BYTES_MAX).collect::<String>()))),
+    }
+}
+
+/// Removes the queues of other users from a status.
+pub(crate) fn confine_status(status: &mut wire::NodeStatus, principal: &Principal) {
+    if principal.queues().is_some() {
+        status.queues.retain(|queue| principal.may_use(&queue.name));
+        (status.other_queues, status.other_queue_count) = (None, 0);
+    }
+}

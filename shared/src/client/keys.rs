@@ -1,0 +1,326 @@
+//! The client for coordination keys. Every node serves them, so it asks the next one when a node does not answer.
+
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use raftdeck_types::keys::end_of_prefix;
+use tokio::time::{sleep, timeout};
+use tonic::{
+    Code, Request, Response, Status, Streaming,
+    metadata::AsciiMetadataValue,
+    service::{Interceptor, interceptor::InterceptedService},
+};
+
+use super::{Channel, ClientError, Credentials, attempts::is_undecided, describe, never_sent};
+use crate::{
+    etcd::etcdserverpb::{
+        self as pb, auth_client::AuthClient, kv_client::KvClient, lease_client::LeaseClient, watch_client::WatchClient,
+    },
+    groups::GROUP_HEADER,
+    ids::GroupId,
+};
+
+/// A node that does not answer within this time is left for the next one.
+const NODE_WITHIN: Duration = Duration::from_secs(6);
+
+/// Most keys in one reply of [`Keys::read_all`].
+const PAGE_KEYS: i64 = 10_000;
+
+/// The pause after all nodes were tried.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// One key, or a range of keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyRange {
+    pub key: Bytes,
+    /// The first key after the range. Empty for one key, and one zero byte for no end.
+    pub end: Bytes,
+}
+
+impl KeyRange {
+    pub fn one(key: impl Into<Bytes>) -> KeyRange {
+        KeyRange { key: key.into(), end: Bytes::new() }
+    }
+
+    /// All keys that begin with `prefix`.
+    pub fn prefix(prefix: impl Into<Bytes>) -> KeyRange {
+        let key = prefix.into();
+        KeyRange { end: end_of_prefix(&key).into(), key: if key.is_empty() { vec![0].into() } else { key } }
+    }
+
+    /// The request that reads it.
+    #[must_use]
+    pub fn read(self) -> pb::RangeRequest {
+        pb::RangeRequest { key: self.key, range_end: self.end, ..Default::default() }
+    }
+
+    /// The request that watches it from a revision on, or with 0 from now on.
+    #[must_use]
+    pub fn watch(self, start_revision: i64) -> pb::WatchCreateRequest {
+        pb::WatchCreateRequest { key: self.key, range_end: self.end, start_revision, ..Default::default() }
+    }
+}
+
+/// Reads, writes and watches keys. Clones share their connections.
+///
+/// A request is sent again only if it certainly had no effect. So every method fails with one of the three outcomes of
+/// [`ClientError`], and a write is never done twice.
+#[derive(Clone)]
+pub struct Keys {
+    nodes: Arc<[Channel]>,
+    /// The node that answered last.
+    at: Arc<AtomicUsize>,
+    headers: Headers,
+    /// `NAME:PASSWORD`.
+    user: Option<Arc<str>>,
+    retry_for: Duration,
+}
+
+impl std::fmt::Debug for Keys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Keys").field("group", &self.headers.group).finish_non_exhaustive()
+    }
+}
+
+#[derive(Clone, Default)]
+struct Headers {
+    /// That of the last login.
+    token: Arc<Mutex<Option<AsciiMetadataValue>>>,
+    group: Option<GroupId>,
+    needs_leader: bool,
+}
+
+impl Interceptor for Headers {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        let token = self.token.lock().expect("no holder panics").clone();
+        let needs_leader = self.needs_leader.then(|| AsciiMetadataValue::from_static("true"));
+        for (name, value) in
+            [("token", token), (GROUP_HEADER, self.group.map(|group| group.0.into())), ("hasleader", needs_leader)]
+        {
+            value.and_then(|value| request.metadata_mut().insert(name, value));
+        }
+        Ok(request)
+    }
+}
+
+type Node = InterceptedService<Channel, Headers>;
+
+fn kv(node: Node) -> KvClient<Node> {
+    KvClient::new(node).max_decoding_message_size(usize::MAX) // The node limits its replies.
+}
+
+impl Keys {
+    /// Creates a client of the nodes at these api addresses (`HOST:PORT`). If the keys need a user, it logs in as etcdctl does:
+    /// with `ETCDCTL_USER=NAME:PASSWORD`.
+    ///
+    /// # Errors
+    /// There is no address, or one is malformed.
+    pub fn new(credentials: &Credentials, addresses: impl IntoIterator<Item = String>) -> Result<Keys, ClientError> {
+        let nodes: Arc<[Channel]> =
+            addresses.into_iter().map(|address| credentials.channel(&address)).collect::<Result<_, _>>()?;
+        if nodes.is_empty() {
+            return Err(ClientError::NotDone("expected the address of at least one node".into()));
+        }
+        let user = std::env::var("ETCDCTL_USER").ok().map(Arc::from);
+        Ok(Keys { nodes, at: Arc::default(), headers: Headers::default(), user, retry_for: Duration::from_secs(10) })
+    }
+
+    /// Logs in as this user of etcd's Auth service when a node asks for one.
+    #[must_use]
+    pub fn with_user(self, name: &str, password: &str) -> Keys {
+        let headers = Headers { token: Arc::default(), ..self.headers };
+        Keys { user: Some(format!("{name}:{password}").into()), headers, ..self }
+    }
+
+    /// Returns a client for the keys of a Raft group other than the first, over the connections of this one.
+    #[must_use]
+    pub fn in_group(&self, group: GroupId) -> Keys {
+        let headers = Headers { token: Arc::default(), group: Some(group), ..self.headers };
+        Keys { at: Arc::new(group.position().into()), headers, ..self.clone() }
+    }
+
+    /// Makes one attempt at each request, which a node without a leader refuses. Otherwise a request is tried for 10 seconds.
+    #[must_use]
+    pub fn without_waiting(self) -> Keys {
+        Keys { headers: Headers { needs_leader: true, ..self.headers }, retry_for: Duration::ZERO, ..self }
+    }
+
+    /// Returns a key with its value and revisions.
+    pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<pb::KeyValue>, ClientError> {
+        Ok(self.range(KeyRange::one(key).read()).await?.kvs.pop())
+    }
+
+    /// Writes a key, and returns the new revision.
+    pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<i64, ClientError> {
+        let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+        let reply = self.call(request, |node, request| async { kv(node).put(request).await }).await?;
+        Ok(reply.header.unwrap_or_default().revision)
+    }
+
+    /// Writes a key that ends with a lease, unless the key exists. Returns the revision that has created it.
+    pub async fn create(
+        &self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        lease: i64,
+    ) -> Result<Option<i64>, ClientError> {
+        let put = pb::PutRequest { key: key.into(), value: value.into(), lease, ..Default::default() };
+        self.put_if(Some((put.key.clone(), 0)), put).await
+    }
+
+    /// Writes a key if another one was created by a certain revision, where 0 means that it does not exist. With the key and the
+    /// fencing token of a lock, only its holder writes. Returns the new revision.
+    pub async fn put_if(&self, created: Option<(Bytes, i64)>, put: pb::PutRequest) -> Result<Option<i64>, ClientError> {
+        let compare = created.map(|(key, revision)| pb::Compare {
+            key,
+            target: pb::compare::CompareTarget::Create.into(),
+            target_union: Some(pb::compare::TargetUnion::CreateRevision(revision)),
+            ..Default::default()
+        });
+        let success = vec![pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }];
+        let reply = self.txn(pb::TxnRequest { compare: Vec::from_iter(compare), success, failure: Vec::new() }).await?;
+        Ok(reply.succeeded.then(|| reply.header.unwrap_or_default().revision))
+    }
+
+    /// Deletes keys, and returns how many there were.
+    pub async fn delete(&self, keys: KeyRange) -> Result<i64, ClientError> {
+        let request = pb::DeleteRangeRequest { key: keys.key, range_end: keys.end, prev_kv: false };
+        Ok(self.call(request, |node, request| async { kv(node).delete_range(request).await }).await?.deleted)
+    }
+
+    pub async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, ClientError> {
+        self.call(request, |node, request| async { kv(node).txn(request).await }).await
+    }
+
+    pub async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, ClientError> {
+        let reply = self.call(request, |node, request| async { kv(node).range(request).await }).await;
+        reply.map_err(ClientError::before_sending)
+    }
+
+    /// Reads any number of keys in pages, as of one revision. Returns them with that revision.
+    pub async fn read_all(&self, keys: KeyRange) -> Result<(Vec<pb::KeyValue>, i64), ClientError> {
+        let (mut request, mut keys) = (pb::RangeRequest { limit: PAGE_KEYS, ..keys.read() }, Vec::new());
+        loop {
+            let page = match self.range(request.clone()).await {
+                // A page with fewer keys may be small enough.
+                Err(ClientError::Refused { code: Code::InvalidArgument, .. }) if request.limit > 1 => {
+                    request.limit /= 2;
+                    continue;
+                }
+                page => page?,
+            };
+            if request.revision == 0 {
+                request.revision = page.header.unwrap_or_default().revision;
+            }
+            keys.extend(page.kvs);
+            match keys.last() {
+                Some(last) if page.more => request.key = [&last.key[..], b"\0"].concat().into(),
+                _ => return Ok((keys, request.revision)),
+            }
+        }
+    }
+
+    /// Begins to watch. The stream ends if its node fails.
+    pub async fn watch(&self, request: pb::WatchCreateRequest) -> Result<Streaming<pb::WatchResponse>, ClientError> {
+        if !self.retry_for.is_zero() {
+            // A stream reports a missing login too late to repeat the call, so a read finds out first.
+            let probe = KeyRange::one(request.key.clone()).read();
+            self.range(pb::RangeRequest { count_only: true, serializable: true, ..probe }).await?;
+        }
+        let request = pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(request)) };
+        self.call(request, |node, request| async { WatchClient::new(node).watch(tokio_stream::once(request)).await })
+            .await
+    }
+
+    /// Waits for the first change that a watch sees. Returns false if the watch fails before.
+    pub async fn changed(&self, request: pb::WatchCreateRequest) -> bool {
+        let Ok(mut changes) = self.watch(request).await else { return false };
+        loop {
+            match changes.message().await {
+                Ok(Some(response)) if !response.events.is_empty() => return true,
+                Ok(Some(response)) if !response.canceled => {}
+                _ => return false,
+            }
+        }
+    }
+
+    /// Grants a key lease of whole seconds, at least one. With the id 0 the cluster chooses one. Returns the id.
+    pub async fn grant(&self, id: i64, ttl: Duration) -> Result<i64, ClientError> {
+        let request = pb::LeaseGrantRequest { ttl: ttl.as_secs().max(1).cast_signed(), id };
+        Ok(self
+            .call(request, |node, request| async move { LeaseClient::new(node).lease_grant(request).await })
+            .await?
+            .id)
+    }
+
+    /// Renews a key lease. Returns whether it still exists.
+    pub async fn renew(&self, id: i64) -> Result<bool, ClientError> {
+        let renew = |node, request| async move {
+            let mut replies = LeaseClient::new(node).lease_keep_alive(tokio_stream::once(request)).await?.into_inner();
+            replies.message().await?.map(Response::new).ok_or_else(|| Status::unavailable("the node sent no reply"))
+        };
+        Ok(self.call(pb::LeaseKeepAliveRequest { id }, renew).await?.ttl > 0)
+    }
+
+    /// Ends a key lease, and deletes its keys.
+    pub async fn revoke(&self, id: i64) -> Result<(), ClientError> {
+        let revoke = |node, request| async move { LeaseClient::new(node).lease_revoke(request).await };
+        self.call(pb::LeaseRevokeRequest { id }, revoke).await.map(drop)
+    }
+
+    pub(super) fn use_next_node(&self) {
+        self.at.fetch_add(1, Ordering::Relaxed);
+    }
+
+    async fn call<R: Clone, T, F>(&self, request: R, send: impl Fn(Node, R) -> F) -> Result<T, ClientError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let (started, mut failures) = (Instant::now(), 0);
+        loop {
+            let at = self.at.load(Ordering::Relaxed) % self.nodes.len();
+            let node = || InterceptedService::new(self.nodes[at].clone(), self.headers.clone());
+            let status = match timeout(NODE_WITHIN, send(node(), request.clone())).await {
+                Ok(Ok(reply)) => return Ok(reply.into_inner()),
+                Ok(Err(status)) => status,
+                Err(_) => Status::deadline_exceeded(format!("no reply within {} s", NODE_WITHIN.as_secs())),
+            };
+            let may_retry = started.elapsed() < self.retry_for;
+            if may_retry
+                && matches!(status.message(), "etcdserver: user name is empty" | "etcdserver: invalid auth token")
+            {
+                self.log_in(node()).await?;
+                continue;
+            }
+            self.at.store(at + 1, Ordering::Relaxed);
+            match never_sent(&status) || (status.code() == Code::Unavailable && status.message().ends_with("no leader"))
+            {
+                true if may_retry => failures += 1,
+                true => return Err(ClientError::NotDone(describe(&status))),
+                false if is_undecided(&status) => return Err(ClientError::Unknown(describe(&status))),
+                false => return Err(ClientError::refused(&status)),
+            }
+            if failures % self.nodes.len() == 0 {
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    async fn log_in(&self, node: Node) -> Result<(), ClientError> {
+        let refused = |message: String| ClientError::Refused { code: Code::Unauthenticated, message };
+        let user = self.user.as_deref().and_then(|user| user.split_once(':'));
+        let (name, password) =
+            user.ok_or_else(|| refused("the keys of this cluster need a user: set ETCDCTL_USER=NAME:PASSWORD".into()))?;
+        *self.headers.token.lock().expect("no holder panics") = None;
+        let request = pb::AuthPasswordRequest { name: name.into(), password: password.into() };
+        let reply = AuthClient::new(node).authenticate(request).await.map_err(|status| refused(describe(&status)))?;
+        *self.headers.token.lock().expect("no holder panics") = reply.into_inner().token.parse().ok();
+        Ok(())
+    }
+}
