@@ -27,7 +27,7 @@ impl ProblemCause {
                 "check that the machine is up, that the process runs, and that no firewall drops the port"
             }
             ProblemCause::Certificate => {
-                "give both ends the same ca.crt, and test their certificates with `raftdeck cert check`"
+                "if both ends are of this cluster, give them the same ca.crt, and test their certificates with `raftdeck cert check`"
             }
             ProblemCause::TlsMismatch => {
                 "give all nodes and clients the same [tls], and check that the port is that of the node"

@@ -105,11 +105,11 @@ impl Certificate {
         let chain = read_certificates(&files.certificate)?;
         let identity = Identity::of(&chain[0]).map_err(|why| own(&why))?;
         let authorities = read_authorities(&files.authorities)?;
-        let expires = expires(&chain[0]).map_err(|why| own(&why))?;
-        if expires <= SystemTime::now() {
+        if expires(&chain[0]).map_err(|why| own(&why))? <= SystemTime::now() {
             return Err(own(&"the certificate has expired; `raftdeck cert` makes a new one"));
         }
         verify(&chain, &authorities, &files.authorities).map_err(|why| own(&why))?;
+        let expires = chain_expires(&chain).map_err(|why| own(&why))?;
         check_private(&files.key)?;
         let key = CertifiedKey::from_der(chain, read_key(&files.key)?, &provider()).map_err(|why| match why {
             rustls::Error::InconsistentKeys(_) => {
@@ -224,6 +224,17 @@ pub fn expires(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
         Err(webpki::Error::CertExpired { not_after, .. }) => Ok(UNIX_EPOCH + Duration::from_secs(not_after.as_secs())),
         Ok(()) | Err(_) => Err("its end cannot be read".into()),
     }
+}
+
+/// The time when a certificate or one of the intermediate authorities after it expires. An authority that has expired already
+/// cannot be among those that make it valid.
+///
+/// # Errors
+/// It cannot be read.
+pub fn chain_expires(chain: &[CertificateDer<'_>]) -> Result<SystemTime, String> {
+    let (own, between) = chain.split_first().ok_or("there is no certificate")?;
+    let ends = between.iter().filter_map(|authority| expires(authority).ok());
+    Ok(ends.filter(|end| *end > SystemTime::now()).fold(expires(own)?, SystemTime::min))
 }
 
 /// Refuses a private key that others can read. Root may let a group read its key, as container platforms do.

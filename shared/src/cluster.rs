@@ -413,6 +413,12 @@ impl ClusterFile {
             for remote in all.filter(|address| !self.is_remote_allowed() && !address.ip().is_loopback()) {
                 at(&remote.to_string(), format!("address {remote} is not loopback; {ALLOWS_REMOTE}"));
             }
+            let own = [(&node.api, node.listen_api), (&node.peer, node.listen_peer)].into_iter();
+            let own = own.chain(node.etcd.iter().map(|etcd| (etcd, node.listen_etcd)));
+            let mut bound = own.filter(|(_, listen)| listen.is_none()).filter_map(|(address, _)| address.socket());
+            if let Some(address) = bound.find(|address| listens.contains(address)) {
+                at(&address.to_string(), format!("address {address} is used twice"));
+            }
             listens.sort();
             if let Some([address, _]) = listens.array_windows().find(|[one, other]| one == other) {
                 at("listen_", format!("address {address} is used twice"));

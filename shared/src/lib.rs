@@ -1,22 +1,11 @@
-//! What Raftdeck's node and console must agree on, and nothing else.
+//! The Rust library of Raftdeck: clients, a worker, and what they and the nodes must agree on.
 //!
-//! - [`ids`]: typed ids and the conversions from bare numbers of the wire;
-//! - [`wire`]: the generated messages of `proto/`, the only contract between processes;
-//! - [`legacy`]: the fields that an observation has in release 0.1.0;
-//! - [`cluster`]: the cluster file that every binary reads;
-//! - [`identity`], [`certificate`]: the identity of a caller, and the files that prove it;
-//! - [`describe`]: the text of an observation;
-//! - [`job_events`]: what log entries did to jobs, as messages and as text;
-//! - [`etcd`]: the messages and services of etcd's protocol;
-//! - [`faults`]: the limits of faults, and the words for them;
-//! - [`mod@operations`]: the list of operations on jobs;
-//! - [`states`]: job states and their numbers on the wire;
-//! - [`summary`]: jobs counted by state, handler and error;
-//! - [`calls`]: the limits of a stream of calls;
-//! - [`client`]: connections to nodes, and the client that follows the leader;
+//! - [`client`]: [`client::Client`] for jobs and members, [`client::Keys`] and [`client::Lock`] for coordination;
 //! - [`worker`]: claims jobs and runs them, in a node or in a program of your own;
-//! - [`plain`]: makes text from jobs and other nodes safe to print;
-//! - [`version`]: the version of the running program.
+//! - [`wire`], [`etcd`]: the generated messages of `proto/`, the only contract between processes; [`ids`], [`states`]: their numbers as types;
+//! - [`mod@operations`]: each operation on jobs with its roles and groups; [`groups`]: which Raft group has a queue or a job;
+//! - [`cluster`]: the cluster file; [`identity`], [`certificate`]: who a caller is, and the files that prove it;
+//! - [`describe`], [`job_events`], [`faults`], [`summary`]: messages as text; [`plain`] makes text safe to print.
 
 pub mod calls;
 mod causes;
@@ -36,8 +25,14 @@ pub mod operations;
 pub mod plain;
 pub mod states;
 pub mod summary;
+
 #[doc(hidden)]
 pub mod system;
 pub mod version;
 pub mod wire;
 pub mod worker;
+
+/// Compiles the programs of the guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guides/rust.md")]
+struct Guide;

@@ -174,7 +174,13 @@ fn closed_ports() -> [String; 2] {
 async fn only_an_interactive_call_fails_at_once_if_every_node_refuses_the_connection() {
     let interactive = Client::new(closed_ports()).unwrap().interactive(|_| {});
     match outcome(&interactive, LONG).await.unwrap_err() {
-        ClientError::NotDone(reason) => assert_eq!(reason, "no node reachable: tried 127.0.0.1:1, 127.0.0.1:2"),
+        ClientError::NotDone(reason) => assert_eq!(
+            reason,
+            format!(
+                "no node reachable: tried 127.0.0.1:1, 127.0.0.1:2: connection refused; {}",
+                raftdeck_shared::wire::ProblemCause::ClosedPort.remedy()
+            )
+        ),
         other => panic!("{other:?}"),
     }
     match outcome(&Client::new(closed_ports()).unwrap(), SHORT).await.unwrap_err() {

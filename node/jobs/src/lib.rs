@@ -43,8 +43,8 @@
 //!
 //! # Where to start
 //!
-//! `ops` has one file for each operation. `jobs.rs` is the state they change, `transition.rs` what an event does to the
-//! record of one job, `service.rs` the contract with the log.
+//! `ops` has one file for each operation. `state` is what they change, with its rules; `job` is the record of one job, and
+//! `index` finds jobs. `leader` decides what is proposed, and `service.rs` is the contract with the log.
 //!
 //! Live jobs are in memory, finished ones only until the state database has them. No reply depends on whether a
 //! finished job has left memory (`recent.rs`).

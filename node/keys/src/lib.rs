@@ -11,22 +11,6 @@
 //! - A lease ends by log time, in an entry of the log. All its keys are deleted at one revision.
 //! - Time without a leader counts for no lease: each lasts its whole time again after a new leader has begun.
 //! - [`Keys::apply`] accepts whatever the log holds. Limits on requests are checked before ([`Op::validate`]).
-//!
-//! | file | content |
-//! |---|---|
-//! | `ops`, `refusal` | the operations, their replies, and why one is refused |
-//! | `keys` | the store: applies an operation |
-//! | `history` | the changes of all keys, by revision |
-//! | `key_value`, `span` | a key with its value; a range of keys |
-//! | `range` | reads: which keys, in which order |
-//! | `pieces`, `scan` | large changes and large reads, in pieces |
-//! | `execution`, `gathered` | an action between its pieces |
-//! | `txn` | transactions |
-//! | `leases` | leases and their keys |
-//! | `watches`, `event` | the watches of a node, and what they receive |
-//! | `auth`, `restrictions` | users and roles; which operations they and the alarms permit |
-//! | `locks` | how clients build locks from keys |
-//! | `validation`, `cost`, `limits` | limits on requests and on the store |
 
 mod auth;
 mod cost;

@@ -9,16 +9,6 @@
 //! A [`Service`] holds state and applies operations to it. The [`Machine`] around it does what is the same for every
 //! service: it keeps the log time, runs each call of a client session once, and hands out the rows that changed. The
 //! replica knows the machine and none of the rules inside.
-//!
-//! | file | content |
-//! |---|---|
-//! | `service` | the contract that a service fulfils |
-//! | `machine` | applies commands: log time, sessions, then the service |
-//! | `command` | the content of a log entry: a time stamp and calls |
-//! | `sessions` | client sessions: a call that arrives twice runs once |
-//! | `skipped` | steady time, by which leases run: log time without its steps |
-//! | `table` | tables in memory that know which of their rows changed |
-//! | `codec` | values as bytes, and their digests |
 
 mod codec;
 mod command;
@@ -28,13 +18,15 @@ mod sessions;
 mod skipped;
 mod table;
 
-pub use codec::{DecodeError, decode, decode_record, digest, encode, encode_record};
-pub use command::{Call, Command, ELAPSED_FORMAT, Operation};
-pub use machine::{Answer, Applied, Changes, Machine, RestoreError};
-pub use service::{Admission, At, Meta, Service, SessionReply, Waitlist};
-pub use sessions::{
-    LastCall, SESSION_BYTES_MAX, SESSION_TTL_MS, SESSIONS_MAX, SessionCall, SessionEntry, SessionId, SessionLimits,
-    SessionOwner, SessionRefusal,
+pub use self::{
+    codec::{DecodeError, decode, decode_record, digest, encode, encode_record},
+    command::{Call, Command, ELAPSED_FORMAT, Operation},
+    machine::{Answer, Applied, Changes, Machine, RestoreError},
+    service::{Admission, At, Meta, Service, SessionReply, Waitlist},
+    sessions::{
+        LastCall, SESSION_BYTES_MAX, SESSION_TTL_MS, SESSIONS_MAX, SessionCall, SessionEntry, SessionId, SessionLimits,
+        SessionOwner, SessionRefusal,
+    },
+    skipped::Skipped,
+    table::{Key, KeyKind, Persisted, Schema, Table, TableChanges, TableKey, Tracked},
 };
-pub use skipped::Skipped;
-pub use table::{Key, KeyKind, Persisted, Schema, Table, TableChanges, TableKey, Tracked};

@@ -136,6 +136,20 @@ mod tests {
     }
 
     #[test]
+    fn the_first_table_of_a_recovered_cluster_gives_its_only_voter_a_vote() {
+        let table = placed(6).table().unwrap().clone();
+        let lost = table.groups()[&GroupId::FIRST].replicas.clone();
+        let survivor = *table.nodes().keys().find(|node| !lost.contains(node)).unwrap();
+        let mut placement = Placement::default();
+        placement.apply(&Op::Found(raftdeck_raft::Origin::new(1, 0, survivor))).unwrap();
+        let Some(Op::Create(table)) = placement.creation(table, &raftdeck_raft::Membership::of([survivor])) else {
+            panic!()
+        };
+        let row = &table.groups()[&GroupId::FIRST];
+        assert!(row.leader == survivor && row.replicas.is_disjoint(&lost), "{row:?}");
+    }
+
+    #[test]
     fn a_recovery_replaces_silent_replicas_as_far_as_there_are_nodes() {
         for (nodes, still_silent) in [(3, 2), (4, 1), (5, 0)] {
             let mut placement = placed(nodes);

@@ -103,7 +103,13 @@ impl Placement {
     }
 
     /// Returns the operation that creates the first table, once group 1 knows the data directories of its nodes.
-    pub fn creation(&self, table: Table, members: &Membership) -> Option<Op> {
+    pub fn creation(&self, mut table: Table, members: &Membership) -> Option<Op> {
+        let (group, generation) = (GroupId::FIRST, self.origin().generation);
+        let silent = table.groups[&group].replicas.clone();
+        // Group 1 was recovered before it had a table, on a node that the first one does not give a vote.
+        if let Some(&node) = members.voters.first().filter(|_| generation > 0 && members.voters.is_disjoint(&silent)) {
+            let _ = table.recover(&Recovery { group, node, generation, silent }); // A node that the file lacks is added later.
+        }
         if self.was_placed() {
             return Some(Op::Create(table));
         }

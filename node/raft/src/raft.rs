@@ -135,6 +135,12 @@ impl Raft {
         }
     }
 
+    /// The bytes of the entries that this node has appended as leader, and that are not committed yet.
+    #[must_use]
+    pub fn uncommitted_bytes(&self) -> usize {
+        if let Role::Leader(leader) = &self.role { leader.uncommitted_bytes } else { 0 }
+    }
+
     /// Appends commands if this node leads, and returns the term and the index of the first one. They are committed
     /// when they appear in [`Output::committed`] with this term; if an entry of another term appears there instead,
     /// they are lost.

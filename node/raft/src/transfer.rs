@@ -11,7 +11,7 @@
 //!   the target cannot know. Leadership then moves late, by an election like any other.
 
 use crate::{
-    Body, Cause, NodeId, Observation, Raft, RoleKind, TransferOutcome,
+    Body, Cause, Index, NodeId, Observation, Raft, RoleKind, TransferOutcome,
     node::{Node, Transfer},
     role::{Leader, Role},
 };
@@ -61,7 +61,9 @@ impl Raft {
 
     /// The leader asks this node to take over.
     pub(crate) fn handle_timeout_now(&mut self, from: NodeId, message: u64) {
-        if self.role() == RoleKind::Follower && self.leader() == Some(from) && self.node.may_campaign() {
+        // With an empty log, the request was meant for a lost disk. Other empty nodes would elect this one, and found a second log.
+        let has_log = self.node.log.last().0 > Index(0);
+        if self.role() == RoleKind::Follower && self.leader() == Some(from) && has_log && self.node.may_campaign() {
             self.start_campaign(Cause::TransferAsked { from, message }, true);
         }
     }

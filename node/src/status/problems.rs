@@ -46,7 +46,10 @@ pub(crate) async fn check_loopback_name(context: Arc<NodeContext>, (name, bound)
 fn set_aside(data: &Path) -> Option<String> {
     let files =
         fs::read_dir(data).ok()?.flatten().filter(|file| file.file_name().to_string_lossy().contains(".damaged"));
-    let bytes = files.filter_map(|file| Some(file.metadata().ok()?.len())).reduce(|sum, bytes| sum + bytes)?;
+    let bytes = files
+        .filter_map(|file| Some(file.metadata().ok()?.len()))
+        .reduce(|sum, bytes| sum + bytes)
+        .filter(|bytes| *bytes > 0)?;
     Some(format!("its data directory has {} MB in files *.damaged that it has set aside", bytes.div_ceil(MB)))
 }
 

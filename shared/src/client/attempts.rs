@@ -161,6 +161,10 @@ impl Requester {
                 attempts.patience.insert(Arc::clone(&address), patience.saturating_mul(2));
             }
             let pause = attempts.failed(&address, &status)?;
+            // An attempt that the deadline cuts short would turn a clear refusal into an unknown outcome.
+            if attempts.full.is_some() && deadline.left() < pause + (4 * started.elapsed()).max(pause) {
+                return Err(Failed::Final(attempts.out_of_time()));
+            }
             if !pause.is_zero() {
                 attempts.report_wait();
                 tokio::time::sleep(pause.min(deadline.left())).await;
@@ -278,8 +282,11 @@ impl Attempts<'_> {
         if all.iter().any(|address| !self.refused_by.contains(address.as_str())) {
             return Ok(());
         }
-        let obstacle = self.obstacle.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-        Err(Failed::Final(self.not_done(format!("no node reachable: tried {}{obstacle}", all.join(", ")))))
+        let obstacle = self
+            .obstacle
+            .clone()
+            .unwrap_or_else(|| format!("connection refused; {}", ProblemCause::ClosedPort.remedy()));
+        Err(Failed::Final(self.not_done(format!("no node reachable: tried {}: {obstacle}", all.join(", ")))))
     }
 
     fn report_wait(&mut self) {

@@ -161,6 +161,9 @@ fn url_mistake(text: &str, schemes: &[&str], may_have_user: bool) -> Option<Stri
         () if is_address.is_none() && !host.strip_suffix('.').unwrap_or(host).split('.').all(is_label) => {
             format!("its host is {host:?}")
         }
+        () if host.bytes().all(|c| c.is_ascii_digit() || c == b'.') && host.parse::<std::net::Ipv4Addr>().is_err() => {
+            format!("its host is {host:?}")
+        }
         () if !port.is_empty() && !port.strip_prefix(':').is_some_and(is_port) => {
             format!("its port is {:?}, not 1 to 65535", port.trim_start_matches(':'))
         }
@@ -209,6 +212,7 @@ mod tests {
             assert_eq!(read(&format!("url = '{url}'")).map(|handler| handler.url), Ok(Some(url.into())));
         }
         for (url, why) in [
+            ("http://127.0.0.256/", "its host is \"127.0.0.256\""),
             ("http://h:250800/x", "its port is \"250800\""),
             ("http://h:0/", "its port is \"0\""),
             ("http://h:80x/", "its port is \"80x\""),

@@ -14,9 +14,9 @@
 //!   drawn, and the header shows the time of the last change.
 //! - A node that is down is shown as down; it never ends the console.
 //!
-//! Folders: `state` is what the nodes reported and what follows from it; `history` is the same at any time, and recordings;
-//! `commands` are those of the operator; `views` draw; `input` has keys, lists and the palette; `io` has the event loop, the
-//! network, the terminal and files.
+//! The layers, each of which imports only those before it: `style` is how text looks; `world` is the cluster at one moment;
+//! `history` is the same at any time; `model` adds what the operator looks at; `update` changes the model; `views` draw it; `io`
+//! has the event loop, the network, the terminal and files.
 
 pub mod history;
 pub mod io;

@@ -18,7 +18,7 @@ use raftdeck_control::{
     text::{Table, count, day, host, ms},
 };
 use raftdeck_shared::{
-    certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, expires, read_certificates},
+    certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, chain_expires, expires, read_certificates},
     cluster::{ClusterFile, check_name},
     identity::{Identity, Owner, Role},
 };
@@ -46,7 +46,7 @@ enum What {
         #[arg(long)]
         forget_old: bool,
         /// Days until it expires
-        #[arg(long, value_name = "N", default_value_t = days(AUTHORITY_LASTS))]
+        #[arg(long, value_name = "N", default_value_t = days(AUTHORITY_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
         days: u32,
     },
     /// Make the certificate of a node, or those of all nodes of the cluster file
@@ -57,7 +57,7 @@ enum What {
         #[arg(requires = "node", value_parser = host_or_wildcard)]
         hosts: Vec<String>,
         /// Days until it expires
-        #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS))]
+        #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
         days: u32,
     },
     /// Make a certificate for a person or a program
@@ -68,7 +68,7 @@ enum What {
         #[arg(long)]
         role: Role,
         /// Days until it expires
-        #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS))]
+        #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
         days: u32,
     },
     /// Make what is missing or expires soon: the authority, and the certificates of the nodes and of these commands
@@ -76,7 +76,7 @@ enum What {
     /// Make all certificates of the folder again, with the same names and roles
     Renew {
         /// Days until they expire
-        #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS))]
+        #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
         days: u32,
     },
     /// Check the certificates of the folder, also those of another authority; exits with 1 if one cannot be used
@@ -102,14 +102,14 @@ pub fn run(cluster_args: &ClusterArgs, args: &Cert, out: Out) -> Result<(), Fail
     let made = match &args.what {
         What::List => return list(&folder, out),
         What::Check => return check(&folder, &file, out),
-        What::Renew { days } => renew(&folder, &file, DAY * *days)?,
+        What::Renew { days } => renew(&folder, &file, DAY * *days, out)?,
         What::All => {
             certificates::complete(&folder, &file)?;
             list(&folder, out)?;
             return refresh_machines(&path, &file, out);
         }
         What::Ca { forget_old: true, .. } => {
-            Authority::forget_others(&folder)?;
+            Authority::forget_others(&folder, &file.nodes)?;
             vec![AUTHORITIES.to_owned()]
         }
         What::Ca { replace, days, .. } => {
@@ -172,7 +172,7 @@ fn paths(folder: &Path) -> Result<Vec<PathBuf>, String> {
 }
 
 /// Returns the names of the files that it has written.
-fn renew(folder: &Path, file: &ClusterFile, lasts: Duration) -> Result<Vec<String>, String> {
+fn renew(folder: &Path, file: &ClusterFile, lasts: Duration, out: Out) -> Result<Vec<String>, Failure> {
     let (authority, mut made) = (Authority::open(folder)?, Vec::new());
     for node in &file.nodes {
         authority.sign_node(&file.cluster_id, node, &[], lasts)?;
@@ -186,6 +186,8 @@ fn renew(folder: &Path, file: &ClusterFile, lasts: Duration) -> Result<Vec<Strin
         {
             authority.sign_client(&cluster, &name, role, lasts)?;
             made.push(format!("client.{name}"));
+        } else if !path.ends_with(AUTHORITIES) && !made.iter().any(|owner| path.ends_with(format!("{owner}.crt"))) {
+            out.note(&format!("{} is not renewed: it is of no node or client of this cluster", path.display()))?;
         }
     }
     Ok(made.iter().flat_map(|owner| ["crt", "key"].map(|kind| format!("{owner}.{kind}"))).collect())
@@ -264,15 +266,21 @@ fn list(folder: &Path, out: Out) -> Result<(), Failure> {
     let mut all = Vec::new();
     for path in paths(folder)? {
         let is_authority = path.ends_with(AUTHORITIES);
-        for certificate in read_certificates(&path)?.iter().take(if is_authority { usize::MAX } else { 1 }) {
-            let owner = match is_authority {
-                true => "authority".to_owned(),
-                false => Identity::of(certificate).map_or_else(|why| why, |identity| identity.to_string()),
+        let file = path.file_name().unwrap_or_default().to_string_lossy();
+        let Ok(chain) = read_certificates(&path) else {
+            all.push(json!({ "file": file, "owner": "no certificate in PEM", "expires": null, "days": null }));
+            continue;
+        };
+        for certificate in chain.iter().take(if is_authority { usize::MAX } else { 1 }) {
+            let (owner, expires) = match is_authority {
+                true => ("authority".to_owned(), expires(certificate)),
+                false => {
+                    (Identity::of(certificate).map_or_else(|why| why, |owner| owner.to_string()), chain_expires(&chain))
+                }
             };
-            let expires = expires(certificate).map_err(|why| format!("{}: {why}", path.display()))?;
+            let expires = expires.map_err(|why| format!("{}: {why}", path.display()))?;
             let days = days(expires.duration_since(SystemTime::now()).unwrap_or_default());
             let date = day(ms(expires.duration_since(UNIX_EPOCH).unwrap_or_default()));
-            let file = path.file_name().unwrap_or_default().to_string_lossy();
             all.push(json!({ "file": file, "owner": owner, "expires": date, "days": days }));
         }
     }

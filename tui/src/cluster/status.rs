@@ -263,8 +263,13 @@ pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
         tokio::time::sleep(ELECTION_LOOK_EACH).await;
         view = gather(target).await?;
     }
-    let mut report = report(&view);
-    report.problems = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
+    let cluster_id = target.file.as_ref().map(|file| &*file.cluster_id);
+    let problems = view.findings(cluster_id);
+    for row in &mut view.rows {
+        // The problems name a node of another cluster. Its role and its log say nothing about this one.
+        row.status.take_if(|status| cluster_id.is_some_and(|id| id != status.cluster_id));
+    }
+    let mut report = Report { problems, ..report(&view) };
     // If a group cannot be asked, its line in the report says why.
     if !report.groups.is_empty()
         && let Ok(all) = queues::all(target, &view).await

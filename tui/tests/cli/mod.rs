@@ -189,7 +189,8 @@ fn without_a_cluster_the_error_explains_how_to_start_one() {
 /// Refused connections are a definite answer, so the program does not wait.
 #[test]
 fn an_unreachable_cluster_is_reported_at_once_with_its_addresses() {
-    let line = "no node reachable: tried 127.0.0.1:1, 127.0.0.1:2";
+    let remedy = raftdeck_shared::wire::ProblemCause::ClosedPort.remedy();
+    let line = &format!("no node reachable: tried 127.0.0.1:1, 127.0.0.1:2: connection refused; {remedy}");
     for verb in [
         &["status"][..],
         &["heal"],

@@ -58,7 +58,8 @@ fn invalid_input_gives_one_line_and_loses_no_job() {
     }
     assert_eq!(cluster.call(&["down"]).code, 0);
     let output = cluster.call(&["status"]);
-    assert_refused(&output, 1, &format!("no node reachable: tried {}", n1.api));
+    let remedy = raftdeck_shared::wire::ProblemCause::ClosedPort.remedy();
+    assert_refused(&output, 1, &format!("no node reachable: tried {}: connection refused; {remedy}", n1.api));
     let output = cluster.call(&["submit", "echo", "x"]);
     assert_eq!((output.code, output.err.lines().count()), (1, 1), "{output:?}");
     assert!(output.err.starts_with("error: no node reachable"), "{output:?}");

@@ -95,7 +95,10 @@ fn a_renewal_keeps_names_and_roles_also_under_a_new_authority() {
         cluster.run(line);
     }
     assert!(has_names() && !cluster.run("cert list").contains(" 19\n"));
-    for line in ["cert ca --replace", "cert renew", "cert ca --forget-old", "cert check"] {
+    cluster.run("cert ca --replace");
+    assert!(cluster.call(&["cert", "ca", "--forget-old"]).err.contains("run `raftdeck cert renew` first"));
+    assert_eq!(cluster.call(&["cert", "renew", "--days", "0"]).code, 2);
+    for line in ["cert check", "cert renew", "cert ca --forget-old", "cert check"] {
         cluster.run(line);
     }
     assert!(has_names() && cluster.run("cert list").contains("client/alice/role/operator"));

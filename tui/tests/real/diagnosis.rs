@@ -68,7 +68,10 @@ async fn a_first_election_that_waits_for_a_node_with_a_closed_port() {
 
 #[tokio::test]
 async fn a_node_of_another_cluster() {
-    seen_by_n1(&with_other("", Some("cluster_id = 'other'\n")), "other_cluster").await;
+    let cluster = with_other("", Some("cluster_id = 'other'\n"));
+    seen_by_n1(&cluster, "other_cluster").await;
+    let status: Value = serde_json::from_str(&cluster.call(&["status", "--json"]).out).unwrap();
+    assert_eq!(status["nodes"][1]["up"], false);
 }
 
 #[tokio::test]

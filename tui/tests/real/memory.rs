@@ -64,6 +64,21 @@ async fn jobs_and_keys_share_the_budget_of_the_smallest_member() {
 }
 
 #[tokio::test]
+async fn submits_in_flight_count_towards_the_limit() {
+    let (cluster, _) = with_budgets(&[64, 64, 64]).await;
+    let client = &cluster.client(None);
+    let submits = (0..40).map(async |number| {
+        tokio::time::sleep(Duration::from_millis(10 * number)).await;
+        submit(client, Duration::from_secs(8)).await
+    });
+    let (accepted, refused): (Vec<_>, Vec<_>) =
+        futures_util::future::join_all(submits).await.into_iter().partition(Result::is_ok);
+    assert!((17..=18).contains(&accepted.len()), "{} MB were accepted", accepted.len());
+    let is_full = |error: &_| matches!(error, Err(ClientError::Refused { code: Code::ResourceExhausted, .. }));
+    assert!(refused.iter().any(is_full), "{refused:?}");
+}
+
+#[tokio::test]
 async fn a_full_queue_stops_no_lock() {
     let (cluster, _) = with_budgets(&[64]).await;
     let client = cluster.client(None);

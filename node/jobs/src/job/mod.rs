@@ -1,11 +1,4 @@
-//! The record of a job: everything that is known about it, in one value.
-//!
-//! # Laws
-//!
-//! - `lease` is there exactly while the state is running; `cancel_requested` is set only then.
-//! - `finished_at_ms` and `finish_seq` are there exactly in a final state. Then nothing in the record changes until the job is
-//!   retried.
-//! - The digest covers every field: two records with one digest are one record.
+//! The record of a job: everything that is known about it, in one value. `transition` has what each event does to it.
 
 pub(crate) mod backoff;
 pub(crate) mod end;

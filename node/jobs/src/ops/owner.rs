@@ -17,7 +17,7 @@ impl Op {
     /// [`Op::validate`].
     pub fn assign_to(&mut self, user: &str) {
         let assign_key = |job: &mut NewJob| {
-            job.idempotency_key = job.idempotency_key.take().map(|key| idempotency::of_user(user, &key))
+            job.idempotency_key = job.idempotency_key.take().map(|key| idempotency::of_user(user, &key));
         };
         match self {
             Op::Submit(submit) => submit.jobs.iter_mut().for_each(assign_key),

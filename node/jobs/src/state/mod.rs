@@ -1,15 +1,6 @@
 //! The state of the service: jobs, the indexes over them, and the only way in which a job changes.
 //!
-//! An operation changes a job by [`Jobs::change`]: it takes the job out of all indexes and puts it back where its new
-//! state belongs. So claim order, time index, counters, digests and the list of changed jobs are updated in one place,
-//! and no operation can forget one of them. The operations are in `ops`; what an event does to a record is in
-//! `transition.rs`.
-//!
-//! # Laws
-//!
-//! - A live job is in the claim order exactly if it is available, and in the time index exactly if it has a due time.
-//! - The state hash follows from the jobs, live and finished, the small tables, and the numbers in [`Meta`];
-//!   not from the order in which jobs were written, or left memory.
+//! Each other file here is one rule, such as uniqueness or fairness: its table, which [`Jobs`] holds, and the methods that keep it.
 
 pub(crate) mod batches;
 pub(crate) mod dependencies;

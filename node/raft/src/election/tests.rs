@@ -73,3 +73,20 @@ fn a_node_that_always_waits_ignores_a_reset() {
     let min = u64::from(raft.node.config.election_ticks_min);
     assert_eq!(ticks_to_pre_vote(&mut raft, min - 1, |_, _| {}), None);
 }
+
+/// The leader does not know yet that this follower has lost its disk.
+#[test]
+fn an_empty_node_does_not_take_over() {
+    let mut raft = follower(1);
+    let (origin, storage) = (crate::Origin::default(), StorageId(1));
+    raft.receive(Envelope {
+        id: 2,
+        origin,
+        from: LEADER,
+        storage,
+        to: NodeId(2),
+        term: Term(1),
+        body: Body::TimeoutNow,
+    });
+    assert_eq!((raft.role(), raft.term()), (RoleKind::Follower, Term(1)));
+}

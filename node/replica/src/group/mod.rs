@@ -1,24 +1,7 @@
 //! The replica of one Raft group, and what it does for clients, operators and its own log.
 //!
-//! | file | content |
-//! |---|---|
-//! | `replica` | the consensus core and the state machine in one value: inputs in, effects out |
-//! | `input`, `effects` | what arrives at a replica, and what it wants done |
-//! | `log_time` | the time that a leader stamps into its entries, and the clocks of the nodes |
-//! | `disk_space` | whether the disks of the members have room for more data |
-//! | `memory` | whether the members have memory for more jobs and keys |
-//! | `formats` | which formats of entries the members read |
-//! | `long_poll` | requests that wait at the leader, such as claims without a job |
-//! | `reads` | linearizable reads |
-//! | `membership` | membership changes and transfers of leadership |
-//! | `comparison` | whether this replica has the same state as the others |
-//! | `compaction` | how much of the log is kept, and snapshots |
-//! | `state` | the service that the nodes run: jobs, keys, users and placement |
-//! | `guard` | which requests of clients a replica gets |
-//! | `placement` | what the placement table means for a replica, in a cluster with several groups |
-//! | `founding`, `recovery` | which node may found a group; how a group continues after the loss of its quorum |
-//!
-//! All files but the last five work for any [`Service`](raftdeck_machine::Service).
+//! Start at `replica`: inputs in, effects out. It works for any [`Service`](raftdeck_machine::Service); `state` is the one that
+//! nodes run, with jobs, keys, users and placement.
 
 mod compaction;
 mod comparison;

@@ -161,7 +161,7 @@ impl<S: Founded> Replica<S> {
     pub fn lacks_memory(&self, op: &S::Op, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
         let (limit, node) = self.memory_limits.smallest(&self.raft);
         let state = self.machine.service().memory_before(op, limit)?;
-        let log = self.retention.excess_bytes(&self.raft) + proposed();
+        let log = self.retention.excess_bytes(&self.raft) + self.raft.uncommitted_bytes() as u64 + proposed();
         (state + log >= limit).then(|| MemoryUse { bytes: self.machine.service().memory_bytes() + log, limit, node })
     }
 

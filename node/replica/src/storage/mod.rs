@@ -15,23 +15,6 @@
 //! DATA.generation    the same counter            shows whether the directory is an old copy
 //! ```
 //!
-//! | file | idea |
-//! |---|---|
-//! | `opening` | decides how a node starts from its files: as it stopped, damaged, or as a new member |
-//! | `log_store`, `log_read` | writes the log, and reads it at the start |
-//! | `mark` | how far the log must reach |
-//! | `generation` | detects an old copy of the directory |
-//! | `state_store`, `job_store` | the state database: small tables, and jobs |
-//! | `retention`, `deletion` | how long finished jobs are kept, and how they are deleted |
-//! | `snapshot` | copies of the state database, sent and received |
-//! | `backup` | copies of the state database as files of an operator |
-//! | `restore` | begins a new cluster with the state of a backup, or of the last node of another cluster |
-//! | `recovery`, `set_aside` | continues one group from this node; keeps and reads the data that a node has given up |
-//! | `checksum` | checksums of rows, and the hash chain of the log |
-//! | `directory`, `group_files` | the file operations that storage needs; the files of one group |
-//! | `sqlite` | connections to SQLite |
-//! | `error` | how storage fails |
-//!
 //! SQLite alone is not enough, as tests of the bundled version show: after one flipped bit in a write-ahead log it
 //! drops committed transactions without an error, a flipped bit in a blob passes its integrity check, and after a
 //! failed fsync it continues. So every row has a checksum, log entries are chained by hash, and the mark says how far

@@ -2,12 +2,6 @@
 //!
 //! Law: a program knows only what its requests return. Expectations are about what the programs believe, so they can find two
 //! holders of one lock.
-//!
-//! | file | content |
-//! |---|---|
-//! | `host` | what a program needs from its cluster; `simulated` provides it in the simulator |
-//! | `process` | a running program and its lease |
-//! | `lock`, `flood`, `registry` | the recipes |
 
 mod flood;
 mod host;

@@ -121,6 +121,7 @@ fn rename(sources: &mut Sources) {
     let text = String::from_utf8_lossy(manifest);
     let (before, package) = text.split_once("[workspace.package]").expect("the crates share their version");
     let package = package.replacen("version = \"", "version = \"0.0.0-mutants+", 1);
+    let package = package.replace(concat!(", version = \"", env!("CARGO_PKG_VERSION"), "\" }"), " }");
     *manifest = format!("{before}[workspace.package]{package}").into_bytes();
     let manifest = sources.get_mut("node/sim/Cargo.toml").expect("this crate has a manifest");
     let example = format!("\n[[example]]\nname = \"{PLANTED}\"\npath = \"examples/mutants/main.rs\"\n");

@@ -4,21 +4,6 @@
 //! the node's replica handle it, and puts the events that follow into the queue. Faults are not events, but a state of
 //! the network, the disks and the clocks. The caller takes the observations with [`Cluster::take_events`], or gets
 //! them at once as an observer (`watch`).
-//!
-//! | file | content |
-//! |---|---|
-//! | `ask` | requests of clients and operators |
-//! | `process` | starts and crashes of nodes |
-//! | `programs` | requests and watches of the programs of a scenario |
-//! | `round` | a node handles inputs, and its effects are checked |
-//! | `writes` | the work of disks |
-//! | `faults` | faults of network, clocks, processes and disks |
-//! | `clocks` | steps of the clocks, and the law of log time |
-//! | `recovery` | what must hold when all faults have ended |
-//! | `placed` | the cluster as one of several groups |
-//! | `renewal` | an operator recovers the group, or restores it from a backup |
-//! | `watch` | reports to an observer, such as the console |
-//! | `observer` | what an observer gets, and in which order |
 
 pub(crate) mod ask;
 mod clocks;

@@ -1,4 +1,4 @@
-//! Runs a controller on each node that takes itself for the leader of group 1, as `node/src/controller.rs` does.
+//! Runs a controller on each node that takes itself for the leader of group 1, as `node/src/runtime/controller.rs` does.
 
 use raftdeck_placement::{Op, Patience, Survey, report};
 use raftdeck_raft::NodeId;

@@ -88,7 +88,10 @@ impl Routine {
                 }
                 match next_restart(left, restarted, &down, &Vec::from_iter(nodes.groups.iter().map(readiness))) {
                     RestartStep::Restart(node) => {
-                        nodes.groups.iter().try_for_each(|group| keeps_quorum(group, node))?;
+                        // A process that has ended in group 1 ends in the other groups with the next step.
+                        if !down.contains(&node) {
+                            nodes.groups.iter().try_for_each(|group| keeps_quorum(group, node))?;
+                        }
                         nodes.groups.iter_mut().for_each(|group| group.crash(node));
                         restarted.extend(left.take(&node));
                         return Ok(Some(("rolling-restart", node)));

@@ -1,10 +1,5 @@
 //! The clients of a simulated cluster. They submit, claim, complete and read, sometimes ask the wrong node, and check
 //! the answers against each other.
-//!
-//! | file | content |
-//! |---|---|
-//! | `features` | a client for options, limits, workers, users and schedules, and their laws |
-//! | `promises` | the law that nothing ends before its time has passed |
 
 mod features;
 mod operator;

@@ -56,7 +56,9 @@ fn status(context: &NodeContext, error: &RequestError) -> Status {
             Status::resource_exhausted(low_disks(disks, |node| book.name_of(*node)))
         }
         RequestError::Refused(Refused::NoMemory(used)) => {
-            Status::resource_exhausted(used.describe(book.name_of(used.node)))
+            let group =
+                if context.handles.len() > 1 { format!("in group {}, ", context.group.0) } else { String::new() };
+            Status::resource_exhausted(group + &used.describe(book.name_of(used.node)))
         }
         RequestError::Refused(Refused::Overloaded { .. } | Refused::Full { .. }) | RequestError::QueueFull => {
             Status::resource_exhausted(error.to_string())

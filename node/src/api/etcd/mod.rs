@@ -2,22 +2,6 @@
 //!
 //! Every node serves them. What the leader must decide is passed on to it, as a call that takes effect once.
 //! A handler that uses keys begins with `Store::enter`, which establishes its sender.
-//!
-//! | file | content |
-//! |---|---|
-//! | `store` | what the services share: operations on keys, whichever node leads |
-//! | `leader` | executes an operation on the node that leads |
-//! | `reader` | reads the keys of this node in pieces |
-//! | `bulky` | encodes large responses on another thread |
-//! | `convert`, `errors` | conversions between messages and the values of the store |
-//! | `kv`, `lease`, `cluster` | the services for keys, leases, members and maintenance |
-//! | `watch`, `feed` | watches, and the newest changes for them |
-//! | `lock`, `election`, `queue` | locks and elections, and the queue behind both |
-//! | `auth`, `login` | the service for users and roles; passwords and tokens |
-//! | `snapshot`, `bolt` | exports the keys in the file format of etcd |
-//! | `gateway` | the same services as JSON over HTTP |
-//! | `compaction` | forgets old versions of keys; turns pieces on |
-//! | `summary` | locks, keys, leases and watches for the console |
 
 mod auth;
 mod bolt;

@@ -1,4 +1,4 @@
-//! Changes of the placement table by an operator, and requests between nodes.
+//! The service for groups: changes of the placement table by an operator, and requests between nodes.
 
 mod recovery;
 

@@ -1,4 +1,4 @@
-//! Operations for which the leader reads first: retries, and submits that name parents or a lock. `node/jobs/src/lookup.rs` and
+//! Operations for which the leader reads first: retries, and submits that name parents or a lock. `node/jobs/src/leader/lookup.rs` and
 //! `node/jobs/src/ops/submit_checked.rs` decide what follows from the readings.
 
 use std::{collections::BTreeMap, time::Duration};

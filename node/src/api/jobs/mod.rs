@@ -1,4 +1,5 @@
-//! The job service.
+//! The job service. A request comes on its own (`rpc`) or on a stream (`stream`), finds its group (`routing`), and is converted
+//! (`operations`). The other files have the conversions and reads of one topic each.
 
 mod across;
 mod awaiting;

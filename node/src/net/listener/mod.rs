@@ -1,14 +1,5 @@
 //! Serves the connections of a listener, a bounded number at a time.
 //!
-//! | file | content |
-//! |---|---|
-//! | `silent` | accepts connections, and waits for the first bytes of HTTP/2 |
-//! | `turns` | shares the thread between new connections and other tasks |
-//! | `slots` | decides which connections are served |
-//! | `calls` | counts the calls of each connection |
-//! | `body` | ends a call when the permissions of its user change |
-//! | `connection` | the bytes of a connection |
-//!
 //! Laws:
 //! - idle connections keep no client out. If all slots are taken, a new connection gets the slot of the one that has been
 //!   without a call for longest. The client of that one is told with GOAWAY, and connects again for its next call;

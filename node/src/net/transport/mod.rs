@@ -6,14 +6,6 @@
 //!
 //! Chunks of snapshots use a connection of their own: a heartbeat behind a megabyte would be late, and its follower would
 //! start an election.
-//!
-//! | file | content |
-//! |---|---|
-//! | `outbox` | the queues of messages to peers |
-//! | `sender` | a stream to one peer |
-//! | `delay_line` | messages that a link fault delays |
-//! | `receiver` | the streams of other nodes |
-//! | `links` | the state of the links |
 
 mod delay_line;
 mod links;

@@ -1,10 +1,5 @@
 //! Metrics for Prometheus, and the health of the node for probes, over HTTP without TLS.
 //!
-//! | file | content |
-//! |---|---|
-//! | `scrape` | the metrics: names, values and labels |
-//! | `process` | memory, CPU time and files of the process |
-//!
 //! Laws:
 //! - metrics are read from the status for each scrape, so they cost nothing otherwise;
 //! - the number of labels is bounded: no id or key of a job is one, and only the busiest queues have lines of their own;

@@ -1,8 +1,7 @@
 //! All input and output of the console: the event loop, the network, the terminal and files.
 //!
-//! `event_loop` drives the model; `streams` receives what nodes report, `keys` polls their keys, and `rpc` calls them;
-//! `simulator` replaces them with a simulation. `lesson` runs a lesson.
-//! `headless` is a console without a terminal; `screenshot` and `svg` write its screen to files.
+//! `event_loop` drives the model; `streams` receives what nodes report, and `rpc` calls them; `simulator` replaces them with a
+//! simulation. `headless` is a console without a terminal; `screenshot` and `svg` write its screen to files.
 
 pub(crate) mod config;
 pub(crate) mod event_loop;

@@ -1,9 +1,5 @@
-//! The state of the cluster as the console knows it, at one moment.
-//!
-//! Only facts change a world, each at its time. So the facts up to a moment give the world of that moment: this is how the
-//! console goes back in time, and how it replays a recording. What the operator looks at is not part of it (that is `model`).
-//!
-//! A node that is gone keeps its last status, marked with its age.
+//! The cluster as the console knows it, at one moment. It follows from facts (`fact`): what the nodes have reported, and what the
+//! operator did. Each other file derives one thing from them, such as the overview, the elections or the events.
 
 pub(crate) mod checks;
 pub(crate) mod event_text;

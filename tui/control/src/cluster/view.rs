@@ -101,7 +101,9 @@ impl View {
             }
             cause => format!(": {}; {}", plain(&why.detail), cause.remedy()),
         });
-        let why = why.unwrap_or_default();
+        let closed = (!self.unreached.is_empty())
+            .then(|| format!(": connection refused; {}", ProblemCause::ClosedPort.remedy()));
+        let why = why.or(closed).unwrap_or_default();
         Err(format!("no node reachable: tried {}{why}", tried.join(", ")).into())
     }
 

@@ -8,10 +8,44 @@
 
 pub mod cluster;
 pub mod execute;
-pub mod faults;
+
+/// Commands that cause faults, and the one that ends them.
+pub mod faults {
+    pub mod clock;
+    pub mod cut;
+    pub mod disk;
+    pub mod freeze;
+    pub mod heal;
+    pub mod kill;
+    pub mod link;
+    pub mod timed;
+    pub mod timeout;
+}
 mod group_effect;
-pub mod jobs;
-pub mod members;
+
+/// Commands on jobs, queues and workers.
+pub mod jobs {
+    pub mod cancel;
+    pub mod change_job;
+    pub mod event;
+    pub mod limit;
+    pub mod pause;
+    pub mod purge;
+    pub mod quiet;
+    pub mod retry;
+    pub mod selection;
+}
+
+/// Commands on the members of a cluster and on their replicas.
+pub mod members {
+    pub mod add;
+    pub mod drain;
+    pub mod move_replica;
+    pub mod remove;
+    pub mod restart;
+    pub mod snapshot;
+    pub mod transfer;
+}
 
 use std::{sync::OnceLock, time::Duration};
 
@@ -19,9 +53,9 @@ use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcomm
 use raftdeck_scenario::action::ActionKind;
 
 use self::{
-    faults::{clock, cut, disk, freeze, heal, kill, link, timed::Timed, timeout},
-    jobs::{cancel, change_job, event, limit, pause, purge, quiet, retry},
-    members::{add, drain, move_replica, remove, restart, snapshot, transfer},
+    faults::{timed::Timed, *},
+    jobs::*,
+    members::*,
 };
 use crate::{
     cluster::Target,

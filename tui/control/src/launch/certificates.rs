@@ -102,13 +102,22 @@ impl Authority {
         Err(at(&path, &format!("it is the key of no certificate in {}", authorities.display())))
     }
 
-    /// Trusts only the authority that signs, or without its key, the first one.
-    pub fn forget_others(folder: &Path) -> Result<(), String> {
+    /// Trusts only the authority that signs, or without its key, the first one. Refuses if one of the nodes would be locked out.
+    pub fn forget_others(folder: &Path, nodes: &[NodeEntry]) -> Result<(), String> {
         let path = folder.join(AUTHORITIES);
         let kept = match folder.join(AUTHORITY_KEY).exists() {
             true => Authority::open(folder)?.own,
             false => pem("CERTIFICATE", &read_certificates(&path)?[0]),
         };
+        let draft = tempfile::NamedTempFile::new_in(folder).map_err(|e| at(folder, &e))?;
+        fs::write(&draft, &kept).map_err(|e| at(folder, &e))?;
+        let (before, after) = (read_authorities(&path)?, read_authorities(draft.path())?);
+        for file in nodes.iter().map(|node| Files::of_node(folder, &node.name).certificate) {
+            let Ok(chain) = read_certificates(&file) else { continue };
+            if verify(&chain, &before, &path).is_ok() && verify(&chain, &after, &path).is_err() {
+                return Err(at(&file, &"it is of an old authority; run `raftdeck cert renew` first"));
+            }
+        }
         write_public(&path, &kept)
     }
 

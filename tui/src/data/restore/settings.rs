@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fmt};
 
 use raftdeck_control::text::{count, shell_line};
 use raftdeck_shared::{
-    cluster::{ClusterFile, Handler, JobSettings, Timing, TlsSettings},
+    cluster::{ClusterFile, Handler, JobSettings, Text, Timing, TlsSettings},
     plain::plain,
     wire::BackupHeader,
 };
@@ -112,6 +112,9 @@ pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile) -> Vec<Stri
     let (had, has) = (labels(old), labels(new));
     lines.extend(losses(old, new).iter().map(|loss| format!("dropped: {loss}")));
     lines.extend(had.difference(&has).map(|label| format!("dropped: no node has the label {}", plain(label))));
+    if let Some(mb) = old.memory.budget_mb.filter(|_| new.memory.budget_mb.is_none()) {
+        lines.push(format!("dropped: the memory budget of {mb} MB, which was for the old machines"));
+    }
     let serves_etcd = |file: &ClusterFile| file.nodes.iter().any(|node| node.etcd.is_some());
     if serves_etcd(old) && !serves_etcd(new) {
         lines.push("dropped: the port for clients of etcd; `raftdeck up --etcd-port P` adds one".into());
@@ -124,14 +127,25 @@ fn labels(file: &ClusterFile) -> BTreeSet<&String> {
 }
 
 fn action(handler: &Handler) -> String {
-    let Handler { command, url, secret_file, user, .. } = handler;
-    match (url, secret_file, user) {
-        (Some(url), Some(file), _) => format!("posts to {url}, signed with {}", file.display()),
-        (Some(url), None, _) => format!("posts to {url}"),
-        _ if handler.external => "external".to_owned(),
-        (None, _, Some(user)) => format!("runs {} as {user}", shell_line(command)),
-        (None, _, None) => format!("runs {}", shell_line(command)),
-    }
+    let Handler { command, url, secret_file, proxy, user, working_directory, env, headers, .. } = handler;
+    let mut text = match url {
+        Some(url) => format!("posts to {url}"),
+        None if handler.external => "external".to_owned(),
+        None => format!("runs {}", shell_line(command)),
+    };
+    text.extend(user.iter().map(|user| format!(" as {user}")));
+    text.extend(working_directory.iter().map(|folder| format!(" in {}", folder.display())));
+    text.extend(
+        proxy
+            .iter()
+            .filter_map(|proxy| Some(format!(", through {}", proxy.rsplit('@').next().filter(|at| !at.is_empty())?))),
+    );
+    text.extend(secret_file.iter().map(|file| format!(", signed with {}", file.display())));
+    text.extend(env.iter().chain(headers).map(|(name, value)| match value {
+        Text::InFile { file } => format!(", with {name} from {}", file.display()),
+        Text::Given(value) => format!(", with {name}={value}"),
+    }));
+    text
 }
 
 #[cfg(test)]

@@ -25,14 +25,6 @@
 //! SQLite does that with the first sync of a new journal or write-ahead log, and the node does it when it creates the
 //! mark. Until then a crash may remove a new file or restore a deleted one.
 //!
-//! | file | content |
-//! |---|---|
-//! | `file` | one file: what a reader sees, and what a crash leaves of it |
-//! | `operations` | operations on files, with the faults that are planned for them |
-//! | `files` | file operations of the node's storage besides SQLite |
-//! | `glue` | SQLite's file operations as operations on a drive |
-//! | `wal` | salts of a write-ahead log, drawn from the drive's seed |
-//!
 //! # Caveats
 //!
 //! The rollback journal that SQLite writes when it creates a database contains a random number. Each file is opened by

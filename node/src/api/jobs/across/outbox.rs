@@ -1,4 +1,4 @@
-//! Carries parcels from the outbox of one group to the log of another. `node/jobs/src/courier.rs` decides what is sent.
+//! Carries parcels from the outbox of one group to the log of another. `node/jobs/src/leader/courier.rs` decides what is sent.
 
 use std::time::Duration;
 
