@@ -8,6 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raftdeck_host::{
+    address_book::AddressBook,
+    faults::Faults,
+    resources::{free_space::FreeSpace, memory::Budget},
+    telemetry::{latency::Latencies, observer::Observer, problems::Problems},
+};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{group::founding::Standing, status::BusiestQueues};
 use raftdeck_shared::{
@@ -19,12 +25,8 @@ use tokio::time::timeout;
 
 use crate::{
     access::audit_log::Audit,
-    address_book::AddressBook,
-    faults::Faults,
     handle::{Handle, SharedTable},
     net::transport::Links,
-    resources::{free_space::FreeSpace, memory::Budget},
-    telemetry::{latency::Latencies, observer::Observer, problems::Problems},
 };
 
 /// Time for another node to send its status.

@@ -100,5 +100,5 @@ async fn a_service_manager_learns_when_the_node_is_ready_and_whether_it_leads() 
     while heard() != "STATUS=Leads" {}
     wait_for("the node to be healthy", WITHIN, async || wanted(health(), |code| *code == Some(0))).await;
     stop(home.take_child(0));
-    while heard() != "STOPPING=1" {}
+    while !heard().starts_with("STOPPING=1\nEXTEND_TIMEOUT_USEC=") {}
 }

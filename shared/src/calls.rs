@@ -10,10 +10,18 @@ use tonic::{
 };
 
 use crate::{
-    client::error::{LEADER_HEADER, MEMBERS_HEADER, SESSION_HEADER},
     groups::{EPOCH_HEADER, GROUP_HEADER, GROUPS_HEADER},
     wire,
 };
+
+/// The header in which a node that is not the leader names the api address of the leader.
+pub const LEADER_HEADER: &str = "raftdeck-leader";
+
+/// The header in which such a node names the api addresses of all members, separated by commas.
+pub const MEMBERS_HEADER: &str = "raftdeck-members";
+
+/// The header in which a node says why a session does not allow a call.
+pub const SESSION_HEADER: &str = "raftdeck-session";
 
 /// Most calls without an answer on one stream, and most calls in one frame.
 pub const CALLS_MAX: usize = 1024;

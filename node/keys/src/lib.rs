@@ -26,6 +26,7 @@ mod ops;
 mod pieces;
 mod range;
 mod refusal;
+mod restrictions;
 mod scan;
 mod span;
 mod store;
@@ -36,16 +37,14 @@ mod validation;
 mod watches;
 
 pub use self::{
-    auth::{
-        Access, Auth, AuthChange, Password, Rights, Sender, User,
-        restrictions::{Alarm, AlarmKind},
-    },
+    auth::{Access, Auth, AuthChange, Password, Rights, Sender, User},
     event::{Event, Events},
     key_value::{KeyValue, LeaseId},
     leases::{Lease, LeaseRef, LeaseView},
     ops::{Action, Delete, Done, Op, Outcome, Put, Reply},
     range::{Bounds, Found, Range, SortBy},
     refusal::Refusal,
+    restrictions::{Alarm, AlarmKind},
     scan::Scan,
     span::Span,
     store::Keys,

@@ -5,15 +5,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Action, Alarm, Auth, Done, Events, Found, KeyValue, LeaseId, LeaseView, Op, Outcome, Put, Range, Refusal, Reply,
-    Sender, Span,
-    auth::restrictions::Restrictions,
-    cost,
+    Sender, Span, cost,
     execution::{Execution, length},
     history::History,
     leases::{LeaseRef, Leases},
     limits::{ALMOST_FULL_BYTES, AUTH_WORK, BYTES_MAX, CHANGE_WORK, LEASES_MAX, TICK_CHANGES_MAX, VISITED_KEYS_MAX},
     locks::Fences,
     pieces::{Pieces, Task},
+    restrictions::Restrictions,
 };
 
 /// The coordination store behind the log.

@@ -6,9 +6,9 @@ use std::{fs, path::Path};
 fn missing(root: &Path, name: &str) -> Option<String> {
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap_or_default();
     let exists = if let Some(law) = name.strip_prefix("Violation::") {
-        let checked =
-            ["checks", "cluster/ask", "swarm", "workload"].map(|file| read(&format!("node/sim/src/{file}.rs")));
-        checked.iter().any(|code| code.contains(&format!("Violation::{law}")))
+        let folders = ["cluster", "seeds", "load"].map(|folder| fs::read_dir(root.join("node/sim/src").join(folder)));
+        let files = folders.into_iter().flat_map(Result::unwrap).map(|file| file.unwrap().path());
+        files.flat_map(fs::read_to_string).any(|code| code.contains(&format!("Violation::{law}")))
     } else if name.ends_with(".scn") {
         root.join("node/sim/scenarios").join(name).exists()
     } else if let Some((file, test)) = name.split_once("::") {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use raftdeck_access::User;
+use raftdeck_host::clock::wall_ms;
 use raftdeck_shared::wire::Origin;
 use tonic::{Request, Status, codegen::http};
 
@@ -19,7 +20,7 @@ use super::{
     refusals::Refusals,
     token,
 };
-use crate::{clock::wall_ms, handle::Handle};
+use crate::handle::Handle;
 
 /// What the callers of a listener with TLS are checked against.
 #[derive(Debug)]

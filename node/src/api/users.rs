@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use raftdeck_access::{Change, Op, Refusal, Role, Token, User};
+use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{check_queue_name, limits::NAMES_MAX};
 use raftdeck_replica::group;
 use raftdeck_shared::{
@@ -14,7 +15,6 @@ use tonic::{Request, Response, Status};
 use super::call;
 use crate::{
     access::{Caller, token},
-    clock::wall_ms,
     context::NodeContext,
 };
 

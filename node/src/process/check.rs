@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
+use raftdeck_executor;
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files, read_authorities},
     cluster::{ClusterFile, ClusterFileError},
 };
-
-use crate::executor;
 
 /// Prints the mistakes, and returns the exit status.
 pub(crate) fn run(path: &Path, node: Option<&str>, is_file_only: bool) -> i32 {
@@ -25,7 +24,7 @@ pub(crate) fn run(path: &Path, node: Option<&str>, is_file_only: bool) -> i32 {
 }
 
 fn of_handlers(path: &Path, file: &ClusterFile) -> Vec<String> {
-    let lacks = file.handlers.iter().filter_map(|(name, handler)| Some((name, executor::lack(handler)?)));
+    let lacks = file.handlers.iter().filter_map(|(name, handler)| Some((name, raftdeck_executor::lack(handler)?)));
     lacks
         .map(|(name, why)| {
             ClusterFileError::at(path, &format!("handlers.{name}]"), format!("handler {name}: {why}")).to_string()

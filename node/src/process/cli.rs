@@ -15,6 +15,7 @@ use std::{
 };
 
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use raftdeck_host::{legacy, resources::free_space};
 use raftdeck_replica::storage::StorageError;
 use raftdeck_shared::{
     cluster::{ClusterFile, Given, NodeEntry, SETTINGS, SWITCH},
@@ -36,7 +37,6 @@ use super::{
     check, health_check,
     node::{self, NodeError, Options},
 };
-use crate::{legacy, resources::free_space};
 
 /// A wrapper may pass on a signal that the node has got by itself. That is no second one.
 const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
@@ -214,7 +214,7 @@ async fn start(run: Run, given: &[Given]) -> anyhow::Result<()> {
     }
     let (cluster, node) = run.which.load(given)?;
     #[cfg(feature = "otel")]
-    crate::telemetry::traces::start(&node.name)?;
+    raftdeck_host::telemetry::traces::start(&node.name)?;
     let (stop, stops) = watch::channel(false);
     tokio::spawn(wait_for_signal(stop)?);
     Ok(node::run(Options { cluster, node, data: run.data }, stops).await?)

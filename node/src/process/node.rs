@@ -17,6 +17,16 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all, select_all};
+use raftdeck_executor;
+use raftdeck_host::{
+    address_book::AddressBook,
+    faults::Faults,
+    resources::{
+        free_space::{self, FreeSpace},
+        memory::Budget,
+    },
+    telemetry::observer::Observer,
+};
 use raftdeck_raft::{GroupId, Index, Membership, NodeId, Restart};
 use raftdeck_replica::{
     codec::membership,
@@ -36,26 +46,18 @@ use tracing::{Instrument as _, Span, debug, info, info_span};
 use super::{planned_stop, service_manager};
 use crate::{
     access::{Gate, Tls, audit_log::Audit},
-    address_book::AddressBook,
     api::{self, GroupParts, StateDb, etcd},
     context::NodeContext,
-    executor,
-    faults::Faults,
     handle::{self, Handle, Inbox, SharedTable},
     net::{
         ports::{BindError, Ports},
         transport::{self, Links, Me, Outbox, Receiver, UnknownStreams},
-    },
-    resources::{
-        free_space::{self, FreeSpace},
-        memory::Budget,
     },
     runtime::{controller, disk::Disk, driver::Driver, log_writer::LogWriter, setup::Setup},
     status::{
         metrics::{self, Source},
         problems,
     },
-    telemetry::observer::Observer,
 };
 
 /// Time for the last answers to leave, and for a busy client to learn that it must send no more. Streams of observers never
@@ -111,7 +113,7 @@ pub fn run(options: Options, stop: watch::Receiver<bool>) -> BoxFuture<'static, 
 async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), NodeError> {
     let started = Instant::now();
     let Options { cluster, node, data } = options;
-    if let Some(handler) = executor::unenforceable(&cluster.handlers, raftdeck_shared::system::HAS_PRLIMIT) {
+    if let Some(handler) = raftdeck_executor::unenforceable(&cluster.handlers, raftdeck_shared::system::HAS_PRLIMIT) {
         return Err(NodeError::HandlerLimits(handler.to_owned()));
     }
     let cluster = Arc::new(cluster);
@@ -223,7 +225,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         tokio::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate.clone(), api_stops.clone()));
     }
     let mut api_service = tokio::spawn(api::serve(api_listener, groups.into(), client, gate, api_stops));
-    let mut executor = tokio::spawn(executor::run(
+    let mut executor = tokio::spawn(raftdeck_executor::run(
         node.clone(),
         Arc::new(own_client(&cluster, node.id, own_api, credentials)?),
         cluster.handlers.clone(),

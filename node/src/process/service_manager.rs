@@ -9,11 +9,12 @@ use std::{
     sync::Arc,
 };
 
+use raftdeck_host::address_book::AddressBook;
 use raftdeck_shared::system;
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::{address_book::AddressBook, handle::ReplicaState};
+use crate::handle::ReplicaState;
 
 /// Reports that the node is ready, and from then on which node leads.
 pub(crate) async fn report(mut replica_state: watch::Receiver<ReplicaState>, book: Arc<AddressBook>) {

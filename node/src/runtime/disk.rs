@@ -2,6 +2,7 @@
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
+use raftdeck_host::{resources::free_space::FreeSpace, telemetry::latency::Latencies};
 use raftdeck_raft::{GroupId, HardState, LogStart, Write, WriteSeq};
 use raftdeck_replica::{
     group::Changes,
@@ -10,7 +11,6 @@ use raftdeck_replica::{
 use tokio_rusqlite::Connection;
 
 use super::log_writer::LogWriter;
-use crate::{resources::free_space::FreeSpace, telemetry::latency::Latencies};
 
 /// The disk of one group: the log, which all groups share, and its own state database.
 #[derive(Debug)]

@@ -18,6 +18,11 @@ use std::{
     time::Duration,
 };
 
+use raftdeck_host::{
+    clock::wall_ms,
+    faults::Faults,
+    telemetry::{latency::Commits, observer::Observer},
+};
 use raftdeck_placement::{Epoch, Steward, Table};
 use raftdeck_raft::{GroupId, Index, NodeId, RoleKind, Term, Write};
 use raftdeck_replica::{
@@ -39,11 +44,8 @@ use super::{
     ticks::Ticks,
 };
 use crate::{
-    clock::wall_ms,
-    faults::Faults,
     handle::{Control, FromPeer, Inbox, Proposal, ReplicaState, Request, SharedTable, Waiter},
     net::transport::Outbox,
-    telemetry::{latency::Commits, observer::Observer},
 };
 
 /// Most inputs that are handled in one call.

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raftdeck_host::{faults::Faults, telemetry::latency::Latencies};
 use raftdeck_raft::{GroupId, HardState, Write};
 use raftdeck_replica::storage::{LOG, LogStore, Mark, StorageError};
 use tokio::{
@@ -14,8 +15,6 @@ use tokio::{
 };
 use tokio_rusqlite::{Connection, rusqlite};
 use tracing::error;
-
-use crate::{faults::Faults, telemetry::latency::Latencies};
 
 /// Pause between a write of the log and the sync of its mark. Writes in between share that sync.
 const MARK_SYNCED_AFTER: Duration = Duration::from_millis(10);
@@ -167,7 +166,7 @@ mod tests {
     use raftdeck_test_support::wait::{wait_for, wanted};
 
     use super::*;
-    use crate::{address_book::AddressBook, telemetry::observer::Observer};
+    use raftdeck_host::{address_book::AddressBook, telemetry::observer::Observer};
     use raftdeck_replica::storage::{Directory, Identity, open_groups};
 
     const GROUPS: usize = 3;

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use raftdeck_host::{clock::wall_ms, resources::memory::Budget};
 use raftdeck_placement::Steward;
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, StorageId};
 use raftdeck_replica::group::{Machine, Replica, Retention, founding::Standing};
 use raftdeck_shared::cluster::ClusterFile;
 use tokio::{sync::watch, time::Instant};
-
-use crate::{clock::wall_ms, resources::memory::Budget};
 
 #[derive(Debug)]
 pub(crate) struct Setup {

@@ -5,6 +5,7 @@
 
 use std::{collections::VecDeque, future::Future, pin::Pin, sync::Arc, time::Duration};
 
+use raftdeck_host::resources::free_space::FreeSpace;
 use raftdeck_raft::{NodeId, Sending, SnapshotMeta, SnapshotTask};
 use raftdeck_replica::{
     group::{Input, Machine, Replica},
@@ -18,7 +19,6 @@ use tokio_rusqlite::Connection;
 use tracing::{info, warn};
 
 use super::disk::Disk;
-use crate::resources::free_space::FreeSpace;
 
 /// Most tasks that wait. Beyond it, requests to read a chunk are dropped: the follower asks again.
 const WAITING_MAX: usize = 64;

@@ -7,6 +7,7 @@ pub mod problems;
 use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::future::try_join_all;
+use raftdeck_host::clock::wall_ms;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{
     group::{MemoryUse, Replica},
@@ -15,7 +16,7 @@ use raftdeck_replica::{
 use raftdeck_shared::wire;
 use raftdeck_types::duration::millis;
 
-use crate::{clock::wall_ms, context::NodeContext, handle::RequestError};
+use crate::{context::NodeContext, handle::RequestError};
 
 impl NodeContext {
     /// The current status.

@@ -1,4 +1,4 @@
-"""Which Raft groups a request concerns, as in `shared/src/groups.rs`. `count` is the number of all groups."""
+"""Which Raft groups a request concerns, as in `shared/src/groups`. `count` is the number of all groups."""
 
 import random
 import re

@@ -5,14 +5,7 @@ use tonic::{Code, Status};
 
 use super::NotConnected;
 
-/// The header in which a node that is not the leader names the api address of the leader.
-pub const LEADER_HEADER: &str = "raftdeck-leader";
-
-/// The header in which such a node names the api addresses of all members, separated by commas.
-pub const MEMBERS_HEADER: &str = "raftdeck-members";
-
-/// The header in which a node says why a session does not allow a call.
-pub const SESSION_HEADER: &str = "raftdeck-session";
+pub use crate::calls::{LEADER_HEADER, MEMBERS_HEADER, SESSION_HEADER};
 
 /// The value of [`SESSION_HEADER`] for a session that the cluster no longer knows.
 pub const SESSION_EXPIRED: &str = "expired";

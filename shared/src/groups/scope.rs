@@ -5,11 +5,7 @@ use std::fmt;
 use raftdeck_types::{partitions, tag};
 
 use super::{GROUPS_MAX, group_of_job, group_of_partition, group_of_queue, slot};
-use crate::{
-    ids::GroupId,
-    plain::shown,
-    wire::{self, call::Request},
-};
+use crate::{ids::GroupId, plain::shown, wire};
 
 /// Some groups of a cluster. Everywhere in this file, `count` is the number of all its groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,14 +94,6 @@ pub enum Scope {
     Each(GroupSet),
     /// It lists jobs of several groups, and each group must get only its own.
     Split(GroupSet),
-}
-
-impl Scope {
-    /// # Errors
-    /// No group can execute the request, and it cannot be split.
-    pub fn of(request: &Request, count: usize) -> Result<Scope, String> {
-        crate::operations::groups(request, count)
-    }
 }
 
 /// The groups that can take all these jobs.

@@ -4,6 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use raftdeck_host::clock::wall_ms;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::storage::{
     BACKUP, Files, STATE, StorageError, backup,
@@ -20,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::info;
 
-use crate::{api::state_db::StateDb, clock::wall_ms, context::NodeContext};
+use crate::{api::state_db::StateDb, context::NodeContext};
 
 pub(super) type Parts = ReceiverStream<Result<BackupPart, Status>>;
 

@@ -7,6 +7,7 @@ mod observer_slots;
 
 use std::sync::Arc;
 
+use raftdeck_host::faults::FaultError;
 use raftdeck_raft::{EntryKind, Index};
 use raftdeck_replica::{
     codec::message::entry_to_wire,
@@ -28,7 +29,6 @@ use super::{
 use crate::{
     access::{Caller, Resource},
     context::NodeContext,
-    faults::FaultError,
     handle::RequestError,
 };
 
@@ -71,7 +71,7 @@ impl Admin for AdminService {
                     Some(only) => named_queues(jobs, only.iter().filter(|name| name.as_str() > after.as_str())),
                     None => page_of_queues(jobs, &after),
                 };
-                add_statistics(&mut queues, replica, crate::clock::wall_ms());
+                add_statistics(&mut queues, replica, raftdeck_host::clock::wall_ms());
                 queues
             });
             status.queues = query.await.map_err(|e| stopping(&e))?;

@@ -5,6 +5,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use raftdeck_host::{clock::wall_ms, legacy, telemetry::observer::Page};
 use raftdeck_shared::{
     describe::kind,
     wire::{self, observe_event::Event},
@@ -19,11 +20,8 @@ use tonic::Status;
 use super::observer_slots::{OBSERVERS_MAX, Slots};
 use crate::{
     access::Permit,
-    clock::wall_ms,
     context::NodeContext,
     handle::{ReplicaState, RequestError},
-    legacy,
-    telemetry::observer::Page,
 };
 
 /// The readers together get at most one status, and one message with observations, in this time.

@@ -1,5 +1,6 @@
 //! Records the requests of operators: in the node's own log, in its audit log, and as observations.
 
+use raftdeck_host::clock::wall_ms;
 use raftdeck_shared::{
     describe::describe,
     wire::{Observation, OperatorRequest, observation::What, operator_request::Request},
@@ -7,7 +8,7 @@ use raftdeck_shared::{
 use tonic::{Code, Status};
 use tracing::info;
 
-use crate::{access::Caller, clock::wall_ms, context::NodeContext};
+use crate::{access::Caller, context::NodeContext};
 
 /// Records a request, unless the outcome says that it was refused.
 pub(crate) fn record<T>(

@@ -12,6 +12,7 @@
 
 use std::time::Duration;
 
+use raftdeck_host::address_book::AddressBook;
 use raftdeck_jobs::SessionRefusal;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Refused, low_disks};
@@ -24,7 +25,7 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-use crate::{address_book::AddressBook, context::NodeContext, handle::RequestError};
+use crate::{context::NodeContext, handle::RequestError};
 
 /// The status of a request that has no reply.
 pub(crate) fn refused(context: &NodeContext, error: &RequestError) -> Status {

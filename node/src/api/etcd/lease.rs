@@ -1,12 +1,12 @@
 //! Leases.
 
 use futures_util::{StreamExt as _, stream::BoxStream};
+use raftdeck_host::clock::wall_ms;
 use raftdeck_keys::{LeaseId, Op, Outcome};
 use raftdeck_shared::etcd::etcdserverpb::{self as pb, lease_server::Lease};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{bulky::respond, convert::unexpected, store::Store};
-use crate::clock::wall_ms;
 
 /// Most renewals of a stream that wait for the leader at the same time.
 const RENEWALS_MAX: usize = 256;

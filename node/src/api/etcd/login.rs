@@ -11,13 +11,14 @@ use std::{
 };
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
+use raftdeck_host::clock::wall_ms;
 use raftdeck_keys::{Auth, Password, Sender};
 use ring::pbkdf2;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 use tonic::Status;
 
 use super::errors::stopped;
-use crate::{access::Caller, clock::wall_ms};
+use crate::access::Caller;
 
 /// The rounds of PBKDF2 that OWASP recommends. Stored hashes depend on this number.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();

@@ -1,11 +1,11 @@
 //! Serves the summary of the keys to the console.
 
+use raftdeck_host::clock::wall_ms;
 use raftdeck_replica::key_summary::{LOOKED_AT_MAX, summarize_keys};
 use raftdeck_shared::wire::KeysSummary;
 use tonic::{Request, Status};
 
 use super::Store;
-use crate::clock::wall_ms;
 
 impl Store {
     /// While authentication is enabled, only root gets rows. Other callers get the counts.

@@ -1,5 +1,6 @@
 //! The two steps by which an operator continues a group that has lost its quorum. [`raftdeck_replica::group::recovery`] decides.
 
+use raftdeck_host::clock::wall_ms;
 use raftdeck_placement::Recovery;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::group::recovery::{Order, Source};
@@ -7,7 +8,7 @@ use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
 use tonic::Status;
 
 use super::GroupsService;
-use crate::{api::call::refusal::refused, clock::wall_ms, handle::Control};
+use crate::{api::call::refusal::refused, handle::Control};
 
 impl GroupsService {
     pub(super) fn recovery_of(&self, request: &RecoverRequest) -> Result<Recovery, Status> {

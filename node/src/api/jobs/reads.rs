@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use raftdeck_host::{clock::wall_ms, legacy};
 use raftdeck_jobs::{Job, JobId, Jobs};
 use raftdeck_replica::{
     group::Applied,
@@ -21,8 +22,6 @@ use super::{
 use crate::{
     access::Caller,
     api::call::{refusal::stopping, scope},
-    clock::wall_ms,
-    legacy,
 };
 
 const LIST_DEFAULT: u32 = 50;

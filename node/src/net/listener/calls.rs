@@ -68,7 +68,7 @@ impl Service<Request<Body>> for Counted {
             request = request.map(|body| Body::new(RequestBody { body, caller: entered.caller.clone() }));
         }
         #[cfg(feature = "otel")]
-        let span = crate::telemetry::traces::begin(&request);
+        let span = raftdeck_host::telemetry::traces::begin(&request);
         let reply = routes.call(request);
         Box::pin(async move {
             let reply = tokio::select! {
@@ -78,7 +78,7 @@ impl Service<Request<Body>> for Counted {
                 status = entered.caller.changed(), if checks_reply => status.into_http(),
             };
             #[cfg(feature = "otel")]
-            crate::telemetry::traces::end(span, &reply);
+            raftdeck_host::telemetry::traces::end(span, &reply);
             Ok(reply.map(|body| ReplyBody { body, call: checks_reply.then_some((call, entered)) }))
         })
     }

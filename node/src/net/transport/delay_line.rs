@@ -6,9 +6,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use raftdeck_host::faults::Fate;
 use tokio::time::{Instant, sleep_until};
-
-use crate::faults::Fate;
 
 /// Most messages in the queue.
 const MESSAGES_MAX: usize = 4096;

@@ -6,6 +6,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raftdeck_host::{
+    address_book::AddressBook,
+    faults::Faults,
+    resources::free_space::FreeSpace,
+    telemetry::{
+        latency::{Histogram, Latency},
+        observer::Observer,
+    },
+};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     client::NotConnected,
@@ -17,16 +26,6 @@ use raftdeck_shared::{
     },
 };
 use tracing::{info, warn};
-
-use crate::{
-    address_book::AddressBook,
-    faults::Faults,
-    resources::free_space::FreeSpace,
-    telemetry::{
-        latency::{Histogram, Latency},
-        observer::Observer,
-    },
-};
 
 /// Pause between two measurements of a round trip: by then, the answers to earlier heartbeats have come.
 const MEASURED_EVERY: Duration = Duration::from_secs(1);

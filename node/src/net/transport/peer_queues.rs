@@ -9,13 +9,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raftdeck_host::address_book::AddressBook;
 use raftdeck_raft::{Body, Envelope, GroupId, Membership, NodeId};
 use raftdeck_replica::codec::message::encode;
 use raftdeck_shared::wire;
 use tokio::sync::mpsc;
 
 use super::{Me, links::Links, sender};
-use crate::{address_book::AddressBook, handle::Handle};
+use crate::handle::Handle;
 
 /// Most queued messages for a peer.
 const QUEUE_MAX: usize = 4096;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt as _, stream};
+use raftdeck_host::{address_book::AddressBook, faults::Way, telemetry::observer::Moment};
 use raftdeck_raft::{NodeId, StorageId};
 use raftdeck_replica::codec::{membership, message::decode};
 use raftdeck_shared::{
@@ -31,11 +32,8 @@ use tracing::{debug, warn};
 use super::{FRAME_BYTES_MAX, Me, PROTOCOL, links::Links};
 use crate::{
     access::{Caller, Gate, Principal, Tls},
-    address_book::AddressBook,
-    faults::Way,
     handle::Handle,
     net::listener::{self, Services},
-    telemetry::observer::Moment,
 };
 
 /// Most streams whose peer has not sent its hello. The oldest makes room for a new one, so that such streams never take

@@ -5,6 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use raftdeck_host::{
+    address_book::AddressBook,
+    clock::wall_ms,
+    faults::{Fate, Way},
+};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::LOG_FORMAT;
 use raftdeck_shared::{
@@ -20,12 +25,7 @@ use tonic::Streaming;
 use tracing::debug;
 
 use super::{FRAME_BYTES_MAX, Me, PROTOCOL, delay_line::DelayLine, links::Links};
-use crate::{
-    address_book::AddressBook,
-    clock::wall_ms,
-    faults::{Fate, Way},
-    handle::Handle,
-};
+use crate::handle::Handle;
 
 const RETRY_MIN: Duration = Duration::from_millis(25);
 /// Short: a node that comes back must hear its leader before its election timeout.

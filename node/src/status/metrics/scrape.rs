@@ -10,13 +10,14 @@ use prometheus_client::{
     metrics::MetricType,
     registry::Registry,
 };
+use raftdeck_host::{clock::wall_ms, telemetry::latency::Histogram};
 use raftdeck_jobs::{JobState, Name};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::status::HANDLERS_MAX;
 use raftdeck_shared::wire::{GroupStatus, LinkState, Memory, NodeStatus, Role};
 
 use super::{Source, process};
-use crate::{clock::wall_ms, context::NodeContext, handle::RequestError, telemetry::latency::Histogram};
+use crate::{context::NodeContext, handle::RequestError};
 
 /// The name of the line for all queues that have none of their own. No queue can have it.
 const OTHER_QUEUES: &str = "(others)";

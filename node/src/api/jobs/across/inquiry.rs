@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use prost::Message as _;
+use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{JobId, Name, Op, Parcel, Relay, Reply, SessionCall, SessionId, Trim, limits::SESSION_TTL_MS};
 use raftdeck_machine::{At, decode, encode};
 use raftdeck_raft::GroupId;
@@ -19,7 +20,6 @@ use super::{
 use crate::{
     access::Caller,
     api::jobs::{service::JobsService, stream},
-    clock::wall_ms,
 };
 
 /// New inquiries are added at the end: the place of one is its number between nodes.

@@ -35,13 +35,13 @@ use futures_util::{
     FutureExt as _,
     future::{Either, FusedFuture, select},
 };
-use raftdeck_jobs::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
 use raftdeck_shared::{
     cluster::{Handler, JOB_VARIABLES},
     system::{kill_first_for_memory, public_temp_dir},
     wire,
     worker::{Job, JobError, Outcome, Stop},
 };
+use raftdeck_types::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -51,7 +51,7 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::{
+use crate::{
     output::Tail,
     sandbox::{self, Account},
 };

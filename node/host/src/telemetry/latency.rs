@@ -36,11 +36,11 @@ pub struct Latency(Mutex<Windows>);
 
 /// All times since the start of the process.
 #[derive(Debug)]
-pub(crate) struct Histogram {
+pub struct Histogram {
     /// Their sum.
-    pub(crate) seconds: f64,
+    pub seconds: f64,
     /// The number of times up to each limit, in seconds, and above the one before.
-    pub(crate) buckets: Vec<(f64, u64)>,
+    pub buckets: Vec<(f64, u64)>,
 }
 
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl Latency {
     }
 
     /// Records that a time has begun, unless an older one is in flight.
-    pub(crate) fn begin(&self, at: Instant) {
+    pub fn begin(&self, at: Instant) {
         let in_flight = &mut self.0.lock().expect("no holder panics").in_flight;
         *in_flight = Some(in_flight.map_or(at, |older| older.min(at)));
     }
@@ -93,14 +93,14 @@ impl Latency {
         Some(wire::Latency { p50_us: times.percentile(50)?.end, p99_us: times.percentile(99)?.end })
     }
 
-    pub(crate) fn histogram(&self) -> Histogram {
+    pub fn histogram(&self) -> Histogram {
         let windows = self.0.lock().expect("no holder panics");
         let limits = LIMITS.map(|power| Duration::from_micros(1 << power).as_secs_f64()).chain([f64::MAX]);
         Histogram { seconds: windows.sum.as_secs_f64(), buckets: limits.zip(windows.ever).collect() }
     }
 
     /// How long the oldest one in flight has taken so far.
-    pub(crate) fn in_flight(&self) -> Option<Duration> {
+    pub fn in_flight(&self) -> Option<Duration> {
         self.0.lock().expect("no holder panics").in_flight.map(|since| since.elapsed())
     }
 }
@@ -122,7 +122,7 @@ fn micros(time: Duration) -> u64 {
 
 /// The entries of this leader that are not committed yet.
 #[derive(Debug, Default)]
-pub(crate) struct Commits {
+pub struct Commits {
     /// The end of the log after each proposal, and when that was.
     waiting: VecDeque<(Index, Instant)>,
     last: Index,
@@ -130,7 +130,7 @@ pub(crate) struct Commits {
 
 impl Commits {
     /// Takes the present ends of the log and of its committed part.
-    pub(crate) fn follow(&mut self, leads: bool, last: Index, commit: Index, latency: &Latency) {
+    pub fn follow(&mut self, leads: bool, last: Index, commit: Index, latency: &Latency) {
         let has_grown = std::mem::replace(&mut self.last, last) < last;
         let is_committed = self.waiting.front().is_some_and(|(index, _)| *index <= commit);
         if !leads {

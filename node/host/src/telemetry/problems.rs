@@ -11,11 +11,11 @@ use tracing::warn;
 pub struct Problems(Mutex<BTreeMap<ProblemCause, Problem>>);
 
 impl Problems {
-    pub(crate) fn all(&self) -> Vec<Problem> {
+    pub fn all(&self) -> Vec<Problem> {
         self.0.lock().expect("no holder panics").values().cloned().collect()
     }
 
-    pub(crate) fn set(&self, cause: ProblemCause, found: Option<(NodeId, String)>) {
+    pub fn set(&self, cause: ProblemCause, found: Option<(NodeId, String)>) {
         let mut problems = self.0.lock().expect("no holder panics");
         let Some((node, detail)) = found else { return drop(problems.remove(&cause)) };
         if !problems.contains_key(&cause) {

@@ -36,7 +36,7 @@ use tracing::warn;
 use self::link::Random;
 use crate::{address_book::AddressBook, clock::wall_ms, legacy, telemetry::observer::Observer};
 
-pub(crate) use self::{effects::Way, link::Fate};
+pub use self::{effects::Way, link::Fate};
 
 /// The duration of a fault if the request has none.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(60);

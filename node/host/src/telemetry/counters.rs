@@ -10,23 +10,23 @@ use raftdeck_replica::group::{Outcome, Refused, Reply};
 
 /// How often something has happened since the start of the process.
 #[derive(Debug, Default)]
-pub(crate) struct Counts {
+pub struct Counts {
     leader_changes: AtomicU64,
     failed_proposals: AtomicU64,
     stale_leases: AtomicU64,
     /// Calls of etcd's `Authenticate` with a right password, and with a wrong one.
-    pub(crate) logins: AtomicU64,
-    pub(crate) failed_logins: AtomicU64,
+    pub logins: AtomicU64,
+    pub failed_logins: AtomicU64,
 }
 
 impl Counts {
     /// Another node leads.
-    pub(crate) fn leader_changed(&self) {
+    pub fn leader_changed(&self) {
         self.leader_changes.fetch_add(1, Ordering::Relaxed);
     }
 
     /// A request has ended.
-    pub(crate) fn ended(&self, outcome: &Outcome<Reply>) {
+    pub fn ended(&self, outcome: &Outcome<Reply>) {
         fn stale<T>(leases: &[Result<T, LeaseRefusal>]) -> usize {
             leases.iter().filter(|lease| matches!(lease, Err(LeaseRefusal::StaleLease { .. }))).count()
         }
@@ -48,7 +48,7 @@ impl Counts {
     }
 
     /// The name of each count, what it is, and its value.
-    pub(crate) fn all(&self) -> [(&'static str, &'static str, u64); 3] {
+    pub fn all(&self) -> [(&'static str, &'static str, u64); 3] {
         [
             ("raftdeck_server_leader_changes_seen", "Changes to another leader", &self.leader_changes),
             (

@@ -43,8 +43,9 @@ use raftdeck_shared::{
 use tokio::sync::{OnceCell, watch};
 use tracing::warn;
 
-use self::{output::Tail, process::Host};
-pub(crate) use self::{readiness::lack, sandbox::unenforceable};
+use crate::{output::Tail, process::Host};
+
+pub use self::{readiness::lack, sandbox::unenforceable};
 
 /// Claims and runs jobs until `shutdown` turns true or its sender is dropped. Running jobs then have `drain_ms` to finish, or
 /// until `shutdown` is set once more. The others are ended and given back, within a few seconds whether the cluster answers or not.

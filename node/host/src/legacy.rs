@@ -15,19 +15,19 @@ use raftdeck_shared::{
 };
 
 /// The variable with the name of this node, unless its value is a path: that names the program, for `raftdeck`.
-pub(crate) fn name_variable(value: Option<&OsStr>) -> Option<&'static str> {
+pub fn name_variable(value: Option<&OsStr>) -> Option<&'static str> {
     value.is_none_or(|value| !value.as_encoded_bytes().contains(&b'/')).then_some("RAFTDECK_NODE")
 }
 
 /// Whether a caller knows `next_before`; otherwise it continues after the last job of a page. Searches and summaries came with
 /// `next_before`, and their callers of release 0.2.0 give up on a page after two seconds.
-pub(crate) fn takes_empty_page(request: &ListRequest) -> bool {
+pub fn takes_empty_page(request: &ListRequest) -> bool {
     let ListRequest { allow_empty, summary, words, error, older_than_ms, newer_than_ms, .. } = request;
     *allow_empty || *summary || !words.is_empty() || !error.is_empty() || *older_than_ms > 0 || *newer_than_ms > 0
 }
 
 /// Applies the filter `kinds`, and adds the old fields unless the reader has declined them.
-pub(crate) fn for_reader(observation: Observation, request: &ObserveRequest) -> Option<Observation> {
+pub fn for_reader(observation: Observation, request: &ObserveRequest) -> Option<Observation> {
     if request.typed_only && request.kinds.is_empty() {
         return Some(observation);
     }

@@ -9,7 +9,7 @@ pub(super) const HELD_BACK_MAX: Duration = Duration::from_millis(20);
 
 /// What happens to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub enum Fate {
     Lost,
     Passes {
         /// Later messages are not sent before this one.
@@ -23,7 +23,7 @@ pub(crate) enum Fate {
 
 impl Fate {
     /// A message without a fault.
-    pub(crate) const UNHARMED: Fate = Fate::Passes { delay: Duration::ZERO, held_back: Duration::ZERO, doubled: false };
+    pub const UNHARMED: Fate = Fate::Passes { delay: Duration::ZERO, held_back: Duration::ZERO, doubled: false };
 }
 
 #[derive(Clone, Debug)]

@@ -32,8 +32,7 @@ use raftdeck_shared::{
 use ring::hmac;
 use tokio::sync::OnceCell;
 
-use super::{http_client::HttpClient, output::Tail};
-use crate::clock::wall_ms;
+use crate::{http_client::HttpClient, output::Tail};
 
 /// Time limit of a request if its handler has none.
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
@@ -90,7 +89,8 @@ pub(super) async fn run(
 }
 
 fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Result<Request<Full<Bytes>>, String> {
-    let (id, timestamp) = (format!("job-{}", job.id), wall_ms() / 1000);
+    let id = format!("job-{}", job.id);
+    let timestamp = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&job.payload).is_ok();
     let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
     let url = Uri::builder()

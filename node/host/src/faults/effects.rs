@@ -19,7 +19,7 @@ use super::{Active, Fate, Faults};
 
 /// The direction of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub enum Way {
     Out,
     In,
 }
@@ -36,7 +36,7 @@ fn cuts(fault: &Fault, way: Way, peer: NodeId) -> bool {
 
 impl Faults {
     /// Changes when a fault starts or ends.
-    pub(crate) fn changed(&self) -> watch::Receiver<()> {
+    pub fn changed(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
@@ -50,7 +50,7 @@ impl Faults {
     }
 
     /// Whether a cut drops these messages.
-    pub(crate) fn stops(&self, way: Way, peer: NodeId, messages: usize) -> bool {
+    pub fn stops(&self, way: Way, peer: NodeId, messages: usize) -> bool {
         let cut = self.with(|_, active| {
             let cut = cuts(&active.fault, way, peer);
             active.done.dropped += if cut { messages as u64 } else { 0 };
@@ -60,7 +60,7 @@ impl Faults {
     }
 
     /// The fates of messages to a peer, and the fault that decides them; none without a fault on the link.
-    pub(crate) fn fates(&self, peer: NodeId, messages: usize) -> Option<(u64, Vec<Fate>)> {
+    pub fn fates(&self, peer: NodeId, messages: usize) -> Option<(u64, Vec<Fate>)> {
         self.with(|id, active| {
             let Fault::Link(link) = active.fault else { return None };
             if link.peer != peer.0 {
@@ -85,13 +85,13 @@ impl Faults {
     }
 
     /// Whether the link to a peer has a fault other than a cut.
-    pub(crate) fn has_link_fault(&self, peer: NodeId) -> bool {
+    pub fn has_link_fault(&self, peer: NodeId) -> bool {
         let is_on_link = |active: &mut Active| matches!(active.fault, Fault::Link(link) if link.peer == peer.0);
         self.with(|_, active| is_on_link(active).then_some(())).is_some()
     }
 
     /// Counts an effect that is known only later: the fault may have ended meanwhile.
-    pub(crate) fn count(&self, id: u64, count: impl FnOnce(&mut FaultEffect)) {
+    pub fn count(&self, id: u64, count: impl FnOnce(&mut FaultEffect)) {
         let mut state = self.state();
         if let Some(active) = state.active.get_mut(&id) {
             count(&mut active.done);
@@ -101,7 +101,7 @@ impl Faults {
     }
 
     /// Whether the replica is frozen. The first call begins the measured stall.
-    pub(crate) fn holds_replica(&self) -> bool {
+    pub fn holds_replica(&self) -> bool {
         let now = Instant::now();
         let paused = self.with(|_, active| matches!(active.fault, Fault::Pause(_)).then(|| active.begin_stall(now)));
         paused.is_some()
@@ -111,7 +111,7 @@ impl Faults {
     ///
     /// # Errors
     /// The write fails as on a broken disk.
-    pub(crate) async fn before_log_write(&self) -> Result<(), StorageError> {
+    pub async fn before_log_write(&self) -> Result<(), StorageError> {
         let began = Instant::now();
         let mut changed = self.changed();
         while let Some(until) = self.holds_write(began) {
@@ -144,7 +144,7 @@ impl Faults {
     }
 
     /// The wall clock that this node compares with those of its peers.
-    pub(crate) fn clock(&self, wall_ms: u64) -> u64 {
+    pub fn clock(&self, wall_ms: u64) -> u64 {
         let wrong = self.with(|_, active| {
             let Fault::Clock(clock) = active.fault else { return None };
             active.done.readings += 1;
@@ -154,7 +154,7 @@ impl Faults {
     }
 
     /// Whether the election timeout is to expire now. The fault is over with that.
-    pub(crate) fn expires_election_timeout(&self) -> bool {
+    pub fn expires_election_timeout(&self) -> bool {
         let is_it = |active: &Active| matches!(active.fault, Fault::ElectionTimeout(_));
         let is_asked = self.with(|_, active| is_it(active).then_some(())).is_some();
         is_asked && !self.end(FaultEnd::Expired, |_, active| is_it(active)).is_empty()

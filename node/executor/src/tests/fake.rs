@@ -179,7 +179,7 @@ impl Fixture {
         let (shutdown, asked) = watch::channel(false);
         let folder = tempfile::tempdir().unwrap();
         let scratch = folder.path().join("work");
-        let run = tokio::spawn(super::super::run(
+        let run = tokio::spawn(crate::run(
             NodeEntry::new(1, UNUSED, UNUSED),
             client,
             handlers,

@@ -12,6 +12,16 @@ use crate::{
     wire::{self, answer::Outcome, call, operator_request::Request as Audit},
 };
 
+impl Scope {
+    /// The groups that a request concerns, of `count` groups in all.
+    ///
+    /// # Errors
+    /// No group can execute the request, and it cannot be split.
+    pub fn of(request: &call::Request, count: usize) -> Result<Scope, String> {
+        groups(request, count)
+    }
+}
+
 /// A request that changes jobs. As a call of a session it takes effect once, however often it is sent.
 pub trait OperationRequest: Clone + Send {
     /// The reply.
@@ -112,7 +122,7 @@ macro_rules! declare {
         }
 
         #[allow(unused_variables)]
-        pub(crate) fn groups(request: &call::Request, $n: usize) -> Result<Scope, String> {
+        fn groups(request: &call::Request, $n: usize) -> Result<Scope, String> {
             Ok(match request {
                 $(call::Request::$variant($r) => $groups,)*
                 call::Request::Keys(_) => Scope::Any(crate::ids::GroupId::FIRST.into()),

@@ -3,6 +3,6 @@
 pub(crate) mod counters;
 pub mod latency;
 pub mod observer;
-pub(crate) mod problems;
+pub mod problems;
 #[cfg(feature = "otel")]
 pub mod traces;

@@ -4,10 +4,10 @@ use std::{env, os::unix::fs::PermissionsExt as _, path::Path};
 
 use raftdeck_shared::cluster::Handler;
 
-use super::{http, http_client, process, sandbox};
+use crate::{http, http_client, process, sandbox};
 
 /// Says why every job of a handler would fail here.
-pub(crate) fn lack(handler: &Handler) -> Option<String> {
+pub fn lack(handler: &Handler) -> Option<String> {
     check_program(handler).and_then(|()| check_url(handler)).err()
 }
 

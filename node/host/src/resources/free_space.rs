@@ -77,13 +77,13 @@ impl FreeSpace {
     }
 
     /// Whether a file of this size leaves half of the space that is to stay free.
-    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+    pub fn has_room_for(&self, bytes: u64) -> bool {
         let DiskSpace { free_bytes, limit_bytes } = self.now();
         free_bytes >= bytes.saturating_add(limit_bytes / 2)
     }
 
     /// Measures the space and keeps the reserve, until the process ends.
-    pub(crate) async fn watch(self: Arc<FreeSpace>) {
+    pub async fn watch(self: Arc<FreeSpace>) {
         let (mut clock, mut faults) = (interval(MEASURED_EVERY), self.faults.changed());
         loop {
             tokio::select! {
@@ -151,7 +151,7 @@ pub fn can_release_reserve(folder: &Path) -> bool {
 }
 
 /// Removes the reserve if the disk is full, before any other file is opened.
-pub(crate) fn release_reserve(folder: &Path) {
+pub fn release_reserve(folder: &Path) {
     if can_release_reserve(folder) && fs::remove_file(folder.join(RESERVE)).is_ok() {
         warn!("the disk is full: released the reserve of {} MB", RESERVE_BYTES / MB);
     }

@@ -5,8 +5,6 @@
 //! - while it is enabled, the user `root` exists and has the role `root`, which permits everything;
 //! - permissions are checked when an operation is applied, so a revocation holds from its log entry on.
 
-pub(crate) mod restrictions;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_machine::encode;

@@ -81,7 +81,7 @@ pub struct Observer {
     newest: watch::Sender<u64>,
     /// The last warning in the node's own log.
     warned: Mutex<Option<(Instant, String)>>,
-    pub(crate) counts: Counts,
+    pub counts: Counts,
 }
 
 /// Observations for a reader.

@@ -36,7 +36,7 @@ pub struct Budget {
 
 impl Budget {
     /// The budget of this process: the setting, or what the system allows if that is less.
-    pub(crate) fn of_process(cluster: &ClusterFile) -> Budget {
+    pub fn of_process(cluster: &ClusterFile) -> Budget {
         let set = cluster.memory.budget_mb.map(|mb| mb.saturating_mul(MB));
         Budget::new(set.into_iter().chain(system::memory_limit_bytes()).min().unwrap_or(DEFAULT_BYTES), cluster)
     }
@@ -54,7 +54,7 @@ impl Budget {
 
     /// The part of a group in the `state_bytes` of any node. Every node has group 1 with the keys, beside its share of the others,
     /// or the `held` ones if those are more.
-    pub(crate) fn share(&self, group: GroupId, state_bytes: u64, held: usize) -> u64 {
+    pub fn share(&self, group: GroupId, state_bytes: u64, held: usize) -> u64 {
         let keys = (state_bytes / 4).min(raftdeck_keys::limits::BYTES_MAX * 2);
         match self.groups {
             1 => state_bytes,
@@ -64,15 +64,15 @@ impl Budget {
     }
 
     /// What the log of one replica keeps.
-    pub(crate) fn log_bytes(&self) -> usize {
+    pub fn log_bytes(&self) -> usize {
         (self.log_bytes / self.replicas) as usize
     }
 
-    pub(crate) fn uncommitted_bytes(&self) -> usize {
+    pub fn uncommitted_bytes(&self) -> usize {
         (self.bytes / 32 / self.replicas).max(UNCOMMITTED_BYTES_MIN) as usize
     }
 
-    pub(crate) fn cache_bytes(&self) -> u64 {
+    pub fn cache_bytes(&self) -> u64 {
         (self.bytes / 32 / self.replicas).min(STATE_CACHE_BYTES_MAX)
     }
 }
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn the_manual_has_the_limits_of_usual_budgets() {
         let manual =
-            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations/capacity.md")).unwrap();
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operations/capacity.md")).unwrap();
         for (name, bytes) in [("256 MiB", 256 << 20), ("512 MiB", 512 << 20), ("2 GiB", 2 << 30), ("8 GiB", 8 << 30)] {
             let row = format!("| {name} | {} MB |", budget(bytes, 1, 3).state_bytes / MB);
             assert!(manual.contains(&row), "{row}");

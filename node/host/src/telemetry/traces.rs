@@ -49,7 +49,7 @@ pub fn start(node: &str) -> Result<(), ExporterBuildError> {
 }
 
 /// Begins the span of a call; `None` without a collector.
-pub(crate) fn begin<T>(request: &http::Request<T>) -> Option<Span> {
+pub fn begin<T>(request: &http::Request<T>) -> Option<Span> {
     let tracer = TRACER.get()?;
     let propagator = TraceContextPropagator::new();
     let header = |name: &str| Some((name.to_owned(), request.headers().get(name)?.to_str().ok()?.to_owned()));
@@ -70,7 +70,7 @@ pub(crate) fn begin<T>(request: &http::Request<T>) -> Option<Span> {
 }
 
 /// Ends the span of a call with its outcome.
-pub(crate) fn end<T>(span: Option<Span>, reply: &http::Response<T>) {
+pub fn end<T>(span: Option<Span>, reply: &http::Response<T>) {
     let Some(mut span) = span else { return };
     let code = tonic::Status::from_header_map(reply.headers()).map_or(Code::Ok, |status| status.code());
     span.set_attribute(KeyValue::new("rpc.grpc.status_code", code as i64));

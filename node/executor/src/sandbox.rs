@@ -39,7 +39,7 @@ impl Account {
 }
 
 /// The name of a handler whose limits cannot be set on this system.
-pub(crate) fn unenforceable(handlers: &BTreeMap<String, Handler>, has_prlimit: bool) -> Option<&str> {
+pub fn unenforceable(handlers: &BTreeMap<String, Handler>, has_prlimit: bool) -> Option<&str> {
     let mut limited = handlers.iter().filter(|(_, handler)| handler.limits != HandlerLimits::default());
     limited.next().filter(|_| !has_prlimit).map(|(name, _)| name.as_str())
 }
