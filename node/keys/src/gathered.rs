@@ -1,4 +1,6 @@
 //! Puts the pieces of a range read together, in the order and within the limit of the whole read.
+//!
+//! A large range is read in pieces, so that it does not hold up the replica. Each is a part of its span, at the same revision.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 

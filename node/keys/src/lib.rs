@@ -1,7 +1,7 @@
 //! The coordination store of Raftdeck: keys for locks, elections, service discovery and configuration.
 //!
 //! [`Keys`] is a pure function of the log, like the job service beside it. It has the semantics of etcd's version 3, so that
-//! existing clients work: `node/src/etcd` speaks their protocol.
+//! existing clients work: `node/src/api/etcd` speaks their protocol.
 //!
 //! # Laws
 //!

@@ -101,7 +101,7 @@ pub enum Violation {
     /// A lease, an attempt, a registration or a session ended before its time had passed.
     #[error("{what} has ended on {node} at least {early_ms} ms before its time")]
     EndedEarly { what: String, node: NodeId, early_ms: u64 },
-    /// One of the laws in `workload/features.rs`.
+    /// One of the laws in `load/features.rs`.
     #[error("the law \"{law}\" is broken: {evidence}")]
     Feature { law: &'static str, evidence: String },
     /// A time of a schedule is neither in its history nor missed.

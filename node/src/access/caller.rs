@@ -40,7 +40,7 @@ impl Checks {
 }
 
 /// The other end of a connection, or of one call on it.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) principal: Principal,
     pub(crate) address: Option<SocketAddr>,
@@ -52,6 +52,13 @@ pub(crate) struct Caller {
     quota: Option<Arc<Quota>>,
     /// The open calls of a connection share one permit for it.
     connection: Arc<Mutex<Weak<Permit>>>,
+}
+
+/// Leaves out the token.
+impl std::fmt::Debug for Caller {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Caller").field("principal", &self.principal).finish_non_exhaustive()
+    }
 }
 
 /// Where the role of a caller comes from.

@@ -69,7 +69,7 @@ impl KeyRange {
 
 /// Reads, writes and watches keys. Clones share their connections.
 ///
-/// A request is sent again only if it certainly had no effect. So every method fails with one of the three outcomes of
+/// A write is sent again only if it certainly had no effect. So every method fails with one of the three outcomes of
 /// [`ClientError`], and a write is never done twice.
 #[derive(Clone)]
 pub struct Keys {
@@ -199,8 +199,7 @@ impl Keys {
     }
 
     pub async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, ClientError> {
-        let reply = self.call(request, |node, request| async { kv(node).range(request).await }).await;
-        reply.map_err(ClientError::before_sending)
+        self.repeat(request, |node, request| async { kv(node).range(request).await }).await
     }
 
     /// Reads any number of keys in pages, as of one revision. Returns them with that revision.
@@ -234,7 +233,9 @@ impl Keys {
             self.range(pb::RangeRequest { count_only: true, serializable: true, ..probe }).await?;
         }
         let request = pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(request)) };
-        self.call(request, |node, request| async { WatchClient::new(node).watch(tokio_stream::once(request)).await })
+        // A watch outlasts an election.
+        let keys = Keys { headers: Headers { needs_leader: false, ..self.headers.clone() }, ..self.clone() };
+        keys.repeat(request, |node, request| async { WatchClient::new(node).watch(tokio_stream::once(request)).await })
             .await
     }
 
@@ -278,29 +279,45 @@ impl Keys {
         self.at.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Calls with a request that changes nothing, so it goes to the next node after any failure of a node.
+    async fn repeat<R: Clone, T, F>(&self, request: R, send: impl Fn(Node, R) -> F) -> Result<T, ClientError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let started = Instant::now();
+        loop {
+            match self.call(request.clone(), &send).await {
+                Err(ClientError::Unknown(_)) if started.elapsed() < self.retry_for => sleep(PAUSE).await,
+                reply => return reply.map_err(ClientError::before_sending),
+            }
+        }
+    }
+
     async fn call<R: Clone, T, F>(&self, request: R, send: impl Fn(Node, R) -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let (started, mut failures) = (Instant::now(), 0);
+        let (started, mut failures, mut has_logged_in) = (Instant::now(), 0, false);
         loop {
             let at = self.at.load(Ordering::Relaxed) % self.nodes.len();
             let node = || InterceptedService::new(self.nodes[at].clone(), self.headers.clone());
-            let status = match timeout(NODE_WITHIN, send(node(), request.clone())).await {
-                Ok(Ok(reply)) => return Ok(reply.into_inner()),
-                Ok(Err(status)) => status,
-                Err(_) => Status::deadline_exceeded(format!("no reply within {} s", NODE_WITHIN.as_secs())),
+            let mut status = match in_time(send(node(), request.clone())).await {
+                Ok(reply) => return Ok(reply),
+                Err(status) => status,
             };
             let may_retry = started.elapsed() < self.retry_for;
-            if may_retry
-                && matches!(status.message(), "etcdserver: user name is empty" | "etcdserver: invalid auth token")
-            {
-                self.log_in(node()).await?;
-                continue;
+            let needs_login =
+                matches!(status.message(), "etcdserver: user name is empty" | "etcdserver: invalid auth token");
+            if needs_login && (may_retry || !has_logged_in) {
+                has_logged_in = true;
+                match self.log_in(node()).await {
+                    Ok(()) => continue,
+                    Err(failure) => status = failure,
+                }
             }
             self.at.store(at + 1, Ordering::Relaxed);
-            match never_sent(&status) || (status.code() == Code::Unavailable && status.message().ends_with("no leader"))
-            {
+            let has_no_leader = status.code() == Code::Unavailable && status.message().ends_with("no leader");
+            match never_sent(&status) || has_no_leader || (needs_login && is_undecided(&status)) {
                 true if may_retry => failures += 1,
                 true => return Err(ClientError::NotDone(describe(&status))),
                 false if is_undecided(&status) => return Err(ClientError::Unknown(describe(&status))),
@@ -312,15 +329,24 @@ impl Keys {
         }
     }
 
-    async fn log_in(&self, node: Node) -> Result<(), ClientError> {
-        let refused = |message: String| ClientError::Refused { code: Code::Unauthenticated, message };
+    async fn log_in(&self, node: Node) -> Result<(), Status> {
         let user = self.user.as_deref().and_then(|user| user.split_once(':'));
-        let (name, password) =
-            user.ok_or_else(|| refused("the keys of this cluster need a user: set ETCDCTL_USER=NAME:PASSWORD".into()))?;
+        let (name, password) = user.ok_or_else(|| {
+            Status::unauthenticated("the keys of this cluster need a user: set ETCDCTL_USER=NAME:PASSWORD")
+        })?;
         *self.headers.token.lock().expect("no holder panics") = None;
         let request = pb::AuthPasswordRequest { name: name.into(), password: password.into() };
-        let reply = AuthClient::new(node).authenticate(request).await.map_err(|status| refused(describe(&status)))?;
-        *self.headers.token.lock().expect("no holder panics") = reply.into_inner().token.parse().ok();
+        let reply =
+            in_time(AuthClient::new(node).authenticate(request)).await.map_err(|status| match status.code() {
+                Code::InvalidArgument => Status::unauthenticated(status.message()),
+                _ => status,
+            })?;
+        *self.headers.token.lock().expect("no holder panics") = reply.token.parse().ok();
         Ok(())
     }
+}
+
+async fn in_time<T>(reply: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
+    let late = |_| Status::deadline_exceeded(format!("no reply within {} s", NODE_WITHIN.as_secs()));
+    timeout(NODE_WITHIN, reply).await.map_err(late)?.map(Response::into_inner)
 }

@@ -84,6 +84,8 @@ impl Lock {
 
     /// Waits until this client is among the `limit` holders of a lock, and returns its fencing token. Others see it as `holder`.
     /// After a second of waiting, `on_wait` gets the keys of the present holders.
+    ///
+    /// If this fails or is dropped, the client keeps its place in the queue: call it again, or release or drop the `Lock`.
     pub async fn acquire(
         &mut self,
         name: &str,
@@ -93,15 +95,19 @@ impl Lock {
     ) -> Result<i64, LockError> {
         let token = self.hold_key(&format!("{name}/{:x}", self.lease), &lock_value(holder, limit)).await?;
         tokio::select! {
-            turn = self.wait_for_turn(name, token, limit, on_wait) => turn.map(|()| token),
+            biased;
             lost = self.lease_lost() => Err(LockError::Lost(lost)),
+            turn = self.wait_for_turn(name, token, limit, on_wait) => turn.map(|()| token),
         }
     }
 
     /// Creates a key that ends with the lease, such as the address of a service. Returns the revision that created it.
     pub async fn hold_key(&mut self, key: &str, value: &str) -> Result<i64, LockError> {
-        let created = self.keys.create(key.to_owned(), value.to_owned(), self.lease).await?;
-        let created = created.ok_or_else(|| LockError::Exists(key.to_owned()))?;
+        let created = tokio::select! {
+            biased;
+            lost = self.lease_lost() => return Err(LockError::Lost(lost)),
+            created = self.create(key, value) => created?,
+        };
         self.held = Some((key.to_owned(), created));
         Ok(created)
     }
@@ -117,6 +123,22 @@ impl Lock {
     /// Gives back what it holds. If that fails, the lease expires.
     pub async fn release(self) -> Result<(), ClientError> {
         self.keys.revoke(self.lease).await
+    }
+
+    /// An earlier attempt may have created the key. Then it has this lease.
+    async fn create(&self, key: &str, value: &str) -> Result<i64, LockError> {
+        loop {
+            match self.keys.create(key.to_owned(), value.to_owned(), self.lease).await {
+                Ok(Some(created)) => return Ok(created),
+                Ok(None) => match self.keys.get(key.to_owned()).await? {
+                    Some(own) if own.lease == self.lease && own.value == value => return Ok(own.create_revision),
+                    Some(_) => return Err(LockError::Exists(key.to_owned())),
+                    None => {}
+                },
+                Err(ClientError::Unknown(_)) => sleep(PAUSE).await,
+                Err(error) => return Err(error.into()),
+            }
+        }
     }
 
     async fn lease_lost(&self) -> Lost {

@@ -700,7 +700,7 @@ pub mod forward_request {
         Limits = 5,
         Workers = 6,
         Schedules = 7,
-        /// see node/src/api/inquiry.rs
+        /// see node/src/api/jobs/across/inquiry.rs
         Inquiry = 8,
     }
     impl Method {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use raftdeck_shared::{
-    client::{Channel, channel},
+    client::{Channel, ClientError, Credentials, Keys, channel},
     etcd::{
         etcdserverpb::{
             AuthPasswordRequest, AuthRequest, AuthRoleRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, Compare,
@@ -236,6 +236,11 @@ async fn every_node_enforces_the_roles_of_a_token() {
         assert_eq!(keys.range(with_token("guess", read("a"))).await.unwrap_err().code(), Code::Unauthenticated);
         assert_eq!(keys.range(read("a")).await.unwrap_err().message(), "etcdserver: user name is empty");
     }
+
+    let library = Keys::new(&Credentials::None, [cluster.file.nodes[0].api.to_string()]).unwrap();
+    library.clone().with_user("ann", "hunter2").put("a", "2").await.unwrap();
+    let refused = library.with_user("ann", "wrong").put("a", "3").await;
+    assert!(matches!(refused, Err(ClientError::Refused { .. })), "{refused:?}");
 
     let create = RequestUnion::CreateRequest(WatchCreateRequest { key: "a".into(), ..Default::default() });
     let requests = with_token(&ann, tokio_stream::iter([WatchRequest { request_union: Some(create) }]));

@@ -18,6 +18,7 @@ mod founding;
 mod groups;
 mod handlers;
 pub(crate) mod json;
+mod key_client;
 mod large_keys;
 mod link;
 mod lock;

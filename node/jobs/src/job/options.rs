@@ -27,7 +27,7 @@ pub enum JobOption {
     },
     /// Waits until an event happens.
     Event(Name),
-    /// Jobs of a queue with the same key run in their order, see `lines.rs`.
+    /// Jobs of a queue with the same key run in their order, see `index/ordering.rs`.
     Key(Name),
     /// Is discarded unless it starts within this time after its submit.
     Expires {

@@ -14,7 +14,7 @@ use raftdeck_machine::{Admission, At};
 use raftdeck_types::JobState;
 use serde::{Deserialize, Serialize};
 
-use super::{job_op::JobOp, submit::room};
+use super::{job_op::JobOp, submit::refuse_if_full};
 use crate::{
     Retry, RetryOutcome, RetryRefusal,
     job::{Job, event::JobEvent},
@@ -68,7 +68,7 @@ impl JobOp for Requeue {
 impl Requeue {
     /// Whether there is room for one more live job.
     pub(super) fn admit(jobs: &Jobs) -> Admission {
-        room(jobs).unwrap_or(Admission::Propose)
+        refuse_if_full(jobs).unwrap_or(Admission::Propose)
     }
 }
 

@@ -9,7 +9,7 @@ use raftdeck_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Op, job_op::JobOp, submit_with::Read};
+use super::{Op, job_op::JobOp, submit_with::ParentsRead};
 use crate::{
     job::{
         Job,
@@ -83,7 +83,7 @@ impl Submit {
 impl Jobs {
     /// Whether there is room for these jobs and their keys.
     pub(super) fn admit_jobs<'a>(&self, new: impl Iterator<Item = &'a NewJob> + Clone) -> Admission {
-        if let Some(full) = room(self) {
+        if let Some(full) = refuse_if_full(self) {
             return full;
         }
         if !self.limited.table.is_empty() {
@@ -101,7 +101,7 @@ impl Jobs {
     pub(super) fn submit<'a>(
         &mut self,
         jobs: impl Iterator<Item = (&'a NewJob, &'a [JobOption])> + Clone,
-        read: Read<'_>,
+        read: ParentsRead<'_>,
         at: At,
         events: &mut Vec<JobEvent>,
     ) -> Result<Vec<Submitted>, SubmitRefusal> {
@@ -131,7 +131,7 @@ impl Jobs {
     fn refuse_conflicts<'a>(
         &self,
         jobs: impl Iterator<Item = (&'a NewJob, &'a [JobOption])>,
-        read: Read<'_>,
+        read: ParentsRead<'_>,
         at: At,
     ) -> Result<(), SubmitRefusal> {
         let mut in_bulk: BTreeMap<&str, (u64, JobId)> = BTreeMap::new();
@@ -184,7 +184,7 @@ impl Jobs {
         }
     }
 
-    fn submit_one(&mut self, new: &NewJob, options: &[JobOption], read: Read<'_>, at: At) -> Submitted {
+    fn submit_one(&mut self, new: &NewJob, options: &[JobOption], read: ParentsRead<'_>, at: At) -> Submitted {
         let key = new.idempotency_key.as_deref();
         if let Some(first) = key.and_then(|key| self.known_key(key, at.now_ms)) {
             return Submitted { id: first.job, state: first.state, index: first.index, duplicate: true };
@@ -216,7 +216,7 @@ impl Jobs {
 }
 
 /// The refusal if there is no room for more live jobs.
-pub(super) fn room(jobs: &Jobs) -> Option<Admission> {
+pub(super) fn refuse_if_full(jobs: &Jobs) -> Option<Admission> {
     let live = jobs.live_count();
     (live >= LIVE_JOBS_MAX)
         .then(|| Admission::Full(format!("{live} jobs are not finished, the limit is {LIVE_JOBS_MAX}")))

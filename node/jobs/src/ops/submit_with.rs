@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The parents as the leader has read them, if it has.
-pub(super) type Read<'a> = Option<&'a BTreeMap<JobId, Parent>>;
+pub(super) type ParentsRead<'a> = Option<&'a BTreeMap<JobId, Parent>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitWith {
@@ -103,7 +103,7 @@ impl Jobs {
         option: &'a JobOption,
         in_bulk: &mut BTreeMap<(&'a str, &'a str), JobId>,
         next_id: JobId,
-        read: Read<'_>,
+        read: ParentsRead<'_>,
         at: At,
     ) -> Result<Option<JobId>, SubmitRefusal> {
         match option {
@@ -137,7 +137,7 @@ impl Jobs {
     }
 
     /// What is known of a parent. `None` if it has finished since it was read, and is forgotten already.
-    fn parent(&self, job: JobId, read: Read<'_>) -> Option<Parent> {
+    fn parent(&self, job: JobId, read: ParentsRead<'_>) -> Option<Parent> {
         let as_read = read.and_then(|read| read.get(&job)).copied();
         if self.is_remote(job) {
             return as_read.or(Some(Parent::Live));
@@ -173,7 +173,13 @@ impl Jobs {
     }
 
     /// Submits a job, unless another one has its unique key. Jobs that have finished are not waited for.
-    pub(super) fn add_or_join(&mut self, new: &NewJob, options: &[JobOption], read: Read<'_>, at: At) -> Submitted {
+    pub(super) fn add_or_join(
+        &mut self,
+        new: &NewJob,
+        options: &[JobOption],
+        read: ParentsRead<'_>,
+        at: At,
+    ) -> Submitted {
         let unique =
             options.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None });
         self.uniques.drop_ended(at.now_ms, self.bounds.tick_moves_max);

@@ -113,7 +113,7 @@ impl Shared {
         self.slots.count().max(1) as u32
     }
 
-    /// A status shows all groups, so it changes with the pulse of any.
+    /// A status shows all groups, so it changes with the replica state of any.
     fn pulses(&self) -> Vec<ReplicaState> {
         self.context.handles.iter().map(|handle| *handle.replica_state().borrow()).collect()
     }

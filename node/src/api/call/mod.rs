@@ -1,4 +1,4 @@
-//! The path of a call. It is the same for jobs, keys, users, members and placement, and each step is in one place:
+//! The path of a call on jobs, keys, users or placement. Each step is in one place:
 //!
 //! 1. identity and role: [`Caller::enter`], for each request, and [`Caller::check`] for each call on a stream;
 //! 2. routing: the listener picks the services of the group that the header names. For jobs, the request decides otherwise;
@@ -6,6 +6,9 @@
 //! 4. quota and deadline: [`Call::begin`];
 //! 5. the replica decides, and [`refusal`] has the status for each of its reasons;
 //! 6. audit: [`Call::end`].
+//!
+//! Keys have the permissions and the audit entries that etcd prescribes. Calls on the node itself, such as faults and backups, need
+//! only step 1 and an audit entry.
 
 mod audit;
 pub(super) mod refusal;

@@ -165,7 +165,7 @@ impl Store {
 
     /// Waits until the replica has moved to another node. A watch would wait in vain from then on.
     pub(super) async fn moved_away(&self) -> Status {
-        let _ = self.context.table.subscribe().wait_for(|table| !self.has_replica(table.as_ref())).await; // The sender is in the view.
+        let _ = self.context.table.subscribe().wait_for(|table| !self.has_replica(table.as_ref())).await; // The sender is in the context.
         self.no_replica()
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use raftdeck_jobs::{
     Acks, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, Delete, Failures, Heartbeat, JobId, JobState,
     LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
-    Settled, Snooze,
+    SendEvent, Settled, Snooze,
 };
 use raftdeck_machine::Operation as _;
 use raftdeck_raft::Index;
@@ -217,6 +217,17 @@ impl Serve for wire::ReleaseRequest {
 
 fn settle_reply(index: Index, settled: Vec<Result<Settled, LeaseRefusal>>) -> wire::SettleReply {
     wire::SettleReply { settled: settled.into_iter().map(settled_to_wire).collect(), index: index.0 }
+}
+
+impl Serve for wire::EventRequest {
+    fn into_op(self) -> Result<Op, Status> {
+        Ok(Op::SendEvent(SendEvent { event: self.name.into() }))
+    }
+
+    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::EventReply, Status> {
+        let Reply::EventSent { waiting } = reply else { return Err(unexpected(&reply)) };
+        Ok(wire::EventReply { waiting, index: index.0 })
+    }
 }
 
 impl Serve for wire::CancelRequest {

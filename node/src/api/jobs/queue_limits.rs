@@ -1,8 +1,8 @@
-//! The limits of queues, and events: their operations and reads.
+//! The limits of queues: their operation and their read.
 
 use std::collections::BTreeMap;
 
-use raftdeck_jobs::{JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SendEvent, SetLimits};
+use raftdeck_jobs::{JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SetLimits};
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
 use tonic::Status;
@@ -19,17 +19,6 @@ const LOOKED_AT_MAX: usize = 10_000;
 /// Most waits in a reply, and most jobs that each names.
 const WAITS_MAX: usize = 200;
 const BEHIND_MAX: usize = 5;
-
-impl Serve for wire::EventRequest {
-    fn into_op(self) -> Result<Op, Status> {
-        Ok(Op::SendEvent(SendEvent { event: self.name.into() }))
-    }
-
-    fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::EventReply, Status> {
-        let Reply::EventSent { waiting } = reply else { return Err(unexpected(&reply)) };
-        Ok(wire::EventReply { waiting, index: index.0 })
-    }
-}
 
 impl Serve for wire::SetLimitsRequest {
     fn into_op(self) -> Result<Op, Status> {
@@ -68,9 +57,9 @@ impl JobsService {
 
 /// The jobs that limits hold back, by queue and by key, with the jobs that they wait for.
 fn waits(jobs: &Jobs) -> Vec<wire::Wait> {
-    let begun = || jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(LOOKED_AT_MAX);
+    let held = jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(LOOKED_AT_MAX);
     let mut running: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
-    for job in begun().filter(|job| job.state == JobState::Running) {
+    for job in held.filter(|job| job.state == JobState::Running) {
         running.entry(&job.queue).or_default().push(job.id.0);
     }
     let queues = jobs.limited_queues().filter(|(queue, _)| jobs.withheld(queue) > 0).map(|(queue, limits)| {
@@ -80,6 +69,7 @@ fn waits(jobs: &Jobs) -> Vec<wire::Wait> {
             running.get(queue).filter(|_| is_full).into_iter().flatten().rev().take(BEHIND_MAX).copied().collect();
         wire::Wait { queue: queue.into(), waiting: jobs.withheld(queue), behind, ..Default::default() }
     });
+    // A line is the jobs of one ordering key.
     let keys = jobs.lines().take(LOOKED_AT_MAX).filter_map(|(queue, key, line)| {
         let next = Some(line.waiting.first()?.0);
         let behind =

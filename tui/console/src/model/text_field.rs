@@ -50,8 +50,9 @@ impl Field {
             Some(InputRequest::InsertChar(c)) => self.insert(c.encode_utf8(&mut [0; 4])),
             // As in a shell, ctrl-u keeps what follows the cursor.
             Some(InputRequest::DeleteLine) => self.0 = Input::from(&*before.1).with_cursor(0),
+            // Yank would pass the limit of the length.
+            Some(InputRequest::Yank) | None => {}
             Some(request) => drop(self.0.handle(request)),
-            None => {}
         }
         self.halves() != before
     }

@@ -32,6 +32,13 @@ pub(crate) fn usages() -> impl Iterator<Item = (&'static str, &'static str)> {
     commands.chain(OWN)
 }
 
+/// Splits as a shell does, but has no comments.
+fn split(line: &str) -> Result<Vec<String>, &'static str> {
+    // A typed line has no control characters.
+    let words = shlex::split(&line.replace('#', "\u{1}")).ok_or("a quote is not closed")?;
+    Ok(words.iter().map(|word| word.replace('\u{1}', "#")).collect())
+}
+
 pub(crate) fn run(model: &mut Model, name: &str, word: &str) -> Result<Vec<Effect>, String> {
     // `pause` alone pauses the screen; `pause QUEUE` pauses a queue.
     if name == "pause-node" || Command::usages().iter().any(|(known, _)| known == name) {
@@ -39,7 +46,7 @@ pub(crate) fn run(model: &mut Model, name: &str, word: &str) -> Result<Vec<Effec
             return Err(format!("read-only mode: {name} is disabled"));
         }
         commands::check_live(model, name)?;
-        let words = shlex::split(word).ok_or("a quote is not closed")?;
+        let words = split(word)?;
         return commands::ask_words(model, std::iter::once(name).chain(words.iter().map(String::as_str)));
     }
     match name {
@@ -126,6 +133,11 @@ fn until(model: &mut Model, word: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_number_sign_begins_no_comment() {
+        assert_eq!(split("#1 'a b' c#").unwrap(), ["#1", "a b", "c#"]);
+    }
 
     #[test]
     fn times_of_day_are_parsed() {

@@ -6,6 +6,8 @@
 //!
 //! In the short form, the leader's commits and job changes between two headlines (events with a line of their own) make
 //! one line that grows, so that an election is still on the screen after a thousand jobs.
+//! The [`Weight`] of an event decides: a headline has its own line, echoes of several nodes are joined, work grows one line, and a
+//! detail shows only in the long form.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -72,7 +74,7 @@ impl Events {
         if self.frequent.len() > KEPT_MAX
             && let Some(oldest) = self.frequent.pop_front().filter(|(_, event)| event.weight == Weight::Work)
         {
-            let begun = self.dropped.take().filter(|work| !self.ends(work, oldest.0));
+            let begun = self.dropped.take().filter(|work| !self.has_ended_before(work, oldest.0));
             self.dropped.insert(begun.unwrap_or_else(|| Work::new(oldest.0, &oldest.1))).add(&[&oldest]);
         }
     }
@@ -84,7 +86,7 @@ impl Events {
     }
 
     /// Whether a line has ended before an event: another node leads, or there is a headline between.
-    fn ends(&self, work: &Work, next: Stamp) -> bool {
+    fn has_ended_before(&self, work: &Work, next: Stamp) -> bool {
         let from = self.rare.partition_point(|(at, _)| *at < work.last);
         let mut between = self.rare.range(from..).take_while(|(at, _)| *at < next);
         work.first.0.node != next.node || between.any(|(_, event)| event.weight == Weight::Headline)

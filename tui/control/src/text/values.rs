@@ -14,7 +14,9 @@ const DAY_MS: u64 = 86_400_000;
 
 /// `500ms`, `5s`, `2m`, `1h`, `7d`; fractions (`1.5s`) too. It is rounded to milliseconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let duration = parse(text).map(|exact| Duration::from_millis(ms(exact + Duration::from_micros(500))));
+    let duration = parse(text)
+        .filter(|_| !text.ends_with("us"))
+        .map(|exact| Duration::from_millis(ms(exact + Duration::from_micros(500))));
     duration.ok_or_else(|| "expected a duration such as 500ms, 5s, 2m, 1h or 7d".to_owned())
 }
 

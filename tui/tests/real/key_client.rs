@@ -1,0 +1,42 @@
+//! The library's client for keys and locks on a real cluster.
+
+use std::time::Duration;
+
+use raftdeck_shared::client::{Keys, Lock, LockError};
+use raftdeck_test_support::cluster::Cluster;
+use tokio::{io::AsyncReadExt as _, net::TcpListener, sync::oneshot};
+
+const TTL: Duration = Duration::from_secs(60);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dropped_acquire_keeps_its_place_and_can_be_called_again() {
+    let cluster = Cluster::with_options("--nodes 1");
+    let keys = Keys::new(&cluster.credentials(), [cluster.file.nodes[0].api.to_string()]).unwrap();
+    let (mut first, mut second) = (Lock::new(&keys, TTL).await.unwrap(), Lock::new(&keys, TTL).await.unwrap());
+    let held = first.acquire("nightly", "first", 1, |_| {}).await.unwrap();
+    let (waits, has_waited) = oneshot::channel();
+    tokio::select! {
+        token = second.acquire("nightly", "second", 1, |_| waits.send(()).unwrap()) => panic!("two holders: {token:?}"),
+        _ = has_waited => {}
+    }
+    first.hold_key("service/web", "a").await.unwrap();
+    assert!(matches!(second.hold_key("service/web", "a").await, Err(LockError::Exists(_))));
+    first.release().await.unwrap();
+    assert_eq!(second.acquire("nightly", "second", 1, |_| {}).await.unwrap(), held + 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_goes_to_the_next_node_when_its_node_dies() {
+    let cluster = Cluster::with_options("--nodes 1");
+    cluster.run("keys put colour blue");
+    let dying = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addresses = [dying.local_addr().unwrap().to_string(), cluster.file.nodes[0].api.to_string()];
+    tokio::spawn(async move {
+        let (mut connection, mut received) = (dying.accept().await.unwrap().0, Vec::new());
+        while !received.windows(6).any(|bytes| bytes == b"colour") {
+            assert_ne!(connection.read_buf(&mut received).await.unwrap(), 0);
+        }
+    });
+    let keys = Keys::new(&cluster.credentials(), addresses).unwrap();
+    assert_eq!(keys.get("colour").await.unwrap().unwrap().value, "blue");
+}
