@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -34,6 +34,8 @@ const PAGE_KEYS: i64 = 10_000;
 
 /// The pause after all nodes were tried.
 const PAUSE: Duration = Duration::from_millis(100);
+
+const NO_USER: &str = "etcdserver: user name is empty";
 
 /// One key, or a range of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,15 +92,27 @@ impl std::fmt::Debug for Keys {
 
 #[derive(Clone, Default)]
 struct Headers {
-    /// That of the last login.
-    token: Arc<Mutex<Option<AsciiMetadataValue>>>,
+    login: Arc<Mutex<Login>>,
     group: Option<GroupId>,
     needs_leader: bool,
 }
 
+#[derive(Default)]
+struct Login {
+    /// A node has given a token, or has said that the keys need none.
+    is_answered: bool,
+    token: Option<AsciiMetadataValue>,
+}
+
+impl Headers {
+    fn login(&self) -> MutexGuard<'_, Login> {
+        self.login.lock().expect("no holder panics")
+    }
+}
+
 impl Interceptor for Headers {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let token = self.token.lock().expect("no holder panics").clone();
+        let token = self.login().token.clone();
         let needs_leader = self.needs_leader.then(|| AsciiMetadataValue::from_static("true"));
         for (name, value) in
             [("token", token), (GROUP_HEADER, self.group.map(|group| group.0.into())), ("hasleader", needs_leader)]
@@ -131,17 +145,17 @@ impl Keys {
         Ok(Keys { nodes, at: Arc::default(), headers: Headers::default(), user, retry_for: Duration::from_secs(10) })
     }
 
-    /// Logs in as this user of etcd's Auth service when a node asks for one.
+    /// Logs in as this user of etcd's Auth service, if that is enabled.
     #[must_use]
     pub fn with_user(self, name: &str, password: &str) -> Keys {
-        let headers = Headers { token: Arc::default(), ..self.headers };
+        let headers = Headers { login: Arc::default(), ..self.headers };
         Keys { user: Some(format!("{name}:{password}").into()), headers, ..self }
     }
 
     /// Returns a client for the keys of a Raft group other than the first, over the connections of this one.
     #[must_use]
     pub fn in_group(&self, group: GroupId) -> Keys {
-        let headers = Headers { token: Arc::default(), group: Some(group), ..self.headers };
+        let headers = Headers { login: Arc::default(), group: Some(group), ..self.headers };
         Keys { at: Arc::new(group.position().into()), headers, ..self.clone() }
     }
 
@@ -301,16 +315,21 @@ impl Keys {
         loop {
             let at = self.at.load(Ordering::Relaxed) % self.nodes.len();
             let node = || InterceptedService::new(self.nodes[at].clone(), self.headers.clone());
-            let mut status = match in_time(send(node(), request.clone())).await {
+            // A node does not ask a caller with a certificate for a login: it would take it for the user of that name.
+            let logs_in_first = self.user().is_some() && !self.headers.login().is_answered;
+            let reply = match logs_in_first {
+                true => Err(Status::invalid_argument(NO_USER)),
+                false => in_time(send(node(), request.clone())).await,
+            };
+            let mut status = match reply {
                 Ok(reply) => return Ok(reply),
                 Err(status) => status,
             };
             let may_retry = started.elapsed() < self.retry_for;
-            let needs_login =
-                matches!(status.message(), "etcdserver: user name is empty" | "etcdserver: invalid auth token");
+            let needs_login = matches!(status.message(), NO_USER | "etcdserver: invalid auth token");
             if needs_login && (may_retry || !has_logged_in) {
                 has_logged_in = true;
-                match self.log_in(node()).await {
+                match self.log_in(node(), logs_in_first).await {
                     Ok(()) => continue,
                     Err(failure) => status = failure,
                 }
@@ -329,19 +348,25 @@ impl Keys {
         }
     }
 
-    async fn log_in(&self, node: Node) -> Result<(), Status> {
-        let user = self.user.as_deref().and_then(|user| user.split_once(':'));
-        let (name, password) = user.ok_or_else(|| {
+    fn user(&self) -> Option<(&str, &str)> {
+        self.user.as_deref()?.split_once(':')
+    }
+
+    async fn log_in(&self, node: Node, is_optional: bool) -> Result<(), Status> {
+        let (name, password) = self.user().ok_or_else(|| {
             Status::unauthenticated("the keys of this cluster need a user: set ETCDCTL_USER=NAME:PASSWORD")
         })?;
-        *self.headers.token.lock().expect("no holder panics") = None;
+        *self.headers.login() = Login::default();
         let request = pb::AuthPasswordRequest { name: name.into(), password: password.into() };
-        let reply =
-            in_time(AuthClient::new(node).authenticate(request)).await.map_err(|status| match status.code() {
-                Code::InvalidArgument => Status::unauthenticated(status.message()),
-                _ => status,
-            })?;
-        *self.headers.token.lock().expect("no holder panics") = reply.token.parse().ok();
+        let token = match in_time(AuthClient::new(node).authenticate(request)).await {
+            Ok(reply) => reply.token.parse().ok(),
+            Err(status) if is_optional && status.code() == Code::FailedPrecondition => None,
+            Err(status) if status.code() == Code::InvalidArgument => {
+                return Err(Status::unauthenticated(status.message()));
+            }
+            Err(status) => return Err(status),
+        };
+        *self.headers.login() = Login { is_answered: true, token };
         Ok(())
     }
 }

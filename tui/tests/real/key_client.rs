@@ -2,7 +2,13 @@
 
 use std::time::Duration;
 
-use raftdeck_shared::client::{Keys, Lock, LockError};
+use raftdeck_shared::{
+    client::{ClientError, Keys, Lock, LockError},
+    etcd::etcdserverpb::{
+        AuthRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, CompactionRequest, auth_client::AuthClient,
+        kv_client::KvClient,
+    },
+};
 use raftdeck_test_support::cluster::Cluster;
 use tokio::{io::AsyncReadExt as _, net::TcpListener, sync::oneshot};
 
@@ -39,4 +45,22 @@ async fn a_read_goes_to_the_next_node_when_its_node_dies() {
     });
     let keys = Keys::new(&cluster.credentials(), addresses).unwrap();
     assert_eq!(keys.get("colour").await.unwrap().unwrap().value, "blue");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_password_counts_beside_a_certificate() {
+    let cluster = Cluster::with_tls(1);
+    let address = cluster.file.nodes[0].api.to_string();
+    let keys = Keys::new(&cluster.credentials(), [address.clone()]).unwrap();
+    let revision = keys.clone().with_user("root", "r").put("before", "any user exists").await.unwrap();
+    let node = cluster.credentials().channel(&address).unwrap();
+    KvClient::new(node.clone()).compact(CompactionRequest { revision, ..Default::default() }).await.unwrap();
+    cluster.until("audit", &format!("Compact({revision})")).await;
+
+    let (mut auth, root) = (AuthClient::new(node), "root".to_owned());
+    auth.user_add(AuthUserAddRequest { name: root.clone(), password: "r".into(), options: None }).await.unwrap();
+    auth.user_grant_role(AuthUserGrantRoleRequest { user: root.clone(), role: root }).await.unwrap();
+    auth.auth_enable(AuthRequest {}).await.unwrap();
+    assert!(matches!(keys.put("a", "1").await, Err(ClientError::Refused { .. })));
+    keys.with_user("root", "r").put("a", "1").await.unwrap();
 }

@@ -81,7 +81,9 @@ impl Kv for Store {
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
         let store = self.enter(&request).await?;
-        let reply = store.run(Op::Compact { revision: request.into_inner().revision }).await?;
-        Ok(Response::new(pb::CompactionResponse { header: store.header(reply.revision) }))
+        let revision = request.into_inner().revision;
+        let reply = store.run(Op::Compact { revision }).await;
+        store.audit("Compact", vec![revision.to_string()], &reply);
+        Ok(Response::new(pb::CompactionResponse { header: store.header(reply?.revision) }))
     }
 }

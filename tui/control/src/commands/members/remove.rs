@@ -98,7 +98,8 @@ impl Execute for Remove {
                 } else if let Some(warning) = check(target, &before, member).await?.filter(|_| !self.force) {
                     return Err(format!("{warning}; --force removes it anyway").into());
                 }
-                self.remove(&client, member).await?;
+                let drained = format!("it is drained, which `raftdeck drain {} --undo` takes back", self.node);
+                self.remove(&client, member, (!view.groups().is_empty()).then_some(&drained)).await?;
                 (member.node, name(member), ms(start.elapsed()))
             }
             // An earlier call ended between the removal and the end of the process.
@@ -139,7 +140,7 @@ impl Remove {
     }
 
     /// Asks the leader to remove a member, and waits until it has left.
-    async fn remove(&self, client: &Client, member: &Member) -> Result<(), Failure> {
+    async fn remove(&self, client: &Client, member: &Member, if_refused: Option<&str>) -> Result<(), Failure> {
         let (id, name) = (member.node, name(member));
         let unfinished = |why: &str| {
             let how = format!("the cluster may still finish this, `raftdeck remove {name}` continues it");
@@ -149,6 +150,9 @@ impl Remove {
             |members: &MembersReply| members.members.iter().all(|m| m.node != id || m.role() == MemberRole::Outgoing);
         match begin(client, self.within, is_begun, async |left| client.remove_member(id, left).await).await {
             Err(ClientError::Unknown(why)) => return Err(unfinished(&why).into()),
+            Err(error) if let Some(state) = if_refused => {
+                return Err(format!("{name} is not removed: {error}; {state}").into());
+            }
             begun => begun?,
         }
         until(client, self.within, |members| {
