@@ -7,8 +7,8 @@ It runs in namespaces of its own, so it needs root, `unshare` and `ip`. Without 
 """
 
 import collections
-import fcntl
 import contextlib
+import fcntl
 import itertools
 import json
 import os
