@@ -9,7 +9,7 @@
 //! - of the statuses of a node only the newest is kept, so a slow screen shows it late but never shows an old one;
 //! - observations go into the bounded queue or are counted as dropped, so memory does not grow with a fast node;
 //! - a stream that broke is resumed where it ended (`from_seq` of the same process);
-//! - a node from which nothing arrives for [`SILENT_AFTER`] is reported as silent, whatever its connection says: a process
+//! - a node from which nothing arrives for `SILENT_AFTER` is reported as silent, whatever its connection says: a process
 //!   can hang while its machine keeps the connection open. This is the only place that decides it.
 
 use std::{

@@ -1,7 +1,7 @@
 //! The whole state of the console: the cluster now and in the past (`live`, `history`), and what the operator looks at. `update`
 //! changes it, and `views` draw it.
 //!
-//! The views draw [`Model::shown`]: the present or a moment of the past. Commands always apply to the present.
+//! The views draw `Model::shown`: the present or a moment of the past. Commands always apply to the present.
 
 pub(crate) mod bindings;
 pub(crate) mod form;

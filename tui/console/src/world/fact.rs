@@ -1,4 +1,4 @@
-//! What the console learns from outside: the facts that change the [`World`](super::World), each with its time.
+//! What the console learns from outside: the facts that change the `World`, each with its time.
 //!
 //! A recording is a list of these facts as JSON, so all names here are part of its format.
 
@@ -97,7 +97,7 @@ pub enum NodeMsg {
     },
     /// The stream is no longer silent.
     Heard,
-    /// The connection was lost; the next attempt is at this time, or [`NEVER`].
+    /// The connection was lost; the next attempt is at this time, or `NEVER`.
     Retrying {
         #[serde(alias = "at")]
         at_run_ms: u64,

@@ -1,14 +1,4 @@
 //! A running cluster, as seen from outside.
-//!
-//! - [`target`]: the cluster that a command line names;
-//! - [`view`]: what its nodes say of it, asked at the same time;
-//! - [`ask`]: requests to one node, with a time limit;
-//! - [`groups`]: leader, replicas and state of each Raft group;
-//! - [`placing`], [`select`]: changes of the placement table, and the option that selects a group;
-//! - [`keys`]: coordination keys;
-//! - [`members`]: the members as the leader lists them, and changes of them;
-//! - [`quorum`]: whether the cluster has a quorum, now and after a fault;
-//! - [`find`], [`wait`]: the node that a name means, and waiting for something to happen.
 
 pub mod diagnosis;
 pub mod groups;

@@ -1,10 +1,4 @@
 //! Scenarios and lessons outside of the simulator. The same files run on real clusters, judged by what the nodes report.
-//!
-//! - [`library`]: the lessons and scenarios in the binary; [`handout`]: a lesson as text;
-//! - [`real`]: a real cluster as the world of a scenario; `clients`: the requests of its clients; `host`: those of its programs;
-//! - [`state`]: what a step of a lesson needs of a cluster;
-//! - [`support`]: which commands a real cluster can execute;
-//! - [`throwaway`]: a cluster that is started for one scenario.
 
 mod clients;
 mod host;
