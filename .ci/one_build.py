@@ -1,7 +1,7 @@
 """Builds the tests, and fails if a command of the README would compile a crate again that is already compiled.
 
 The usual cause is a feature that only one side turns on. Turn it on in node/test-support/Cargo.toml if only the tests
-have it, and in node/Cargo.toml if only the console has it.
+have it, in node/Cargo.toml if only the console has it, and in tui/Cargo.toml if only the node has it.
 """
 
 import json
@@ -31,7 +31,9 @@ def features(package: str) -> set[str]:
 
 
 def main() -> None:
-    if differing := features("raftdeck-node") - features("raftdeck"):
+    node, console = features("raftdeck-node"), features("raftdeck")
+    shared = {tuple(crate.split()[:2]) for crate in console}
+    if differing := [crate for crate in node - console if tuple(crate.split()[:2]) in shared]:
         sys.exit("\n".join(["`cargo install` compiles these again for the node:", *sorted(differing)]))
     programs, tests = libraries("build"), libraries("test", "--no-run")
     if not all(programs.values()):
