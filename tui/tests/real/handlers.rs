@@ -156,8 +156,8 @@ async fn the_status_decides_if_the_body_breaks_off_or_hangs_and_the_log_says_so(
     }
 }
 
-#[test]
-fn a_proxy_gets_the_whole_url_or_is_asked_for_a_tunnel() {
+#[tokio::test]
+async fn a_proxy_gets_the_whole_url_or_is_asked_for_a_tunnel() {
     for (url, line) in [
         ("http://jobs.test/a", "POST http://jobs.test/a HTTP/1.1"),
         ("https://jobs.test/a", "CONNECT jobs.test:443 HTTP/1.1"),
@@ -174,7 +174,7 @@ fn a_proxy_gets_the_whole_url_or_is_asked_for_a_tunnel() {
             .env("https_proxy", &address)
             .env("SSL_CERT_FILE", cluster.path("certs/ca.crt"));
         cluster.spawn_as(0, &mut node);
-        cluster.up();
+        cluster.wait_for_leader().await;
         cluster.run("submit hook");
         let head = read_head(&proxy.accept().unwrap().0);
         assert!(head.starts_with(line) && head.to_lowercase().contains("proxy-authorization: basic dtpw"), "{head}");

@@ -31,12 +31,23 @@ pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
     let row =
         table.groups().get(&replica.group()).filter(|row| replica.group() != GroupId::FIRST && !row.uses(raft.id()));
     let is_left = raft.log().last().0 > Index(0) && !raft.in_touch() && replica.unanswered() == 0;
-    // After a recovery and a restart, the table may not list the only voter yet. It has the only copy.
-    if raft.membership().majority_of(|node| node == raft.id()) && !raft.is_superseded() {
+    // After a recovery and a restart, the table may not list the only voter yet. It has the only copy. A damaged one may instead
+    // have lost the entries of its move.
+    if is_only_voter(replica) && !raft.is_superseded() && !raft.is_damaged() {
         return false;
     }
     // A copy of the table that is older than the row which brought the replica here says nothing about it.
     is_left && row.is_some_and(|row| newest_epoch(replica) <= Some(row.epoch) && !is_forgotten(replica, row.epoch))
+}
+
+/// Whether a replica that has moved away may have entries that no other has. Then its data is set aside.
+#[must_use]
+pub fn may_be_only_copy(replica: &Replica) -> bool {
+    replica.raft().is_superseded() || is_only_voter(replica)
+}
+
+fn is_only_voter(replica: &Replica) -> bool {
+    replica.raft().membership().majority_of(|node| node == replica.raft().id())
 }
 
 /// Whether a table that was recovered may have lost the move that made this replica a voter.
@@ -67,7 +78,7 @@ fn newest_epoch(replica: &Replica) -> Option<Epoch> {
 #[cfg(test)]
 mod tests {
     use raftdeck_placement::Zone;
-    use raftdeck_raft::{Config, Entry, HardState, LogStart, Membership, NodeId, Restart, StorageId, Term};
+    use raftdeck_raft::{Config, Damage, Entry, HardState, LogStart, Membership, NodeId, Restart, StorageId, Term};
 
     use super::*;
     use crate::{group::Retention, storage::new_machine};
@@ -76,16 +87,19 @@ mod tests {
     fn the_only_voter_keeps_its_data_although_the_table_does_not_list_it() {
         let (group, node) = (GroupId(2), NodeId(4));
         let table = Table::new(&(1..=3).map(|id| (NodeId(id), Zone(0))).collect(), 2, 3).unwrap();
-        for (voters, has_moved) in [(vec![node], false), (vec![NodeId(1), NodeId(2), NodeId(3)], true)] {
+        let (others, lost) = (vec![NodeId(1), NodeId(2), NodeId(3)], Damage { until: Index(5), term: Term(1) });
+        for (voters, damage, has_moved, is_kept) in
+            [(vec![node], None, false, true), (vec![node], Some(lost), true, true), (others, None, true, false)]
+        {
             let restart = Restart {
-                hard: HardState { term: Term(1), ..HardState::default() },
+                hard: HardState { term: Term(1), damage, ..HardState::default() },
                 start: LogStart::default(),
                 entries: vec![Entry { index: Index(1), term: Term(1), kind: EntryKind::Noop }],
                 applied: Index(0),
             };
             let config = Config::new(node, StorageId(1), Membership::of(voters), 1);
             let replica = Replica::new(group, config, restart, new_machine(group), Retention::new(100, 1 << 20));
-            assert_eq!(has_moved_away(&replica, &table), has_moved);
+            assert_eq!((has_moved_away(&replica, &table), may_be_only_copy(&replica)), (has_moved, is_kept));
         }
     }
 }

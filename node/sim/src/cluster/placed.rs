@@ -141,9 +141,9 @@ impl Cluster {
     }
 
     fn delete(&mut self, id: NodeId) -> Result<(), Violation> {
-        let raft = self.replica(id).expect("the node is up").raft();
-        let (storage, is_superseded) = (raft.storage(), raft.is_superseded());
-        if is_superseded && !self.set_aside(id) {
+        let replica = self.replica(id).expect("the node is up");
+        let (storage, is_superseded) = (replica.raft().storage(), replica.raft().is_superseded());
+        if placement::may_be_only_copy(replica) && !self.set_aside(id) {
             return Ok(());
         }
         if !is_superseded && self.committed_membership().is_some_and(|membership| membership.counts(id, storage)) {

@@ -132,8 +132,7 @@ impl Disk {
     /// Replaces the data directory by a copy from before the last start, or empties it if there is none.
     pub(crate) fn restore_old_copy(&self) {
         // A new disk has also lost the files beside the directory, which expose a copy.
-        let is_recognizable = self.drive.storage_id().is_ok_and(|id| id.is_some());
-        if is_recognizable { self.drive.restore(&self.old_copy) } else { self.drive.wipe() }
+        if self.drive.has_id_file() { self.drive.restore(&self.old_copy) } else { self.drive.wipe() }
     }
 
     fn opened(&mut self) -> &mut Open {

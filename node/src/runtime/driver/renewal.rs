@@ -34,7 +34,7 @@ impl Driver {
             None => return Ok(()),
         };
         if has_moved && is_disk_idle && self.collected.is_empty() {
-            if self.replica.raft().is_superseded() {
+            if placement::may_be_only_copy(&self.replica) {
                 self.set_aside().await?;
             }
             self.delete_replica().await?;

@@ -209,6 +209,11 @@ impl Drive {
         self.shared().generation_file.clear();
     }
 
+    /// Whether the storage id is beside the data directory. This works also while the node is down.
+    pub(crate) fn has_id_file(&self) -> bool {
+        self.shared().id_file.is_some()
+    }
+
     /// All files as a reader sees them.
     #[must_use]
     pub fn save(&self) -> Image {
