@@ -327,7 +327,10 @@ impl Across {
 
     /// Records how parents have ended: by their history, or by what a machine remembers of one that has left memory.
     fn watch_parents(&mut self, groups: &[Cluster]) {
-        for (id, ends) in self.parents.iter_mut().filter(|(_, ends)| !ends.contains(&Some(JobState::Completed))) {
+        // A group that goes on from an older copy can end a completed job again, in another way.
+        let went_back = has_skipped(groups);
+        let may_change = |ends: &[Option<JobState>]| went_back || !ends.contains(&Some(JobState::Completed));
+        for (id, ends) in self.parents.iter_mut().filter(|(_, ends)| may_change(ends)) {
             for jobs in machines(&groups[place(*id)]) {
                 let history =
                     jobs.job(*id).into_iter().flat_map(|job| &job.history).filter_map(|event| match event.what {
