@@ -107,6 +107,15 @@ impl History {
         self.keys_of(span).map(move |(_, places)| self.existing(places, revision))
     }
 
+    /// Like [`History::scan`], with the name of each key.
+    pub(crate) fn scan_named<'a>(
+        &'a self,
+        span: &Span,
+        revision: i64,
+    ) -> impl Iterator<Item = (&'a Bytes, Option<&'a KeyValue>)> + use<'a> {
+        self.keys_of(span).map(move |(key, places)| (key, self.existing(places, revision)))
+    }
+
     /// Splits a range into a piece and the rest, and takes the size of the piece from `left`, which must not be 0. See
     /// [`crate::Keys::split_span`].
     pub(crate) fn split(&self, span: &Span, revision: i64, left: &mut usize) -> (Span, Option<Span>) {

@@ -375,6 +375,11 @@ impl Keys {
         self.history.scan(&Span::prefix(""), self.revision())
     }
 
+    /// The same from a key on, each with its name.
+    pub fn all_from(&self, first: bytes::Bytes) -> impl Iterator<Item = (&bytes::Bytes, Option<&KeyValue>)> {
+        self.history.scan_named(&Span { key: first, ..Span::prefix("") }, self.revision())
+    }
+
     /// The changes of a range from a revision on, with all those of each revision. Looks at about `limit` changes, and at most at
     /// twice as many. So it does not get past a revision with more than that: [`crate::Watches`] reads those in pieces.
     ///

@@ -28,6 +28,8 @@ pub(crate) struct Node {
     pub(crate) election_timer: ElectionTimer,
     /// When this node last heard the leader of its term; `None` if it has not, or may not rely on it any more.
     pub(crate) leader_heard_at: Option<u64>,
+    /// When there was the last sign of any leader. It decides nothing: it is only reported.
+    pub(crate) leader_seen_at: u64,
     pub(crate) transfer: Option<Transfer>,
     /// The other nodes are to campaign first, see [`Raft::let_others_campaign`](crate::Raft::let_others_campaign).
     pub(crate) lets_others_campaign: bool,
@@ -104,6 +106,7 @@ impl Node {
             agreed: Index(0),
             election_timer: ElectionTimer::new(config.seed),
             leader_heard_at: None,
+            leader_seen_at: 0,
             transfer: None,
             lets_others_campaign: false,
             last_read: ReadId(0),
@@ -264,7 +267,7 @@ impl Node {
         self.written.1.0 = self.written.1.0.saturating_sub(completed);
         self.log.forget_age(completed);
         self.messages_sent = 0;
-        self.now = 0;
+        (self.now, self.leader_seen_at) = (0, 0);
         self.election_timer.forget_age(self.config.seed);
         self.leader_heard_at = self.leader_heard_at.filter(|_| is_following).map(|_| 0);
         if let Some(transfer) = &mut self.transfer {

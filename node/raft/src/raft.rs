@@ -53,6 +53,9 @@ impl Raft {
     pub fn tick(&mut self) {
         self.node.now += 1;
         self.node.expire_transfer();
+        if matches!(self.role, Role::Leader(_)) {
+            self.node.leader_seen_at = self.node.now;
+        }
         match &mut self.role {
             Role::Leader(leader) if leader.has_lost_majority(&self.node) => {
                 self.become_follower(None, Cause::MajoritySilent);
@@ -199,7 +202,7 @@ impl Raft {
         self.link_lost(peer);
         let led = matches!(&self.role, Role::Follower { leader: Some(leader) } if *leader == peer);
         if led && !self.node.config.always_wait {
-            self.node.leader_heard_at = None;
+            (self.node.leader_heard_at, self.node.leader_seen_at) = (None, self.node.now);
             let min = self.node.config.heartbeat_ticks + 1;
             let max = min.max(self.node.config.election_ticks_min / 2);
             self.node.election_timer.shorten(self.node.now, (min, max));
@@ -267,7 +270,7 @@ impl Raft {
             self.node.end_transfer_to(leader);
             self.node.note_objector(leader);
         }
-        self.node.leader_heard_at = Some(self.node.now);
+        (self.node.leader_heard_at, self.node.leader_seen_at) = (Some(self.node.now), self.node.now);
         self.node.restart_election_timer();
         &mut self.node
     }

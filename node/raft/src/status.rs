@@ -127,15 +127,10 @@ impl Raft {
         self.node.leader_heard_at.map(|at| self.node.now - at)
     }
 
-    /// Ticks since the last sign of a leader: a message of it, or the news that its process is gone.
+    /// Ticks since the last sign of a leader: a message of it, the news that its process is gone, or that this node led.
     #[must_use]
     pub fn leaderless_ticks(&self) -> u64 {
-        match self.role {
-            Role::Leader(_) => 0,
-            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {
-                self.leader_heard_ticks_ago().unwrap_or_else(|| self.node.election_timer.elapsed(self.node.now))
-            }
-        }
+        self.node.now - self.node.leader_seen_at
     }
 
     /// What this leader knows of its followers; empty on other nodes.

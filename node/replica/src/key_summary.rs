@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raftdeck_keys::{KeyValue, Keys, LeaseRef, Span, lock_limit};
 use raftdeck_shared::{
     plain::escaped,
-    wire::{KeyRow, KeysSummary, LeaseRow, LockRow, WatchRow},
+    wire::{FindKeysRequest, KeyRow, KeysSummary, LeaseRow, LockRow, WatchRow},
 };
 
 /// Most rows of each list.
@@ -19,14 +19,17 @@ pub const LOOKED_AT_MAX: usize = 5_000;
 const KEY_BYTES_MAX: usize = 120;
 const VALUE_BYTES_MAX: usize = 40;
 
+/// Most bytes of a key or a value that a row has unchanged.
+const WHOLE_BYTES_MAX: usize = 4096;
+
 /// Summarizes a store. Its node has so many `watchers`, and the first of them watch `watched`.
 #[must_use]
 pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u64) -> KeysSummary {
     let places = places(keys);
     let locks_unknown = places.is_none();
     let places = places.unwrap_or_default();
-    let in_queues = places.chunk_by(|a, b| a.lock == b.lock).flat_map(|queue| queue.iter().enumerate());
-    let locks: Vec<_> = in_queues.take(ROWS_MAX).map(|(ahead, place)| lock_row(place, ahead, now_ms)).collect();
+    let locks: Vec<_> =
+        in_queues(&places).take(ROWS_MAX).map(|(ahead, place)| lock_row(place, ahead, now_ms)).collect();
     let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
     let others = keys.all().take(LOOKED_AT_MAX).flatten().filter(|key| !of_locks.contains(&key.key));
     let others: Vec<_> = others.take(ROWS_MAX).map(key_row).collect();
@@ -45,7 +48,59 @@ pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u6
         keys: others,
         leases,
         watches,
+        next: Bytes::new(),
     }
+}
+
+/// Finds the locks, keys and leases that have all words. `more_locks` and `more_leases` also count what was not looked at.
+#[must_use]
+pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSummary {
+    let words = Vec::from_iter(request.words.iter().map(|word| word.to_lowercase()));
+    let has_words = |texts: &[&str]| {
+        let text = texts.join(" ").to_lowercase();
+        words.iter().all(|word| text.contains(word))
+    };
+    let whole = |bytes: &Bytes| (bytes.len() <= WHOLE_BYTES_MAX).then(|| bytes.clone());
+    let mut found = KeysSummary { revision: keys.revision(), compacted: keys.compacted(), ..KeysSummary::default() };
+    let places = places(keys);
+    (found.key_count, found.locks_unknown) = (keys.len() as u64, places.is_none());
+    let places = places.unwrap_or_default();
+    let locks = in_queues(&places).map(|(ahead, place)| LockRow {
+        whole_key: whole(&place.key.key).unwrap_or_default(),
+        ..lock_row(place, ahead, now_ms)
+    });
+    let mut locks = locks.filter(|row| has_words(&[&row.lock, &row.client, &format!("{:x}", row.lease)]));
+    found.locks = locks.by_ref().take(ROWS_MAX).collect();
+    found.more_locks = locks.count() as u64;
+
+    let rows = keys.lease_refs().take(LOOKED_AT_MAX).map(|lease| lease_row(lease, now_ms));
+    let (mut looked_at, is_wanted) = (0, |row: &LeaseRow| has_words(&[&format!("{:x}", row.lease), &row.first_key]));
+    found.leases = rows.inspect(|_| looked_at += 1).filter(is_wanted).take(ROWS_MAX).collect();
+    found.more_leases = (keys.lease_count() - looked_at) as u64;
+
+    let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
+    for (looked_at, (name, key)) in keys.all_from(request.from.clone()).enumerate() {
+        if looked_at == LOOKED_AT_MAX || found.keys.len() == ROWS_MAX {
+            found.next = name.clone();
+            break;
+        }
+        let Some((key, row)) = key.filter(|_| !of_locks.contains(name)).map(|key| (key, key_row(key))) else {
+            continue;
+        };
+        if has_words(&[&row.key, &row.value]) {
+            found.keys.push(KeyRow {
+                whole_key: whole(name).unwrap_or_default(),
+                whole_value: whole(&key.value),
+                ..row
+            });
+        }
+    }
+    found
+}
+
+/// Each place with the number of those ahead of it.
+fn in_queues<'a>(places: &'a [Place<'a>]) -> impl Iterator<Item = (usize, &'a Place<'a>)> {
+    places.chunk_by(|a, b| a.lock == b.lock).flat_map(|queue| queue.iter().enumerate())
 }
 
 /// A place in the queue of a lock.
@@ -82,12 +137,14 @@ fn lock_row(Place { lock, key, lease }: &Place<'_>, ahead: usize, now_ms: u64) -
         client: excerpt(&key.value, VALUE_BYTES_MAX),
         lease: lease.id.0,
         left_s: left_s(*lease, now_ms),
+        whole_key: Bytes::new(),
     }
 }
 
 fn key_row(key: &KeyValue) -> KeyRow {
-    let value = excerpt(&key.value, VALUE_BYTES_MAX);
-    KeyRow { key: excerpt(&key.key, KEY_BYTES_MAX), value, modified: key.modified, lease: key.lease.0 }
+    let (value, value_bytes) = (excerpt(&key.value, VALUE_BYTES_MAX), key.value.len() as u64);
+    let (modified, lease) = (key.modified, key.lease.0);
+    KeyRow { key: excerpt(&key.key, KEY_BYTES_MAX), value, modified, lease, value_bytes, ..KeyRow::default() }
 }
 
 fn lease_row(lease: LeaseRef<'_>, now_ms: u64) -> LeaseRow {

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use raftdeck_jobs::{HandlerStatistics, Jobs, Name, QueueCounts};
+use raftdeck_jobs::{HandlerStatistics, JobState, Jobs, Name, QueueCounts};
 use raftdeck_placement::{State, Table, report};
 use raftdeck_raft::{Index, PeerView, Raft, RoleKind, Sending};
 use raftdeck_shared::wire;
@@ -69,6 +69,7 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         generation: raft.origin().generation,
         second_copy: raft.is_second_copy(),
         live_jobs: state.jobs.live_count() as u64,
+        job_counts: JobState::ALL.map(|of| state.jobs.total_counts().get(of)).into(),
         settled_epoch: report.as_ref().map(|report| report.epoch.0),
         has_moved: report.is_some_and(|report| report.has_moved),
         ..Default::default()

@@ -34,6 +34,8 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/raftdeck.v1.Admin/Observe"
         | "/raftdeck.v1.Admin/Audit"
         | "/raftdeck.v1.Admin/LogRange"
+        | "/raftdeck.v1.Admin/ProcessLog"
+        | "/raftdeck.v1.Admin/FindKeys"
         | "/raftdeck.v1.Admin/SummarizeKeys" => READERS,
         "/raftdeck.v1.Admin/Backup"
         | "/raftdeck.v1.Groups/Place"

@@ -15,7 +15,7 @@ use std::{
 };
 
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
-use raftdeck_host::{legacy, resources::free_space};
+use raftdeck_host::{legacy, resources::free_space, telemetry::recent_log::RecentLog};
 use raftdeck_replica::storage::StorageError;
 use raftdeck_shared::{
     cluster::{ClusterFile, Given, NodeEntry, SETTINGS, SWITCH},
@@ -36,6 +36,7 @@ use tracing_subscriber::{
 use super::{
     check, health_check,
     node::{self, NodeError, Options},
+    tab,
 };
 
 /// A wrapper may pass on a signal that the node has got by itself. That is no second one.
@@ -177,7 +178,9 @@ async fn health(which: &Which, given: &[Given]) -> i32 {
 
 async fn run_node(run: Run, given: &[Given]) -> i32 {
     let (log_file, log_format) = (run.log_file.clone(), run.log_format);
-    let Err(error) = start(run, given).await else { return 0 };
+    let ended = start(run, given).await;
+    tab::close();
+    let Err(error) = ended else { return 0 };
     let line = format!("error: {error}");
     match log_format {
         LogFormat::Json => error!("{error}"),
@@ -224,12 +227,15 @@ async fn start(run: Run, given: &[Given]) -> anyhow::Result<()> {
 fn start_log(file: Option<PathBuf>, format: LogFormat) -> anyhow::Result<()> {
     let filter = std::env::var("RUST_LOG").ok().and_then(|levels| levels.parse::<Targets>().ok());
     let filter = filter.unwrap_or_else(|| "info,h2=warn,tonic=warn".parse().expect("a valid filter"));
+    let is_tab = format == LogFormat::Text && tab::open(file.as_deref());
+    let stderr = if is_tab { BoxMakeWriter::new(tab::Lines::default) } else { BoxMakeWriter::new(io::stderr) };
+    let stderr = RecentLog::default.and(stderr);
     let writer = match file {
-        None => BoxMakeWriter::new(io::stderr),
+        None => BoxMakeWriter::new(stderr),
         Some(path) => {
             let open = File::options().create(true).append(true).open(&path);
             let file = open.map_err(|e| anyhow::anyhow!("log file {}: {e}", path.display()))?;
-            BoxMakeWriter::new(io::stderr.and(Mutex::new(file)))
+            BoxMakeWriter::new(stderr.and(Mutex::new(file)))
         }
     };
     let log = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false).with_writer(writer);

@@ -6,3 +6,4 @@ mod health_check;
 pub mod node;
 pub(crate) mod planned_stop;
 pub(crate) mod service_manager;
+mod tab;

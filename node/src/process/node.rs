@@ -43,7 +43,7 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tracing::{Instrument as _, Span, debug, info, info_span};
 
-use super::{planned_stop, service_manager};
+use super::{planned_stop, service_manager, tab};
 use crate::{
     access::{Gate, Tls, audit_log::Audit},
     api::{self, GroupParts, StateDb, etcd},
@@ -243,6 +243,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         tokio::spawn(problems::check_loopback_name(Arc::clone(&context), name));
     }
     tokio::spawn(report);
+    tab::follow(&context);
     if let Some(etcd) = &node.etcd {
         info!("clients of etcd are served at {etcd}");
     }

@@ -235,6 +235,8 @@ macro_rules! services_with {
                 heal_faults(HealFaultsRequest) -> HealFaultsReply;
                 audit(AuditRequest) -> AuditReply;
                 summarize_keys(SummarizeKeysRequest) -> KeysSummary;
+                find_keys(FindKeysRequest) -> KeysSummary;
+                process_log(ProcessLogRequest) -> ProcessLogReply;
                 members(MembersRequest) -> MembersReply;
                 add_member(AddMemberRequest) -> ChangeReply;
                 remove_member(RemoveMemberRequest) -> ChangeReply;

@@ -36,8 +36,8 @@ pub(super) struct Router {
     /// Names no group, so that a node sends its calls to the groups.
     unrouted: OnceLock<Box<Client>>,
     turn: AtomicUsize,
-    /// Where the last page of jobs ended.
-    pub(super) cursor: Arc<Mutex<Option<Cursor>>>,
+    /// Where the last page of jobs began, and where it ended.
+    pub(super) cursor: Arc<Mutex<Vec<Cursor>>>,
 }
 
 impl Default for Router {

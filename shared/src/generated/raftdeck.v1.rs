@@ -478,7 +478,7 @@ pub mod fault_spec {
         ElectionTimeout(super::ElectionTimeoutFault),
     }
 }
-/// The process aborts at once, with no clean-up.
+/// The process ends at once, as by SIGKILL.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -902,6 +902,9 @@ pub struct GroupStatus {
     /// it has halted, because the group was founded before its log began
     #[prost(bool, tag = "16")]
     pub second_copy: bool,
+    /// as `QueueStatus.counts`, of all its queues; empty from releases before 0.3.0
+    #[prost(uint64, repeated, tag = "17")]
+    pub job_counts: ::prost::alloc::vec::Vec<u64>,
     /// The node's copy of the placement table; empty until group 1 has had a leader.
     #[prost(uint64, tag = "20")]
     pub epoch: u64,
@@ -6546,6 +6549,15 @@ impl MessageError {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SummarizeKeysRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindKeysRequest {
+    /// the first key to look at
+    #[prost(bytes = "bytes", tag = "1")]
+    pub from: ::prost::bytes::Bytes,
+    /// at most 16; each is part of a row's names or values as they are shown, in any case
+    #[prost(string, repeated, tag = "2")]
+    pub words: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 /// Each list has at most 100 rows; its `more_` field counts what it leaves out. Keys and values are shortened and escaped.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -6579,6 +6591,9 @@ pub struct KeysSummary {
     pub watches: ::prost::alloc::vec::Vec<WatchRow>,
     #[prost(uint64, tag = "12")]
     pub more_watchers: u64,
+    /// `FindKeys` only: `from` of the next call; empty after the last key
+    #[prost(bytes = "bytes", tag = "13")]
+    pub next: ::prost::bytes::Bytes,
 }
 /// A client that holds a lock or waits for it. An election is a lock, too.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -6598,6 +6613,9 @@ pub struct LockRow {
     pub lease: i64,
     #[prost(uint64, tag = "6")]
     pub left_s: u64,
+    /// `FindKeys` only, up to 4096 bytes
+    #[prost(bytes = "bytes", tag = "7")]
+    pub whole_key: ::prost::bytes::Bytes,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -6611,6 +6629,14 @@ pub struct KeyRow {
     pub modified: i64,
     #[prost(int64, tag = "4")]
     pub lease: i64,
+    /// `FindKeys` only, up to 4096 bytes
+    #[prost(bytes = "bytes", tag = "5")]
+    pub whole_key: ::prost::bytes::Bytes,
+    /// likewise
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    pub whole_value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(uint64, tag = "7")]
+    pub value_bytes: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -6636,6 +6662,14 @@ pub struct WatchRow {
     pub span: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub watchers: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProcessLogRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProcessLogReply {
+    /// oldest first
+    #[prost(string, repeated, tag = "1")]
+    pub lines: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditRequest {
@@ -6685,6 +6719,9 @@ pub struct NodeStatus {
     /// a debug build, whose speed says little
     #[prost(bool, tag = "11")]
     pub unoptimized: bool,
+    /// only in the first status of `Observe`: its reader, as this node sees it
+    #[prost(message, optional, tag = "12")]
+    pub caller: ::core::option::Option<Origin>,
     #[prost(uint64, tag = "20")]
     pub group: u64,
     #[prost(enumeration = "Role", tag = "21")]
@@ -6716,7 +6753,7 @@ pub struct NodeStatus {
     /// of the membership below; in a joint one, of both sets
     #[prost(uint64, repeated, tag = "31")]
     pub voters: ::prost::alloc::vec::Vec<u64>,
-    /// since the last message of a leader, or since its process ended
+    /// since the last message of a leader, since its process ended, or since this node led
     #[prost(uint64, tag = "32")]
     pub heard_ms: u64,
     /// until this node would start a pre-vote
@@ -7043,6 +7080,9 @@ pub struct LogRow {
     pub payload_bytes: u64,
     #[prost(bytes = "bytes", tag = "6")]
     pub payload: ::prost::bytes::Bytes,
+    /// only if `limit` is 1: its calls and their jobs in words, in at most 500 lines
+    #[prost(string, repeated, tag = "7")]
+    pub details: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InjectFaultRequest {
@@ -7685,6 +7725,53 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("raftdeck.v1.Admin", "SummarizeKeys"));
             self.inner.unary(req, path, codec).await
         }
+        /// The same, with the locks, keys and leases that match. Its rows have their keys unchanged, too.
+        pub async fn find_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindKeysRequest>,
+        ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Admin/FindKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Admin", "FindKeys"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The last lines that this process has written to its own log: at most 2000, of at most 2000 bytes each.
+        pub async fn process_log(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ProcessLogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProcessLogReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Admin/ProcessLog",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Admin", "ProcessLog"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The leader answers the requests below. Any other node refuses them with FAILED_PRECONDITION and the header
         /// `raftdeck-leader`, as the job service does. The codes mean:
         /// - FAILED_PRECONDITION: not done; another node, or this one a moment later, may do it.
@@ -7871,6 +7958,16 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::SummarizeKeysRequest>,
         ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status>;
+        /// The same, with the locks, keys and leases that match. Its rows have their keys unchanged, too.
+        async fn find_keys(
+            &self,
+            request: tonic::Request<super::FindKeysRequest>,
+        ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status>;
+        /// The last lines that this process has written to its own log: at most 2000, of at most 2000 bytes each.
+        async fn process_log(
+            &self,
+            request: tonic::Request<super::ProcessLogRequest>,
+        ) -> std::result::Result<tonic::Response<super::ProcessLogReply>, tonic::Status>;
         /// The leader answers the requests below. Any other node refuses them with FAILED_PRECONDITION and the header
         /// `raftdeck-leader`, as the job service does. The codes mean:
         /// - FAILED_PRECONDITION: not done; another node, or this one a moment later, may do it.
@@ -8317,6 +8414,92 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SummarizeKeysSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Admin/FindKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindKeysSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::FindKeysRequest>
+                    for FindKeysSvc<T> {
+                        type Response = super::KeysSummary;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::find_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindKeysSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Admin/ProcessLog" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProcessLogSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::ProcessLogRequest>
+                    for ProcessLogSvc<T> {
+                        type Response = super::ProcessLogReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProcessLogRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::process_log(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProcessLogSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -179,7 +179,8 @@ impl Faults {
         }
         if let Fault::Kill(_) = fault {
             warn!("killed by a fault: {label}");
-            std::process::abort()
+            let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
+            std::process::abort() // The first process of a container ignores its own SIGKILL.
         }
         self.add(fault, Instant::now() + ttl, label)
     }

@@ -4,5 +4,6 @@ pub(crate) mod counters;
 pub mod latency;
 pub mod observer;
 pub mod problems;
+pub mod recent_log;
 #[cfg(feature = "otel")]
 pub mod traces;

@@ -1,6 +1,7 @@
 //! The admin service: status, log ranges, faults, and changes of the cluster (see [`membership`]).
 
 mod backup;
+mod entry_text;
 mod membership;
 mod observe;
 mod observer_slots;
@@ -8,10 +9,9 @@ mod observer_slots;
 use std::sync::Arc;
 
 use raftdeck_host::faults::FaultError;
-use raftdeck_raft::{EntryKind, Index};
+use raftdeck_raft::Index;
 use raftdeck_replica::{
     codec::message::entry_to_wire,
-    group::{Command, Op},
     status::{add_statistics, named_queues, page_of_queues},
 };
 use raftdeck_shared::wire::{self, admin_server::Admin, operator_request::Request as Asked};
@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status};
 
 use self::{
     backup::{Backups, Parts},
+    entry_text::{details, is_secret, summary},
     observe::{Events, Readers},
 };
 use super::{
@@ -85,7 +86,7 @@ impl Admin for AdminService {
     async fn observe(&self, request: Request<wire::ObserveRequest>) -> Result<Response<Self::ObserveStream>, Status> {
         let caller = Caller::of(&request);
         let permit = caller.take(Resource::Observers, 1)?;
-        self.readers.begin(request.into_inner(), caller.address, permit).map(Response::new)
+        self.readers.begin(request.into_inner(), &caller, permit).map(Response::new)
     }
 
     async fn log_range(
@@ -112,10 +113,11 @@ impl Admin for AdminService {
             .map(|entry| {
                 let is_secret = is_secret(&entry.kind, hides_keys);
                 let summary = if is_secret { "operations on keys or their users".into() } else { summary(&entry.kind) };
+                let details = if limit == 1 && !is_secret { details(&entry.kind) } else { Vec::new() };
                 let wire::LogEntry { index, term, kind, payload, membership: _ } = entry_to_wire(entry);
                 let payload_bytes = payload.len() as u64;
                 let payload = if with_payload && !is_secret { payload } else { bytes::Bytes::new() };
-                wire::LogRow { index, term, kind, summary, payload_bytes, payload }
+                wire::LogRow { index, term, kind, summary, payload_bytes, payload, details }
             })
             .collect();
         Ok(Response::new(wire::LogRangeReply { first: first.0, last: last.0, rows }))
@@ -174,6 +176,17 @@ impl Admin for AdminService {
         self.keys.summarize(&request).await.map(Response::new)
     }
 
+    async fn find_keys(&self, request: Request<wire::FindKeysRequest>) -> Result<Response<wire::KeysSummary>, Status> {
+        self.keys.find_rows(request).await.map(Response::new)
+    }
+
+    async fn process_log(
+        &self,
+        _: Request<wire::ProcessLogRequest>,
+    ) -> Result<Response<wire::ProcessLogReply>, Status> {
+        Ok(Response::new(wire::ProcessLogReply { lines: raftdeck_host::telemetry::recent_log::lines() }))
+    }
+
     async fn members(&self, _: Request<wire::MembersRequest>) -> Result<Response<wire::MembersReply>, Status> {
         membership::members(&self.context).await.map(Response::new)
     }
@@ -219,32 +232,4 @@ impl Admin for AdminService {
 
 fn stopping(error: &RequestError) -> Status {
     Status::unavailable(error.to_string())
-}
-
-/// Whether an entry has the hash of a password, or keys that not every reader of the log may see.
-fn is_secret(kind: &EntryKind, hides_keys: bool) -> bool {
-    let EntryKind::Command(bytes) = kind else { return false };
-    let mut calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
-    calls
-        .any(|call| matches!(call.op, Op::Keys(op) if hides_keys || matches!(op.split().1, raftdeck_keys::Op::Auth(_))))
-}
-
-fn summary(kind: &EntryKind) -> String {
-    let bytes = match kind {
-        EntryKind::Noop => return "a leader's first entry".into(),
-        EntryKind::Membership(m) if m.is_joint() => return "membership: joint".into(),
-        EntryKind::Membership(m) => {
-            return format!("membership: {} voters, {} learners", m.voters.len(), m.learners.len());
-        }
-        EntryKind::Command(bytes) => bytes,
-    };
-    match Command::decode(bytes) {
-        Err(error) => error.to_string(),
-        Ok(Command { calls, .. }) => match &calls[..] {
-            [first] => first.op.to_string(),
-            [first, last] if last.op.records_origin() => first.op.to_string(),
-            [first, rest @ ..] => format!("{} and {} more calls", first.op, rest.len()),
-            [] => "no calls".into(),
-        },
-    }
 }

@@ -3,7 +3,7 @@
 //! All of this runs on the thread that also sends heartbeats. So the number of readers is limited, they share the statuses that
 //! are made, and the more there are, the less often each gets a message.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use raftdeck_host::{clock::wall_ms, legacy, telemetry::observer::Page};
 use raftdeck_shared::{
@@ -19,7 +19,7 @@ use tonic::Status;
 
 use super::observer_slots::{OBSERVERS_MAX, Slots};
 use crate::{
-    access::Permit,
+    access::{Caller, Permit},
     context::NodeContext,
     handle::{ReplicaState, RequestError},
 };
@@ -84,18 +84,19 @@ impl Readers {
     pub(super) fn begin(
         &self,
         request: wire::ObserveRequest,
-        client: Option<SocketAddr>,
+        caller: &Caller,
         permit: Option<Permit>,
     ) -> Result<Events, Status> {
         let full = || Status::resource_exhausted(format!("this node has {OBSERVERS_MAX} observers, the limit"));
-        let mut slot = self.0.slots.take(client).ok_or_else(full)?;
+        let mut slot = self.0.slots.take(caller.address).ok_or_else(full)?;
         let (events, outgoing) = mpsc::channel(WAITING_MAX);
         let (context, readers, position) = (Arc::clone(&self.0.context), Arc::clone(&self.0), self.0.count() - 1);
         let reader =
             Reader { context, readers, _permit: permit, request, events: events.clone(), sent_at: Instant::now() };
+        let caller = caller.origin();
         tokio::spawn(async move {
             tokio::select! {
-                () = reader.run(position) => {}
+                () = reader.run(position, caller) => {}
                 () = slot.lost() => drop(events.send(Err(full())).await), // Fails if the reader has gone.
             }
         });
@@ -145,7 +146,7 @@ struct Reader {
 impl Reader {
     /// Sends events until the reader disconnects. A slow reader never delays the node: it loses observations.
     /// `position` counts the readers before this one: it staggers the messages of readers that connect at the same time.
-    async fn run(mut self, position: u32) {
+    async fn run(mut self, position: u32, caller: wire::Origin) {
         let mut newest = self.context.observer.newest();
         let same_boot = self.request.boot_id == self.context.observer.boot_id();
         let mut next = match self.request.from_seq {
@@ -156,7 +157,8 @@ impl Reader {
         };
         let mut pulses = Vec::new();
         // Past observations are sent now: on an idle node, the next one may be far away.
-        if !self.send_status(Event::Snapshot, next, &mut pulses).await || !self.send_observations(&mut next).await {
+        let snapshot = |status| Event::Snapshot(wire::NodeStatus { caller: Some(caller), ..status });
+        if !self.send_status(snapshot, next, &mut pulses).await || !self.send_observations(&mut next).await {
             return;
         }
         let begun = Instant::now();
@@ -192,7 +194,7 @@ impl Reader {
     /// Sends a status with everything before observation `next`.
     async fn send_status(
         &mut self,
-        wrap: fn(wire::NodeStatus) -> Event,
+        wrap: impl FnOnce(wire::NodeStatus) -> Event,
         next: u64,
         pulses: &mut Vec<ReplicaState>,
     ) -> bool {

@@ -58,5 +58,6 @@ pub(crate) fn confine_status(status: &mut wire::NodeStatus, principal: &Principa
     if principal.queues().is_some() {
         status.queues.retain(|queue| principal.may_use(&queue.name));
         (status.other_queues, status.other_queue_count) = (None, 0);
+        status.groups.iter_mut().for_each(|group| group.job_counts.clear());
     }
 }

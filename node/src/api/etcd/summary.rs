@@ -1,13 +1,27 @@
 //! Serves the summary of the keys to the console.
 
 use raftdeck_host::clock::wall_ms;
-use raftdeck_replica::key_summary::{LOOKED_AT_MAX, summarize_keys};
-use raftdeck_shared::wire::KeysSummary;
+use raftdeck_replica::key_summary::{LOOKED_AT_MAX, find_keys, summarize_keys};
+use raftdeck_shared::wire::{FindKeysRequest, KeysSummary};
 use tonic::{Request, Status};
 
 use super::Store;
 
+/// Most words of a search.
+const WORDS_MAX: usize = 16;
+
 impl Store {
+    /// While authentication is enabled, only root may search.
+    pub(crate) async fn find_rows(&self, request: Request<FindKeysRequest>) -> Result<KeysSummary, Status> {
+        self.enter(&request).await?.check(|rights| rights.check_root())?;
+        let request = request.into_inner();
+        let words = request.words.len();
+        if words > WORDS_MAX {
+            return Err(Status::invalid_argument(format!("the search has {words} words, the limit is {WORDS_MAX}")));
+        }
+        self.query(move |keys| find_keys(keys, &request, wall_ms())).await
+    }
+
     /// While authentication is enabled, only root gets rows. Other callers get the counts.
     pub(crate) async fn summarize<T>(&self, request: &Request<T>) -> Result<KeysSummary, Status> {
         let store = self.enter(request).await?;

@@ -1,0 +1,77 @@
+//! Log entries in words.
+
+use raftdeck_jobs::NewJob;
+use raftdeck_raft::EntryKind;
+use raftdeck_replica::group::{Command, Op};
+
+/// Most lines of the details of an entry.
+const LINES_MAX: usize = 500;
+
+/// Whether an entry has the hash of a password, or keys that not every reader of the log may see.
+pub(super) fn is_secret(kind: &EntryKind, hides_keys: bool) -> bool {
+    let EntryKind::Command(bytes) = kind else { return false };
+    let mut calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
+    calls
+        .any(|call| matches!(call.op, Op::Keys(op) if hides_keys || matches!(op.split().1, raftdeck_keys::Op::Auth(_))))
+}
+
+pub(super) fn summary(kind: &EntryKind) -> String {
+    let bytes = match kind {
+        EntryKind::Noop => return "a leader's first entry".into(),
+        EntryKind::Membership(m) if m.is_joint() => return "membership: joint".into(),
+        EntryKind::Membership(m) => {
+            return format!("membership: {} voters, {} learners", m.voters.len(), m.learners.len());
+        }
+        EntryKind::Command(bytes) => bytes,
+    };
+    match Command::decode(bytes) {
+        Err(error) => error.to_string(),
+        Ok(Command { calls, .. }) => match &calls[..] {
+            [first] => first.op.to_string(),
+            [first, last] if last.op.records_origin() => first.op.to_string(),
+            [first, rest @ ..] => format!("{} and {} more calls", first.op, rest.len()),
+            [] => "no calls".into(),
+        },
+    }
+}
+
+/// A line for each call, and below it one for each of its jobs. Payloads and results are left out.
+pub(super) fn details(kind: &EntryKind) -> Vec<String> {
+    let bytes = match kind {
+        EntryKind::Noop => return Vec::new(),
+        EntryKind::Membership(members) => {
+            let voters = members.voters.iter().map(|node| format!("voter {node}"));
+            let outgoing = members.outgoing.iter().map(|node| format!("outgoing voter {node}"));
+            return voters
+                .chain(outgoing)
+                .chain(members.learners.keys().map(|node| format!("learner {node}")))
+                .collect();
+        }
+        EntryKind::Command(bytes) => bytes,
+    };
+    let calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
+    let mut lines = calls.flat_map(|call| [vec![call.op.to_string()], jobs(&call.op)].concat());
+    let mut shown = Vec::from_iter(lines.by_ref().take(LINES_MAX - 1));
+    shown.extend(Some(lines.count()).filter(|more| *more > 0).map(|more| format!("and {more} more lines")));
+    shown
+}
+
+fn jobs(op: &Op) -> Vec<String> {
+    use raftdeck_jobs::Op::{Ack, Fail, Heartbeat, Submit, SubmitChecked, SubmitWith};
+    let new = |NewJob { handler, queue, priority, payload, .. }: &NewJob| {
+        format!("  handler {handler}, queue {queue}, priority {priority}, payload of {} bytes", payload.len())
+    };
+    match op {
+        Op::Jobs(Submit(submit)) => submit.jobs.iter().map(new).collect(),
+        Op::Jobs(SubmitWith(submit)) => submit.jobs.iter().map(|(job, _)| new(job)).collect(),
+        Op::Jobs(SubmitChecked(checked)) => checked.submit.jobs.iter().map(|(job, _)| new(job)).collect(),
+        Op::Jobs(Ack(all)) => {
+            all.acks.iter().map(|ack| format!("  job {}, result of {} bytes", ack.job.0, ack.result.len())).collect()
+        }
+        Op::Jobs(Fail(all)) => {
+            all.failures.iter().map(|one| format!("  job {}: {:.200}", one.job.0, one.error)).collect()
+        }
+        Op::Jobs(Heartbeat(all)) => all.leases.iter().map(|lease| format!("  job {}", lease.job.0)).collect(),
+        _ => Vec::new(),
+    }
+}
