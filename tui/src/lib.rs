@@ -18,7 +18,7 @@ pub mod trials;
 
 use std::process::ExitCode;
 
-use clap::{FromArgMatches as _, error::ErrorKind};
+use clap::{CommandFactory as _, FromArgMatches as _, error::ErrorKind};
 use raftdeck_control::{
     cluster::{ClusterArgs, Target, View},
     failure::{self, Failure},
@@ -44,7 +44,7 @@ pub fn main() -> ExitCode {
     let parser = help::parser(std::env::args().skip(1)).mut_subcommands(|verb| verb.arg_required_else_help(false));
     let parsed = parser.try_get_matches();
     let done = match parsed.and_then(|given| Cli::from_arg_matches(&given)) {
-        Ok(call) => run(&call),
+        Ok(call) => in_context(call).and_then(|call| run(&call)),
         Err(error) if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) => {
             // A closed pipe is no error here.
             let _ = error.print();
@@ -56,6 +56,22 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }
+}
+
+/// Puts the cluster that `--context` names in the place of the options that name one.
+fn in_context(mut call: Cli) -> Result<Cli, Failure> {
+    call.console_args.verbs = Some(Cli::command);
+    if let Some((cluster_args, read_only)) = raftdeck_console::context(&call.console_args).map_err(Failure::Usage)? {
+        if call.cluster_args != ClusterArgs::default() {
+            return Err(Failure::Usage(
+                "--context names a cluster and its credentials; leave out the other options for them".into(),
+            ));
+        }
+        call.cluster_args = cluster_args;
+        // The console may go on to another context.
+        call.console_args.read_only |= read_only && call.verb.is_some();
+    }
+    Ok(call)
 }
 
 fn run(call: &Cli) -> Result<(), Failure> {
@@ -104,7 +120,9 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         return Ok(raftdeck_console::run(&target()?, console_args).await?);
     };
     if console_args.read_only && changes_cluster(verb, cluster_args) {
-        return Err(Failure::Usage("--read-only allows no command that changes the cluster".into()));
+        let what =
+            console_args.context.as_ref().map_or("--read-only".into(), |name| format!("the read-only context {name}"));
+        return Err(Failure::Usage(format!("{what} allows no command that changes the cluster")));
     }
     match verb {
         Verb::Demo(args) => demo::run(args, console_args, out).await,

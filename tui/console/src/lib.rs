@@ -15,11 +15,13 @@
 //! - A node that is down is shown as down; it never ends the console.
 //!
 //! The layers, each of which imports only those before it: `style` is how text looks; `world` is the cluster at one moment;
-//! `history` is the same at any time; `model` adds what the operator looks at; `update` changes the model; `views` draw it; `io`
+//! `history` is the same at any time; `lists` declares each list;
+//! `model` adds what the operator looks at; `update` changes the model; `views` draw it; `io`
 //! has the event loop, the network, the terminal and files.
 
 pub mod history;
 pub mod io;
+pub(crate) mod lists;
 pub mod model;
 pub mod style;
 #[cfg(test)]
@@ -36,7 +38,6 @@ use raftdeck_control::{
     signals::Signals,
 };
 use raftdeck_scenario::lesson::Lesson;
-use raftdeck_shared::client::Client;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -54,12 +55,15 @@ use crate::{
     },
     model::{Model, lesson::Progress, msg::Msg},
     update::{playback, update},
-    world::fact::{Fact, Slot},
+    world::fact::Fact,
 };
 
 pub use self::{
     history::simulation::Simulation,
-    io::{headless::Headless, settings::ConsoleArgs},
+    io::{
+        headless::Headless,
+        settings::{ConsoleArgs, context},
+    },
     style::theme::Theme,
 };
 
@@ -70,8 +74,8 @@ const STUCK_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
 pub async fn run(target: &Target, console_args: &ConsoleArgs) -> anyhow::Result<()> {
     need_terminal("raftdeck watch --plain")?;
     let (sender, inbox) = sender();
-    let rpc = rpc(target, &sender)?;
-    open(model(Some(target), console_args, sender.clock.now()), Some(rpc), None, sender, inbox).await
+    let rpc = Rpc::open(target, &sender)?;
+    open(model(Some(target), console_args, sender.clock.now()), Some(rpc), None, (sender, inbox), console_args).await
 }
 
 /// Opens the console on a cluster that was started for a lesson, with the lesson below the views.
@@ -79,11 +83,11 @@ pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) 
     let (sender, inbox) = sender();
     let mut model = model(Some(target), console_args, sender.clock.now());
     model.lesson = Some(Box::new(Progress::new(&lesson)));
-    let mut rpc = rpc(target, &sender)?;
+    let mut rpc = Rpc::open(target, &sender)?;
     let target = Target { caller: Caller::Console, ..target.clone() };
     let (_interrupt, orders) = io::lesson::start(&target, lesson, sender.clone());
     rpc.lesson = Some(orders);
-    open(model, Some(rpc), None, sender, inbox).await
+    open(model, Some(rpc), None, (sender, inbox), console_args).await
 }
 
 pub async fn replay(file: &Path, console_args: &ConsoleArgs) -> anyhow::Result<()> {
@@ -92,7 +96,7 @@ pub async fn replay(file: &Path, console_args: &ConsoleArgs) -> anyhow::Result<(
     let (sender, inbox) = sender();
     let mut model = model(None, console_args, sender.clock.now());
     playback::open_recording(&mut model, records);
-    open(model, None, None, sender, inbox).await
+    open(model, None, None, (sender, inbox), console_args).await
 }
 
 /// Shows a simulation in the console. The operator controls its time.
@@ -103,7 +107,7 @@ pub async fn simulate(simulation: Simulation, console_args: &ConsoleArgs) -> any
     let mut stretches = simulation.start().context("cannot simulate")?;
     let first = stretches.recv().await.context("the simulation did not begin")?;
     playback::open_simulation(&mut model, simulation, first);
-    open(model, None, Some(stretches), sender, inbox).await
+    open(model, None, Some(stretches), (sender, inbox), console_args).await
 }
 
 /// Shows a lesson in the simulator.
@@ -116,7 +120,7 @@ pub async fn learn_simulated(
     let (sender, inbox) = sender();
     let mut model = model(None, console_args, sender.clock.now());
     io::lesson::simulate(&mut model, simulation, lesson).await?;
-    open(model, None, None, sender, inbox).await
+    open(model, None, None, (sender, inbox), console_args).await
 }
 
 /// Records what the nodes report, without a screen, until SIGINT, SIGTERM, SIGHUP or `until` ends it. Returns the number of
@@ -124,7 +128,7 @@ pub async fn learn_simulated(
 pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()>) -> anyhow::Result<(u64, usize)> {
     let (sender, mut inbox) = sender();
     sender.select(target.group);
-    let rpc = rpc(target, &sender)?;
+    let rpc = Rpc::open(target, &sender)?;
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let mut model = model(Some(target), &ConsoleArgs::default(), sender.clock.now());
     if let Some(group) = target.group {
@@ -166,23 +170,13 @@ pub fn need_terminal(instead: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Opens the channels and starts a task for each node, without waiting for any node.
-fn rpc(target: &Target, sender: &EventSender) -> anyhow::Result<Rpc> {
-    let jobs = Client::with_credentials(target.credentials.clone(), target.addresses())?;
-    let rpc = Rpc::new(jobs, Some(Target { caller: Caller::Console, ..target.clone() }), sender.clone());
-    for (at, api) in target.addresses().enumerate() {
-        rpc.reach(Slot(at), &api);
-    }
-    Ok(rpc)
-}
-
 /// Sets up the terminal and runs the event loop.
 async fn open(
     model: Model,
     rpc: Option<Rpc>,
     stretches: Option<mpsc::Receiver<Stretch>>,
-    sender: EventSender,
-    inbox: mpsc::Receiver<Msg>,
+    (sender, inbox): (EventSender, mpsc::Receiver<Msg>),
+    console_args: &ConsoleArgs,
 ) -> anyhow::Result<()> {
     let signals = Signals::listen().context("cannot listen for signals")?;
     let continued = continued().context("cannot listen for signals")?;
@@ -195,10 +189,25 @@ async fn open(
     let clock = sender.clock;
     std::thread::spawn(move || read_keys(&queue, clock, gone));
     let stuck = tokio::spawn(end_if_stuck(Signals::listen().context("cannot listen for signals")?));
-    let ended =
-        EventLoop { model, screen, rpc, stretches, inbox, keys, sender, signals, continued, input_gone, writer: None }
-            .run()
-            .await;
+    let (writer, console_args) = (None, console_args.clone());
+    let mut console = EventLoop {
+        model,
+        screen,
+        rpc,
+        stretches,
+        inbox,
+        keys,
+        sender,
+        signals,
+        continued,
+        input_gone,
+        writer,
+        console_args,
+    };
+    let ended = console.run().await;
+    if let Some(rpc) = &console.rpc {
+        rpc.close().await;
+    }
     stuck.abort();
     ended
 }

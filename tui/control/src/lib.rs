@@ -1,6 +1,7 @@
 //! What the command line and the console share.
 //!
 //! - [`commands`]: what an operator can do to a cluster;
+//! - [`verbs`]: all verbs of the command line, as the console offers them;
 //! - [`cluster`]: a running cluster as seen from outside: its nodes, members and quorum;
 //! - [`launch`]: nodes as processes of this machine: in tabs, in panes, in the background;
 //! - [`scenario`]: runs scenarios and lessons on a real cluster;
@@ -18,3 +19,4 @@ pub mod node_names;
 pub mod scenario;
 pub mod signals;
 pub mod text;
+pub mod verbs;

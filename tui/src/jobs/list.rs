@@ -5,7 +5,10 @@ use raftdeck_control::{
     cluster::{CALL_WITHIN, Target},
     commands::jobs::selection::{self, JobFilter},
     failure::Failure,
-    text::{Table, add_bytes, clock, excerpt, job_details, job_error, job_output, job_state, now_ms, span_ms},
+    text::{
+        Table, add_bytes, clock, excerpt, job_details, job_due_ms, job_error, job_output, job_state, now_ms, span_ms,
+        values::date_time, zone::Zone,
+    },
 };
 use raftdeck_shared::{ids::JobId, plain::plain, wire};
 use serde_json::{Value, json};
@@ -39,7 +42,7 @@ pub struct ShowArgs {
     output: bool,
 }
 
-const TABLE: Table<8> = Table {
+const TABLE: Table<9> = Table {
     columns: [
         ("ID", "id"),
         ("STATE", "state"),
@@ -48,10 +51,11 @@ const TABLE: Table<8> = Table {
         ("ATTEMPT", "attempt"),
         ("SUBMITTED", "submitted_at_ms"),
         ("RAN", "started_at_ms"),
+        ("DUE (UTC)", "run_at_ms"),
         ("ERROR", "error"),
     ],
     short: None,
-    optional: &[5, 4, 2],
+    optional: &[5, 4, 2, 7],
 };
 
 /// Longest error in a table, in characters.
@@ -71,7 +75,7 @@ fn in_list(job: &wire::Job) -> Value {
         "attempt": job.attempt,
         "max_attempts": job.max_attempts,
         "submitted_at_ms": job.submitted_at_ms,
-        "started_at_ms": job.started_at_ms,
+        "run_at_ms": job.run_at_ms, "started_at_ms": job.started_at_ms,
         "ended_at_ms": job.ended_at_ms,
         "finished_at_ms": job.finished_at_ms,
         "error": (!job.error.is_empty()).then_some(&job.error),
@@ -121,6 +125,9 @@ fn describe(job: &wire::Job) -> String {
     let mut words = format!("job {id} {state}: handler {handler}, queue {queue}, priority {priority}, {attempts}");
     let part = |bytes: &[u8], name: &str| excerpt(bytes, LABEL, &format!("raftdeck job {id} --{name}"));
     let mut add = |label: &str, text: String| words += &format!("\n{label:LABEL$}{text}");
+    if let Some(at_ms) = job_due_ms(job) {
+        add("runs at", Zone::Utc.whole(at_ms, now_ms()));
+    }
     add("payload", part(&job.payload, "payload"));
     if let Some(bytes) = job_output(job) {
         add("output", part(bytes, "output"));
@@ -168,7 +175,8 @@ pub async fn list(target: &Target, args: &ListArgs, out: Out) -> Result<(), Fail
             row[4] = format!("{}/{}", job.attempt, job.max_attempts);
             row[5] = clock(job.submitted_at_ms);
             row[6] = ran(job).unwrap_or_else(|| "-".into());
-            row[7] = row[7].chars().take(ERROR_CHARS).collect();
+            row[7] = job_due_ms(job).map_or_else(|| "-".into(), date_time);
+            row[8] = row[8].chars().take(ERROR_CHARS).collect();
             row
         };
         let table = TABLE.text(out.columns, &jobs.iter().zip(&reply.jobs).map(row).collect::<Vec<_>>());
@@ -224,7 +232,7 @@ mod tests {
             whole(&job, 50).to_string(),
             concat!(
                 r#"{"id":17,"state":"completed","index":42,"queue":"default","handler":"echo","priority":5,"#,
-                r#""attempt":1,"max_attempts":25,"submitted_at_ms":1,"started_at_ms":2,"ended_at_ms":5,"finished_at_ms":5,"#,
+                r#""attempt":1,"max_attempts":25,"submitted_at_ms":1,"run_at_ms":0,"started_at_ms":2,"ended_at_ms":5,"finished_at_ms":5,"#,
                 r#""error":null,"result":"hi","payload":null,"payload_base64":"aP9p","#,
                 r#""completed_token":43,"weight":null,"expires_at_ms":null,"needs":[],"dependents":[],"#,
                 r#""history":[{"at_ms":5,"index":6,"attempt":1,"what":"completed","note":"by n1"}],"applied":50}"#,

@@ -38,6 +38,12 @@ pub enum KeysCommand {
     Put(Put),
     /// Delete keys
     Delete(Range),
+    /// End a lease now, and delete its keys
+    Revoke {
+        /// Id of the lease, in hexadecimal
+        #[arg(value_parser = lease_id)]
+        lease: i64,
+    },
     /// Print each change of keys as it happens
     Watch(Watch),
 }
@@ -56,6 +62,7 @@ pub struct Put {
     /// Name of the key
     key: String,
     /// Its new value
+    #[arg(allow_negative_numbers = true)]
     value: String,
     /// If this machine fails while the command runs, the key expires after this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration, requires = "command")]
@@ -74,9 +81,13 @@ pub struct Watch {
     from: Option<i64>,
 }
 
+fn lease_id(text: &str) -> Result<i64, &'static str> {
+    u64::from_str_radix(text, 16).map(u64::cast_signed).map_err(|_| "expected up to 16 hexadecimal digits")
+}
+
 impl KeysCommand {
     pub fn changes_cluster(&self) -> bool {
-        matches!(self, KeysCommand::Put(_) | KeysCommand::Delete(_))
+        matches!(self, KeysCommand::Put(_) | KeysCommand::Delete(_) | KeysCommand::Revoke { .. })
     }
 }
 
@@ -107,6 +118,10 @@ pub async fn run(target: &Target, command: &KeysCommand, out: Out) -> Result<(),
         KeysCommand::Delete(range) => {
             let deleted = keys.delete(range.keys()).await?;
             out.print(&json!({ "deleted": deleted }), || format!("{deleted} deleted"))
+        }
+        KeysCommand::Revoke { lease } => {
+            keys.revoke(*lease).await?;
+            out.print(&json!({ "lease": format!("{lease:x}") }), || format!("lease {lease:x} revoked"))
         }
         KeysCommand::Watch(Watch { keys: range, from }) => watch(&keys, range, from.unwrap_or(0), out).await,
     }

@@ -1,4 +1,4 @@
-//! `demo`: a temporary cluster with faults enabled, some jobs a second, and the console.
+//! `demo`: a temporary cluster with faults enabled, some jobs a second, one of each other thing, and the console.
 //!
 //! Without a terminal it prints what happens instead. It kills the leader on the way, and fails unless every acknowledged job
 //! ends as it was meant to.
@@ -81,6 +81,7 @@ pub async fn run(args: &Demo, console_args: &ConsoleArgs, out: Out) -> Result<()
     if !io::stdout().is_terminal() || out.json {
         return signals.or("demo", narrate(&target, args, out)).await;
     }
+    let _showcase = signals.or("demo", super::showcase::start(&target)).await?;
     let _submitting = load::submit(Arc::new(target.client()?), RATE);
     // The console ends by the same signals, and restores the terminal first.
     let length = args.seconds.map_or(Duration::MAX, Duration::from_secs);

@@ -6,5 +6,6 @@ pub mod demo;
 pub mod handout;
 pub mod learn;
 pub mod scenario;
+mod showcase;
 pub mod sim;
 mod simulation;

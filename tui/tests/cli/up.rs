@@ -191,7 +191,7 @@ fn inside_tmux_a_node_keeps_its_tab_when_it_restarts() {
     let folder = Folder::open(&dir.path().join(".raftdeck")).unwrap();
     let n1 = folder.node("n1").unwrap();
     assert_eq!(folder.show_tab(n1), Ok("it is in tmux".into()));
-    assert_eq!(windows("#{window_name} #{window_active}"), "mine 0\nn1 1\n");
+    assert_eq!(windows("#{window_name} #{window_active}"), "mine 0\nn1 down 1\n");
     let third = pid_after(call(&["restart", "n1"]), &home, &second);
     let pid = third.split(' ').next().unwrap();
     assert_eq!(folder.close_ended_tab(n1), Err(format!("n1 is running, pid {pid}: kill it first")));
@@ -276,8 +276,7 @@ fn tmux_takes_a_directory_with_its_own_special_characters_literally() {
 #[test]
 fn a_node_runs_in_a_tab_of_kitty_until_it_has_ended() {
     let variables = [("KITTY_WINDOW_ID", "1"), ("KITTY_LISTEN_ON", "unix:/tmp/k")];
-    let expected_calls =
-        ["kitty @ ls", "kitty @ launch --type=tab --tab-title n1 --cwd ", "kitty @ close-window --match id:7"];
+    let expected_calls = ["kitty @ ls", "kitty @ launch --type=tab --cwd ", "kitty @ close-window --match id:7"];
     let dir = tempfile::tempdir().unwrap();
     let bin = fake_terminals(dir.path());
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
@@ -338,7 +337,7 @@ fn a_dry_run_prints_the_commands_without_running_them() {
     let mut lines = stdout.lines();
     let first = lines.next().unwrap();
     assert!(code == 0 && first.starts_with("TMUX is set, but tmux cannot be used: "), "{stdout}");
-    let opens = lines.filter(|line| line.starts_with("kitty @ launch --type=tab --tab-title n")).count();
+    let opens = lines.filter(|line| line.starts_with("kitty @ launch --type=tab --cwd ")).count();
     assert_eq!(opens, 2, "{stdout}");
     let (code, _, stderr) = call(&["--terminal", "screen"], &[]);
     let known = "error: unknown terminal \"screen\": expected one of tmux, zellij, kitty, own-tmux, background\n";

@@ -1,128 +1,14 @@
 //! The console in a real terminal (of tmux) with real nodes: what it shows, and that it restores the terminal.
 
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Output},
-    time::Duration,
-};
+use std::fs;
 
 use raftdeck_test_support::{
     cluster::{Cluster, kill_9},
-    wait::{block_for, wait_for, wanted},
+    wait::{wait_for, wanted},
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-const WITHIN: Duration = Duration::from_secs(30);
-
-/// A terminal that runs a shell, and ends when this value is dropped.
-struct Terminal {
-    socket: String,
-}
-
-impl Terminal {
-    /// Returns `None` if tmux is not installed.
-    fn open(name: &str, size: (u16, u16)) -> Option<Terminal> {
-        let terminal = Terminal { socket: format!("raftdeck-test-{name}-{}", std::process::id()) };
-        let (columns, rows) = (size.0.to_string(), size.1.to_string());
-        let shell = [
-            "-f",
-            "/dev/null",
-            "new",
-            "-d",
-            "-x",
-            &columns,
-            "-y",
-            &rows,
-            "env",
-            "PS1=ready> ",
-            "bash",
-            "--norc",
-            "--noprofile",
-        ];
-        let opened = Command::new("tmux").args(["-L", &terminal.socket]).args(shell).env_remove("TMUX").output();
-        if opened.is_err() {
-            eprintln!("tmux is not installed: the console is not tested");
-            return None;
-        }
-        terminal.until("the shell", |screen| screen.contains("ready>"));
-        Some(terminal)
-    }
-
-    fn tmux(&self, arguments: &[&str]) -> Output {
-        Command::new("tmux").args(["-L", &self.socket]).args(arguments).env_remove("TMUX").output().unwrap()
-    }
-
-    fn screen(&self) -> String {
-        String::from_utf8_lossy(&self.tmux(&["capture-pane", "-p"]).stdout).into_owned()
-    }
-
-    #[track_caller]
-    fn until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
-        block_for(what, WITHIN, || wanted(self.screen(), |screen| condition(screen)))
-    }
-
-    fn keys(&self, keys: &[&str]) {
-        self.tmux(&[&["send-keys"], keys].concat());
-    }
-
-    /// Types a line into the shell.
-    fn run(&self, line: &str) {
-        self.tmux(&["send-keys", "-l", line]);
-        self.keys(&["Enter"]);
-    }
-
-    /// The terminal settings that `stty` prints.
-    fn settings(&self, folder: &Path) -> String {
-        let file = folder.join("stty");
-        let _ = fs::remove_file(&file);
-        self.run(&format!("stty -g > {0}.new && mv {0}.new {0}", file.display()));
-        block_for("the shell to run stty", WITHIN, || fs::read_to_string(&file).map_err(|_| self.screen().into()))
-    }
-
-    /// The process that runs in the shell.
-    fn child(&self) -> Pid {
-        let shell = String::from_utf8(self.tmux(&["display-message", "-p", "#{pane_pid}"]).stdout).unwrap();
-        let shell = shell.trim();
-        let children = fs::read_to_string(format!("/proc/{shell}/task/{shell}/children")).unwrap();
-        Pid::from_raw(children.split_whitespace().next().expect("the shell runs a process").parse().unwrap()).unwrap()
-    }
-}
-
-impl Drop for Terminal {
-    fn drop(&mut self) {
-        self.tmux(&["kill-server"]);
-    }
-}
-
-fn console(cluster: &Cluster, more: &str) -> String {
-    let program = env!("CARGO_BIN_EXE_raftdeck");
-    format!("clear; XDG_CONFIG_HOME=/nowhere LC_ALL=C.UTF-8 {program} --dir {} {more}", cluster.path("").display())
-}
-
-impl Terminal {
-    /// Opens and closes the list of keys, to test that the console responds.
-    #[track_caller]
-    fn assert_responds(&self) {
-        self.keys(&["?"]);
-        self.until("the list of keys", |screen| screen.contains("Keys (type to search"));
-        self.keys(&["Escape"]);
-        self.until("the list to close", |screen| !screen.contains("Keys (type to search"));
-    }
-
-    /// Waits like [`Terminal::until`], and asserts that the console stays on the screen.
-    #[track_caller]
-    fn until_console(&self, what: &str, wanted: impl Fn(&str) -> bool) {
-        self.until(what, |screen| {
-            assert!(screen.contains("Nodes") && screen.contains("quit"), "the console is not on the screen:\n{screen}");
-            wanted(screen)
-        });
-    }
-
-    fn resize(&self, (columns, rows): (u16, u16)) {
-        self.tmux(&["resize-window", "-x", &columns.to_string(), "-y", &rows.to_string()]);
-    }
-}
+use super::terminal::{Terminal, WITHIN, console};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dumb_terminal_gets_one_line_instead_of_the_console() {
@@ -341,7 +227,8 @@ async fn the_console_follows_the_selected_group() {
     let expected = ["g2: Events", "no replica", "becomes leader"];
     terminal.until("an earlier election of g2", |screen| expected.iter().all(|text| screen.contains(text)));
     terminal.keys(&["5"]);
-    terminal.until("the queue of g2", |screen| screen.contains("g2: Queues") && screen.contains("mail"));
+    terminal
+        .until("the queue of g2", |screen| screen.lines().any(|row| row.contains(" mail ") && row.contains(" g2 ")));
     let frozen = cluster.run("freeze n1 --for 1ms");
     assert!(frozen.contains("NO QUORUM in g") && frozen.contains("quorum in 1 of 2 groups"), "{frozen}");
 }

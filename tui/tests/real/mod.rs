@@ -8,6 +8,7 @@ mod bench;
 mod certificates;
 mod connections;
 mod console;
+mod console_lists;
 mod diagnosis;
 mod disk_space;
 mod doctor;
@@ -31,6 +32,8 @@ mod outages;
 mod routing;
 mod security;
 mod stopping;
+mod tab;
+mod terminal;
 mod users;
 mod workers;
 

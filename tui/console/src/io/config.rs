@@ -3,16 +3,22 @@
 //! ```toml
 //! theme = "light"        # dark, light, colour-blind, mono
 //! ascii = true           # ASCII marks only
-//! mouse = false          # the wheel scrolls
+//! mouse = false          # clicks select, the wheel scrolls
 //! read_only = true       # no key changes the cluster
 //! [keys]                 # names are those of `raftdeck bindings`
 //! kill = ["f9"]
 //! submit = []            # none
 //! [colors]               # dim, focus, good, warn, bad, you
 //! warn = "#d78700"       # or a name, or a number of the 256
+//! [contexts.prod]        # `--context prod`, `:context prod`
+//! connect = ["db1:7101"] # or cluster, or dir
+//! cert = "prod.crt"      # or token_file and ca
+//! read_only = true
 //! ```
 //!
-//! Law: a mistake gives one message with its line. The wrong value is ignored, all others apply, and the console opens.
+//! Laws:
+//! - a mistake gives one message with its line. The wrong value is ignored, all others apply, and the console opens;
+//! - a mistake never switches a protection off. Unless it is only about colours, the console is read-only.
 
 use std::{
     collections::BTreeMap,
@@ -22,12 +28,16 @@ use std::{
     str::FromStr as _,
 };
 
+use raftdeck_control::cluster::ClusterArgs;
 use ratatui::style::Color;
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::{
-    model::keymap::{Key, Keymap},
+    model::{
+        bindings::{Binding, When},
+        keymap::{Key, Keymap},
+    },
     style::theme::{ROLES, Theme},
 };
 
@@ -42,6 +52,38 @@ struct File {
     read_only: bool,
     keys: BTreeMap<Spanned<String>, Vec<Spanned<String>>>,
     colors: BTreeMap<Spanned<String>, Spanned<String>>,
+    contexts: BTreeMap<Spanned<String>, Context>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct Context {
+    cluster: Option<PathBuf>,
+    connect: Vec<String>,
+    dir: Option<PathBuf>,
+    cert: Option<PathBuf>,
+    ca: Option<PathBuf>,
+    token_file: Option<PathBuf>,
+    read_only: bool,
+}
+
+impl Context {
+    /// Its paths are relative to the folder of the file, or to the home folder after `~/`.
+    fn options(self, folder: &Path) -> Result<(ClusterArgs, bool), &'static str> {
+        let Context { cluster, connect, dir, cert, ca, token_file, read_only } = self;
+        if [cluster.is_some(), !connect.is_empty(), dir.is_some()].into_iter().filter(|is| *is).count() != 1 {
+            return Err("expected exactly one of connect, cluster and dir");
+        }
+        if cert.is_some() && (ca.is_some() || token_file.is_some()) {
+            return Err("expected either cert, or token_file with ca");
+        }
+        let whole = |path: PathBuf| match (path.strip_prefix("~"), env::home_dir()) {
+            (Ok(rest), Some(home)) => home.join(rest),
+            _ => folder.join(path),
+        };
+        let [cluster, dir, cert, ca, token_file] = [cluster, dir, cert, ca, token_file].map(|path| path.map(whole));
+        Ok((ClusterArgs { cluster, connect, dir, cert, ca, token_file, ignores_environment: true }, read_only))
+    }
 }
 
 /// The settings of the file that are valid.
@@ -53,8 +95,12 @@ pub(crate) struct Config {
     pub(crate) read_only: bool,
     pub(crate) keys: Keymap,
     pub(crate) colors: [Option<Color>; ROLES.len()],
+    /// Named clusters, each with whether it is read-only.
+    pub(crate) contexts: BTreeMap<String, (ClusterArgs, bool)>,
     /// The mistakes, with file and line.
     pub(crate) mistakes: Vec<String>,
+    /// One of them may have been meant as a protection.
+    pub(crate) is_unsafe: bool,
 }
 
 pub(crate) fn usual_place() -> Option<PathBuf> {
@@ -69,7 +115,7 @@ pub(crate) fn read(named: Option<&Path>) -> Config {
     match load(&path) {
         Ok(text) => parse(&text, &path.display().to_string()),
         Err(e) if named.is_none() && e.kind() == io::ErrorKind::NotFound => Config::default(),
-        Err(e) => Config { mistakes: vec![format!("{}: {e}", path.display())], ..Config::default() },
+        Err(e) => Config { mistakes: vec![format!("{}: {e}", path.display())], is_unsafe: true, ..Config::default() },
     }
 }
 
@@ -89,7 +135,7 @@ fn parse(text: &str, name: &str) -> Config {
         Err(e) => {
             let at = e.span().map_or(String::new(), |span| format!(":{}", line(&span)));
             config.mistakes.push(format!("{name}{at}: {}", e.message()));
-            return config;
+            return Config { is_unsafe: true, ..config };
         }
     };
     let mut wrong = |span: Range<usize>, why: String| config.mistakes.push(format!("{name}:{}: {why}", line(&span)));
@@ -103,15 +149,31 @@ fn parse(text: &str, name: &str) -> Config {
     // All rows lose their keys before any row gets new ones, so that two rows can swap theirs.
     let known: Vec<_> = file.keys.iter().filter(|(name, _)| config.keys.named(name.get_ref()).is_some()).collect();
     for (name, _) in &known {
-        let _ = config.keys.set(name.get_ref(), Vec::new());
+        let _ = config.keys.set(name.get_ref(), &[], |_| false);
     }
+    // The keys of lists give way, so that a file stays right when a list gets another action.
+    let yields = |binding: &Binding| {
+        let is_of_list = matches!(binding.when, When::List(_) | When::Lists) || binding.name == "admin";
+        is_of_list && known.iter().all(|(name, _)| name.get_ref() != binding.name)
+    };
     for (action, keys) in &file.keys {
         let parsed: Result<Vec<Key>, (Range<usize>, String)> =
             keys.iter().map(|key| Key::parse(key.get_ref()).map_err(|why| (key.span(), why))).collect();
-        let set = parsed.and_then(|keys| config.keys.set(action.get_ref(), keys).map_err(|why| (action.span(), why)));
+        let set = parsed
+            .and_then(|keys| config.keys.set(action.get_ref(), &keys, yields).map_err(|why| (action.span(), why)));
         if let Err((span, why)) = set {
             wrong(span, why);
             config.keys.reset(action.get_ref());
+            config.is_unsafe = true;
+        }
+    }
+    for (context, settings) in file.contexts {
+        match settings.options(Path::new(name).parent().unwrap_or(Path::new(""))) {
+            Ok(options) => drop(config.contexts.insert(context.into_inner(), options)),
+            Err(why) => {
+                wrong(context.span(), format!("context {}: {why}", context.get_ref()));
+                config.is_unsafe = true;
+            }
         }
     }
     for (role, colour) in &file.colors {
@@ -143,6 +205,42 @@ mod tests {
     }
 
     #[test]
+    fn only_a_mistake_in_the_colours_leaves_the_console_writable() {
+        for (text, is_unsafe) in [
+            ("read_only = true\nmouse = \"yes\"\n", true),
+            ("readonly = true\n", true),
+            ("[colors]\nread_only = true\n", true),
+            ("[keys]\nkil = []\n", true),
+            ("[contexts.prod]\ndir = \"a\"\nread-only = true\n", true),
+            ("[contexts.prod]\nread_only = true\n", true),
+            ("theme = \"pink\"\n[colors]\nbad = \"rot\"\n", false),
+        ] {
+            let config = parse(text, "c.toml");
+            assert_eq!((config.is_unsafe, config.mistakes.is_empty()), (is_unsafe, false), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_paths_of_a_context_are_relative_to_its_file() {
+        let config = parse(
+            "\u{feff}[contexts.prod]\r\nconnect = [\"h:1\"]\r\ncert = \"a.crt\"\r\nread_only = true\r\n",
+            "/etc/c.toml",
+        );
+        let (options, read_only) = &config.contexts["prod"];
+        assert_eq!(
+            (options.cert.as_deref(), options.ignores_environment, *read_only),
+            (Some(Path::new("/etc/a.crt")), true, true)
+        );
+    }
+
+    #[test]
+    fn the_key_of_a_list_gives_way_to_a_configured_one() {
+        let config = parse("[keys]\nheal = [\"i\"]\nquit = [\"U\"]\n", "c.toml");
+        assert_eq!(config.mistakes, [""; 0]);
+        assert_eq!(["heal", "details", "admin"].map(|name| config.keys.label(name)), ["i", "", ""]);
+    }
+
+    #[test]
     fn keys_can_be_swapped() {
         let config = parse("[keys]\ncut = [\"r\"]\nrestart = [\"x\"]\n", "c.toml");
         assert!(config.mistakes.is_empty(), "{:?}", config.mistakes);
@@ -157,7 +255,7 @@ mod tests {
             ("ascii = 1\n", "c.toml:1: invalid type"),
         ] {
             let config = parse(text, "c.toml");
-            assert!(config.mistakes[0].starts_with(error), "{:?}", config.mistakes);
+            assert!(config.mistakes[0].starts_with(error) && config.is_unsafe, "{:?}", config.mistakes);
         }
         assert!(read(Some(Path::new("/nowhere/c.toml"))).mistakes[0].starts_with("/nowhere/c.toml: "));
     }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::bail;
-use crossterm::event::{self, Event, KeyCode, KeyEvent, MouseEventKind};
+use crossterm::event::{self, Event, KeyCode, KeyEvent, MouseButton, MouseEventKind};
 use raftdeck_control::signals::Signals;
 use ratatui::{buffer::Buffer, layout::Rect};
 use tokio::{
@@ -22,15 +22,17 @@ use tokio::{
 use super::{
     rpc::Rpc,
     screenshot,
-    streams::{Clock, EventSender},
+    settings::{self, ConsoleArgs},
+    streams::{self, Clock, EventSender},
     terminal::Screen,
 };
 use crate::{
     history::{recording::Writer, simulation::Stretch},
     model::{
-        FRAME, Model, NEWS_EVERY,
+        Drawn, FRAME, Model, NEWS_EVERY,
         msg::{Body, Effect, Msg},
     },
+    style::text::clean,
     update::{playback, update},
     views,
     world::{
@@ -58,6 +60,9 @@ pub(crate) fn read_keys(queue: &mpsc::Sender<Msg>, clock: Clock, _gone: oneshot:
             Event::Resize(columns, rows) => Body::Resize(columns, rows),
             Event::Mouse(mouse) if mouse.kind == MouseEventKind::ScrollUp => Body::Wheel(-WHEEL),
             Event::Mouse(mouse) if mouse.kind == MouseEventKind::ScrollDown => Body::Wheel(WHEEL),
+            Event::Mouse(mouse) if mouse.kind == MouseEventKind::Down(MouseButton::Left) => {
+                Body::Click(mouse.column, mouse.row)
+            }
             Event::FocusGained | Event::FocusLost | Event::Mouse(_) => continue,
         };
         if queue.blocking_send(Msg { at: clock.now(), body }).is_err() {
@@ -130,13 +135,14 @@ pub(crate) struct EventLoop {
     pub(crate) continued: Signal,
     pub(crate) input_gone: oneshot::Receiver<()>,
     pub(crate) writer: Option<Writer>,
+    pub(crate) console_args: ConsoleArgs,
 }
 
 impl EventLoop {
     /// Keys are handled at once. Messages of nodes are taken together, at intervals of [`NEWS_EVERY`], so that the loop does
     /// not run for each of them.
-    pub(crate) async fn run(mut self) -> anyhow::Result<()> {
-        let (mut last_frame, mut last_taken) = (Instant::now(), Instant::now());
+    pub(crate) async fn run(&mut self) -> anyhow::Result<()> {
+        let [mut last_frame, mut last_taken, mut last_tick] = [Instant::now(); 3];
         self.draw()?;
         let mut changed = false;
         loop {
@@ -151,9 +157,7 @@ impl EventLoop {
                 Some(stretch) = next(&mut self.stretches), if playback::needs_simulation(&self.model) => {
                     batch.push(self.msg(Body::Stretch(Box::new(stretch))));
                 }
-                () = sleep_until(last_frame + redraw_after.unwrap_or_default()), if redraw_after.is_some() => {
-                    batch.push(self.msg(Body::Tick));
-                }
+                () = sleep_until(last_tick + redraw_after.unwrap_or_default()), if redraw_after.is_some() => {}
                 () = sleep_until(last_frame + NEWS_EVERY), if changed => {}
                 _ = self.continued.recv() => {
                     self.screen.resume()?;
@@ -170,10 +174,12 @@ impl EventLoop {
                 queue.push(msg);
             }
             batch.extend(in_order(&self.model.live, statuses, queue));
-            if self.model.playing() && !batch.iter().any(|msg| matches!(msg.body, Body::Tick)) {
+            // Ticks do not depend on frames or on other messages, of which a busy cluster causes many.
+            if redraw_after.is_some_and(|every| self.model.playing() || last_tick.elapsed() >= every) {
+                last_tick = Instant::now();
                 batch.push(self.msg(Body::Tick));
             }
-            for mut msg in batch {
+            'batch: for mut msg in batch {
                 // An earlier size no longer matters: a frame of the present one may already be on the screen.
                 if let Body::Resize(columns, rows) = &mut msg.body {
                     let size = self.screen.size()?;
@@ -182,13 +188,18 @@ impl EventLoop {
                 if cfg!(debug_assertions) {
                     panic_if_asked(&msg.body);
                 }
-                urgent |= matches!(msg.body, Body::Key(_) | Body::Paste(_) | Body::Resize(_, _) | Body::Wheel(_));
+                urgent |= matches!(
+                    msg.body,
+                    Body::Key(_) | Body::Paste(_) | Body::Resize(..) | Body::Wheel(_) | Body::Click(..)
+                );
                 changed |= changes_screen(&self.model, &msg.body);
                 for effect in update(&mut self.model, msg) {
-                    if effect == Effect::Quit {
-                        return Ok(());
+                    match effect {
+                        Effect::Quit => return Ok(()),
+                        // The rest of the batch is about the cluster before.
+                        Effect::Context(name) if self.switch(&name).await => break 'batch,
+                        effect => self.execute(effect).await?,
                     }
-                    self.execute(effect).await?;
                 }
             }
             changed |= self.simulate();
@@ -206,14 +217,42 @@ impl EventLoop {
         }
     }
 
+    /// Goes on to the cluster of a context. Returns false, and says why, if this one stays.
+    async fn switch(&mut self, name: &str) -> bool {
+        let console_args = ConsoleArgs { context: Some(name.to_owned()), ..self.console_args.clone() };
+        let (sender, inbox) = streams::sender();
+        let sender = EventSender { clock: self.sender.clock, ..sender };
+        let target = match self.model.pending.values().next() {
+            Some(pending) => Err(format!("{} still runs: see :commands", pending.title)),
+            None => settings::target(&console_args),
+        };
+        let (rpc, target) =
+            match target.and_then(|target| Ok((Rpc::open(&target, &sender).map_err(|e| e.to_string())?, target))) {
+                Ok(opened) => opened,
+                Err(why) => {
+                    self.notice(Err(io::Error::other(why)));
+                    return false;
+                }
+            };
+        if let Some(before) = self.rpc.replace(rpc) {
+            before.close().await;
+        }
+        let new = settings::model(Some(&target), &console_args, sender.clock.now());
+        let Model { skin, mouse, typed, .. } = std::mem::replace(&mut self.model, new);
+        (self.model.skin, self.model.mouse, self.model.typed) = (skin, mouse, typed);
+        (self.sender, self.inbox, self.writer) = (sender, inbox, None);
+        true
+    }
+
     /// Draws a frame. The next keys refer to it.
     fn draw(&mut self) -> io::Result<()> {
-        let mut area = Rect::ZERO;
+        let (mut area, mut drawn) = (Rect::ZERO, Drawn::default());
         self.screen.draw(|frame| {
             area = frame.area();
-            views::draw(&self.model, frame);
+            drawn = views::draw(&self.model, frame);
         })?;
         self.model.drawn(area.width, area.height);
+        self.model.last_frame = drawn;
         Ok(())
     }
 
@@ -279,8 +318,10 @@ impl EventLoop {
     }
 
     fn notice(&mut self, outcome: io::Result<String>) {
-        let msg = self.msg(Body::Notice(outcome.map_err(|e| e.to_string())));
-        update(&mut self.model, msg);
+        let msg = self.msg(Body::Notice(outcome.map_err(|e| clean(&e.to_string()))));
+        for effect in update(&mut self.model, msg) {
+            self.rpc.iter().for_each(|rpc| rpc.start(effect.clone()));
+        }
     }
 
     /// Writes to the recording. An error (the disk is full) ends the recording, not the console.

@@ -1,53 +1,58 @@
 //! Runs the commands that `update` returns. Each has its own task and answers with a message, so the event loop never waits.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use futures_util::future::join;
 use raftdeck_control::{
-    cluster::Target,
+    cluster::{Caller, Target},
     commands::Command,
     failure::Failure,
     launch::{Folder, Log},
-    text::job_state,
+    verbs::{program, table::Kind},
 };
-use raftdeck_shared::{
-    client::Client,
-    cluster::NodeEntry,
-    ids::{JobId, NodeId},
-    wire::ListRequest,
+use raftdeck_shared::{cluster::NodeEntry, ids::NodeId, wire::ProcessLogRequest};
+use tokio::{
+    sync::{Notify, Semaphore, mpsc, watch},
+    task::AbortHandle,
+    time::timeout,
 };
-use tokio::{sync::watch, task::AbortHandle};
 
 use super::{
     key_summaries,
     streams::{self, EventSender},
 };
 use crate::{
+    lists::{
+        row::lines,
+        source::{Api, CALL_MAX},
+    },
     model::{
         lesson::Order,
+        listing::Part,
         msg::{ActId, Body, Effect, Msg},
     },
     style::text::clean,
-    world::{fact::Slot, jobs, schedules::Flow},
+    world::fact::Slot,
 };
-
-const CALL_MAX: Duration = Duration::from_secs(2);
-
-/// Time limit of a submit: it may wait for an election.
-const SUBMIT_MAX: Duration = Duration::from_secs(10);
 
 /// At most this much of the end of a log is read.
 const LOG_BYTES_MAX: u64 = 256 << 10;
+
+/// Most commands for marked rows that run at a time.
+const CHANGES_MAX: usize = 4;
 
 #[derive(Clone)]
 pub(crate) struct Rpc {
     /// The tasks, by slot.
     connections: Arc<Mutex<Vec<AbortHandle>>>,
-    jobs: Arc<Client>,
-    target: Option<Target>,
+    api: Arc<Api>,
+    /// What stops each command that runs as a program.
+    programs: Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>,
+    changes: Arc<Semaphore>,
     sender: EventSender,
     keys_every: watch::Sender<Option<Duration>>,
     /// What the reader of a lesson wants next.
@@ -55,21 +60,33 @@ pub(crate) struct Rpc {
 }
 
 impl Rpc {
-    pub(crate) fn new(jobs: Client, target: Option<Target>, sender: EventSender) -> Rpc {
-        Rpc {
-            connections: Arc::default(),
-            jobs: Arc::new(jobs),
-            target,
-            sender,
-            keys_every: watch::Sender::default(),
-            lesson: None,
-        }
+    /// Starts a task for each node, without waiting for any node.
+    pub(crate) fn open(target: &Target, sender: &EventSender) -> anyhow::Result<Rpc> {
+        let api = Api::new(Target { caller: Caller::Console, ..target.clone() })
+            .map_err(|why| anyhow::anyhow!("{}", why.message()))?;
+        let (connections, programs, keys_every) = Default::default();
+        let (api, changes) = (Arc::new(api), Arc::new(Semaphore::new(CHANGES_MAX)));
+        let rpc = Rpc { connections, api, programs, changes, sender: sender.clone(), keys_every, lesson: None };
+        target.addresses().enumerate().for_each(|(at, api)| rpc.reach(Slot(at), &api));
+        Ok(rpc)
+    }
+
+    /// Ends the streams and the programs, and waits until those were told so.
+    pub(crate) async fn close(&self) {
+        self.connections.lock().expect("no holder panics").iter().for_each(AbortHandle::abort);
+        let programs = Vec::from_iter(self.programs.lock().expect("no holder panics").values().cloned());
+        programs.iter().for_each(|stop| stop.notify_one());
+        let ended = async {
+            while !self.programs.lock().expect("no holder panics").is_empty() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let _ = timeout(Duration::from_secs(1), ended).await; // They also end when they find their output closed.
     }
 
     /// Starts to watch the node of a slot at this address, instead of the address before.
     pub(crate) fn reach(&self, slot: Slot, address: &str) {
-        let credentials = self.target.as_ref().map(|target| target.credentials.clone()).unwrap_or_default();
-        let Ok(channel) = credentials.channel(address) else { return };
+        let Ok(channel) = self.api.target.credentials.channel(address) else { return };
         let keys = key_summaries::poll(slot, channel.clone(), self.keys_every.subscribe(), self.sender.clone());
         let watch = tokio::spawn(join(streams::watch(slot, channel, self.sender.clone()), keys)).abort_handle();
         let mut connections = self.connections.lock().expect("no holder panics");
@@ -95,6 +112,7 @@ impl Rpc {
             | Effect::Dump
             | Effect::Copy(_)
             | Effect::Mouse(_)
+            | Effect::Context(_)
             | Effect::Record(_) => {}
             Effect::Lesson(order) => {
                 if let Some(lesson) = &rpc.lesson {
@@ -102,7 +120,26 @@ impl Rpc {
                 }
             }
             Effect::Reach { slot, api } => self.reach(slot, &api),
-            Effect::Run { act, command } => self.spawn(act, async move { rpc.run(command).await }),
+            Effect::Run { act, command } if command.is_program() => {
+                let stop = Arc::clone(self.programs.lock().expect("no holder panics").entry(act.0).or_default());
+                self.spawn(act, async move {
+                    let ended = tokio::select! {
+                        ended = rpc.run_program(act, &command) => ended.map(|()| String::new()),
+                        () = stop.notified() => Ok("stopped".into()),
+                    };
+                    rpc.programs.lock().expect("no holder panics").remove(&act.0);
+                    rpc.sender.retry.notify_waiters();
+                    ended
+                });
+            }
+            Effect::Run { act, command } => self.spawn(act, async move { rpc.run(act, command).await }),
+            Effect::Stop(act) => self
+                .programs
+                .lock()
+                .expect("no holder panics")
+                .get(&act.0)
+                .into_iter()
+                .for_each(|stop| stop.notify_one()),
             Effect::Tab { act, node, close } => self.spawn(act, async move {
                 let tab = move |folder: &Folder, node: &NodeEntry| match close {
                     true => folder.close_ended_tab(node),
@@ -110,48 +147,63 @@ impl Rpc {
                 };
                 rpc.in_folder(node, tab).await
             }),
-            Effect::List(request) => self.answer(async move {
-                let listed = rpc.jobs.list(ListRequest { allow_empty: true, ..request }, CALL_MAX).await;
-                Body::Jobs(
-                    listed.map(|reply| Arc::new(jobs::clean_page(reply))).map_err(|e| clean(&format!("jobs: {e}"))),
-                )
-            }),
-            Effect::Count(request) => self.answer(async move {
-                let counted = rpc.jobs.summarize(request.clone(), CALL_MAX).await;
-                Body::Counted(request, counted.ok().map(|summary| Arc::new(jobs::clean_summary(summary))))
-            }),
-            Effect::Get(id) => self.answer(async move {
-                let reply = rpc.jobs.get(JobId(id), 0, CALL_MAX).await.map_err(|e| e.to_string());
-                let job = reply.and_then(|r| r.job.ok_or_else(|| "no such job".into()));
-                Body::Job(job.map(|job| Arc::new(jobs::clean_job(job))).map_err(|e| clean(&format!("job {id}: {e}"))))
-            }),
-            Effect::ReadFlow => self.answer(async move {
-                let read = tokio::try_join!(
-                    rpc.jobs.schedules("", CALL_MAX),
-                    rpc.jobs.limits(CALL_MAX),
-                    rpc.jobs.workers(CALL_MAX)
-                );
-                Body::Flow(read.map_err(|e| clean(&format!("flow: {e}"))).map(|(schedules, limits, workers)| {
-                    Arc::new(Flow { schedules: schedules.schedules, limits, workers: workers.workers })
-                }))
-            }),
-            Effect::ReadLog { slot, id } => self.answer(async move {
-                let read = |folder: &Folder, node: &NodeEntry| {
-                    let lines = Log::new(folder.log(node), 0, LOG_BYTES_MAX).more().map_err(|e| e.to_string())?;
-                    Ok(lines.iter().map(|line| clean(line)).collect())
+            Effect::Ask(list, part, request) => self.answer(async move {
+                let read = match part {
+                    Part::Rows => list.read,
+                    Part::Count => list.count,
+                    Part::Details => list.read_details,
                 };
-                Body::Log(slot, rpc.in_folder(id, read).await)
+                let (query, read) = (request.query.clone(), read.expect("only what a list has is asked for"));
+                let answer =
+                    timeout(3 * CALL_MAX, read(rpc.api, *request)).await.unwrap_or_else(|_| Err("no answer".into()));
+                Body::Table(list.name, part, query, answer.map(Arc::new).map_err(|why| clean(why.message())))
             }),
-            Effect::Submit { act, job } => self.spawn(act, async move {
-                let done = rpc.jobs.submit(*job, SUBMIT_MAX).await.map_err(|e| e.to_string())?;
-                Ok(format!("job {} is {}, at index {}", done.id, job_state(done.state), done.index))
-            }),
+            Effect::ReadLog { slot, id, api } => {
+                self.answer(async move { Body::Log(slot, rpc.read_log(id, &api).await) })
+            }
         }
     }
 
-    /// Runs a command as the command line does, and returns the first line of its output.
-    async fn run(&self, command: Command) -> Result<String, String> {
-        let target = self.target.clone().ok_or("this console has no cluster")?;
+    /// The file of a local node also has its earlier runs, and is there while the node is down.
+    async fn read_log(&self, id: NodeId, address: &str) -> Result<Vec<String>, String> {
+        let read = |folder: &Folder, node: &NodeEntry| {
+            Log::new(folder.log(node), 0, LOG_BYTES_MAX).more().map_err(|e| e.to_string())
+        };
+        let ask = || {
+            self.api.admin((address, None), ProcessLogRequest {}, |mut admin, request| async move {
+                admin.process_log(request).await
+            })
+        };
+        let text = match self.in_folder(id, read).await {
+            Ok(lines) if !lines.is_empty() => lines,
+            _ => ask().await.map_err(|why| clean(&why))?.lines,
+        };
+        Ok(lines(text.join("\n").as_bytes()))
+    }
+
+    async fn run_program(&self, act: ActId, command: &Command) -> Result<(), String> {
+        let _turn = if matches!(command.verb.kind, Kind::Asks(_) | Kind::Adds) {
+            self.changes.acquire().await.ok()
+        } else {
+            None
+        };
+        let (output, mut parts) = mpsc::channel(1);
+        let forward = async {
+            while let Some(bytes) = parts.recv().await {
+                self.send(Body::Output(act, bytes)).await;
+            }
+        };
+        join(program::run(&self.api.target, command.words(), output), forward).await.0
+    }
+
+    async fn send(&self, body: Body) {
+        // The queue is closed once the console has ended.
+        let _ = self.sender.queue.send(Msg { at: self.sender.clock.now(), body }).await;
+    }
+
+    /// Runs a command as the command line does.
+    async fn run(&self, act: ActId, command: Command) -> Result<String, String> {
+        let target = self.api.target.clone();
         // Starting and stopping processes blocks, so it gets its own thread.
         let run = tokio::task::spawn_blocking(move || {
             let target = match &target.folder {
@@ -167,7 +219,9 @@ impl Rpc {
         let outcome: Result<_, Failure> = run.await.map_err(|e| format!("the command crashed: {e}"))?;
         self.sender.retry.notify_waiters();
         let outcome = outcome.map_err(|failure| failure.message().to_owned())?;
-        outcome.failed.map_or_else(|| Ok(outcome.text.lines().next().unwrap_or("done").to_owned()), Err)
+        let Some(why) = outcome.failed else { return Ok(outcome.text) };
+        self.send(Body::Output(act, outcome.text.into_bytes())).await;
+        Err(why)
     }
 
     /// Runs `work` on a node of the folder, on another thread because it may block.
@@ -176,8 +230,7 @@ impl Rpc {
         node: NodeId,
         work: impl FnOnce(&Folder, &NodeEntry) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
-        let folder = self.target.as_ref().and_then(|target| target.folder.clone());
-        let folder = folder.ok_or("the files of this node are not on this machine")?;
+        let folder = self.api.target.folder.clone().ok_or("the files of this node are not on this machine")?;
         let work = tokio::task::spawn_blocking(move || {
             let folder = Folder::open(&folder.dir)?;
             let entry = folder.file.nodes.iter().find(|entry| entry.id == node).cloned();
@@ -188,16 +241,12 @@ impl Rpc {
 
     /// Runs a command, and sends its outcome to the event loop.
     fn spawn(&self, act: ActId, work: impl Future<Output = Result<String, String>> + Send + 'static) {
-        self.answer(async move { Body::Done(act, work.await.map(|text| clean(&text)).map_err(|why| clean(&why))) });
+        self.answer(async move { Body::Done(act, work.await) });
     }
 
     /// Sends an answer to the event loop.
     fn answer(&self, work: impl Future<Output = Body> + Send + 'static) {
-        let (queue, clock) = (self.sender.queue.clone(), self.sender.clock);
-        tokio::spawn(async move {
-            let body = work.await;
-            // The queue is closed once the console has ended.
-            let _ = queue.send(Msg { at: clock.now(), body }).await;
-        });
+        let rpc = self.clone();
+        tokio::spawn(async move { rpc.send(work.await).await });
     }
 }

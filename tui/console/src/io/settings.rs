@@ -2,7 +2,11 @@
 
 use std::path::PathBuf;
 
-use raftdeck_control::cluster::{Member, Target};
+use raftdeck_control::{
+    cluster::{ClusterArgs, Member, Target},
+    text::zone::Zone,
+    verbs::Verbs,
+};
 use raftdeck_shared::{cluster::BUILT_IN_HANDLERS, ids::NodeId};
 
 use super::config::{self, Config};
@@ -31,11 +35,38 @@ pub struct ConsoleArgs {
     /// Config file [default: ~/.config/raftdeck/console.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// A cluster that the config file names, with its credentials
+    #[arg(long, global = true, value_name = "NAME")]
+    pub context: Option<String>,
+    /// Returns the parser of the command line, whose verbs the console offers.
+    #[arg(skip)]
+    pub verbs: Option<fn() -> clap::Command>,
+}
+
+/// Returns the options for the cluster that `--context` names, and whether it is read-only.
+///
+/// # Errors
+/// The config file cannot be read, or does not name that cluster.
+pub fn context(console_args: &ConsoleArgs) -> Result<Option<(ClusterArgs, bool)>, String> {
+    let Some(name) = &console_args.context else { return Ok(None) };
+    let Config { mut contexts, mistakes, is_unsafe, .. } = config::read(console_args.config.as_deref());
+    let known = Vec::from_iter(contexts.keys().map(String::as_str)).join(", ");
+    match contexts.remove(name) {
+        Some((cluster_args, read_only)) => Ok(Some((cluster_args, read_only || is_unsafe))),
+        None if is_unsafe => Err(mistakes.join("; ")),
+        None if known.is_empty() => Err(format!("no context {name:?}: the config file has no [contexts.NAME]")),
+        None => Err(format!("no context {name:?}: the config file has {known}")),
+    }
+}
+
+pub(crate) fn target(console_args: &ConsoleArgs) -> Result<Target, String> {
+    let (cluster_args, _) = context(console_args)?.unwrap_or_default();
+    Target::find(&cluster_args).map_err(|why| why.message().to_owned())
 }
 
 /// The model before any node was heard. Without a target, there is no cluster: it shows a recording or a simulation.
 pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Time) -> Model {
-    let Config { theme, ascii, mouse, read_only, keys, colors, mistakes } =
+    let Config { theme, ascii, mouse, read_only, keys, colors, contexts, mut mistakes, is_unsafe } =
         config::read(console_args.config.as_deref());
     // The command line wins over NO_COLOR and a dumb terminal, and these over the config file.
     let found = match Theme::detect() {
@@ -43,7 +74,7 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
         detected => theme.unwrap_or(detected),
     };
     let mut skin = Skin::new(console_args.theme.unwrap_or(found), Glyphs::choose(console_args.ascii || ascii));
-    skin.own = colors;
+    (skin.own, skin.zone) = (colors, Zone::Local);
     let file = target.and_then(|target| target.file.as_ref());
     let mut model = Model::new(file.map_or_else(String::new, |file| file.cluster_id.clone()), skin);
     model.now = now;
@@ -56,7 +87,13 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     }
     let own_handlers = file.into_iter().flat_map(|file| file.handlers.keys().cloned());
     model.handlers = BUILT_IN_HANDLERS.map(str::to_owned).into_iter().chain(own_handlers).collect();
-    model.read_only = console_args.read_only || read_only;
-    (model.mouse, model.keys, model.notices) = (mouse, keys, mistakes);
+    let context = console_args.context.as_ref().map(|name| contexts.get(name).is_none_or(|(_, read_only)| *read_only));
+    model.read_only = console_args.read_only || read_only || is_unsafe || context == Some(true);
+    if let Some(first) = mistakes.first_mut().filter(|_| is_unsafe) {
+        *first += "; the console is read-only until the file is right";
+    }
+    (model.context, model.contexts) = (console_args.context.as_deref().map(clean), contexts.into_keys().collect());
+    model.verbs = console_args.verbs.map(|parser| Verbs::of(&parser())).unwrap_or_default();
+    (model.mouse, model.keys, model.notices) = (mouse, keys, mistakes.iter().map(|text| clean(text)).collect());
     model
 }

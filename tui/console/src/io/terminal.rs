@@ -34,9 +34,6 @@ use rustix::process::{Signal, getpid, kill_process};
 
 use super::{frame::FrameWriter, simulator};
 
-/// Terminals drop a longer text: 100,000 bytes of base64.
-const COPY_BYTES_MAX: usize = 74_994;
-
 static ENTERED: AtomicBool = AtomicBool::new(false);
 static HOOK: Once = Once::new();
 
@@ -87,10 +84,9 @@ impl Screen {
         Ok(Rect::new(0, 0, size.width, size.height))
     }
 
-    /// Copies a text to the terminal's clipboard (OSC 52), cut to the length that terminals accept.
+    /// Copies a text to the terminal's clipboard (OSC 52).
     pub(crate) fn copy(&self, text: &str) -> io::Result<()> {
-        let cut = &text[..text.floor_char_boundary(COPY_BYTES_MAX)];
-        execute!(io::stdout(), CopyToClipboard::to_clipboard_from(cut))
+        execute!(io::stdout(), CopyToClipboard::to_clipboard_from(text))
     }
 
     /// Captures the mouse, or releases it so that the terminal can select text.

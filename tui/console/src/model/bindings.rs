@@ -4,31 +4,35 @@
 //! away from them, and ask first. Alt is not used, nor are the keys of tmux, screen and the terminal's flow control (Ctrl-A,
 //! Ctrl-B, Ctrl-S, Ctrl-Q). The config file can give each row other keys, by its name.
 
+use std::sync::LazyLock;
+
+use raftdeck_control::verbs::table::Verb;
+
 use super::{
-    form::{self, FormSpec},
+    form,
     view::{Pane, View},
 };
-use crate::world::hidden::Hidden;
+use crate::{
+    lists::{
+        self,
+        declaration::{Does, FormSpec, List},
+    },
+    world::hidden::Hidden,
+};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Action {
     /// The command of this name on the node under the cursor.
     OnNode(&'static str),
-    /// The command of this name on the marked jobs.
-    OnJobs(&'static str),
+    /// An action of the list that has the keys.
+    OnRows(Does),
     Cut,
     Heal,
-    HealOne,
-    PauseQueue,
     Form(&'static FormSpec),
     ShowTab,
     CloseTab,
     Mark,
     MarkAll,
-    /// Show only jobs that have failed for good.
-    Failed,
-    /// Show only jobs like the one under the cursor.
-    Similar,
     Back,
     Up,
     Down,
@@ -42,7 +46,9 @@ pub(crate) enum Action {
     NextPane,
     PreviousPane,
     Go(View),
+    List(&'static List),
     Open,
+    Details,
     Zoom,
     Filter,
     NextFound,
@@ -73,19 +79,20 @@ pub(crate) enum Action {
 }
 
 impl Action {
+    /// The verb that it runs.
+    pub(crate) fn verb(self) -> Option<&'static Verb> {
+        Verb::of_line(match self {
+            Action::OnNode(line) | Action::OnRows(Does::Each(line) | Does::Together(line) | Does::One(line)) => line,
+            Action::Form(spec) | Action::OnRows(Does::Form(spec)) => spec.line,
+            Action::Cut => "cut",
+            Action::Heal => "heal",
+            _ => "",
+        })
+    }
+
     /// Returns true if the action changes the cluster or its jobs. Such actions are disabled in read-only mode.
     pub(crate) fn changes_cluster(self) -> bool {
-        matches!(
-            self,
-            Action::OnNode(_)
-                | Action::OnJobs(_)
-                | Action::Cut
-                | Action::Heal
-                | Action::HealOne
-                | Action::PauseQueue
-                | Action::Form(_)
-                | Action::CloseTab
-        )
+        self == Action::CloseTab || self.verb().is_some_and(Verb::changes_cluster)
     }
 }
 
@@ -96,14 +103,18 @@ pub(crate) enum Direction {
 }
 
 /// Where a row works.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum When {
     Always,
     In(View),
     Pane(Pane),
-    /// Where the cursor is on the node, job, queue or fault that the row is for. By name it works only there as well, because
-    /// elsewhere the cursor is not visible.
-    Cursor(View),
+    /// Where the cursor is on a node of the cluster view. By name it works only there as well, because elsewhere the cursor is not
+    /// visible.
+    Node,
+    /// Likewise in this list, and on the page of one of its rows.
+    List(&'static List),
+    /// In any list.
+    Lists,
 }
 
 /// The part of the screen's state that decides what a key means.
@@ -112,9 +123,11 @@ pub(crate) struct Place {
     pub(crate) view: View,
     pub(crate) focus: Pane,
     pub(crate) zoom: bool,
+    /// The list that has the keys, or whose row is open.
+    pub(crate) list: Option<&'static List>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Binding {
     /// For the palette and the config file.
     pub(crate) name: &'static str,
@@ -147,13 +160,11 @@ impl Binding {
 impl When {
     /// Returns true if one key press could mean a row for `self` and a row for `other`.
     pub(crate) fn meets(self, other: When) -> bool {
-        match (self, other) {
-            (When::Always, _) | (_, When::Always) => true,
-            (When::In(a) | When::Cursor(a), When::In(b) | When::Cursor(b)) => a == b,
-            (When::Pane(a), When::Pane(b)) => a == b,
-            (When::In(view) | When::Cursor(view), When::Pane(_))
-            | (When::Pane(_), When::In(view) | When::Cursor(view)) => view == View::Cluster,
-        }
+        let lists =
+            View::ALL.into_iter().flat_map(|view| view.lists().map(move |list| (view, Pane::Nodes, Some(list))));
+        let others = View::ALL.into_iter().flat_map(|view| Pane::ALL.map(|pane| (view, pane, None)));
+        let mut places = lists.chain(others).map(|(view, focus, list)| Place { view, focus, zoom: false, list });
+        places.any(|place| self.holds(place) && other.holds(place))
     }
 
     pub(crate) fn holds(self, place: Place) -> bool {
@@ -161,63 +172,81 @@ impl When {
             When::Always => true,
             When::In(at) => at == place.view,
             When::Pane(pane) => place.view == View::Cluster && pane == place.focus,
-            // An open job counts as the job under the cursor.
-            When::Cursor(View::Jobs) if place.view == View::Job => true,
             // The panes of events and groups have no node under a cursor.
-            When::Cursor(View::Cluster) if place.zoom && matches!(place.focus, Pane::Events | Pane::Groups) => false,
-            When::Cursor(at) => at == place.view,
+            When::Node => {
+                place.view == View::Cluster && !(place.zoom && matches!(place.focus, Pane::Events | Pane::Groups))
+            }
+            When::List(list) => place.list == Some(list),
+            When::Lists => place.list.is_some() && place.view != View::Page,
+        }
+    }
+
+    /// The view, pane or list; empty for everywhere.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            When::Always => "",
+            When::In(view) => view.name(),
+            When::Node => View::Cluster.name(),
+            When::Pane(pane) => pane.title(),
+            When::List(list) => list.name,
+            When::Lists => "lists",
         }
     }
 }
 
-/// In the cluster view, with a node under the cursor.
-pub(crate) const NODE: When = When::Cursor(View::Cluster);
+/// All rows: those of the lists, those below, and one that opens each list. Rows may share a name if they work in different places.
+pub(crate) static ALL: LazyLock<Vec<Binding>> = LazyLock::new(|| {
+    let actions = lists::ALL.iter().flat_map(|list| {
+        list.actions.iter().map(|action| {
+            let word = action.name.split('-').next().unwrap_or_default();
+            row(When::List(list), action.name, action.key, Action::OnRows(action.does), action.help).footer(word)
+        })
+    });
+    let unnamed = lists::ALL.iter().filter(|list| TABLE.iter().all(|row| row.name != list.name));
+    let (first, rest) = TABLE.split_at(TABLE.iter().position(|row| row.action == Action::Heal).unwrap_or_default());
+    let opens = unnamed.map(|list| row(ANY, list.name, &[], Action::List(list), list.about));
+    first.iter().cloned().chain(actions).chain(rest.iter().cloned()).chain(opens).collect()
+});
+
+const NODE: When = When::Node;
+const LISTS: When = When::Lists;
 const ANY: When = When::Always;
-const JOB: When = When::Cursor(View::Jobs);
-const JOBS: When = When::In(View::Jobs);
-const FAULT: When = When::Cursor(View::Faults);
 const CLUSTER: When = When::In(View::Cluster);
 const MESSAGES: When = When::In(View::Messages);
-const QUEUE: When = When::Cursor(View::Queues);
 const EVENTS: When = When::Pane(Pane::Events);
 const LOG: When = When::In(View::Log);
 
-/// All rows, in the order of the footer and the help. The first row that fits a key is used.
-pub(crate) const TABLE: &[Binding] = &[
+/// In the order of the footer and the help. The first row that fits a key is used.
+const TABLE: &[Binding] = &[
     row(NODE, "kill", &["K"], Action::OnNode("kill"), "kill the node under the cursor").footer("kill"),
     row(NODE, "cut", &["x"], Action::Cut, "cut the marked nodes, or the one under the cursor, from the others")
         .footer("cut"),
     row(ANY, "heal", &["H"], Action::Heal, "heal all faults on all nodes").footer("heal"),
     row(NODE, "restart", &["r"], Action::OnNode("restart"), "restart the node under the cursor").footer("restart"),
     row(ANY, "submit", &["s"], Action::Form(&form::SUBMIT), "submit a job").footer("submit"),
-    row(JOB, "cancel", &["c"], Action::OnJobs("cancel"), "cancel the marked jobs, or the one under the cursor")
-        .footer("cancel"),
-    row(JOB, "retry", &["r"], Action::OnJobs("retry"), "retry the marked jobs now, or the one under the cursor")
-        .footer("retry"),
     row(NODE, "cut-one-way", &["X"], Action::Form(&form::CUT), "block messages from the marked nodes, but not to them"),
     row(NODE, "link", &["W"], Action::Form(&form::LINK), "link fault: delay, jitter, loss, duplicates, reordering"),
     row(NODE, "disk", &["D"], Action::Form(&form::DISK), "disk fault: slow, full, or a failing fsync"),
     row(NODE, "freeze", &["P"], Action::Form(&form::FREEZE), "freeze a node"),
     row(NODE, "clock", &["C"], Action::Form(&form::CLOCK), "skew a node's clock"),
-    row(QUEUE, "pause-queue", &["P"], Action::PauseQueue, "pause the queue under the cursor, or resume it")
-        .footer("pause queue"),
-    row(FAULT, "heal-one", &["e"], Action::HealOne, "heal the fault under the cursor").footer("heal one"),
     row(NODE, "transfer", &["T"], Action::OnNode("transfer"), "make the node under the cursor the leader"),
     row(CLUSTER, "add", &["A"], Action::Form(&form::ADD), "add a node"),
     row(NODE, "remove", &[], Action::OnNode("remove"), "remove the node under the cursor (no key: by name only)"),
     row(NODE, "tab", &["f"], Action::ShowTab, "show the terminal tab of the node under the cursor"),
     row(NODE, "close-tab", &["F"], Action::CloseTab, "close the terminal tab of a stopped node"),
-    row(ANY, "mark", &["space"], Action::Mark, "mark nodes to cut off, or jobs to cancel or retry").footer("mark"),
-    row(ANY, "open", &["enter"], Action::Open, "open what is under the cursor: log, job, cause of a message")
+    row(ANY, "mark", &["space"], Action::Mark, "mark a row for the next command, or a node to cut off").footer("mark"),
+    row(ANY, "open", &["enter"], Action::Open, "open what is under the cursor: a row, a node, the cause of a message")
         .footer("open"),
-    row(JOBS, "failed", &["f"], Action::Failed, "only jobs that have failed for good, or all again").footer("failed"),
-    row(JOBS, "similar", &["m"], Action::Similar, "only jobs with the state and handler of the one under the cursor")
-        .footer("similar"),
-    row(JOBS, "mark-all", &["a"], Action::MarkAll, "mark all jobs that match the filter, also on other pages")
-        .footer("mark all"),
-    row(JOB, "purge", &["D"], Action::OnJobs("purge"), "delete the marked finished jobs, or the one under the cursor")
-        .footer("delete"),
-    row(ANY, "back", &["esc"], Action::Back, "go back: close, unmark, clear the filter; then the view before"),
+    row(
+        LISTS,
+        "mark-all",
+        &["a"],
+        Action::MarkAll,
+        "mark all rows that match the filter; of jobs, also on other pages",
+    ),
+    row(LISTS, "details", &["i"], Action::Details, "all fields of the row under the cursor"),
+    row(ANY, "back", &["esc"], Action::Back, "go back: close, unmark, clear the filter; then the view before")
+        .footer("back"),
     row(ANY, "up", &["up", "k"], Action::Up, "move up; in Events: scroll back"),
     row(ANY, "down", &["down", "j"], Action::Down, "move down; in Events: scroll forward"),
     row(ANY, "left", &["left", "h"], Action::Left, "older log entries; 100 ms back while paused"),
@@ -247,12 +276,15 @@ pub(crate) const TABLE: &[Binding] = &[
     row(CLUSTER, "pane", &["tab"], Action::NextPane, "next pane").footer("pane"),
     row(CLUSTER, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous pane"),
     row(CLUSTER, "zoom", &["z"], Action::Zoom, "enlarge the focused pane, and back").footer("zoom"),
+    row(LISTS, "pane", &["tab"], Action::NextPane, "next list of this view").footer("list"),
+    row(LISTS, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous list of this view"),
+    row(LISTS, "zoom", &["z"], Action::Zoom, "enlarge this list, and back"),
     row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "nodes, logs side by side, links, events, timeline"),
     row(ANY, "messages", &["2"], Action::Go(View::Messages), "messages between nodes, in causal order"),
     row(ANY, "election", &["3"], Action::Go(View::Election), "elections: who voted for whom, and why not"),
     row(ANY, "jobs", &["4"], Action::Go(View::Jobs), "jobs"),
     row(ANY, "queues", &["5"], Action::Go(View::Queues), "queues with job counts"),
-    row(ANY, "log", &["6"], Action::Go(View::Log), "log of the node under the cursor"),
+    row(ANY, "log", &["6"], Action::Go(View::Log), "details and log of the node under the cursor"),
     row(ANY, "faults", &["7"], Action::Go(View::Faults), "active faults, and the measured effect of each"),
     row(ANY, "flow", &["8"], Action::Go(View::Flow), "schedules, limits and the jobs they hold back, workers"),
     row(ANY, "keys", &["9"], Action::Go(View::Keys), "locks with holders and waiters, keys, watches, leases"),
@@ -262,6 +294,13 @@ pub(crate) const TABLE: &[Binding] = &[
         &["0"],
         Action::Go(View::Placement),
         "groups under a hash ring, rendezvous hashing and the table",
+    ),
+    row(
+        ANY,
+        "admin",
+        &["U"],
+        Action::Go(View::Admin),
+        "nodes, groups, log entries, users, tokens, certificates, audit, backups",
     ),
     row(ANY, "group-up", &["<"], Action::Group(-1), "select the previous Raft group"),
     row(ANY, "group-down", &[">"], Action::Group(1), "select the next Raft group"),
@@ -278,12 +317,13 @@ pub(crate) const TABLE: &[Binding] = &[
     row(ANY, "faster", &["+", "="], Action::Faster, "play faster"),
     row(ANY, "record", &["R"], Action::Record, "start or stop recording to a file"),
     row(ANY, "dump", &["S"], Action::Dump, "save this screen as text, ANSI and SVG"),
-    row(ANY, "copy", &["y"], Action::Copy, "copy what is under the cursor, or the last command"),
-    row(ANY, "mouse", &["M"], Action::Mouse, "mouse wheel on or off (while on, shift selects text)"),
+    row(ANY, "copy", &["y"], Action::Copy, "copy what is under the cursor, the content of a page, or the last command")
+        .footer("copy"),
+    row(ANY, "mouse", &["M"], Action::Mouse, "mouse on or off (while on, shift selects text)"),
     row(ANY, "theme", &["t"], Action::Theme, "next theme: dark, light, colour-blind safe, mono"),
     row(ANY, "repaint", &["ctrl-l"], Action::Repaint, "redraw the screen"),
     row(ANY, "suspend", &["ctrl-z"], Action::Suspend, "suspend; fg returns"),
-    row(ANY, "palette", &[":"], Action::Palette, "run a command by name: `:kill n3`, `:job 17`, `:at 12:04:21`")
+    row(ANY, "palette", &[":"], Action::Palette, "run a command, or open a list: `:kill n3`, `:users`, `:job 17`")
         .footer("command"),
     row(ANY, "help", &["?"], Action::Help, "this list of keys").footer("help"),
     row(ANY, "quit", &["q", "ctrl-c"], Action::Quit, "quit").footer("quit"),

@@ -5,71 +5,30 @@
 //! its form.
 
 use clap::Arg;
-use raftdeck_control::commands::Command;
+use raftdeck_control::{commands::Command, verbs::Verbs};
 
 use super::text_field::Field;
-
-/// What a form asks for.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct FormSpec {
-    pub(crate) title: &'static str,
-    /// The beginning of the command line. Each `_` is one of the words.
-    line: &'static str,
-    words: &'static [(&'static str, Word)],
-}
-
-impl FormSpec {
-    /// Returns true for a fault: only faults last for a time.
-    pub(crate) fn is_fault(&self) -> bool {
-        self.parser().get_arguments().any(|argument| argument.get_long() == Some("for"))
-    }
-
-    /// Returns the parser of the command. A submit has none: its payload is not a word of a command line.
-    fn parser(&self) -> clap::Command {
-        Command::parser(self.line.split(' ').next().unwrap_or_default()).unwrap_or_default()
-    }
-}
-
-/// The kind of a word, which decides its first value and the names that complete it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Word {
-    /// Any text, with a hint.
-    Text(&'static str),
-    Handler,
-    /// The marked node at this place.
-    Node(usize),
-    Marked,
-    /// All other nodes.
-    Others,
-}
+use crate::lists::declaration::{FormSpec, Word};
 
 pub(crate) const SUBMIT: FormSpec = FormSpec {
-    title: "Submit a job",
-    line: "submit _ _ _",
-    words: &[("handler", Word::Handler), ("payload", Word::Text("input of the job")), ("queue", Word::Text("default"))],
+    options: &["queue", "delay", "priority", "max-attempts"],
+    ..FormSpec::new("Submit a job", "submit _ _", &[("handler", Word::Name), ("payload", Word::Payload)])
 };
-pub(crate) const CUT: FormSpec = FormSpec {
-    title: "Block messages in one direction",
-    line: "cut _ / _ --one-way",
-    words: &[("from", Word::Marked), ("to", Word::Others)],
-};
+pub(crate) const CUT: FormSpec = FormSpec::new(
+    "Block messages in one direction",
+    "cut _ / _ --one-way",
+    &[("from", Word::Marked), ("to", Word::Others)],
+);
 pub(crate) const LINK: FormSpec =
-    FormSpec { title: "Link fault", line: "link _ _", words: &[("from", Word::Node(0)), ("to", Word::Node(1))] };
-pub(crate) const DISK: FormSpec = FormSpec { title: "Disk fault", line: "disk _", words: &[("node", Word::Node(0))] };
-pub(crate) const FREEZE: FormSpec =
-    FormSpec { title: "Freeze a node", line: "freeze _", words: &[("node", Word::Node(0))] };
-pub(crate) const CLOCK: FormSpec =
-    FormSpec { title: "Skew a node's clock", line: "clock _", words: &[("node", Word::Node(0))] };
-pub(crate) const ADD: FormSpec =
-    FormSpec { title: "Add a node", line: "add _", words: &[("name", Word::Text("a new name, e.g. n6"))] };
+    FormSpec::new("Link fault", "link _ _", &[("from", Word::Node(0)), ("to", Word::Node(1))]);
+pub(crate) const DISK: FormSpec = FormSpec::new("Disk fault", "disk _", &[("node", Word::Node(0))]);
+pub(crate) const FREEZE: FormSpec = FormSpec::new("Freeze a node", "freeze _", &[("node", Word::Node(0))]);
+pub(crate) const CLOCK: FormSpec = FormSpec::new("Skew a node's clock", "clock _", &[("node", Word::Node(0))]);
+pub(crate) const ADD: FormSpec = FormSpec::new("Add a node", "add _", &[("name", Word::Text("a new name, e.g. n6"))]);
 
-/// The names that a form is filled in with.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Names {
-    pub(crate) nodes: Vec<String>,
-    /// The marked nodes; without marks, the node under the cursor.
-    pub(crate) marked: Vec<String>,
-    pub(crate) handlers: Vec<String>,
+/// Returns the parser of the command.
+pub(crate) fn parser(verbs: &Verbs, spec: &FormSpec) -> clap::Command {
+    verbs.find(spec.line.split(' ')).map(|(parser, _)| parser.clone()).unwrap_or_default()
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,28 +37,41 @@ pub(crate) struct Entry {
     /// Shown while the field is empty. Without a hint, the first of the names is.
     pub(crate) hint: String,
     pub(crate) text: Field,
-    /// The names that complete it.
-    pub(crate) names: Vec<String>,
+    /// The kind of the names that complete it, such as `node`.
+    pub(crate) kind: String,
     /// The option that it stands for, such as `--delay`; empty for a word.
     option: String,
     /// The option is set or not set, and takes no text.
     pub(crate) is_flag: bool,
     is_required: bool,
     takes_minus: bool,
+    keeps_spaces: bool,
 }
 
 impl Entry {
-    fn word(label: &str, word: Word, names: &Names) -> Entry {
-        let others = || names.nodes.iter().filter(|node| !names.marked.contains(node)).cloned().collect::<Vec<_>>();
-        let (hint, first, names) = match word {
-            Word::Text(hint) => (hint, String::new(), &Vec::new()),
-            Word::Handler => ("", String::new(), &names.handlers),
-            Word::Node(at) => ("e.g. n1", names.marked.get(at).cloned().unwrap_or_default(), &names.nodes),
-            Word::Marked => ("e.g. n1,n2", names.marked.join(","), &names.nodes),
-            Word::Others => ("e.g. n3,n4", others().join(","), &names.nodes),
+    fn word(label: &str, word: Word, nodes: &[String], marked: &[String]) -> Entry {
+        let others = || Vec::from_iter(nodes.iter().filter(|node| !marked.contains(node)).cloned());
+        let (hint, first, kind) = match word {
+            Word::Text(hint) => (hint, String::new(), ""),
+            Word::Name => ("", String::new(), label),
+            Word::Value => ("any text", String::new(), ""),
+            Word::Payload => ("input of the job", String::new(), ""),
+            Word::Node(at) => ("e.g. n1", marked.get(at).cloned().unwrap_or_default(), "node"),
+            Word::Marked => ("e.g. n1,n2", marked.join(","), "node"),
+            Word::Others => ("e.g. n3,n4", others().join(","), "node"),
         };
-        let (label, hint, text) = (label.to_owned(), hint.to_owned(), Field::new(&first));
-        Entry { label, hint, text, names: names.clone(), is_required: true, ..Entry::default() }
+        let (label, hint, text, kind) = (label.to_owned(), hint.to_owned(), Field::new(&first), kind.to_owned());
+        let (is_payload, keeps_spaces) = (word == Word::Payload, matches!(word, Word::Value | Word::Payload));
+        Entry {
+            label,
+            hint,
+            text,
+            kind,
+            is_required: !is_payload,
+            takes_minus: is_payload,
+            keeps_spaces,
+            ..Entry::default()
+        }
     }
 
     fn option(option: &Arg) -> Entry {
@@ -117,7 +89,8 @@ impl Entry {
             label: label(option),
             hint: if is_flag { help } else { format!("{example}: {help}") },
             text: Field::new(&first.map(|first| first.to_string_lossy()).unwrap_or_default()),
-            names: Vec::new(),
+            kind: option.get_value_names().unwrap_or_default().concat().to_lowercase(),
+            keeps_spaces: false,
             option: format!("--{}", option.get_long().unwrap_or_default()),
             is_flag,
             is_required: option.is_required_set(),
@@ -126,14 +99,15 @@ impl Entry {
     }
 
     pub(crate) fn value(&self) -> String {
-        self.text.text().trim().to_owned()
+        if self.keeps_spaces { self.text.text() } else { self.text.text().trim().to_owned() }
     }
 
     /// Returns the text with its last name completed, if the cursor is at its end.
-    pub(crate) fn completion(&self) -> Option<String> {
+    pub(crate) fn completion(&self, names: &[String]) -> Option<String> {
         let text = self.text.text();
         let (before, typed) = text.rfind(',').map_or(("", &*text), |comma| text.split_at(comma + 1));
-        let whole = self.names.iter().find(|name| name.starts_with(typed) && *name != typed)?;
+        let whole =
+            names.iter().find(|name| name.starts_with(typed)).filter(|_| names.iter().all(|name| name != typed))?;
         (self.text.at_end() && (!typed.is_empty() || self.hint.is_empty())).then(|| format!("{before}{whole}"))
     }
 }
@@ -154,14 +128,28 @@ pub(crate) struct Form {
 }
 
 impl Form {
-    /// Creates a form that is filled in as far as possible. The first empty field has the keys.
-    pub(crate) fn new(spec: &'static FormSpec, names: &Names) -> Form {
-        let words = spec.words.iter().map(|(label, word)| Entry::word(label, *word, names));
-        let parser = spec.parser();
-        let options = parser.get_arguments().filter(|argument| !argument.is_positional()).map(Entry::option);
-        let options = options.filter(|entry| !spec.line.contains(&entry.option));
-        let entries: Vec<Entry> = words.chain(options).collect();
-        let at = entries.iter().position(|entry| entry.value().is_empty()).unwrap_or_default();
+    /// Creates a form that is filled in as far as possible: with the marked nodes, and with what is `given` for the name of a field. The
+    /// first empty field has the keys.
+    pub(crate) fn new(
+        spec: &'static FormSpec,
+        verbs: &Verbs,
+        (nodes, marked): (&[String], &[String]),
+        given: impl Fn(&str) -> Option<String>,
+    ) -> Form {
+        let words = spec.words.iter().map(|(label, word)| Entry::word(label, *word, nodes, marked));
+        let parser = parser(verbs, spec);
+        let is_offered = |long: &str| match spec.options {
+            [] => !matches!(long, "json" | "help") && !spec.line.contains(&format!("--{long}")),
+            options => options.contains(&long),
+        };
+        let options = parser.get_arguments().filter(|option| option.get_long().is_some_and(is_offered));
+        let mut entries: Vec<Entry> = words.chain(options.map(Entry::option)).collect();
+        for entry in &mut entries {
+            entry.text = given(&entry.label.replace(' ', "-")).map_or(entry.text.clone(), |text| Field::new(&text));
+        }
+        let first_empty =
+            entries.iter().position(|entry| entry.value().is_empty() && (entry.is_required || !spec.edits));
+        let at = first_empty.unwrap_or(usize::from(spec.edits).min(entries.len() - 1));
         Form { spec, entries, at, wrong: String::new() }
     }
 
@@ -175,22 +163,25 @@ impl Form {
                 word.to_owned()
             });
         }
+        // Behind `--`, a payload may begin with a minus.
+        let dashed = words.pop_if(|last| last.starts_with('-') && self.spec.line.ends_with('_'));
         for entry in entries.filter(|entry| !entry.value().is_empty()) {
             words.push(entry.option.clone());
             words.extend((!entry.is_flag).then(|| entry.value()));
         }
+        words.extend(dashed.into_iter().flat_map(|word| ["--".to_owned(), word]));
         words.retain(|word| !word.is_empty());
         words
     }
 
     /// Parses the command line.
-    pub(crate) fn command(&self) -> Result<Command, String> {
+    pub(crate) fn command(&self, verbs: &Verbs) -> Result<Command, String> {
         // A text that begins with a minus would be parsed as an option.
         let is_dashed = |entry: &&Entry| entry.value().starts_with('-') && !entry.takes_minus;
         if let Some(entry) = self.entries.iter().find(is_dashed) {
             return Err(format!("{}: {:?} must not begin with -", entry.label, entry.value()));
         }
-        let parser = self.spec.parser();
+        let parser = parser(verbs, self.spec);
         for group in parser.get_groups().filter(|group| group.is_required_set()) {
             let options = parser.get_arguments().filter(|option| group.get_args().any(|id| id == option.get_id()));
             let labels: Vec<String> = options.map(label).collect();
@@ -201,7 +192,7 @@ impl Form {
         }
         match self.entries.iter().find(|entry| entry.is_required && entry.value().is_empty()) {
             Some(entry) => Err(format!("fill in: {}", entry.label)),
-            None => Command::parse(self.words().iter().map(String::as_str)),
+            None => Command::parse_any(verbs, &Vec::from_iter(self.words().iter().map(String::as_str))),
         }
     }
 }

@@ -4,7 +4,10 @@ use std::fmt;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
-use super::bindings::{Action, Binding, Place, TABLE, When};
+use super::{
+    bindings::{ALL, Action, Binding, Place, When},
+    view::View,
+};
 
 /// A key with its modifiers: `K`, `space`, `ctrl-l`, `f1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +106,7 @@ pub(crate) struct Keymap {
 impl Default for Keymap {
     fn default() -> Keymap {
         let keys = |binding: &Binding| binding.keys.iter().map(|k| Key::parse(k).expect("the table spells keys right"));
-        Keymap { rows: TABLE.iter().map(|binding| Row { binding, keys: keys(binding).collect() }).collect() }
+        Keymap { rows: ALL.iter().map(|binding| Row { binding, keys: keys(binding).collect() }).collect() }
     }
 }
 
@@ -131,12 +134,17 @@ impl Keymap {
     /// Returns where a row works, if it does not work here.
     pub(crate) fn elsewhere(&self, name: &str, when: When, place: Place) -> String {
         match when {
-            When::Cursor(view) if view == place.view => {
+            When::Node if place.view == View::Cluster => {
                 format!("Press {} to end the zoom: {name} works next to the nodes", self.label("zoom"))
             }
-            When::In(view) | When::Cursor(view) => {
-                format!("Press {} for {}: {name} works there", self.label(view.name()), view.name())
+            When::List(list) if View::of(list).lists().next() != Some(list) => {
+                format!("Open :{}: {name} works there", list.name)
             }
+            When::In(_) | When::Node | When::List(_) => {
+                let view = if let When::List(list) = when { list.view } else { when.name() };
+                format!("Press {} for {}: {name} works there", self.label(view), when.name())
+            }
+            When::Lists => format!("{name} works in lists"),
             When::Pane(pane) => {
                 format!("Press {} until {} is selected: {name} works there", self.label("pane"), pane.title())
             }
@@ -144,30 +152,37 @@ impl Keymap {
         }
     }
 
-    pub(crate) fn set(&mut self, name: &str, keys: Vec<Key>) -> Result<(), String> {
+    /// Gives keys to all rows of a name. A row that `yields` loses those of them that it has.
+    pub(crate) fn set(&mut self, name: &str, keys: &[Key], yields: impl Fn(&Binding) -> bool) -> Result<(), String> {
         // Its name in earlier releases.
         let name = if name == "pause-node" { "freeze" } else { name };
-        let at = self.rows.iter().position(|row| row.binding.name == name);
-        let at = at.ok_or_else(|| format!("{name:?} is not an action; `raftdeck bindings` lists them"))?;
-        let when = self.rows[at].binding.when;
-        let clash = self
-            .rows
-            .iter()
-            .enumerate()
-            .filter(|(other, row)| *other != at && row.binding.when.meets(when))
-            .find_map(|(_, row)| keys.iter().find(|key| row.keys.contains(key)).map(|key| (key, row.binding.name)));
-        if let Some((key, other)) = clash {
+        let places =
+            Vec::from_iter(self.rows.iter().filter(|row| row.binding.name == name).map(|row| row.binding.when));
+        if places.is_empty() {
+            return Err(format!("{name:?} is not an action; `raftdeck bindings` lists them"));
+        }
+        let clash = |row: &Row| {
+            let key = keys.iter().find(|key| row.keys.contains(key)).filter(|_| row.binding.name != name);
+            key.filter(|_| places.iter().any(|when| when.meets(row.binding.when)))
+        };
+        let mut firm = self.rows.iter().filter(|row| !yields(row.binding));
+        if let Some((key, other)) = firm.find_map(|row| Some((clash(row)?, row.binding.name))) {
             return Err(format!("{key} is already the key of {other}; give {other} another key first"));
         }
-        self.rows[at].keys = keys;
+        for row in &mut self.rows {
+            if row.binding.name == name {
+                row.keys = keys.to_vec();
+            } else if clash(row).is_some() {
+                row.keys.retain(|key| !keys.contains(key));
+            }
+        }
         Ok(())
     }
 
     pub(crate) fn reset(&mut self, name: &str) {
-        let table = Keymap::default();
-        if let (Some(row), Some(first)) = (self.rows.iter_mut().find(|row| row.binding.name == name), table.named(name))
+        for (row, first) in self.rows.iter_mut().zip(Keymap::default().rows).filter(|(row, _)| row.binding.name == name)
         {
-            row.keys.clone_from(&first.keys);
+            row.keys = first.keys;
         }
     }
 
@@ -175,13 +190,8 @@ impl Keymap {
     pub(crate) fn table(&self) -> Vec<[String; 4]> {
         let row = |row: &Row| {
             let Binding { name, help, when, action, .. } = row.binding;
-            let place = match when {
-                When::Always => "",
-                When::In(view) | When::Cursor(view) => view.name(),
-                When::Pane(pane) => pane.title(),
-            };
             let off = if action.changes_cluster() { " (off with `--read-only`)" } else { "" };
-            [row.labels(), (*name).to_owned(), format!("{help}{off}"), place.to_owned()]
+            [row.labels(), (*name).to_owned(), format!("{help}{off}"), when.name().to_owned()]
         };
         self.rows.iter().map(row).collect()
     }
@@ -207,9 +217,9 @@ pub(crate) fn always(key: &KeyEvent) -> Option<Action> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::view::{Pane, View};
+    use crate::model::view::Pane;
 
-    const NODES: Place = Place { view: View::Cluster, focus: Pane::Nodes, zoom: false };
+    const NODES: Place = Place { view: View::Cluster, focus: Pane::Nodes, zoom: false, list: None };
 
     fn press(c: char, modifiers: KeyModifiers) -> KeyEvent {
         KeyEvent::new(KeyCode::Char(c), modifiers)
@@ -220,7 +230,8 @@ mod tests {
         let map = Keymap::default();
         for (at, row) in map.rows.iter().enumerate() {
             for other in &map.rows[at + 1..] {
-                assert_ne!(row.binding.name, other.binding.name);
+                let is_namesake = row.binding.name == other.binding.name;
+                assert!(!is_namesake || !row.binding.when.meets(other.binding.when), "{}", row.binding.name);
                 let shared = row.keys.iter().find(|key| other.keys.contains(key));
                 let can_clash = row.binding.when.meets(other.binding.when);
                 assert!(
@@ -256,13 +267,13 @@ mod tests {
     #[test]
     fn a_configured_key_replaces_the_default_and_must_be_free() {
         let mut map = Keymap::default();
-        map.set("kill", vec![Key::parse("f9").unwrap()]).unwrap();
+        map.set("kill", &[Key::parse("f9").unwrap()], |_| false).unwrap();
         let f9 = KeyEvent::new(KeyCode::F(9), KeyModifiers::NONE);
         assert_eq!(map.find(&f9, NODES).map(|row| row.binding.action), Some(Action::OnNode("kill")));
         assert!(map.find(&press('K', KeyModifiers::NONE), NODES).is_none());
-        let clash = map.set("heal", vec![Key::parse("q").unwrap()]).unwrap_err();
+        let clash = map.set("heal", &[Key::parse("q").unwrap()], |_| false).unwrap_err();
         assert_eq!(clash, "q is already the key of quit; give quit another key first");
-        assert!(map.set("explode", Vec::new()).unwrap_err().starts_with("\"explode\" is not an action"));
-        map.set("kill", vec![Key::parse("e").unwrap()]).expect_err("e is a key of a pane of this view");
+        assert!(map.set("explode", &[], |_| false).unwrap_err().starts_with("\"explode\" is not an action"));
+        map.set("kill", &[Key::parse("e").unwrap()], |_| false).expect_err("e is a key of a pane of this view");
     }
 }

@@ -7,25 +7,32 @@ pub(crate) mod bindings;
 pub(crate) mod form;
 pub(crate) mod keymap;
 pub(crate) mod lesson;
-pub(crate) mod lists;
+pub(crate) mod listing;
+pub(crate) mod messages;
 pub mod msg;
 pub(crate) mod text_field;
 pub(crate) mod view;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::Duration,
 };
 
-use raftdeck_control::commands::Command;
-use raftdeck_shared::{ids::Index, wire};
+use crossterm::event::KeyEvent;
+use raftdeck_control::{
+    commands::Command,
+    verbs::{Verbs, table::Verb},
+};
+use raftdeck_shared::ids::{GroupId, Index};
+use raftdeck_types::Role;
+use ratatui::layout::Rect;
 
 use self::{
-    bindings::Place,
+    bindings::{Action, Place},
     form::Form,
     keymap::Keymap,
     lesson::Progress,
+    listing::{Listing, Page},
     msg::ActId,
     text_field::Field,
     view::{Pane, View},
@@ -36,17 +43,16 @@ use crate::{
         past::Playback,
         simulation::{Goal, Run},
     },
+    lists::{commands::Output, declaration::List},
     style::theme::{Skin, Tone},
     world::{
         World,
-        events::Stamp,
+        events::{self, Stamp},
         fact::{Fact, Record, Slot, Time},
-        filter::Filter,
+        filter::{Filter, Takes},
         hidden::Hidden,
-        jobs,
         order::Order,
         placement::Placement,
-        schedules::Flow,
     },
 };
 
@@ -83,6 +89,10 @@ pub(crate) enum Button {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Confirm {
     pub(crate) command: Command,
+    /// The same for the other marked rows.
+    pub(crate) more: Vec<Command>,
+    /// The form that it came from.
+    pub(crate) form: Option<Form>,
     /// The button that Enter presses.
     pub(crate) button: Button,
     /// The phrase that is asked for when the quorum would be lost.
@@ -98,6 +108,8 @@ pub(crate) struct Palette {
     pub(crate) is_selected: bool,
     /// Opened by `?`: shows the legend.
     pub(crate) help: bool,
+    /// The line of the history that is shown.
+    pub(crate) recalled: Option<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -112,57 +124,67 @@ pub(crate) enum Dialog {
 /// The operator's place in each list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Browse {
-    /// The row under the cursor, from the top of the view.
+    /// The election that is shown, and the first line of the placement.
     pub(crate) rows: BTreeMap<View, usize>,
     /// The last message that is shown; without one, the newest are followed.
     pub(crate) message: Option<Stamp>,
     pub(crate) hidden: BTreeSet<Hidden>,
-    pub(crate) jobs_by: jobs::By,
-    pub(crate) jobs_reversed: bool,
-    pub(crate) jobs_marked: BTreeSet<u64>,
-    /// All jobs that match the filter are marked, also those of other pages.
-    pub(crate) jobs_all: bool,
-    /// The first id after each page before the one that is shown.
-    pub(crate) jobs_pages: Vec<u64>,
-    /// How many jobs match a filter, and when they were counted.
-    pub(crate) counted: Option<(wire::ListRequest, Arc<wire::JobSummary>)>,
-    pub(crate) counted_run_ms: Option<u64>,
-    pub(crate) job: u64,
+    /// By the name of their list.
+    pub(crate) listings: BTreeMap<&'static str, Listing>,
+    pub(crate) focused: BTreeMap<View, &'static List>,
+    pub(crate) page: Option<Page>,
     pub(crate) log: LogText,
-    pub(crate) flow: Option<Arc<Flow>>,
     pub(crate) placement: Placement,
-    /// When the shown jobs or log were requested last.
-    pub(crate) requested_run_ms: Option<u64>,
 }
 
-/// The end of a node's log file, as it was read last.
+/// The end of a node's log, as it was read last.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogText {
     pub(crate) of: Option<Slot>,
     pub(crate) lines: Vec<String>,
     /// Why it could not be read.
     pub(crate) why: String,
-    /// The line under the cursor; without one, the newest are followed. While there is one, the file is not read.
+    /// The line under the cursor; without one, the newest are followed. While there is one, the log is not read.
     pub(crate) held: Option<usize>,
+    pub(crate) asked_run_ms: Option<u64>,
+    pub(crate) read_run_ms: Option<u64>,
 }
 
 impl Browse {
     pub(crate) fn row(&self, view: View) -> usize {
         self.rows.get(&view).copied().unwrap_or_default()
     }
+}
 
-    /// Removes the marks of jobs.
-    pub(crate) fn unmark_jobs(&mut self) {
-        self.jobs_marked.clear();
-        self.jobs_all = false;
-    }
+/// A command that runs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pending {
+    pub(crate) title: String,
+    pub(crate) verb: Option<&'static Verb>,
+    /// It is opened again if the command is refused.
+    pub(crate) form: Option<Form>,
+}
 
-    /// Lists the newest jobs again, and counts those that match.
-    pub(crate) fn restart_jobs(&mut self) {
-        self.jobs_all = false;
-        self.jobs_pages.clear();
-        (self.requested_run_ms, self.counted_run_ms) = (None, None);
-    }
+/// What a click on a part of the screen means.
+#[derive(Clone, Debug)]
+pub(crate) enum Hit {
+    Key(KeyEvent),
+    Action(Action),
+    Button(Button),
+    Pane(Pane),
+    Node(Slot),
+    Group(GroupId),
+    Row(&'static List, String),
+    Column(&'static List, usize),
+}
+
+/// What the last frame tells of itself.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Drawn {
+    /// The later of two is on top.
+    pub(crate) hits: Vec<(Rect, Hit)>,
+    /// The last line of a page that can be the first on the screen.
+    pub(crate) top_max: Option<usize>,
 }
 
 /// A message to the operator that disappears by itself.
@@ -214,7 +236,8 @@ pub(crate) struct Model {
     pub(crate) every: bool,
     /// The line that is held at the bottom of the events pane.
     pub(crate) reading: Option<Stamp>,
-    pub(crate) filters: BTreeMap<View, Filter>,
+    /// By the name of their list or view.
+    pub(crate) filters: BTreeMap<&'static str, Filter>,
     pub(crate) dialog: Option<Dialog>,
     /// The terminal is too small to show what keys would do, so only those that leave the console work.
     pub(crate) is_cramped: bool,
@@ -223,8 +246,20 @@ pub(crate) struct Model {
     pub(crate) notices: Vec<String>,
 
     acts: u64,
-    /// The commands that run: each with its words, and whether it is a submit.
-    pub(crate) pending: BTreeMap<u64, (String, bool)>,
+    pub(crate) pending: BTreeMap<u64, Pending>,
+    /// Of the last commands, oldest first.
+    pub(crate) outputs: Vec<Output>,
+    /// The lines that were typed after `:`, oldest first.
+    pub(crate) typed: Vec<String>,
+    /// A form whose command was refused while another dialog was open.
+    pub(crate) refused: Option<Form>,
+    pub(crate) verbs: Verbs,
+    /// With TLS: who this console is to the nodes.
+    pub(crate) user: Option<(String, Role)>,
+    /// The name of this cluster in the config file, and all names there.
+    pub(crate) context: Option<String>,
+    pub(crate) contexts: Vec<String>,
+    pub(crate) last_frame: Drawn,
     /// The last command, as it is typed on the command line.
     pub(crate) same_as: String,
     /// The file that is recorded to.
@@ -273,14 +308,49 @@ impl Model {
 
     /// Where a key is pressed.
     pub(crate) fn place(&self) -> Place {
-        Place { view: self.view, focus: self.focus, zoom: self.zoom }
+        Place { view: self.view, focus: self.focus, zoom: self.zoom, list: self.list() }
+    }
+
+    /// The name of what `/` filters here, and the fields that its filter can name. None if there is nothing to filter.
+    pub(crate) fn filtered(&self) -> Option<(&'static str, Vec<(&'static str, Takes)>)> {
+        let fields = match self.view {
+            View::Cluster => events::FIELDS,
+            View::Messages => messages::FIELDS,
+            View::Log | View::Page => &[],
+            _ => return self.list().map(|list| (list.name, list.filter_fields())),
+        };
+        Some((self.view.name(), fields.to_vec()))
     }
 
     pub(crate) fn filter(&self) -> Option<&Filter> {
-        self.filters.get(&self.view).filter(|f| !f.is_empty())
+        self.filters.get(self.filtered()?.0).filter(|f| !f.is_empty())
     }
 
-    /// The time from the last frame to the next, if something on the screen changes without a message.
+    /// Checks that the role of this console is one of these.
+    pub(crate) fn check_role(&self, what: &str, roles: &[Role]) -> Result<(), String> {
+        let Some((user, role)) = self.user.as_ref().filter(|(_, role)| !roles.contains(role)) else { return Ok(()) };
+        let roles = Vec::from_iter(roles.iter().map(|role| role.as_str())).join(" or ");
+        Err(format!("{what} needs the role {roles}, and {user} is {role}"))
+    }
+
+    /// Checks that read-only mode and the role allow a verb.
+    pub(crate) fn check_verb(&self, verb: &Verb) -> Result<(), String> {
+        if self.read_only && verb.changes_cluster() {
+            return Err(format!("read-only mode: {} is disabled", verb.name));
+        }
+        self.check_role(verb.name, verb.roles)
+    }
+
+    /// Whether an action is offered.
+    pub(crate) fn allows(&self, action: Action) -> bool {
+        match action {
+            Action::List(list) => self.check_role("", list.roles).is_ok(),
+            _ if self.read_only && action.changes_cluster() => false,
+            _ => action.verb().is_none_or(|verb| self.check_verb(verb).is_ok()),
+        }
+    }
+
+    /// The interval of [`msg::Body::Tick`], if something on the screen changes without a message.
     pub(crate) fn redraw_after(&self) -> Option<Duration> {
         let live = self.playback.is_none();
         if self.playing() {
@@ -292,9 +362,11 @@ impl Model {
         }
     }
 
-    /// Whether the view shows jobs or a log, which have to be requested.
-    pub(crate) fn needs_data(&self) -> bool {
-        self.playback.is_none() && matches!(self.view, View::Jobs | View::Job | View::Log | View::Flow)
+    /// Whether something is shown that has to be requested, or has an age.
+    fn needs_data(&self) -> bool {
+        let has_names = matches!(self.dialog, Some(Dialog::Form(_) | Dialog::Palette(_)));
+        self.playback.is_none()
+            && (has_names || matches!(self.view, View::Log | View::Page) || self.view.lists().count() > 0)
     }
 
     /// The interval at which the keys are to be read, if they are needed.
@@ -322,11 +394,20 @@ impl Model {
         self.toast = Some(Toast { tone, text: text.into(), until_run_ms: self.now.run_ms.saturating_add(stays_ms) });
     }
 
-    /// Registers a command or a submit that starts to run. The marks were for this one.
-    pub(crate) fn begin(&mut self, what: String, is_submit: bool) -> ActId {
-        self.marked.clear();
+    /// Removes all marks. Returns whether there were any.
+    pub(crate) fn unmark(&mut self) -> bool {
+        let mut any = !std::mem::take(&mut self.marked).is_empty();
+        for listing in self.browse.listings.values_mut() {
+            any |= std::mem::take(&mut listing.is_all_marked) | !std::mem::take(&mut listing.marks).is_empty();
+        }
+        any
+    }
+
+    /// Registers a command that starts to run. The marks were for this one.
+    pub(crate) fn begin(&mut self, pending: Pending) -> ActId {
+        self.unmark();
         self.acts += 1;
-        self.pending.insert(self.acts, (what, is_submit));
+        self.pending.insert(self.acts, pending);
         ActId(self.acts)
     }
 }

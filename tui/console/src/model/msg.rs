@@ -6,15 +6,20 @@ use std::sync::Arc;
 
 use crossterm::event::KeyEvent;
 use raftdeck_control::commands::Command;
-use raftdeck_shared::{ids::NodeId, wire};
+use raftdeck_shared::ids::NodeId;
 
-use super::lesson::{News, Order};
+use super::{
+    lesson::{News, Order},
+    listing::Part,
+};
 use crate::{
     history::simulation::Stretch,
-    world::{
-        fact::{KeysRead, NodeMsg, Slot, Time},
-        schedules::Flow,
+    lists::{
+        declaration::List,
+        row::Table,
+        source::{Query, Request},
     },
+    world::fact::{KeysRead, NodeMsg, Slot, Time},
 };
 
 /// Names a command that runs, until its [`Body::Done`].
@@ -33,22 +38,23 @@ pub enum Body {
     Paste(String),
     /// Lines that the mouse wheel scrolls, up if negative.
     Wheel(isize),
+    /// The left button was pressed in this column and row.
+    Click(u16, u16),
     /// The terminal has this many columns and rows.
     Resize(u16, u16),
     Node(Slot, NodeMsg),
-    /// A command has ended, with one line to show.
+    /// A command has printed these lines.
+    Output(ActId, Vec<u8>),
+    /// A command has ended, with its last lines.
     Done(ActId, Result<String, String>),
-    Jobs(Result<Arc<wire::ListReply>, String>),
-    Job(Result<Arc<wire::Job>, String>),
-    Flow(Result<Arc<Flow>, String>),
+    /// The answer for a part of the list of this name.
+    Table(&'static str, Part, Query, Result<Arc<Table>, String>),
     Keys(Slot, Option<KeysRead>),
-    /// How many jobs match a request. Nothing if they could not be counted.
-    Counted(wire::ListRequest, Option<Arc<wire::JobSummary>>),
-    /// The last lines of a node's log file.
+    /// The last lines of a node's log.
     Log(Slot, Result<Vec<String>, String>),
     /// Something that the console did itself has ended, with one line to show.
     Notice(Result<String, String>),
-    /// Time has passed, and a value on the screen depends on it.
+    /// Time has passed. It comes at an interval of its own, however much else does.
     Tick,
     /// The runner of a lesson reports.
     Lesson(News),
@@ -86,23 +92,18 @@ pub(crate) enum Effect {
         node: NodeId,
         close: bool,
     },
-    Submit {
-        act: ActId,
-        job: Box<wire::NewJob>,
-    },
+    /// End a command that runs as a program.
+    Stop(ActId),
+    /// Go on to the cluster of this name.
+    Context(String),
     /// The reader of a lesson goes on.
     Lesson(Order),
-    /// Answered with [`Body::Jobs`].
-    List(wire::ListRequest),
-    /// Count the jobs of a list. Answered with [`Body::Counted`].
-    Count(wire::ListRequest),
-    /// Answered with [`Body::Job`].
-    Get(u64),
-    /// Answered with [`Body::Flow`].
-    ReadFlow,
+    /// Answered with [`Body::Table`].
+    Ask(&'static List, Part, Box<Request>),
     /// Answered with [`Body::Log`].
     ReadLog {
         slot: Slot,
         id: NodeId,
+        api: String,
     },
 }

@@ -1,9 +1,11 @@
 //! An editable line of text, as the dialogs have it.
 
 use crossterm::event::{Event, KeyCode, KeyEvent};
+use raftdeck_shared::plain::plain;
 use tui_input::{Input, InputRequest, backend::crossterm::to_input_request};
 
-use crate::style::text::{CHARS_MAX, clean};
+/// The greatest length of a text. Systems limit the arguments of a program.
+pub(crate) const BYTES_MAX: usize = 64 << 10;
 
 /// A line of text and its cursor.
 #[derive(Clone, Debug, Default)]
@@ -36,10 +38,12 @@ impl Field {
         self.halves().1.is_empty()
     }
 
-    /// Inserts pasted text, without control characters.
+    /// Inserts text without its control characters, unless the field would become too long.
     pub(crate) fn insert(&mut self, text: &str) {
-        for c in clean(text).chars().take(CHARS_MAX.saturating_sub(self.0.value().chars().count())) {
-            self.0.handle(InputRequest::InsertChar(c));
+        let (before, after) = self.halves();
+        let before = before + &plain(text);
+        if before.len() + after.len() <= BYTES_MAX {
+            self.0 = Input::new(format!("{before}{after}")).with_cursor(before.chars().count());
         }
     }
 
@@ -86,6 +90,7 @@ mod tests {
         field.insert("a\u{1b}]0;x\u{7}b");
         assert_eq!(field.text(), "a]0;xb");
         field.insert(&"y".repeat(10_000));
-        assert_eq!(field.text().chars().count(), CHARS_MAX);
+        field.insert(&"z".repeat(BYTES_MAX));
+        assert_eq!(field.text().len(), 10_006);
     }
 }

@@ -1,5 +1,7 @@
 //! The views of the console, and the panes of the cluster view.
 
+use crate::lists::{self, declaration::List};
+
 /// What fills the screen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum View {
@@ -17,13 +19,15 @@ pub(crate) enum View {
     Keys,
     /// Three ways to place the groups.
     Placement,
-    /// One job, opened from the list.
-    Job,
+    /// Nodes, groups, users and the other lists of an operator.
+    Admin,
+    /// One row of a list, with its details.
+    Page,
 }
 
 impl View {
     /// The views that have a key, in the order of the keys.
-    pub(crate) const ALL: [View; 10] = [
+    pub(crate) const ALL: [View; 11] = [
         View::Cluster,
         View::Messages,
         View::Election,
@@ -34,6 +38,7 @@ impl View {
         View::Flow,
         View::Keys,
         View::Placement,
+        View::Admin,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -48,8 +53,18 @@ impl View {
             View::Flow => "flow",
             View::Keys => "keys",
             View::Placement => "placement",
-            View::Job => "job",
+            View::Admin => "admin",
+            View::Page => "page",
         }
+    }
+
+    /// The lists that it consists of, if any.
+    pub(crate) fn lists(self) -> impl Iterator<Item = &'static List> + Clone {
+        lists::ALL.iter().copied().filter(move |list| list.view == self.name())
+    }
+
+    pub(crate) fn of(list: &List) -> View {
+        View::ALL.into_iter().find(|view| view.name() == list.view).unwrap_or(View::Admin)
     }
 }
 

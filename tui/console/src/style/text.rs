@@ -6,7 +6,7 @@
 //! Law: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
 
 pub(crate) use raftdeck_control::text::cells::width;
-use raftdeck_control::text::{cells, clock as clock_ms, span_ms};
+use raftdeck_control::text::{cells, span_ms};
 use raftdeck_shared::plain::plain;
 
 /// The greatest length of a text.
@@ -62,14 +62,23 @@ pub(crate) fn span_us(us: u64) -> String {
     }
 }
 
-/// Formats the minute, second and millisecond of a unix time: `04:31.118`.
-pub(crate) fn minute_ms(unix_ms: u64) -> String {
-    clock_ms(unix_ms).split_off(3)
-}
-
-/// Formats a unix time: `12:04:31` UTC.
-pub(crate) fn clock(unix_ms: u64) -> String {
-    clock_ms(unix_ms)[..8].to_owned()
+/// Breaks a line into rows of at most `cells` cells, at a space where there is one. Its other spaces stay.
+pub(crate) fn fold(mut line: &str, cells: usize) -> Vec<&str> {
+    let mut rows = Vec::new();
+    loop {
+        let mut used = 0;
+        let over = line.char_indices().find(|(at, c)| {
+            used += cells::width_of(*c);
+            used > cells && *at > 0
+        });
+        let Some((end, _)) = over else { break };
+        let (row, rest) =
+            line.split_at(line[..end].rfind(' ').filter(|space| *space > end / 2).map_or(end, |space| space + 1));
+        rows.push(row);
+        line = rest;
+    }
+    rows.push(line);
+    rows
 }
 
 #[cfg(test)]
@@ -90,6 +99,13 @@ mod tests {
         assert_eq!(fit("follower", 5, false), "foll~");
         assert_eq!(width(&fit("日本語", 4, false)), 4);
         assert_eq!(fit("abc", 0, false), "");
+    }
+
+    #[test]
+    fn a_folded_line_loses_nothing() {
+        assert_eq!(fold("  one two three", 9), ["  one ", "two three"]);
+        assert_eq!(fold("日本語abc", 5), ["日本", "語abc"]);
+        assert_eq!(fold("ab", 0), ["a", "b"]);
     }
 
     #[test]

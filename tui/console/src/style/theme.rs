@@ -8,6 +8,7 @@
 
 use std::{borrow::Cow, env};
 
+use raftdeck_control::text::zone::Zone;
 use ratatui::{
     style::{Color, Modifier, Style},
     symbols::border,
@@ -81,14 +82,14 @@ impl Theme {
         found.ok_or_else(|| format!("{name:?} is no theme: dark, light, colour-blind, mono"))
     }
 
-    /// Returns the mono theme if `NO_COLOR` is set or the terminal has no colours.
+    /// Returns the mono theme if `NO_COLOR` is set or the terminal has no colours, and the light one if `COLORFGBG` says so.
     pub fn detect() -> Theme {
         let no_color = env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
         if no_color || env::var("TERM").is_ok_and(|terminal| lacks_colours(&terminal)) {
-            Theme::Mono
-        } else {
-            Theme::Dark
+            return Theme::Mono;
         }
+        let is_light = env::var("COLORFGBG").is_ok_and(|colours| colours.ends_with(";7") || colours.ends_with(";15"));
+        if is_light { Theme::Light } else { Theme::Dark }
     }
 
     fn palette(self) -> &'static Palette {
@@ -124,6 +125,8 @@ pub(crate) struct Glyphs {
     /// From an empty to a full cell, by eighths.
     pub(crate) eighths: [&'static str; 9],
     pub(crate) border: border::Set<'static>,
+    /// The upper corners of a frame directly below another.
+    pub(crate) joints: [&'static str; 2],
 }
 
 pub(crate) const UNICODE: Glyphs = Glyphs {
@@ -146,6 +149,7 @@ pub(crate) const UNICODE: Glyphs = Glyphs {
     rises: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
     eighths: ["░", "▏", "▎", "▍", "▌", "▋", "▊", "▉", "█"],
     border: border::PLAIN,
+    joints: ["├", "┤"],
 };
 
 pub(crate) const ASCII: Glyphs = Glyphs {
@@ -167,6 +171,7 @@ pub(crate) const ASCII: Glyphs = Glyphs {
     paused: "||",
     rises: [".", ".", ":", ":", "|", "|", "#", "#"],
     eighths: [".", ".", ".", ".", "#", "#", "#", "#", "#"],
+    joints: ["+", "+"],
     border: border::Set {
         top_left: "+",
         top_right: "+",
@@ -220,6 +225,7 @@ pub(crate) struct Skin {
     pub(crate) glyphs: Glyphs,
     /// The colours of the config file, in the order of [`ROLES`]. The mono theme does not use them.
     pub(crate) own: [Option<Color>; ROLES.len()],
+    pub(crate) zone: Zone,
 }
 
 impl Default for Skin {
@@ -230,7 +236,7 @@ impl Default for Skin {
 
 impl Skin {
     pub(crate) fn new(theme: Theme, glyphs: Glyphs) -> Skin {
-        Skin { theme, glyphs, own: [None; ROLES.len()] }
+        Skin { theme, glyphs, own: [None; ROLES.len()], zone: Zone::Utc }
     }
 
     /// Returns a text that is drawn by its meaning.

@@ -4,17 +4,18 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_shared::{ids::NodeId, wire};
 
 use super::{
-    fixture::{TestConsole, UNIX_MS, election, jobs, role, run, seen, split, status, toast},
+    fixture::{TestConsole, UNIX_MS, acts, asks, election, jobs, role, run, seen, split, status, toast},
     screens::text,
 };
 use crate::{
     model::{
         Dialog,
+        listing::Part,
         msg::{ActId, Body, Effect},
         view::{Pane, View},
     },
     update::commands,
-    world::{fact::Slot, jobs::clean_page, trace::Row},
+    world::{fact::Slot, trace::Row},
 };
 
 fn events(console: &TestConsole) -> Vec<String> {
@@ -123,11 +124,13 @@ fn the_submit_form_completes_handler_names() {
     console.press(KeyCode::Right);
     console.press(KeyCode::Tab);
     console.keys("hello quick k");
-    let effects = console.press(KeyCode::Enter);
-    let [Effect::Submit { job, .. }] = &effects[..] else { panic!("{effects:?}") };
-    assert_eq!((job.handler.as_str(), &job.payload[..]), ("echo", &b"hello quick k"[..]));
-    console.tell(Body::Done(ActId(1), Ok("job 313 is available, at index 1844".into())));
-    assert_eq!(toast(&console), "job 313 is available, at index 1844");
+    assert_eq!(
+        console.press(KeyCode::Enter),
+        [run(1, "submit echo 'hello quick k' --queue default --priority 5 --max-attempts 25")]
+    );
+    console.tell(Body::Output(ActId(1), "313\n".into()));
+    console.tell(Body::Done(ActId(1), Ok(String::new())));
+    assert_eq!((toast(&console), &events(&console)[..]), ("job 313 submitted", &["YOU submit echo".to_owned()][..]));
     console.keys("s");
     assert_eq!(console.press(KeyCode::Enter), []);
     let Some(Dialog::Form(form)) = &console.model.dialog else { panic!("the form was closed") };
@@ -140,8 +143,8 @@ fn control_c_quits_in_every_state() {
         let mut console = split();
         console.keys(keys);
         let control_c = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-        console.model.keys.set("quit", Vec::new()).unwrap();
-        console.model.keys.set("suspend", Vec::new()).unwrap();
+        console.model.keys.set("quit", &[], |_| false).unwrap();
+        console.model.keys.set("suspend", &[], |_| false).unwrap();
         let control_z = KeyEvent::new(KeyCode::Char('z'), KeyModifiers::CONTROL);
         assert_eq!(console.tell(Body::Key(control_z)), [Effect::Suspend], "the config file cannot disable it");
         assert_eq!(console.tell(Body::Key(control_c)), [Effect::Quit], "after {keys:?}");
@@ -353,14 +356,23 @@ fn errors_in_the_config_file_are_shown_one_after_the_other() {
 #[test]
 fn an_open_view_requests_its_data_once_a_second() {
     let mut console = TestConsole::healthy();
-    assert!(matches!(console.keys("4")[..], [Effect::List(_)]));
+    assert_eq!(asks(&console.keys("4"), Part::Rows).len(), 1);
     assert!(console.model.redraw_after().is_some());
-    console.run_ms = 400;
-    assert_eq!(console.tell(Body::Tick), []);
     console.run_ms = 1_000;
-    assert!(matches!(console.tell(Body::Tick)[..], [Effect::List(_)]));
-    assert_eq!(console.keys("6"), [Effect::ReadLog { slot: Slot(0), id: NodeId(1) }]);
-    assert_eq!(console.press(KeyCode::Tab), [Effect::ReadLog { slot: Slot(1), id: NodeId(2) }]);
+    assert_eq!(console.tell(Body::Tick), [], "the question is still open");
+    assert_eq!(asks(&console.list_jobs(jobs()), Part::Rows).len(), 1);
+    console.list_jobs(jobs());
+    console.run_ms = 1_400;
+    assert_eq!(console.tell(Body::Tick), []);
+    console.run_ms = 2_000;
+    assert_eq!(asks(&console.tell(Body::Tick), Part::Rows).len(), 1);
+    let log = |node: u64| Effect::ReadLog {
+        slot: Slot(node as usize - 1),
+        id: NodeId(node),
+        api: format!("127.0.0.1:710{node}"),
+    };
+    assert_eq!(console.keys("6"), [log(1)]);
+    assert_eq!(console.press(KeyCode::Tab), [log(2)]);
     console.tell(Body::Log(Slot(0), Ok(vec!["a late reply of another node".into()])));
     assert!(console.model.browse.log.lines.is_empty());
     console.keys("1");
@@ -375,8 +387,8 @@ fn marked_jobs_are_cancelled_together_after_a_confirmation() {
     let mut console = TestConsole::healthy();
     console.keys("4");
     assert_eq!(console.keys("c"), []);
-    assert_eq!(toast(&console), "no job to cancel");
-    console.tell(Body::Jobs(Ok(std::sync::Arc::new(clean_page(jobs())))));
+    assert_eq!(toast(&console), "no row of jobs under the cursor");
+    console.list_jobs(jobs());
     console.keys("/queue:mail");
     console.press(KeyCode::Enter);
     console.keys("  c");
@@ -384,8 +396,8 @@ fn marked_jobs_are_cancelled_together_after_a_confirmation() {
     let effects = console.press(KeyCode::Enter);
     assert_eq!(effects, [run(1, "cancel 309 312")]);
     console.keys("k");
-    assert_eq!(console.press(KeyCode::Enter), [Effect::Get(309)]);
-    assert_eq!(console.model.view, View::Job);
+    assert_eq!(asks(&console.press(KeyCode::Enter), Part::Details)[0].1.query.from, "309");
+    assert_eq!(console.model.view, View::Page);
     console.press(KeyCode::Esc);
     assert_eq!(console.model.view, View::Jobs);
 }
@@ -395,10 +407,10 @@ fn enter_on_a_message_selects_its_cause() {
     let mut console = TestConsole::healthy();
     election().into_iter().for_each(|o| console.observe(o));
     console.keys("2aw");
-    let rows = crate::model::lists::messages(&console.model).len();
+    let rows = crate::model::messages::rows(&console.model).len();
     assert_eq!(rows, 5, "`a` hides appends and `w` hides jobs");
     console.keys("k");
-    let Row::Heard(vote) = crate::model::lists::messages(&console.model)[rows - 2] else {
+    let Row::Heard(vote) = crate::model::messages::rows(&console.model)[rows - 2] else {
         panic!("the message was lost")
     };
     assert_eq!(vote.node, 4);
@@ -463,7 +475,7 @@ fn a_screen_that_is_too_small_accepts_only_quit() {
 #[test]
 fn the_palette_refuses_an_unknown_command() {
     let mut console = TestConsole::healthy();
-    for typed in ["nodes", "stop", "rm", "reset", "ex", "lk", "heall", "leader"] {
+    for typed in ["noeds", "halt", "rm", "reset", "ex", "lk", "heall", "leader"] {
         console.keys(":");
         console.keys(typed);
         assert_eq!(console.press(KeyCode::Enter), [], "{typed}");
@@ -476,12 +488,12 @@ fn the_palette_refuses_an_unknown_command() {
     console.keys(":until");
     assert_eq!(console.press(KeyCode::Enter), []);
     assert!(toast(&console).starts_with("until needs an argument: election, leader"), "{}", toast(&console));
-    console.keys(":nodes");
-    console.press(KeyCode::Up);
+    console.keys(":hl");
+    console.press(KeyCode::Down);
     let found = console.press(KeyCode::Enter);
     assert_eq!(found, [run(1, "heal")], "the selected row runs");
-    console.keys(":nodes");
-    console.press(KeyCode::Up);
+    console.keys(":hll");
+    console.press(KeyCode::Down);
     console.press(KeyCode::Backspace);
     assert_eq!(console.press(KeyCode::Enter), [], "typing clears the selection");
     for (typed, effect) in
@@ -527,16 +539,11 @@ fn the_filter_for_jobs_is_sent_to_the_leader() {
     // The second row is the queue Mail.
     console.keys("5j");
     let effects = console.press(KeyCode::Enter);
-    let [Effect::List(request), Effect::Count(_)] = &effects[..] else { panic!("{effects:?}") };
-    assert_eq!((console.model.view, request.queue.as_str()), (View::Jobs, "Mail"));
-    console.keys("/state:disc handler:echo");
-    console.press(KeyCode::Enter);
-    let effects = console.tell(Body::Tick);
-    let [Effect::List(request), Effect::Count(_)] = &effects[..] else { panic!("{effects:?}") };
-    let discarded = i32::from(wire::JobState::Discarded);
+    let [(_, request)] = &asks(&effects, Part::Rows)[..] else { panic!("{effects:?}") };
+    assert_eq!((console.model.view, &*request.query.filter.text), (View::Jobs, "queue:Mail"));
     assert_eq!(
-        (request.queue.as_str(), request.handler.as_str(), &request.states[..]),
-        ("Mail", "echo", &[discarded][..])
+        (&request.queues[..], asks(&effects, Part::Count).len()),
+        (&["Mail", "default"].map(String::from)[..], 1)
     );
 }
 
@@ -544,17 +551,21 @@ fn the_filter_for_jobs_is_sent_to_the_leader() {
 fn the_list_of_jobs_continues_on_the_next_page() {
     let mut console = TestConsole::healthy();
     console.keys("4");
-    let page = wire::ListReply { next_before: 301, ..jobs() };
-    console.tell(Body::Jobs(Ok(std::sync::Arc::new(clean_page(page)))));
-    let before = |effects: &[Effect]| match effects {
-        [Effect::List(request)] => request.before_id,
-        other => panic!("{other:?}"),
+    let first = wire::ListReply { next_before: 301, ..jobs() };
+    console.list_jobs(first.clone());
+    let from = |effects: &[Effect]| {
+        Vec::from_iter(asks(effects, Part::Rows).into_iter().map(|(_, request)| request.query.from))
     };
     assert_eq!(console.keys("G"), []);
-    assert_eq!(before(&console.keys("j")), 301);
-    assert_eq!(console.model.browse.row(View::Jobs), 0);
-    assert_eq!(before(&console.keys("k")), 0);
-    assert_eq!(console.keys("k"), [], "to the row above the last one of the first page");
+    assert_eq!(from(&console.keys("jj")), ["<301"]);
+    console.list_jobs(wire::ListReply {
+        jobs: Vec::from_iter([300, 299].map(|id| wire::Job { id, ..Default::default() })),
+        ..Default::default()
+    });
+    assert_eq!(console.cursor(), "300");
+    assert_eq!(from(&console.keys("k")), [""]);
+    console.list_jobs(first);
+    assert_eq!((console.cursor(), acts(console.keys("k"))), ("301".into(), vec![]));
 }
 
 #[test]
@@ -598,8 +609,15 @@ fn the_header_counts_jobs_like_the_table() {
     let mut raw = status(2);
     (raw.queues[0].available, raw.queues[0].scheduled, raw.queues[0].discarded) = (17, 3, 5);
     console.status(raw);
-    let header = |width| text(&console.model, width, 24).lines().next().unwrap_or_default().to_owned();
-    assert!(header(120).contains("q 17") && header(80).contains("5 discarded"), "{}\n{}", header(120), header(80));
+    let header = |width| String::from_iter(text(&console.model, width, 24).lines().take(2));
+    assert!(
+        [60, 80, 120, 200]
+            .iter()
+            .all(|width| header(*width).contains("17 waiting") && header(*width).contains("5 discarded")),
+        "{}\n{}",
+        header(120),
+        header(80)
+    );
 }
 
 /// Regression: term 10 was shown as `[0]`, and 11 as `1`.

@@ -1,25 +1,20 @@
 //! Commands from keys, forms and the palette, and what the operator reads before they run.
 
-use std::sync::Arc;
-
 use crossterm::event::KeyCode;
-use raftdeck_control::commands::{Command, Preview};
+use raftdeck_control::{
+    commands::Preview,
+    verbs::table::{Kind, Verb},
+};
 use raftdeck_shared::wire;
 
 use super::{
-    fixture::{TestConsole, jobs, run, set_link, split, status, toast},
+    fixture::{TestConsole, acts, asks, jobs, run, set_link, split, status, toast},
     screens::text,
 };
 use crate::{
-    model::{
-        Dialog,
-        bindings::Action,
-        form,
-        msg::{Body, Effect},
-        view::View,
-    },
+    lists,
+    model::{Dialog, bindings::Action, form, listing::Part, msg::Effect, view::View},
     update::{actions, commands, palette},
-    world::jobs::clean_page,
 };
 
 /// The command line in the open confirmation dialog, and its preview.
@@ -33,14 +28,7 @@ fn asked(console: &TestConsole) -> (String, Preview) {
 /// Confirms a dialog that does not require a typed phrase.
 fn confirm(console: &mut TestConsole) -> Vec<Effect> {
     console.press(KeyCode::Tab);
-    console.press(KeyCode::Enter)
-}
-
-fn enter(console: &mut TestConsole, line: &str) -> Vec<Effect> {
-    console.model.dialog = None;
-    console.keys(":");
-    console.keys(line);
-    console.press(KeyCode::Enter)
+    acts(console.press(KeyCode::Enter))
 }
 
 #[test]
@@ -68,9 +56,8 @@ fn a_link_form_becomes_a_command() {
 fn the_palette_highlights_the_row_that_enter_runs() {
     let highlighted = |console: &TestConsole| {
         let Some(Dialog::Palette(palette)) = &console.model.dialog else { panic!("no palette") };
-        palette::rows(&console.model, palette).into_iter().zip(0..).find_map(|(row, at)| {
-            (palette::highlighted(&console.model, palette) == Some(at)).then_some(row.binding.name)
-        })
+        let entries = palette::entries(&console.model, palette);
+        palette::highlighted(palette, &entries).map(|at| entries[at].name.to_owned())
     };
     for (typed, row) in [
         ("", None),
@@ -84,16 +71,16 @@ fn the_palette_highlights_the_row_that_enter_runs() {
         let mut console = TestConsole::healthy();
         console.keys(":");
         console.keys(typed);
-        assert_eq!(highlighted(&console), row, "{typed:?}");
+        assert_eq!(highlighted(&console).as_deref(), row, "{typed:?}");
     }
     let mut console = TestConsole::healthy();
     console.keys(":");
     console.press(KeyCode::Down);
-    assert_eq!(highlighted(&console), Some("kill"), "the first row");
+    assert_eq!(highlighted(&console).as_deref(), Some("kill"), "the first row");
     console.press(KeyCode::Down);
-    assert_eq!(highlighted(&console), Some("cut"));
+    assert_eq!(highlighted(&console).as_deref(), Some("cut"));
     console.press(KeyCode::Up);
-    assert_eq!(highlighted(&console), Some("kill"));
+    assert_eq!(highlighted(&console).as_deref(), Some("kill"));
     for (typed, taken) in [("kl", "kill"), ("unt", "until"), ("thm", "theme")] {
         let mut console = TestConsole::healthy();
         console.keys(":");
@@ -110,8 +97,8 @@ fn a_command_on_a_node_needs_a_visible_cursor() {
     let keys = "KxrXWDPCTf ";
     let names = ["kill", "cut", "restart", "transfer", "remove", "tab", "close-tab", "mark"];
     for (view, zoomed) in [("2", ""), ("3", ""), ("5", ""), ("6", ""), ("7", ""), ("1", "z")] {
-        // In view 5, P pauses the queue under the cursor.
-        for key in keys.chars().filter(|key| (view, *key) != ("5", 'P')) {
+        // The lists have keys of their own.
+        for key in keys.chars().filter(|key| !matches!((view, *key), ("5", 'P' | 'D') | ("5" | "7", ' '))) {
             let mut console = TestConsole::healthy();
             console.keys(view);
             if !zoomed.is_empty() {
@@ -126,7 +113,7 @@ fn a_command_on_a_node_needs_a_visible_cursor() {
         for name in names {
             let mut console = TestConsole::healthy();
             console.keys(view);
-            assert_eq!(enter(&mut console, name), [], "{name}");
+            assert_eq!(console.enter(name), [], "{name}");
             let is_asked = matches!(console.model.dialog, Some(Dialog::Confirm(_)));
             let asks = view == "1" && matches!(name, "kill" | "cut" | "remove" | "transfer");
             assert_eq!(is_asked, asks, "{view} {name}");
@@ -142,11 +129,11 @@ fn a_command_on_a_node_needs_a_visible_cursor() {
     // A named node needs no cursor, and jobs have a cursor of their own.
     let mut console = TestConsole::healthy();
     console.keys("2");
-    enter(&mut console, "kill n3");
+    console.enter("kill n3");
     assert_eq!(asked(&console).0, "raftdeck kill n3");
     for (name, wants) in [("cancel", "Press 4 for jobs"), ("heal-one", "Press 7 for faults")] {
         let mut console = TestConsole::healthy();
-        enter(&mut console, name);
+        console.enter(name);
         assert!(toast(&console).starts_with(wants), "{name}: {}", toast(&console));
     }
 }
@@ -201,7 +188,7 @@ fn the_shown_command_line_is_the_command_that_runs() {
     ] {
         let mut console = TestConsole::healthy();
         console.model.flags = vec!["--dir".into(), "/c".into()];
-        assert_eq!(enter(&mut console, line), [], "{line}: {}", toast(&console));
+        assert_eq!(console.enter(line), [], "{line}: {}", toast(&console));
         assert_eq!(asked(&console).0, format!("raftdeck {line} --dir /c"));
         assert_eq!(console.keys("c"), [Effect::Copy(format!("raftdeck {line} --dir /c"))], "the dialog stays open");
         assert_eq!(confirm(&mut console), [run(1, line)]);
@@ -235,7 +222,7 @@ fn a_preview_describes_the_quorum() {
         ),
     ] {
         let mut console = TestConsole::healthy();
-        enter(&mut console, line);
+        console.enter(line);
         let (_, preview) = asked(&console);
         assert_eq!((preview.after.as_str(), preview.note.as_str()), (after, note), "{line}");
         assert!(!preview.loses_quorum && !preview.undo.is_empty(), "{line}");
@@ -254,15 +241,15 @@ fn a_preview_warns_of_a_slow_disk_that_every_majority_needs() {
         }
         console.lose(id);
     }
-    enter(&mut console, "disk n3 --stall 100ms");
+    console.enter("disk n3 --stall 100ms");
     assert_eq!(asked(&console).1.note, "Every commit has to wait for this: jobs become slower.");
-    enter(&mut console, "freeze n3");
+    console.enter("freeze n3");
     let (_, preview) = asked(&console);
     assert!(preview.loses_quorum);
     assert_eq!(preview.note, "No job is accepted until you heal the fault or it ends.");
     console.press(KeyCode::Tab);
     assert_eq!(console.press(KeyCode::Enter), [], "the phrase must be typed");
-    enter(&mut console, "freeze n3");
+    console.enter("freeze n3");
     console.keys("freeze n3");
     assert_eq!(console.press(KeyCode::Enter), [run(1, "freeze n3")]);
 }
@@ -270,7 +257,7 @@ fn a_preview_warns_of_a_slow_disk_that_every_majority_needs() {
 #[test]
 fn a_removal_that_loses_the_quorum_requires_a_typed_phrase() {
     let mut console = split();
-    enter(&mut console, "remove n1");
+    console.enter("remove n1");
     let (line, preview) = asked(&console);
     assert_eq!(preview.after, "n2 n3 connected: 2 of 4 voters, NO QUORUM; n4 cut off; n5 down");
     assert_eq!(line, "raftdeck remove n1 --force");
@@ -301,7 +288,7 @@ fn a_command_that_would_be_refused_opens_no_dialog() {
         ("transfer n3 --connect h:1", "unexpected argument '--connect' found"),
         ("pause n1", "n1 is a node, and no queue has this name; to freeze the node, use `raftdeck freeze n1`"),
     ] {
-        assert_eq!(enter(&mut console, line), [], "{line}");
+        assert_eq!(console.enter(line), [], "{line}");
         assert!(console.model.dialog.is_none(), "{line}");
         assert!(toast(&console).starts_with(why), "{line}: {}", toast(&console));
     }
@@ -322,26 +309,31 @@ fn healing_a_listed_cut_heals_both_of_its_ends() {
     console.press(KeyCode::Down);
     assert_eq!(console.keys("e"), [run(1, "heal n2:2 n4:12")], "the link n2 - n4");
     assert_eq!(console.model.same_as, "raftdeck heal n2:2 n4:12");
-    console.keys("G");
+    console.keys("Gj");
     assert_eq!(console.keys("e"), []);
-    assert_eq!(toast(&console), "no active fault under the cursor");
+    assert_eq!(toast(&console), "Press 7 for faults: heal-one works there");
     assert_eq!(console.model.view, View::Faults);
 }
 
 #[test]
 fn no_command_runs_in_read_only_mode_or_during_playback() {
     let forms = [&form::CUT, &form::LINK, &form::DISK, &form::FREEZE, &form::CLOCK, &form::ADD].map(Action::Form);
-    let others = [Action::OnNode("transfer"), Action::OnNode("remove"), Action::HealOne, Action::PauseQueue];
-    let actions: Vec<Action> = forms.into_iter().chain(others).chain([Action::OnJobs("retry")]).collect();
+    let others = [Action::OnNode("transfer"), Action::OnNode("remove")];
+    let of_lists = lists::ALL.iter().flat_map(|list| list.actions).map(|action| Action::OnRows(action.does));
+    let actions: Vec<Action> =
+        forms.into_iter().chain(others).chain(of_lists.filter(|action| action.changes_cluster())).collect();
     let mut console = split();
     console.model.read_only = true;
     for action in &actions {
         assert_eq!(actions::act(&mut console.model, *action), [], "{action:?}");
         assert!(toast(&console).starts_with("read-only"), "{action:?}");
     }
-    for (name, _) in Command::usages() {
-        assert_eq!(enter(&mut console, &format!("{name} n1")), []);
-        assert!(console.model.dialog.is_none() && toast(&console).starts_with("read-only"), "{name}");
+    for verb in Verb::all().iter().filter(|verb| verb.changes_cluster() && !matches!(verb.kind, Kind::Elsewhere(_))) {
+        assert!(console.model.check_verb(verb).is_err_and(|why| why.starts_with("read-only")), "{}", verb.name);
+    }
+    for line in ["kill n1", "submit echo x", "keys put a b", "down", "user remove a"] {
+        assert_eq!(console.enter(line), []);
+        assert!(console.model.dialog.is_none() && toast(&console).starts_with("read-only"), "{line}");
     }
     let mut console = split();
     console.keys("p");
@@ -349,7 +341,7 @@ fn no_command_runs_in_read_only_mode_or_during_playback() {
         assert_eq!(actions::act(&mut console.model, action), [], "{action:?}");
         assert!(toast(&console).contains("you are looking at the past"), "{action:?}: {}", toast(&console));
     }
-    assert_eq!(enter(&mut console, "heal n1:1"), []);
+    assert_eq!(console.enter("heal n1:1"), []);
     assert!(console.model.dialog.is_none() && toast(&console).contains("you are looking at the past"));
 }
 
@@ -440,8 +432,8 @@ fn marked_jobs_are_retried_after_a_confirmation() {
     let mut console = TestConsole::healthy();
     console.keys("4");
     assert_eq!(console.keys("r"), []);
-    assert_eq!(toast(&console), "no job to retry");
-    console.tell(Body::Jobs(Ok(Arc::new(clean_page(jobs())))));
+    assert_eq!(toast(&console), "no row of jobs under the cursor");
+    console.list_jobs(jobs());
     console.keys("r");
     let (line, preview) = asked(&console);
     assert_eq!((preview.question.as_str(), preview.now.as_str()), ("Retry job 312 now?", "1 completed"));
@@ -452,13 +444,13 @@ fn marked_jobs_are_retried_after_a_confirmation() {
     let (_, preview) = asked(&console);
     assert_eq!((preview.question.as_str(), preview.now.as_str()), ("Retry 2 jobs now?", "1 discarded, 1 retryable"));
     assert_eq!(confirm(&mut console), [run(1, "retry 308 309")]);
-    assert!(console.model.browse.jobs_marked.is_empty());
+    assert!(console.model.listing(&lists::jobs::LIST).marks.is_empty());
     assert_eq!(console.model.same_as, "raftdeck retry 308 309");
     assert_eq!(console.model.live.outages.newest().count(), 0, "the command is no fault");
     // `c` cancels the open job.
     console.press(KeyCode::Enter);
     console.keys("c");
-    assert_eq!(asked(&console).0, format!("raftdeck cancel {}", console.model.browse.job));
+    assert_eq!(asked(&console).0, format!("raftdeck cancel {}", console.cursor()));
 }
 
 /// The command has the filter instead of the ids, of which the console knows only a page.
@@ -466,29 +458,35 @@ fn marked_jobs_are_retried_after_a_confirmation() {
 fn all_jobs_that_match_are_retried_by_one_command() {
     let mut console = TestConsole::healthy();
     console.keys("4");
-    console.tell(Body::Jobs(Ok(Arc::new(clean_page(jobs())))));
+    console.list_jobs(jobs());
     console.keys("a");
     assert_eq!(toast(&console), "filter the jobs first: press / or f");
     let effects = console.keys("f");
-    let [Effect::List(_), Effect::Count(request)] = &effects[..] else { panic!("{effects:?}") };
+    assert_eq!((asks(&effects, Part::Count).len(), acts(console.keys("a"))), (1, vec![]));
+    assert_eq!(toast(&console), "the jobs that match have not come yet");
+    let request = wire::ListRequest { states: vec![wire::JobState::Discarded.into()], ..Default::default() };
     let (handler, error) = ("count".into(), "refused".into());
     let group = wire::JobGroup { state: request.states[0], handler, error, jobs: 3_000, newest: 308 };
     let summary = wire::JobSummary { jobs: 3_000, groups: vec![group], incomplete: false };
-    console.tell(Body::Counted(request.clone(), Some(Arc::new(summary))));
+    console.answer(&lists::jobs::LIST, Part::Count, lists::jobs::counted(request, summary));
     let screen = text(&console.model, 120, 40);
     assert!(screen.contains("   3000  discarded count: refused"), "{screen}");
     // 308 is discarded, and the only one of the page.
-    console.keys("mar");
+    console.keys("m");
+    console.list_jobs(jobs());
+    console.keys("ar");
     let (line, preview) = asked(&console);
     assert_eq!(line, "raftdeck retry --state discarded --handler count");
     assert_eq!(preview.now, "all discarded jobs of handler count, counted when it runs");
     console.press(KeyCode::Esc);
-    console.keys("far");
+    console.keys("f");
+    console.list_jobs(jobs());
+    console.keys("ar");
     let (line, preview) = asked(&console);
     assert_eq!(line, "raftdeck retry --state discarded");
     assert_eq!(preview.now, "3000 jobs match; most: 3000 discarded count: refused");
     assert_eq!(confirm(&mut console), [run(1, "retry --state discarded")]);
-    assert!(!console.model.browse.jobs_all);
+    assert!(!console.model.listing(&lists::jobs::LIST).is_all_marked);
 }
 
 /// When a list becomes shorter, its cursor moves to the last row.
@@ -496,10 +494,10 @@ fn all_jobs_that_match_are_retried_by_one_command() {
 fn a_command_acts_on_the_job_under_the_displayed_cursor() {
     let mut console = TestConsole::healthy();
     let mut page = jobs();
-    console.tell(Body::Jobs(Ok(Arc::new(clean_page(page.clone())))));
+    console.list_jobs(page.clone());
     console.keys("4jjj");
     page.jobs.truncate(1);
-    console.tell(Body::Jobs(Ok(Arc::new(clean_page(page.clone())))));
+    console.list_jobs(page.clone());
     console.keys("r");
     assert_eq!(asked(&console).1.question, "Retry job 312 now?");
 }
@@ -538,9 +536,9 @@ fn pausing_needs_a_queue_under_the_cursor() {
     for id in 1..=5 {
         console.status(wire::NodeStatus { queues: Vec::new(), ..status(id) });
     }
-    assert_eq!(console.keys("5P"), []);
+    assert_eq!(acts(console.keys("5P")), []);
     assert!(console.model.dialog.is_none());
-    assert_eq!(toast(&console), "no queue under the cursor");
+    assert_eq!(toast(&console), "no row of queues under the cursor");
 }
 
 #[test]

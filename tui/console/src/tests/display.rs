@@ -27,7 +27,7 @@ fn row(console: &TestConsole, name: &str) -> String {
 fn an_idle_cluster_is_not_redrawn_and_shows_its_time() {
     let mut console = TestConsole::healthy();
     let first = text(&console.model, 120, 40);
-    assert!(first.lines().next().is_some_and(|line| line.ends_with("LIVE as of 12:04:31")), "{first}");
+    assert!(first.contains("● LIVE\n") && first.contains("as of 12:04:31 UTC"), "{first}");
     for second in 1..=60 {
         console.run_ms = second * 1_000;
         for id in 1..=5 {
@@ -39,7 +39,7 @@ fn an_idle_cluster_is_not_redrawn_and_shows_its_time() {
         }
         assert_eq!(console.model.redraw_after(), None, "no age is displayed");
     }
-    assert!(text(&console.model, 120, 40).contains("LIVE as of 12:05:31"), "a redraw shows the current time");
+    assert!(text(&console.model, 120, 40).contains("as of 12:05:31"), "a redraw shows the current time");
     let mut slow = status(1);
     slow.peers[0].heard_ms = Some(1_400);
     let body = Body::Node(Slot(0), NodeMsg::Status(Arc::new(Status::from_wire(slow))));
@@ -100,7 +100,7 @@ fn links_are_shown_as_whole_columns_and_hidden_ones_are_counted() {
         let left = |line: &str| line.chars().skip(1).take_while(|c| *c != '│').collect::<String>();
         let head = left(lines[at + 1]);
         let names: Vec<u64> = head.split_whitespace().map(|name| name[1..].parse().unwrap()).collect();
-        assert!(names.windows(2).all(|pair| pair[0] + 1 == pair[1]), "{head}");
+        assert!(names.contains(&2), "the leader: {head}");
         assert!(names.contains(&(cursor as u64 + 1)), "{head}");
         assert!(screen.contains(&format!("{} of 50 columns not shown", 50 - names.len())), "{screen}");
         let of_cursor = left(lines[at + 2..].iter().find(|line| line.contains(&format!("n{} ", cursor + 1))).unwrap());

@@ -1,17 +1,20 @@
 //! Statuses, observations and jobs of a five-node cluster, and a console that tests can drive.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
+use clap::CommandFactory as _;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use raftdeck_control::commands::Command;
+use raftdeck_control::{commands::Command, verbs::Verbs};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{self, observation::What},
 };
 
 use crate::{
+    lists::{self, declaration::List, row::Table, source::Request},
     model::{
         Model,
+        listing::Part,
         msg::{ActId, Body, Effect, Msg},
     },
     style::theme::{Skin, Theme, UNICODE},
@@ -28,6 +31,8 @@ pub(super) const UNIX_MS: u64 = 20_000 * 86_400_000 + 43_471_200;
 /// The leader's log: first index, last index and term of each range.
 const LOG: [(u64, u64, u64); 3] = [(1, 1832, 5), (1833, 1839, 6), (1840, 1843, 7)];
 
+static VERBS: LazyLock<Verbs> = LazyLock::new(|| Verbs::of(&raftdeck::args::Cli::command()));
+
 /// A console without tasks; the test sends its messages and sets its time.
 pub(super) struct TestConsole {
     pub(super) model: Model,
@@ -42,6 +47,7 @@ impl TestConsole {
             model.add_fact(Fact::Member { id: Some(NodeId(id)), name: format!("n{id}"), api });
         }
         model.is_cursor_placed = true;
+        model.verbs = VERBS.clone();
         model.handlers = ["count", "echo", "fail", "sleep"].map(String::from).into();
         TestConsole { model, run_ms: 0 }
     }
@@ -85,6 +91,42 @@ impl TestConsole {
         self.node(o.node, NodeMsg::Observed(Arc::new(o)));
     }
 
+    /// Answers what a part of a list is to show now.
+    pub(super) fn answer(&mut self, list: &List, part: Part, table: Table) -> Vec<Effect> {
+        self.tell(Body::Table(list.name, part, self.model.query(list, part), Ok(Arc::new(table))))
+    }
+
+    /// Answers the list of jobs as its source would.
+    pub(super) fn list_jobs(&mut self, page: wire::ListReply) -> Vec<Effect> {
+        let filter = self.model.query(&lists::jobs::LIST, Part::Rows).filter;
+        let wanted = crate::world::jobs::wanted(Some(&filter), &["mail"].into_iter(), &["count"].into_iter());
+        let table = lists::jobs::table(Arc::new(crate::world::jobs::clean_page(page)), self.at().unix_ms);
+        self.answer(
+            &lists::jobs::LIST,
+            Part::Rows,
+            Table { selection: Some(crate::world::jobs::selection(&wanted)), ..table },
+        )
+    }
+
+    /// Draws a frame, to which the next keys and clicks refer. Returns its text.
+    pub(super) fn draw(&mut self, width: u16, height: u16) -> String {
+        let mut buffer = ratatui::buffer::Buffer::empty(ratatui::layout::Rect::new(0, 0, width, height));
+        self.model.last_frame = crate::views::render(&self.model, buffer.area, &mut buffer);
+        crate::io::screenshot::text(&buffer)
+    }
+
+    /// Types a line after `:`.
+    pub(super) fn enter(&mut self, line: &str) -> Vec<Effect> {
+        self.model.dialog = None;
+        self.keys(&format!(":{line}"));
+        self.press(KeyCode::Enter)
+    }
+
+    /// The id of the row under the cursor.
+    pub(super) fn cursor(&self) -> String {
+        self.model.row().map(|row| row.id).unwrap_or_default()
+    }
+
     pub(super) fn press(&mut self, code: KeyCode) -> Vec<Effect> {
         self.tell(Body::Key(KeyEvent::new(code, KeyModifiers::NONE)))
     }
@@ -96,7 +138,25 @@ impl TestConsole {
 
 /// The effect that runs this command line.
 pub(super) fn run(act: u64, line: &str) -> Effect {
-    Effect::Run { act: ActId(act), command: Command::parse(line.split(' ')).expect("a command") }
+    let words = raftdeck_control::verbs::split(line).expect("its quotes are closed");
+    Effect::Run {
+        act: ActId(act),
+        command: Command::parse_any(&VERBS, &Vec::from_iter(words.iter().map(String::as_str))).expect("a command"),
+    }
+}
+
+/// The effects without the requests for what the screen shows.
+pub(super) fn acts(effects: Vec<Effect>) -> Vec<Effect> {
+    effects.into_iter().filter(|effect| !matches!(effect, Effect::Ask(..) | Effect::ReadLog { .. })).collect()
+}
+
+/// The requests for a part of lists.
+pub(super) fn asks(effects: &[Effect], wanted: Part) -> Vec<(&'static str, Request)> {
+    let ask = |effect: &Effect| match effect {
+        Effect::Ask(list, part, request) if *part == wanted => Some((list.name, (**request).clone())),
+        _ => None,
+    };
+    effects.iter().filter_map(ask).collect()
 }
 
 pub(super) fn toast(console: &TestConsole) -> &str {

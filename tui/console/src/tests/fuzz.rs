@@ -11,11 +11,15 @@ use super::{
     screens::buffer,
 };
 use crate::{
-    model::msg::{ActId, Body},
+    lists,
+    model::{
+        listing::Part,
+        msg::{ActId, Body},
+    },
     style::text::clean,
     world::{
         fact::{NodeMsg, Slot},
-        jobs::{clean_job, clean_page},
+        jobs::clean_page,
         node::Node,
         status::Status,
     },
@@ -120,6 +124,7 @@ fn bodies() -> impl Strategy<Value = Body> {
         4 => (0..7usize, news).prop_map(|(slot, news)| Body::Node(Slot(slot), news)),
         4 => keys(),
         1 => Just(Body::Tick),
+        2 => (0..80u16, 0..24u16).prop_map(|(column, row)| Body::Click(column, row)),
         1 => (-9..9isize).prop_map(Body::Wheel),
         1 => (proptest::collection::vec((numbers(), texts(), -1..9i32), 0..9), numbers()).prop_map(|(jobs, applied)| {
             let job = |(id, text, state): (u64, String, i32)| wire::Job {
@@ -127,12 +132,12 @@ fn bodies() -> impl Strategy<Value = Body> {
             };
             let jobs = jobs.into_iter().map(job).collect();
             let reply = wire::ListReply { jobs, applied, more: true, ..wire::ListReply::default() };
-            Body::Jobs(Ok(Arc::new(clean_page(reply))))
+            Body::Table("jobs", Part::Rows, Default::default(), Ok(Arc::new(lists::jobs::table(Arc::new(clean_page(reply)), applied))))
         }),
         1 => (numbers(), texts()).prop_map(|(n, text)| {
             let step = wire::JobEvent { at_ms: n, index: n, what: text.clone(), note: text.clone(), ..Default::default() };
             let job = wire::Job { id: n, payload: text.into(), history: vec![step; 3], ..Default::default() };
-            Body::Job(Ok(Arc::new(clean_job(job))))
+            Body::Table("jobs", Part::Details, Default::default(), Ok(Arc::new(lists::jobs::details(job, n))))
         }),
         1 => (0..7usize, proptest::collection::vec(texts(), 0..9)).prop_map(|(slot, lines)| {
             Body::Log(Slot(slot), Ok(lines.iter().map(|l| clean(l)).collect()))
@@ -166,7 +171,7 @@ proptest! {
             prop_assert_eq!(overview.leader, leader, "the overview finds the same leader as a search");
             if at % 8 == 0 {
                 let (width, height) = sizes[at % sizes.len()];
-                buffer(&console.model, width, height);
+                console.draw(width, height);
             }
         }
         for (width, height) in sizes.into_iter().chain([(1, 1), (60, 16), (80, 24), (249, 79)]) {

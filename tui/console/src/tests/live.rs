@@ -2,9 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_control::cluster::target::{Caller, Target};
+use raftdeck_control::cluster::target::Target;
 use raftdeck_shared::{
-    client::Client,
     ids::NodeId,
     wire::{self, observe_event::Event},
 };
@@ -26,10 +25,7 @@ use crate::{
     },
     style::theme::{Skin, Theme, UNICODE},
     update::update,
-    world::{
-        fact::{Fact, Slot},
-        node::Conn,
-    },
+    world::{fact::Fact, node::Conn},
 };
 
 /// Limit for each step, so that a test fails instead of hanging.
@@ -53,11 +49,9 @@ impl Console {
             clock: Clock::start(),
         };
         let target = Target::of_addresses(addresses).expect("addresses");
-        let target = Target { caller: Caller::Console, ..target };
-        let rpc = Rpc::new(Client::new(addresses.to_vec()).expect("not empty"), Some(target), sender.clone());
+        let rpc = Rpc::open(&target, &sender).expect("not empty");
         let mut model = Model::new(String::new(), Skin::new(Theme::Mono, UNICODE));
-        for (at, address) in addresses.iter().enumerate() {
-            rpc.reach(Slot(at), address);
+        for address in addresses {
             model.add_fact(Fact::Member { id: None, name: address.clone(), api: address.clone() });
         }
         Console { model, inbox, sender, rpc }

@@ -12,13 +12,13 @@ use super::{
     screens::text,
 };
 use crate::{
-    model::{lists, msg::Body},
+    model::{messages, msg::Body},
     world::trace::Row,
 };
 
 fn lost(console: &TestConsole) -> Vec<String> {
     let name = |id| console.model.live.name(id);
-    let rows = lists::messages(&console.model).into_iter();
+    let rows = messages::rows(&console.model).into_iter();
     let sentence = |row| match row {
         Row::Lost(lost) => Some(lost.sentence(&name)),
         Row::Heard(_) | Row::Acks(_) => None,
@@ -61,7 +61,7 @@ fn a_vote_request_counts_as_lost_after_a_second_without_an_answer() {
     assert_eq!(lost(&console), both);
     // Each row can be selected, and Enter goes to its cause.
     console.keys("2");
-    let rows = lists::messages(&console.model).len();
+    let rows = messages::rows(&console.model).len();
     let selected: Vec<_> = (0..rows)
         .map(|_| {
             console.press(KeyCode::Up);
@@ -149,7 +149,7 @@ fn a_removed_node_is_shown_as_gone_and_not_as_down() {
     let screen = text(&console.model, 120, 40);
     let row = screen.lines().find(|l| l.contains(" n5 ")).unwrap_or_default();
     assert!(row.contains("gone") && row.contains("left the cluster") && !row.contains("down"), "{screen}");
-    assert!(screen.lines().next().is_some_and(|l| l.contains("● LIVE as of 12")), "all members are live: {screen}");
+    assert!(screen.lines().next().is_some_and(|l| l.ends_with("● LIVE")), "all members are live: {screen}");
     assert!(console.model.redraw_after().is_none(), "the console waits for no node");
     assert_eq!(console.model.live.outages.newest().count(), 0, "a removal is no outage");
     // A member that cannot be reached is down.

@@ -15,21 +15,18 @@ use ratatui::{
 use super::fixture::{TestConsole, UNIX_MS, election, job, jobs, log, seen, set_link, split, status, vote};
 use crate::{
     io::screenshot,
-    model::{Model, msg::Body, view::View},
+    lists::{self, row::Table},
+    model::{Model, listing::Part, msg::Body, view::View},
     style::theme::{ASCII, Theme, Tone},
     views,
-    world::{
-        fact::{Fact, KeysRead, Slot},
-        jobs::{clean_job, clean_page},
-        schedules::Flow,
-    },
+    world::fact::{Fact, KeysRead, Slot},
 };
 
 const SIZES: [(u16, u16); 5] = [(80, 24), (120, 40), (200, 60), (40, 10), (1, 1)];
 
 pub(super) fn buffer(model: &Model, width: u16, height: u16) -> Buffer {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a test backend does not fail");
-    terminal.draw(|frame| views::draw(model, frame)).expect("a test backend does not fail");
+    terminal.draw(|frame| drop(views::draw(model, frame))).expect("a test backend does not fail");
     terminal.backend().buffer().clone()
 }
 
@@ -185,14 +182,14 @@ fn with_view(mut console: TestConsole, keys: &str) -> TestConsole {
     let view = View::ALL[keys[..1].parse::<usize>().expect("a digit") - 1];
     console.keys(keys);
     assert_eq!(console.model.view, view);
-    console.tell(Body::Jobs(Ok(Arc::new(clean_page(jobs())))));
+    console.list_jobs(jobs());
     let lines = (1..=60).map(|n| format!("2026-11-21T14:32:{n:02}Z  INFO link to n{} open", n % 5 + 1));
     let lines = lines.chain(["2026-11-21T14:33:01Z  WARN killed by a fault: console".to_owned()]);
     console.tell(Body::Log(Slot(0), Ok(lines.collect())));
     console
 }
 
-fn flow() -> Flow {
+pub(super) fn answer_flow(console: &mut TestConsole) {
     let schedule = wire::Schedule { name: "report".into(), cron: "0 6 * * *".into(), ..Default::default() };
     let schedule = wire::ScheduleStatus { schedule: Some(schedule), next_ms: Some(UNIX_MS), ..Default::default() };
     let limits = wire::LimitsReply {
@@ -207,7 +204,14 @@ fn flow() -> Flow {
         applied: 42,
     };
     let worker = wire::Worker { name: "w1".into(), handlers: vec!["send".into()], quiet: true, ..Default::default() };
-    Flow { schedules: vec![schedule], limits, workers: vec![worker] }
+    for (list, row) in [
+        (&lists::schedules::LIST, lists::schedules::row(&schedule)),
+        (&lists::limits::LIST, lists::limits::row(&limits.queues[0])),
+        (&lists::waits::LIST, lists::waits::row(&limits.waits[0])),
+        (&lists::workers::LIST, lists::workers::row(&wire::Worker { seen_at_ms: UNIX_MS, ..worker })),
+    ] {
+        console.answer(list, Part::Rows, Table::from_iter([row]));
+    }
 }
 
 #[test]
@@ -247,7 +251,7 @@ fn views() {
     consoles.push(("job with payload and history".into(), {
         let mut console = with_view(TestConsole::healthy(), "4");
         console.press(KeyCode::Enter);
-        console.tell(Body::Job(Ok(Arc::new(clean_job(job())))));
+        console.answer(&lists::jobs::LIST, Part::Details, lists::jobs::details(job(), UNIX_MS));
         console
     }));
     consoles.push(("log, searched".into(), {
@@ -260,9 +264,14 @@ fn views() {
     consoles.push(("flow".into(), {
         let mut console = TestConsole::healthy();
         console.keys("8");
-        console.tell(Body::Flow(Ok(Arc::new(flow()))));
+        answer_flow(&mut console);
         console
     }));
+    for line in ["nodes", "users", "kill --help"] {
+        let mut console = node_down();
+        console.enter(line);
+        consoles.push((line.into(), console));
+    }
     consoles.push(("faults, measured".into(), {
         let mut console = node_down();
         console.press(KeyCode::Esc);
@@ -281,9 +290,15 @@ fn keys_summary() -> wire::KeysSummary {
         client: format!("{client} limit=2"),
         lease: lease + token,
         left_s: 8,
+        ..Default::default()
     };
-    let key =
-        |key: &str, value: &str, lease| wire::KeyRow { key: key.into(), value: value.into(), modified: 97, lease };
+    let key = |key: &str, value: &str, lease| wire::KeyRow {
+        key: key.into(),
+        value: value.into(),
+        modified: 97,
+        lease,
+        ..Default::default()
+    };
     wire::KeysSummary {
         revision: 420,
         compacted: 300,
@@ -335,7 +350,7 @@ fn cells_have_the_style_of_their_role() {
 fn the_ascii_skin_draws_only_ascii_characters() {
     let mut console = with_election(split());
     console.model.skin.glyphs = ASCII;
-    for keys in ["", "K", "W", "?", ":", "2", "3", "4", "5", "6", "7", "8", "9"] {
+    for keys in ["", "K", "W", "?", ":", "2", "3", "4", "5", "6", "7", "8", "9", "U"] {
         console.model.dialog = None;
         console.keys(keys);
         let screen = text(&console.model, 120, 40);
@@ -364,7 +379,7 @@ fn log_cells_have_the_colour_of_their_term() {
             let digit = buffer[(x, y)].symbol().chars().next().unwrap_or(' ');
             let right = buffer[(x + 1, y)].symbol();
             let entry = matches!((left, right), ("[", "]") | ("(", ")") | ("!", "!"));
-            if let (true, Some(back)) = (entry && (10..16).contains(&y), term(digit)) {
+            if let (true, Some(back)) = (entry && (11..17).contains(&y), term(digit)) {
                 assert_eq!(buffer[(x, y)].style().bg, back, "at {x},{y}");
             }
         }
@@ -416,7 +431,7 @@ fn a_slow_disk_is_visible_in_every_size() {
         let screen = text(&console.model, width, height);
         let row = screen.lines().find(|line| line.contains(" n3   follower")).expect("a row");
         assert!(row.contains("slow disk") && (width == 80 || row.contains("212ms")), "{screen}");
-        assert!(screen.lines().next().is_some_and(|header| header.contains("p99 14ms")), "{screen}");
+        assert!(screen.lines().take(2).any(|header| header.contains("p99 14ms")), "{screen}");
     }
 }
 
@@ -438,7 +453,7 @@ fn the_logs_keep_the_place_where_they_part() {
         }
     }
     let screen = text(&console.model, 80, 24);
-    let n4 = screen.lines().find(|line| line.contains("n4 ╳")).expect("the log of n4");
+    let n4 = screen.lines().find(|line| line.contains("│ n4 B")).expect("the log of n4");
     assert!(n4.contains("(6) !6! !6!"), "{screen}");
     let leader = screen.lines().find(|line| line.contains("n2 ★")).expect("the log of n2");
     assert!(leader.contains("[7] [7] [7] ... [7]") && leader.ends_with("[7]  ·   ·  │"), "{screen}");

@@ -1,16 +1,18 @@
 //! Runs the action of a key, or one that was chosen by its name.
 
-use super::{commands, copy, groups, navigation, playback};
+use super::{commands, copy, groups, navigation, playback, rows};
 use crate::{
     history::simulation::Stop,
+    lists,
     model::{
         Dialog, Model, Palette, Source,
-        bindings::{Action, Binding, Direction, NODE, When},
+        bindings::{Action, Binding, Direction, When},
         msg::Effect,
         text_field::Field,
         view::View,
     },
     style::theme::{Theme, Tone},
+    world::fact::Slot,
 };
 
 /// Lines of a page, and half the log entries of one.
@@ -18,11 +20,13 @@ const PAGE: isize = 10;
 
 /// Runs an action that was chosen by name, unless its cursor is not on the screen.
 pub(crate) fn by_name(model: &mut Model, binding: &Binding) -> Vec<Effect> {
-    if matches!(binding.when, When::Cursor(_)) && !binding.when.holds(model.place()) {
+    if matches!(binding.when, When::Node | When::List(_) | When::Lists) && !binding.when.holds(model.place()) {
         is_elsewhere(model, binding.name, binding.when);
         return Vec::new();
     }
-    act(model, binding.action)
+    // A view may have several lists, of which one has its name.
+    let list = lists::named(binding.name).filter(|_| matches!(binding.action, Action::Go(_)));
+    act(model, list.map_or(binding.action, Action::List))
 }
 
 pub(crate) fn is_elsewhere(model: &mut Model, name: &str, when: When) {
@@ -44,6 +48,14 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         }
         commands::check_live(model, row.binding.name)?;
     }
+    action.verb().map_or(Ok(()), |verb| model.check_verb(verb))?;
+    let list = model.list();
+    if let Some(list) = list.filter(|_| model.view != View::Page) {
+        model.browse.focused.insert(model.view, list);
+        if in_list(model, list, action)? {
+            return Ok(Vec::new());
+        }
+    }
     match action {
         Action::Quit => return Ok(vec![Effect::Quit]),
         Action::Suspend => return Ok(vec![Effect::Suspend]),
@@ -53,38 +65,38 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Copy => return copy::copy(model),
         Action::Mouse => return Ok(mouse(model)),
         Action::OnNode(name) => return commands::on_node(model, name),
-        Action::OnJobs(name) => return commands::on_jobs(model, name),
+        Action::OnRows(does) => return list.map_or(Ok(Vec::new()), |list| rows::act(model, list, does)),
         Action::Cut => return commands::cut(model),
-        Action::Heal => return commands::ask_words(model, ["heal"]),
-        Action::HealOne => return commands::heal_one(model),
-        Action::PauseQueue => return commands::pause(model),
+        Action::Heal => return commands::ask_words(model, &["heal"]),
         Action::ShowTab => return commands::tab(model, false),
         Action::CloseTab => return commands::tab(model, true),
-        Action::Form(spec) => commands::open_form(model, spec)?,
+        Action::Form(spec) => commands::open_form(model, spec, |_| None)?,
         Action::Help => model.dialog = Some(Dialog::Palette(Palette { help: true, ..Palette::default() })),
         Action::Palette => model.dialog = Some(Dialog::Palette(Palette::default())),
         Action::Filter => {
+            model.filtered().ok_or("this view has nothing to filter")?;
             // The space separates the next word.
             let text = model.filter().map_or_else(String::new, |filter| format!("{} ", filter.text.trim_end()));
             model.dialog = Some(Dialog::Filter(Field::new(&text)));
         }
-        Action::Go(view) => return Ok(navigation::go(model, view)),
+        Action::Go(view) => navigation::go(model, view),
+        Action::List(list) => rows::show(model, list),
         Action::Open => return navigation::open(model),
-        Action::NextNode => return Ok(navigation::next_node(model)),
+        Action::NextNode => navigation::next_node(model),
         Action::Group(by) => groups::step(model, by)?,
         Action::NextFound => navigation::found(model, Direction::Forward)?,
         Action::PreviousFound => navigation::found(model, Direction::Back)?,
         Action::Hide(group) => navigation::toggle(&mut model.browse.hidden, group),
-        Action::Mark if model.view == View::Jobs || NODE.holds(model.place()) => navigation::mark(model),
-        Action::Mark => is_elsewhere(model, "mark", NODE),
-        Action::MarkAll => navigation::mark_all(model)?,
-        Action::Failed => return navigation::failed(model),
-        Action::Similar => return navigation::similar(model),
+        Action::Mark if !When::Node.holds(model.place()) => is_elsewhere(model, "mark", When::Node),
+        Action::Mark if model.cursor < model.live.nodes.len() => {
+            navigation::toggle(&mut model.marked, Slot(model.cursor))
+        }
+        Action::Mark | Action::MarkAll | Action::Details => {}
         Action::Back => return Ok(navigation::back(model)),
-        Action::Up => return Ok(navigation::rows(model, -1)),
-        Action::Down => return Ok(navigation::rows(model, 1)),
-        Action::PageUp => return Ok(navigation::rows(model, -PAGE)),
-        Action::PageDown => return Ok(navigation::rows(model, PAGE)),
+        Action::Up => navigation::page(model, -1),
+        Action::Down => navigation::page(model, 1),
+        Action::PageUp => navigation::page(model, -PAGE),
+        Action::PageDown => navigation::page(model, PAGE),
         Action::Left => navigation::sideways(model, Direction::Back),
         Action::Right => navigation::sideways(model, Direction::Forward),
         Action::Oldest => navigation::page(model, isize::MIN),
@@ -96,8 +108,9 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::NextPane => model.focus = model.focus.turned(1, model.shown().has_groups()),
         Action::PreviousPane => model.focus = model.focus.turned(-1, model.shown().has_groups()),
         Action::Zoom => model.zoom = !model.zoom,
-        Action::Sort if model.view == View::Jobs => model.browse.jobs_by = model.browse.jobs_by.next(),
-        Action::Reverse if model.view == View::Jobs => model.browse.jobs_reversed = !model.browse.jobs_reversed,
+        Action::Sort | Action::Reverse if model.view != View::Cluster => {
+            return Err("this view has nothing to sort".into());
+        }
         Action::Sort => {
             model.order = model.order.next();
             let by = model.order.by.name();
@@ -120,6 +133,25 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
     Ok(Vec::new())
 }
 
+/// Runs what an action means in a list. Returns false if it means the same as elsewhere.
+fn in_list(model: &mut Model, list: &'static lists::declaration::List, action: Action) -> Result<bool, String> {
+    match action {
+        Action::Mark => rows::mark(model, list),
+        Action::MarkAll => rows::mark_all(model, list)?,
+        Action::Details => rows::details(model, list),
+        Action::NextPane => rows::turn(model, list, 1),
+        Action::PreviousPane => rows::turn(model, list, -1),
+        Action::Sort => {
+            let (listed, from) = (model.listed(list), model.listing(list).sort.map_or(0, |column| column + 1));
+            let has_values = |at: &usize| listed.rows().any(|row| row.get(list.columns[*at].0).is_some());
+            rows::sort(model, list, (from..list.columns.len()).find(has_values));
+        }
+        Action::Reverse => model.listing_mut(list).is_reversed ^= true,
+        _ => return Ok(false),
+    }
+    Ok(true)
+}
+
 fn record(model: &mut Model) -> Result<Vec<Effect>, String> {
     if matches!(model.source, Source::Recording) {
         return Err("this is already a recording".into());
@@ -134,7 +166,7 @@ fn record(model: &mut Model) -> Result<Vec<Effect>, String> {
 fn mouse(model: &mut Model) -> Vec<Effect> {
     model.mouse = !model.mouse;
     let said = if model.mouse {
-        "the mouse wheel scrolls; hold shift to select text"
+        "clicks select and the wheel scrolls; hold shift to select text"
     } else {
         "the terminal has the mouse again"
     };

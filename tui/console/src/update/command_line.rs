@@ -1,80 +1,128 @@
-//! Commands that are typed with an argument: those of the command line, such as `kill n3`, and the console's own, such as
-//! `job 17`.
+//! Lines that are typed after `:`: those of the command line, such as `kill n3`, and the console's own, such as `job 17`.
 
 use raftdeck_control::{
-    commands::Command,
     text::{span_ms, values},
+    verbs::{
+        completion::{self, Hints},
+        split,
+    },
 };
 
-use super::{commands, groups, navigation, playback};
+use super::{commands, groups, navigation, playback, rows};
 use crate::{
     history::simulation::{Goal, Stop},
+    lists,
     model::{Model, Source, bindings::Direction, msg::Effect, view::View},
-    style::{text::clock, theme::Theme},
+    style::theme::Theme,
     world::{fact::Slot, order::Order},
 };
 
-const OWN: [(&str, &str); 9] = [
-    ("node", "<NODE>"),
-    ("log", "<NODE>"),
-    ("group", "<GROUP>"),
-    ("job", "<ID>"),
-    ("at", "<HH:MM:SS[.mmm]> (UTC; in a simulation since its start)"),
-    ("until", "election, leader, commit, fault, violation, event, end, or a time such as 12.5s"),
-    ("sort", "listed, name, role, term, last, lag, fault"),
-    ("theme", "dark, light, colour-blind, mono"),
-    ("filter", "<WORDS>"),
+/// The console's own commands: each with its usage, and what it does.
+pub(crate) const OWN: [(&str, &str, &str); 10] = [
+    ("node", "<NODE>", "put the cursor on a node"),
+    ("log", "<NODE>", "show the details and the log of a node"),
+    ("group", "<GROUP>", "select a Raft group"),
+    ("job", "<ID>", "show a job"),
+    ("at", "<HH:MM:SS[.mmm]>", "show a time of the day; in a simulation, since its start"),
+    (
+        "until",
+        "election, leader, commit, fault, violation, event, end, or a time such as 12.5s",
+        "go on to the next of these",
+    ),
+    ("sort", "<COLUMN>", "sort the list, or the nodes"),
+    ("theme", "dark, light, colour-blind, mono", "change the colours"),
+    ("filter", "<WORDS>", "filter the list"),
+    ("context", "<NAME>", "go on to a cluster that the config file names"),
 ];
 
-/// Returns all commands that take an argument, with their usage.
-pub(crate) fn usages() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let commands = Command::usages().iter().map(|(name, takes)| (name.as_str(), takes.as_str()));
-    commands.chain(OWN)
+/// Returns the usage of the command that is being typed, and what its last word may become.
+pub(crate) fn hints(model: &Model, line: &str) -> Hints {
+    let name = line.split(' ').next().unwrap_or_default();
+    let Some((_, takes, does)) = OWN.iter().find(|(own, ..)| *own == name) else {
+        return completion::hints(&model.verbs, line, &|kind| model.names(kind));
+    };
+    let words = match name {
+        "node" | "log" => model.names("node"),
+        "group" => model.live.groups().iter().map(|group| group.id.to_string()).collect(),
+        "until" => Stop::NAMED.map(|stop| stop.name.to_owned()).into(),
+        "theme" => Theme::ALL.map(|theme| theme.name().to_owned()).into(),
+        "context" => model.contexts.clone(),
+        "sort" => model.list().iter().flat_map(|list| list.columns).map(|(name, _)| (*name).to_owned()).collect(),
+        _ => Vec::new(),
+    };
+    Hints::offer(
+        vec![format!("{name} {takes}"), (*does).to_owned()],
+        words.into_iter().map(|word| (word, String::new())),
+        line,
+    )
 }
 
-/// Splits as a shell does, but has no comments.
-fn split(line: &str) -> Result<Vec<String>, &'static str> {
-    // A typed line has no control characters.
-    let words = shlex::split(&line.replace('#', "\u{1}")).ok_or("a quote is not closed")?;
-    Ok(words.iter().map(|word| word.replace('\u{1}', "#")).collect())
-}
-
-pub(crate) fn run(model: &mut Model, name: &str, word: &str) -> Result<Vec<Effect>, String> {
-    // `pause` alone pauses the screen; `pause QUEUE` pauses a queue.
-    if name == "pause-node" || Command::usages().iter().any(|(known, _)| known == name) {
-        if model.read_only {
-            return Err(format!("read-only mode: {name} is disabled"));
-        }
-        commands::check_live(model, name)?;
-        let words = split(word)?;
-        return commands::ask_words(model, std::iter::once(name).chain(words.iter().map(String::as_str)));
+pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> {
+    let (name, rest) = line.split_once(' ').map_or((line, ""), |(name, rest)| (name, rest.trim()));
+    if name == "filter" {
+        return navigation::set_filter(model, rest).map(|()| Vec::new());
     }
-    match name {
-        "node" => model.cursor = node(model, word)?.0,
-        "log" => {
+    let words = split(line)?;
+    let words = Vec::from_iter(words.iter().map(String::as_str));
+    let options = words.split(|word| *word == "--").next().unwrap_or_default();
+    if name == "help" || options.iter().any(|word| matches!(*word, "--help" | "-h")) {
+        let found = model.verbs.find(words.iter().copied().skip((name == "help").into()));
+        let help = found
+            .ok_or_else(|| format!("no such command: {}", if name == "help" { rest } else { name }))?
+            .0
+            .clone()
+            .render_long_help();
+        commands::show_text(model, line.to_owned(), help.to_string());
+        return Ok(Vec::new());
+    }
+    match words[..] {
+        ["node", word] => model.cursor = node(model, word)?.0,
+        ["log", word] => {
             model.cursor = node(model, word)?.0;
-            return Ok(navigation::go(model, View::Log));
+            navigation::go(model, View::Log);
         }
-        "job" => {
-            let id = word.parse().map_err(|_| format!("{word:?} is not a job id"))?;
-            return Ok(navigation::job(model, id));
+        ["job", word] => {
+            let id: u64 = word.parse().map_err(|_| format!("{word:?} is not a job id"))?;
+            rows::open_page(model, &lists::jobs::LIST, id.to_string());
         }
-        "group" => groups::select_named(model, word)?,
-        "at" => at(model, word)?,
-        "until" => until(model, word)?,
-        "sort" if model.view != View::Cluster => return Err("this list is sorted with o and O".into()),
-        "sort" => model.order = Order::named(word)?,
-        "theme" => {
+        ["group", word] => groups::select_named(model, word)?,
+        ["at", word] => at(model, word)?,
+        ["until", word] => until(model, word)?,
+        ["sort", word] => sort(model, word)?,
+        ["theme", word] => {
             model.skin.theme = Theme::parse(word)?;
             return Ok(vec![Effect::Repaint]);
         }
-        "filter" => navigation::set_filter(model, word)?,
+        ["context", _] if model.lesson.is_some() || !matches!(model.source, Source::Cluster) => {
+            return Err("this console is bound to what it shows".into());
+        }
+        ["context", word] => return Ok(vec![Effect::Context(word.to_owned())]),
+        ["context"] if model.contexts.is_empty() => {
+            return Err("the config file names no cluster: add [contexts.NAME]".into());
+        }
+        ["context"] => return Err(format!("context needs an argument: {}", model.contexts.join(", "))),
         _ => {
-            let known: Vec<&str> = usages().map(|(name, _)| name).collect();
-            return Err(format!("{name:?} takes no argument; these do: {}", known.join(", ")));
+            return match OWN.iter().find(|(own, ..)| *own == name && (name != "job" || rest.is_empty())) {
+                Some((_, takes, _)) => Err(format!("{name} needs an argument: {takes}")),
+                None if model.verbs.find([name]).is_none() && model.keys.named(name).is_some() => {
+                    Err(format!("{name} takes no argument"))
+                }
+                None => commands::ask_words(model, &words),
+            };
         }
     }
     Ok(Vec::new())
+}
+
+fn sort(model: &mut Model, word: &str) -> Result<(), String> {
+    let Some(list) = model.list() else { return Order::named(word).map(|order| model.order = order) };
+    let names = Vec::from_iter(list.columns.iter().map(|(name, _)| *name));
+    let column = names
+        .iter()
+        .position(|name| *name == word)
+        .ok_or_else(|| format!("{word:?} is no column: {}", names.join(", ")))?;
+    rows::sort(model, list, Some(column));
+    Ok(())
 }
 
 fn node(model: &Model, word: &str) -> Result<Slot, String> {
@@ -90,6 +138,8 @@ fn at(model: &mut Model, word: &str) -> Result<(), String> {
         playback::to(model, ms);
         return Ok(());
     }
+    let zone = model.skin.zone;
+    let ms = (ms.cast_signed() - zone.offset_ms(model.shown().now.unix_ms)).rem_euclid(86_400_000).cast_unsigned();
     match (model.history.run_ms_of_day(ms), model.history.span()) {
         (Some(run_ms), _) => {
             playback::to(model, run_ms);
@@ -97,7 +147,7 @@ fn at(model: &mut Model, word: &str) -> Result<(), String> {
         }
         (None, Some((first, last))) => {
             let length = span_ms(last.run_ms.saturating_sub(first.run_ms));
-            let (first, last) = (clock(first.unix_ms), clock(last.unix_ms));
+            let (first, last) = (zone.clock(first.unix_ms), zone.clock(last.unix_ms));
             Err(format!("{word} is not in the history, which goes from {first} to {last} ({length})"))
         }
         (None, None) => Err("the history is empty".into()),

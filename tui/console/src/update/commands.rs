@@ -5,23 +5,33 @@
 //! - if a command would be refused, the operator sees why instead of a question;
 //! - a command that takes the quorum away is never one key press: its name has to be typed.
 
-use raftdeck_control::commands::{Cluster, Command, Node, Preview};
-use raftdeck_shared::wire;
+use raftdeck_control::{
+    commands::{Cluster, Command, Node, Preview},
+    text::shell_line,
+    verbs::table::Kind,
+};
 
+use super::{feeds, rows};
 use crate::{
+    lists::{self, commands::Output, declaration::FormSpec},
     model::{
-        Button, Confirm, Dialog, Model, Source,
-        form::{Form, FormSpec, Names},
-        lists,
-        msg::Effect,
-        view::View,
+        Button, Confirm, Dialog, Model, Pending, Source,
+        form::{self, Form},
+        listing::Part,
+        msg::{ActId, Effect},
     },
-    style::theme::Tone,
+    style::{text::clean, theme::Tone},
     world::{
         fact::{Fact, Slot},
         jobs, node,
     },
 };
+
+/// Most outputs that are kept of commands that have ended.
+const OUTPUTS_MAX: usize = 50;
+
+/// A longer output does not fit into a message.
+const MESSAGE_BYTES_MAX: usize = 200;
 
 /// The cluster as the console sees it now.
 pub(crate) fn cluster(model: &Model) -> Cluster {
@@ -47,9 +57,12 @@ pub(crate) fn cluster(model: &Model) -> Cluster {
         groups,
         election_timeout_ms: timeouts.max().unwrap_or_default(),
         is_local: model.is_local,
-        queues: world.queues().to_vec(),
+        queues: model
+            .answer(&lists::queues::LIST, Part::Rows)
+            .map_or(world.queues(), |(table, _)| &table.queues)
+            .to_vec(),
         jobs: world.jobs.iter().flat_map(|page| &page.jobs).map(|job| (job.id, jobs::state(job).to_owned())).collect(),
-        matching: model.browse.counted.clone(),
+        matching: model.answer(&lists::jobs::LIST, Part::Count).and_then(|(table, _)| table.matching.clone()),
     }
 }
 
@@ -58,35 +71,113 @@ pub(crate) fn preview(model: &Model, command: &Command) -> Preview {
     command.preview(&cluster(model)).unwrap_or_default()
 }
 
-/// Asks the operator about a command, or runs it at once if it takes nothing away. Fails if it would be refused.
-pub(crate) fn ask(model: &mut Model, mut command: Command) -> Result<Vec<Effect>, String> {
-    let preview = command.preview(&cluster(model)).map_err(|failure| failure.message().to_owned())?;
-    if !command.asks() {
-        return Ok(start(model, command));
+/// Asks the operator about commands of one kind, or runs them at once if they take nothing away. Fails if one would be refused.
+pub(crate) fn ask(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Result<Vec<Effect>, String> {
+    let cluster = cluster(model);
+    for command in &mut all {
+        model.check_verb(command.verb)?;
+        check_live(model, command.verb.name)?;
+        if command.preview(&cluster).map_err(|failure| failure.message().to_owned())?.loses_quorum {
+            command.force();
+        }
     }
-    if preview.loses_quorum {
-        command.force();
+    if !all.iter().any(Command::asks) {
+        return Ok(start(model, all, form.as_ref()));
     }
-    let confirm = Confirm { command, button: Button::Cancel, typed: Default::default() };
-    model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
+    let (command, button) = (all.remove(0), Button::Cancel);
+    model.dialog =
+        Some(Dialog::Confirm(Box::new(Confirm { command, more: all, form, button, typed: Default::default() })));
     Ok(Vec::new())
 }
 
 /// Parses the words of a command line, and asks about the command.
-pub(crate) fn ask_words<'a>(
-    model: &mut Model,
-    words: impl IntoIterator<Item = &'a str>,
-) -> Result<Vec<Effect>, String> {
-    ask(model, Command::parse(words)?)
+pub(crate) fn ask_words(model: &mut Model, words: &[&str]) -> Result<Vec<Effect>, String> {
+    ask(model, vec![Command::parse_any(&model.verbs, words)?], None)
 }
 
-pub(crate) fn start(model: &mut Model, command: Command) -> Vec<Effect> {
-    let words = command.words().join(" ");
-    model.add_fact(Fact::Did { text: format!("YOU {words}"), action: command.action() });
-    model.same_as = command.line(&model.flags);
-    model.browse.unmark_jobs();
-    let act = model.begin(words, false);
-    vec![Effect::Run { act, command }]
+pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -> Vec<Effect> {
+    let start = |command: Command| {
+        if command.verb.changes_cluster() {
+            model.add_fact(Fact::Did { text: clean(&format!("YOU {}", command.title())), action: command.action() });
+        }
+        model.same_as = command.line(&model.flags);
+        let pending = Pending { title: clean(&command.title()), verb: Some(command.verb), form: form.cloned() };
+        let act = begin(model, pending, shell_line(command.words()));
+        if matches!(command.verb.kind, Kind::Reads | Kind::Reports | Kind::TakesQuorum(_)) {
+            rows::open_page(model, &lists::commands::LIST, act.0.to_string());
+        }
+        Effect::Run { act, command }
+    };
+    all.into_iter().map(start).collect()
+}
+
+/// Registers a command, and makes room for its output.
+fn begin(model: &mut Model, pending: Pending, line: String) -> ActId {
+    let act = model.begin(pending);
+    let mut surplus = model.outputs.len().saturating_sub(OUTPUTS_MAX);
+    model
+        .outputs
+        .retain(|output| output.ended.is_none() || surplus.checked_sub(1).map(|left| surplus = left).is_none());
+    model.outputs.push(Output { act: act.0, line, at_ms: model.now.unix_ms, ..Output::default() });
+    act
+}
+
+/// Shows a text as the output of a command.
+pub(crate) fn show_text(model: &mut Model, line: String, text: String) {
+    let act = begin(model, Pending::default(), line);
+    rows::open_page(model, &lists::commands::LIST, act.0.to_string());
+    done(model, act, Ok(text));
+}
+
+pub(crate) fn output(model: &mut Model, act: ActId) -> Option<&mut Output> {
+    model.outputs.iter_mut().find(|output| output.act == act.0)
+}
+
+/// Takes the end of a command. A refused form is opened again.
+pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String>) {
+    let Pending { title, verb, form } = model.pending.remove(&act.0).unwrap_or_default();
+    let is_submit = verb.is_some_and(|verb| verb.name == "submit");
+    let is_shown =
+        model.list() == Some(&lists::commands::LIST) && model.row().is_some_and(|row| row.id == act.0.to_string());
+    let mut text = outcome.clone().unwrap_or_default();
+    if let Some(output) = output(model, act) {
+        output.add(text.as_bytes());
+        output.ended = Some(outcome.clone().map(drop));
+        text = Vec::from_iter(output.lines.iter().take(MESSAGE_BYTES_MAX).map(String::as_str)).join("; ");
+    }
+    feeds::expire(model);
+    match outcome {
+        Ok(_) if is_shown => {}
+        Ok(_) if text.len() > MESSAGE_BYTES_MAX || verb.is_some_and(|verb| verb.kind == Kind::Reports) => {
+            model.notify(Tone::Good, format!("{title} is done; :commands has its output"));
+        }
+        Ok(_) if is_submit && text.parse::<u64>().is_ok() => model.notify(Tone::Good, format!("job {text} submitted")),
+        Ok(_) => model.notify(Tone::Good, clean(&text)),
+        Err(why) => {
+            let failed = clean(&format!("{title} failed: {why}"));
+            if !is_shown {
+                model.notify(Tone::Bad, failed.clone());
+            }
+            model.add_fact(if is_submit { Fact::Refused(failed) } else { Fact::Own(Tone::Bad, failed) });
+            match form.map(|form| Form { wrong: clean(&why), ..form }) {
+                Some(form) if model.dialog.is_none() => model.dialog = Some(Dialog::Form(form)),
+                form => model.refused = form.or(model.refused.take()),
+            }
+        }
+    }
+}
+
+pub(crate) fn stop(model: &Model, act: ActId) -> Result<Vec<Effect>, String> {
+    match model.pending.get(&act.0).and_then(|pending| pending.verb).ok_or("it has ended")? {
+        verb if verb.kind == Kind::Command => Err(format!("{} cannot be stopped: it ends by itself", verb.name)),
+        _ => Ok(vec![Effect::Stop(act)]),
+    }
+}
+
+/// The operator leaves the output of a command. One that only follows something ends with that.
+pub(crate) fn leave(model: &Model, act: ActId) -> Vec<Effect> {
+    let verb = model.pending.get(&act.0).and_then(|pending| pending.verb);
+    Vec::from_iter(verb.filter(|verb| matches!(verb.name, "watch" | "logs" | "keys watch")).map(|_| Effect::Stop(act)))
 }
 
 pub(crate) fn or_notify(model: &mut Model, asked: Result<Vec<Effect>, String>) -> Vec<Effect> {
@@ -120,43 +211,14 @@ fn marked(model: &Model) -> Vec<String> {
 pub(crate) fn on_node(model: &mut Model, name: &str) -> Result<Vec<Effect>, String> {
     let node = model.live.node(Slot(model.cursor)).map(|node| node.name.clone());
     let group = model.live.selected.filter(|_| name == "transfer").map(|group| format!("--group={}", group.0));
-    node.map_or_else(|| Ok(Vec::new()), |node| ask_words(model, [name, &node].into_iter().chain(group.as_deref())))
-}
-
-/// Asks about a command for jobs, such as `cancel`.
-pub(crate) fn on_jobs(model: &mut Model, name: &str) -> Result<Vec<Effect>, String> {
-    if model.browse.jobs_all && model.view == View::Jobs {
-        let words = jobs::selection(&lists::wanted(model))?;
-        return ask_words(model, std::iter::once(name).chain(words.iter().map(String::as_str)));
-    }
-    let ids: Vec<u64> = match model.view {
-        View::Job => vec![model.browse.job],
-        _ if model.browse.jobs_marked.is_empty() => {
-            lists::job_under_cursor(model).map(|job| job.id).into_iter().collect()
-        }
-        _ => model.browse.jobs_marked.iter().copied().collect(),
-    };
-    let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
-    match ids.is_empty() {
-        true => Err(format!("no job to {name}")),
-        false => ask_words(model, std::iter::once(name).chain(ids.iter().map(String::as_str))),
-    }
+    node.map_or_else(
+        || Ok(Vec::new()),
+        |node| ask_words(model, &Vec::from_iter([name, &node].into_iter().chain(group.as_deref()))),
+    )
 }
 
 pub(crate) fn cut(model: &mut Model) -> Result<Vec<Effect>, String> {
-    ask_words(model, ["cut", &marked(model).join(",")])
-}
-
-pub(crate) fn pause(model: &mut Model) -> Result<Vec<Effect>, String> {
-    let queue = lists::queue_under_cursor(model).ok_or("no queue under the cursor")?;
-    ask_words(model, [if queue.paused { "resume" } else { "pause" }, &queue.name])
-}
-
-/// Heals a fault; at both ends if it is a cut link.
-pub(crate) fn heal_one(model: &mut Model) -> Result<Vec<Effect>, String> {
-    let faults = lists::faults(&model.live);
-    let fault = faults.get(model.browse.row(View::Faults)).ok_or("no active fault under the cursor")?;
-    ask_words(model, std::iter::once("heal").chain(fault.ids.iter().map(String::as_str)))
+    ask_words(model, &["cut", &marked(model).join(",")])
 }
 
 pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String> {
@@ -169,33 +231,30 @@ pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String>
         return Err(format!("{name} is running; kill it first"));
     }
     let node = node.id.ok_or_else(|| format!("the id of {name} is not known yet"))?;
-    let act = model.begin(format!("{} the tab of {name}", if close { "close" } else { "show" }), false);
+    let act = model.begin(Pending {
+        title: format!("{} the tab of {name}", if close { "close" } else { "show" }),
+        ..Pending::default()
+    });
     Ok(vec![Effect::Tab { act, node, close }])
 }
 
-/// Opens a form, filled in with the marked nodes.
-pub(crate) fn open_form(model: &mut Model, spec: &'static FormSpec) -> Result<(), String> {
+/// Opens a form, filled in with the marked nodes and with what is `given`; or as it was when it was refused.
+pub(crate) fn open_form(
+    model: &mut Model,
+    spec: &'static FormSpec,
+    given: impl Fn(&str) -> Option<String>,
+) -> Result<(), String> {
+    // Only faults last for a time.
+    let lasts = form::parser(&model.verbs, spec).get_arguments().any(|option| option.get_id() == "lasts");
     let live: Vec<_> = model.live.nodes.iter().filter(|node| node.live()).collect();
-    if spec.is_fault() && live.iter().all(|node| node.last_status().is_some_and(|status| !status.faults_enabled)) {
+    if lasts && live.iter().all(|node| node.last_status().is_some_and(|status| !status.faults_enabled)) {
         return Err(match live.is_empty() {
             true => "no node is reachable".into(),
             false => "fault injection is off; set enable_faults = true in cluster.toml and restart the nodes".into(),
         });
     }
-    let members = model.live.nodes.iter().filter(|node| !model.live.gone(node));
-    let nodes = members.map(|node| node.name.clone()).collect();
-    let form = Form::new(spec, &Names { nodes, marked: marked(model), handlers: model.handlers.clone() });
+    let refused = model.refused.take_if(|form| form.spec == spec && !spec.edits);
+    let form = refused.unwrap_or_else(|| Form::new(spec, &model.verbs, (&model.names("node"), &marked(model)), given));
     model.dialog = Some(Dialog::Form(form));
     Ok(())
-}
-
-pub(crate) fn submit(model: &mut Model, form: &Form) -> Result<Vec<Effect>, String> {
-    let [handler, payload, queue] = &form.entries[..] else { return Err("expected handler, payload and queue".into()) };
-    let (handler, queue, payload) = (handler.value(), queue.value(), payload.text.text().into_bytes().into());
-    if handler.is_empty() {
-        return Err("fill in: handler".into());
-    }
-    let job = wire::NewJob { handler, payload, queue, ..Default::default() };
-    let act = model.begin(format!("submit {}", job.handler), true);
-    Ok(vec![Effect::Submit { act, job: Box::new(job) }])
 }

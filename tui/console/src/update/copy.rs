@@ -3,14 +3,23 @@
 use raftdeck_control::text::values::shell_line;
 
 use crate::{
-    model::{Dialog, Model, lists, msg::Effect, view::View},
-    style::theme::Tone,
+    lists::row::{Row, Value},
+    model::{Dialog, Model, msg::Effect, view::View},
+    style::{text::clean, theme::Tone},
     world::fact::Slot,
 };
 
+/// Terminals drop a longer text: 100,000 bytes of base64.
+const BYTES_MAX: usize = 74_994;
+
 pub(crate) fn copy(model: &mut Model) -> Result<Vec<Effect>, String> {
     let text = text(model).filter(|text| !text.is_empty()).ok_or("nothing to copy here")?;
-    model.notify(Tone::Good, format!("copied: {text}"));
+    if text.len() > BYTES_MAX {
+        return Err(format!("this has {} bytes, and terminals copy {BYTES_MAX}: use the command line", text.len()));
+    }
+    // A secret is not left on the screen.
+    let said = if model.view == View::Page { format!("{} bytes", text.len()) } else { clean(&text) };
+    model.notify(Tone::Good, format!("copied: {said}"));
     Ok(vec![Effect::Copy(text)])
 }
 
@@ -18,14 +27,25 @@ fn text(model: &Model) -> Option<String> {
     let log = &model.browse.log;
     match (&model.dialog, model.view) {
         (Some(Dialog::Confirm(confirm)), _) => Some(confirm.command.line(&model.flags)),
-        (_, View::Jobs) => lists::job_under_cursor(model).map(|job| show_job(model, job.id)),
-        (_, View::Job) => Some(show_job(model, model.browse.job)),
+        _ if model.list().is_some() => Some(of_row(model, &model.row()?)),
         (_, View::Log) => log.held.and_then(|at| log.lines.get(at).cloned()),
         _ if !model.same_as.is_empty() => Some(model.same_as.clone()),
         _ => model.shown().node(Slot(model.cursor)).map(|node| format!("{} {}", node.name, node.api)),
     }
 }
 
-fn show_job(model: &Model, id: u64) -> String {
-    shell_line(&[&["raftdeck".to_owned(), "job".to_owned(), id.to_string()], &model.flags[..]].concat())
+fn of_row(model: &Model, row: &Row) -> String {
+    let lines = |value: &Value| value.whole(model.skin.zone, model.shown().now.unix_ms).join("\n");
+    let fields = |between| {
+        Vec::from_iter(row.fields.iter().map(|(name, value, _)| format!("{name}: {}", lines(value)))).join(between)
+    };
+    let given = |name| row.given(name).map(str::to_owned);
+    if model.view == View::Page {
+        return given("content")
+            .or_else(|| row.get("output").map(|(value, _)| lines(value)))
+            .unwrap_or_else(|| fields("\n"));
+    }
+    let command =
+        given("command").map(|line| format!("raftdeck {line} {}", shell_line(&model.flags)).trim_end().to_owned());
+    given("copy").or(command).unwrap_or_else(|| fields(", "))
 }

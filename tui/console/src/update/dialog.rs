@@ -12,10 +12,9 @@ use super::{commands, copy, navigation, palette};
 use crate::{
     model::{
         Button, Confirm, Dialog, Model,
-        form::{self, Form},
-        lists,
+        form::Form,
         msg::Effect,
-        text_field::Field,
+        text_field::{BYTES_MAX, Field},
     },
     style::theme::Tone,
     world::filter::Filter,
@@ -28,8 +27,7 @@ pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Effect> {
     let Some(open) = model.dialog.take() else { return Vec::new() };
     if key.code == KeyCode::Esc {
         if matches!(open, Dialog::Filter(_)) {
-            model.filters.remove(&model.view);
-            model.reading = None;
+            let _ = navigation::set_filter(model, ""); // The empty filter is valid.
         }
         return Vec::new();
     }
@@ -45,6 +43,13 @@ pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Effect> {
 }
 
 pub(crate) fn paste(model: &mut Model, text: &str) {
+    if text.len() > BYTES_MAX {
+        return model.notify(Tone::Warn, format!("the pasted text has {} bytes, the limit is {BYTES_MAX}", text.len()));
+    }
+    if text.trim_end().contains('\n') && model.dialog.is_some() {
+        model.notify(Tone::Warn, "the pasted lines were joined by spaces");
+    }
+    let text = text.trim_end_matches(['\r', '\n']);
     match &mut model.dialog {
         Some(Dialog::Confirm(confirm)) => confirm.typed.insert(text),
         Some(Dialog::Form(form)) if !form.entries[form.at].is_flag => form.entries[form.at].text.insert(text),
@@ -71,7 +76,7 @@ fn filter_key(model: &mut Model, mut field: Field, key: &KeyEvent) {
 
 /// Applies the typed filter. If the text is not valid, the last filter stays in force and the prompt says why.
 fn filtered(model: &mut Model, text: &str) {
-    if !Filter::is_unfinished(text, lists::fields(model.view)) {
+    if !Filter::is_unfinished(text, &model.filtered().unwrap_or_default().1) {
         let _ = navigation::set_filter(model, text);
     }
 }
@@ -79,14 +84,14 @@ fn filtered(model: &mut Model, text: &str) {
 fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<Effect> {
     let preview = commands::preview(model, &confirm.command);
     match key.code {
-        KeyCode::Char('y') if !preview.loses_quorum => return commands::start(model, confirm.command),
+        KeyCode::Char('y') if !preview.loses_quorum => return confirmed(model, confirm),
         KeyCode::Char('n') if !preview.loses_quorum => return cancelled(model),
         KeyCode::Char('c') if !preview.loses_quorum => {
             model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
             return copy::copy(model).unwrap_or_default();
         }
         KeyCode::Enter => match confirm.chosen(&preview) {
-            Some(Button::Go) => return commands::start(model, confirm.command),
+            Some(Button::Go) => return confirmed(model, confirm),
             Some(Button::Cancel) => return cancelled(model),
             None => {}
         },
@@ -114,6 +119,17 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
     Vec::new()
 }
 
+/// Presses a button of the open question.
+pub(crate) fn press(model: &mut Model, button: Button) -> Vec<Effect> {
+    let Some(Dialog::Confirm(confirm)) = &mut model.dialog else { return Vec::new() };
+    confirm.button = button;
+    key(model, &if button == Button::Go { KeyCode::Enter } else { KeyCode::Esc }.into())
+}
+
+fn confirmed(model: &mut Model, Confirm { command, more, form, .. }: Confirm) -> Vec<Effect> {
+    commands::start(model, [vec![command], more].concat(), form.as_ref())
+}
+
 fn cancelled(model: &mut Model) -> Vec<Effect> {
     model.notify(Tone::Plain, "cancelled: nothing was done");
     Vec::new()
@@ -132,18 +148,18 @@ impl Confirm {
 
 fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Effect> {
     let count = form.entries.len();
+    let names = model.names(&form.entries[form.at].kind);
     let entry = &mut form.entries[form.at];
-    match (key.code, entry.completion()) {
+    match (key.code, entry.completion(&names)) {
         (KeyCode::Enter, _) => {
-            let asked = match form.spec {
-                &form::SUBMIT => commands::submit(model, &form),
-                _ => form.command().and_then(|command| commands::ask(model, command)),
-            };
+            let asked =
+                form.command(&model.verbs).and_then(|command| commands::ask(model, vec![command], Some(form.clone())));
             match asked {
                 Ok(effects) => return effects,
                 Err(why) => form.wrong = why,
             }
         }
+        (KeyCode::Tab, Some(completed)) if !entry.value().is_empty() => entry.text = Field::new(&completed),
         (KeyCode::Tab | KeyCode::Down, _) => form.at = (form.at + 1) % count,
         (KeyCode::BackTab | KeyCode::Up, _) => form.at = (form.at + count - 1) % count,
         (KeyCode::Char(_) | KeyCode::Backspace | KeyCode::Delete, _) if entry.is_flag => {

@@ -20,8 +20,14 @@ use crate::{
     },
 };
 
-/// Takes the members that a node reported with a status. The commands connect to the new ones.
-pub(crate) fn update(model: &mut Model, from: Slot, status: &Status, known: Vec<MemberAddress>) -> Vec<Effect> {
+/// Takes the members that a node reported with a status. The commands connect to the new ones. Those of the first status of
+/// a stream are no news.
+pub(crate) fn update(
+    model: &mut Model,
+    (from, is_first): (Slot, bool),
+    status: &Status,
+    known: Vec<MemberAddress>,
+) -> Vec<Effect> {
     // The members of another cluster do not count.
     if !model.live.node(from).is_some_and(Node::live) {
         return Vec::new();
@@ -42,8 +48,12 @@ pub(crate) fn update(model: &mut Model, from: Slot, status: &Status, known: Vec<
             // The node at this address has not reported its id yet.
             None if model.live.nodes.iter().any(|n| n.api == api) => continue,
             None if model.live.nodes.len() >= NODES_MAX => continue,
+            // A node remembers the addresses of those that were removed.
+            None if model.live.removed(&Node::new(Some(NodeId(node)), String::new(), String::new())) => continue,
             None => {
-                model.add_fact(Fact::Own(Tone::Good, format!("console: {name} is a member now, at {api}")));
+                if !is_first {
+                    model.add_fact(Fact::Own(Tone::Good, format!("console: {name} is a member now, at {api}")));
+                }
                 model.add_fact(Fact::Member { id: Some(NodeId(node)), name, api: api.clone() });
                 Slot(model.live.nodes.len() - 1)
             }

@@ -5,13 +5,16 @@ pub(crate) mod command_line;
 pub(crate) mod commands;
 pub(crate) mod copy;
 pub(crate) mod dialog;
+pub(crate) mod feeds;
 pub(crate) mod fuzzy;
 pub(crate) mod groups;
 pub(crate) mod lesson;
 pub(crate) mod members;
+pub(crate) mod mouse;
 pub(crate) mod navigation;
 pub(crate) mod palette;
 pub(crate) mod playback;
+pub(crate) mod rows;
 
 use std::sync::Arc;
 
@@ -27,7 +30,7 @@ use crate::{
         msg::{Body, Effect, Msg},
         view::View,
     },
-    style::theme::Tone,
+    style::{text::clean, theme::Tone},
     world::{
         fact::{Fact, NodeMsg, Slot},
         overview,
@@ -35,7 +38,15 @@ use crate::{
 };
 
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
-    let effects = take(model, msg);
+    let (is_news, is_tick) = (matches!(msg.body, Body::Node(..) | Body::Stretch(_)), matches!(msg.body, Body::Tick));
+    let mut effects = take(model, msg);
+    if !is_news {
+        rows::settle(model);
+        effects.extend(feeds::request(model));
+    }
+    if is_tick {
+        effects.extend(feeds::request_names(model));
+    }
     if model.view == View::Placement
         && let Some(new) = model.browse.placement.renewed(model.shown())
     {
@@ -66,45 +77,25 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
     lesson::turn(model);
     match msg.body {
         Body::Key(event) => return key(model, &event),
-        Body::Tick => return navigation::request_data(model),
+        Body::Tick => {}
         Body::Node(slot, news) => return node(model, slot, news),
         // What they would change is not on the screen.
-        Body::Wheel(_) | Body::Paste(_) if model.is_cramped => {}
+        Body::Wheel(_) | Body::Click(..) | Body::Paste(_) if model.is_cramped => {}
+        Body::Click(column, row) => return mouse::click(model, column, row),
         Body::Wheel(by) if model.dialog.is_none() => navigation::vertical(model, by),
         Body::Wheel(_) => {}
         Body::Paste(text) => dialog::paste(model, &text),
         // A larger terminal counts once a frame is drawn on it.
         Body::Resize(columns, rows) => model.is_cramped |= is_too_small(columns, rows),
-        Body::Jobs(Ok(page)) if model.live.jobs.as_ref() == Some(&page) => {}
-        Body::Jobs(Ok(page)) => model.add_fact(Fact::Jobs(page)),
-        Body::Job(Ok(job)) if model.live.job.as_ref() == Some(&job) => {}
-        Body::Job(Ok(job)) => model.add_fact(Fact::Job(job)),
-        Body::Flow(Ok(flow)) => model.browse.flow = Some(flow),
+        Body::Table(list, part, query, answer) => feeds::take(model, list, part, query, answer),
         Body::Keys(slot, read) => model.add_fact(Fact::Keys(slot, read)),
-        Body::Counted(request, summary) => {
-            model.browse.counted = summary.map(|summary| (request, summary)).or(model.browse.counted.take());
-        }
         Body::Log(slot, read) => navigation::read(model, slot, read),
         Body::Lesson(news) => lesson::take(model, news),
         Body::Stretch(stretch) => playback::take(model, *stretch),
         Body::Notice(Ok(text)) => model.notify(Tone::Good, text),
-        Body::Notice(Err(why)) | Body::Jobs(Err(why)) | Body::Job(Err(why)) | Body::Flow(Err(why)) => {
-            model.notify(Tone::Bad, why);
-        }
-        Body::Done(act, outcome) => {
-            let (what, is_submit) = model.pending.remove(&act.0).unwrap_or_default();
-            match outcome {
-                Ok(text) => {
-                    model.browse.counted_run_ms = None;
-                    model.notify(Tone::Good, text);
-                }
-                Err(text) => {
-                    let failed = format!("{what} failed: {text}");
-                    model.notify(Tone::Bad, failed.clone());
-                    model.add_fact(if is_submit { Fact::Refused(failed) } else { Fact::Own(Tone::Bad, failed) });
-                }
-            }
-        }
+        Body::Notice(Err(why)) => model.notify(Tone::Bad, why),
+        Body::Output(act, bytes) => commands::output(model, act).into_iter().for_each(|output| output.add(&bytes)),
+        Body::Done(act, outcome) => commands::done(model, act, outcome),
     }
     Vec::new()
 }
@@ -114,16 +105,22 @@ fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
     if model.live.node(slot).is_none() {
         return Vec::new();
     }
+    let is_first = matches!(news, NodeMsg::Snapshot(_));
+    let mut caller = None;
     let status = match &mut news {
         NodeMsg::Snapshot(status) | NodeMsg::Status(status) => {
             // The history keeps the status without the addresses, which would be a large part of it.
-            let known = Arc::make_mut(status).take_known();
+            let known = Arc::make_mut(status).take_known(is_first);
+            caller = Arc::make_mut(status).take_caller();
             Some((Arc::clone(status), known))
         }
         _ => None,
     };
     model.add_fact(Fact::Node(slot, news));
-    status.map_or_else(Vec::new, |(status, known)| members::update(model, slot, &status, known))
+    if let Some(caller) = caller.filter(|_| model.live.nodes[slot.0].live()) {
+        model.user = caller.role.parse().ok().map(|role| (clean(&caller.user), role));
+    }
+    status.map_or_else(Vec::new, |(status, known)| members::update(model, (slot, is_first), &status, known))
 }
 
 fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
@@ -149,7 +146,7 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
         return act(model, row.binding.action);
     }
     // If the key works in several other places, name the nearest.
-    let far = |row: &&Row| !row.binding.when.meets(When::In(place.view));
+    let far = |row: &&Row| (!row.binding.when.meets(When::In(place.view)), row.binding.when != When::Node);
     if let Some(binding) = model.keys.of(event).min_by_key(far).map(|row| row.binding) {
         is_elsewhere(model, binding.name, binding.when);
     }

@@ -5,45 +5,38 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_control::text::job_details;
-use raftdeck_shared::{ids::Index, wire};
+use raftdeck_shared::ids::Index;
 
-use super::{groups, playback};
+use super::{commands, groups, playback, rows};
 use crate::{
+    lists,
     model::{
         LogText, Model, Source,
         bindings::Direction,
-        lists,
-        msg::Effect,
+        messages,
+        msg::{ActId, Effect},
         view::{Pane, View},
     },
     style::theme::Tone,
     world::{
         events::{Stamp, scrolled},
-        fact::{Slot, Time},
+        fact::Slot,
         filter::Filter,
-        jobs, key_tables,
         lost::{Loss, Lost},
         trace::Row,
     },
 };
 
-/// The interval at which the shown jobs or log are requested again.
-const ASK_EVERY_MS: u64 = 1_000;
-
-/// The interval at which jobs are counted again: the leader looks at all of them.
-const COUNT_EVERY_MS: u64 = 10_000;
-
-/// The filter for jobs that have failed for good.
-const FAILED: &str = "state:discarded";
-
 /// Sets the filter of the view; an empty one shows everything. If the text is not a filter, the last one stays in force.
 pub(crate) fn set_filter(model: &mut Model, text: &str) -> Result<(), String> {
-    let filter = Filter::new(text, lists::fields(model.view))?;
-    model.filters.insert(model.view, filter);
+    let (name, fields) = model.filtered().ok_or("this view has nothing to filter")?;
+    model.filters.insert(name, Filter::new(text, &fields)?);
     model.reading = None;
-    // The leader filters the jobs.
-    model.browse.restart_jobs();
+    match (model.list(), &mut model.browse.page) {
+        (_, Some(page)) if model.view == View::Page => page.top = 0,
+        (Some(list), _) => drop(rows::restart(model, list)),
+        (None, _) => {}
+    }
     Ok(())
 }
 
@@ -67,7 +60,7 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
             return;
         }
         View::Messages => {
-            let held = scrolled(&lists::messages(model), model.browse.message, by, |row| row.stamp());
+            let held = scrolled(&messages::rows(model), model.browse.message, by, |row| row.stamp());
             model.browse.message = held;
             return;
         }
@@ -78,44 +71,23 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
             log.held = (to < last).then_some(to);
             return;
         }
+        View::Page => {
+            let last = model.last_frame.top_max.unwrap_or(usize::MAX);
+            if let Some(page) = &mut model.browse.page {
+                let top = page.top.min(last).saturating_add_signed(by);
+                page.top = if top >= last && by > 0 { usize::MAX } else { top };
+            }
+            return;
+        }
         View::Election => model.shown().elections().len(),
-        View::Jobs => lists::jobs(model).len(),
-        View::Queues => model.shown().queues().len(),
-        View::Faults => lists::faults(model.shown()).len() + model.shown().outages.newest().count(),
-        View::Job => 4 + model.shown().job.as_ref().map_or(0, |job| job.history.len() + job_details(job).len()),
-        View::Keys => key_tables::lines(model.shown(), usize::MAX).len(),
         View::Placement => model.browse.placement.text.lines().count(),
-        View::Flow => model.browse.flow.as_ref().map_or(0, |flow| flow.lines(None).len()),
+        View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin => {
+            return model.list().into_iter().for_each(|list| rows::step(model, list, by));
+        }
     };
     let last = count.saturating_sub(1);
     let row = model.browse.row(view).min(last).saturating_add_signed(by).min(last);
     model.browse.rows.insert(view, row);
-}
-
-/// Moves by some rows. Beyond the last job of a page is the next page, and above the first the one before.
-pub(crate) fn rows(model: &mut Model, by: isize) -> Vec<Effect> {
-    let last = lists::jobs(model).len().saturating_sub(1);
-    let row = model.browse.row(View::Jobs).min(last);
-    let next = model.shown().jobs.as_ref().filter(|page| page.more).map(|page| page.next_before);
-    if model.view != View::Jobs || model.playback.is_some() {
-        page(model, by);
-        return Vec::new();
-    }
-    match next {
-        Some(next) if by > 0 && row == last && next > 0 => {
-            model.browse.jobs_pages.push(next);
-            model.browse.rows.insert(View::Jobs, 0);
-        }
-        _ if by < 0 && row == 0 && model.browse.jobs_pages.pop().is_some() => {
-            model.browse.rows.insert(View::Jobs, usize::MAX);
-        }
-        _ => {
-            vertical(model, by);
-            return Vec::new();
-        }
-    }
-    model.browse.requested_run_ms = None;
-    request_data(model)
 }
 
 /// Moves by rows; in the logs pane, by twice as many entries.
@@ -158,38 +130,31 @@ pub(crate) fn found(model: &mut Model, way: Direction) -> Result<(), String> {
 }
 
 pub(crate) fn open(model: &mut Model) -> Result<Vec<Effect>, String> {
-    match model.view {
-        View::Cluster => return Ok(go(model, View::Log)),
-        View::Messages => cause(model)?,
-        View::Jobs => {
-            if let Some(id) = lists::job_under_cursor(model).map(|job| job.id) {
-                return Ok(job(model, id));
-            }
+    match (model.view, model.list()) {
+        (View::Page, _) => {}
+        (_, Some(list)) => match list.open {
+            Some(does) => return rows::act(model, list, does),
+            None => rows::details(model, list),
+        },
+        (View::Cluster, _) if model.focus == Pane::Groups => {
+            rows::open_page(model, &lists::groups::LIST, model.shown().group().to_string())
         }
-        View::Queues => {
-            if let Some(queue) = lists::queue_under_cursor(model) {
-                go(model, View::Jobs);
-                set_filter(model, &format!("queue:{}", queue.name))?;
-                return Ok(request_data(model));
-            }
+        (View::Cluster, _) if model.focus == Pane::Logs => {
+            let (list, held) = (&lists::entries::LIST, model.log_held);
+            rows::restart(model, list);
+            model.listing_mut(list).pages.extend(held.map(|index| index.0.to_string()));
+            rows::show(model, list);
         }
-        View::Faults => {
-            let row = model.browse.row(View::Faults).checked_sub(lists::faults(model.shown()).len());
-            let at = row.and_then(|row| model.shown().outages.newest().nth(row)).map(|i| i.at_ms);
-            let end = model.history.span().map(|(_, last)| last);
-            if let (Some(at_ms), Some(Time { run_ms, unix_ms })) = (at, end) {
-                playback::to(model, run_ms.saturating_sub(unix_ms.saturating_sub(at_ms)));
-                return Ok(go(model, View::Cluster));
-            }
-        }
-        View::Election | View::Flow | View::Keys | View::Placement | View::Job | View::Log => {}
+        (View::Cluster, _) => go(model, View::Log),
+        (View::Messages, _) => cause(model)?,
+        _ => {}
     }
     Ok(Vec::new())
 }
 
 /// Moves to the cause of the message under the cursor.
 fn cause(model: &mut Model) -> Result<(), String> {
-    let rows = lists::messages(model);
+    let rows = messages::rows(model);
     let chosen = match model.browse.message {
         Some(held) => rows.iter().rev().find(|row| row.stamp() <= held),
         None => rows.last(),
@@ -205,160 +170,67 @@ fn cause(model: &mut Model) -> Result<(), String> {
     Ok(())
 }
 
-pub(crate) fn job(model: &mut Model, id: u64) -> Vec<Effect> {
-    model.browse.job = id;
-    model.browse.rows.insert(View::Job, 0);
-    go(model, View::Job)
-}
-
-/// Opens a view, and requests what it shows. [`back`] returns from it.
-pub(crate) fn go(model: &mut Model, view: View) -> Vec<Effect> {
+/// Opens a view. [`back`] returns from it.
+pub(crate) fn go(model: &mut Model, view: View) {
     if view != model.view {
         let before = model.view;
         model.views_before.retain(|known| *known != view && *known != before);
         model.views_before.push(before);
     }
-    show(model, view)
+    show(model, view);
 }
 
-fn show(model: &mut Model, view: View) -> Vec<Effect> {
-    if view != model.view {
-        model.marked.clear();
+fn show(model: &mut Model, view: View) {
+    // Marks and zoom outlast a look at the page of a row.
+    if view != model.view && ![view, model.view].contains(&View::Page) {
+        model.unmark();
     }
-    if !matches!(view, View::Jobs | View::Job) {
-        model.browse.unmark_jobs();
-        model.browse.restart_jobs();
-    }
+    model.zoom &= [view, model.view].contains(&View::Page);
     model.view = view;
-    model.zoom = false;
     if view == View::Log && model.browse.log.of != Some(Slot(model.cursor)) {
         model.browse.log = LogText { of: Some(Slot(model.cursor)), ..LogText::default() };
     }
-    model.browse.requested_run_ms = None;
-    request_data(model)
 }
 
 /// Closes what is open in the view, follows the newest rows again, and clears the filter and the marks. If there is nothing to close, goes
 /// back to the view before; from the first one, to the present.
 pub(crate) fn back(model: &mut Model) -> Vec<Effect> {
     model.toast = None;
-    let browse = &mut model.browse;
-    let is_open = match model.view {
-        View::Cluster => {
+    let is_open = match (model.view, model.list()) {
+        (View::Page, _) => false,
+        (_, Some(list)) => model.unmark() | std::mem::take(&mut model.zoom) | rows::restart(model, list),
+        (View::Cluster, _) => {
             let is_held = model.reading.take().is_some() | model.log_held.take().is_some();
-            std::mem::take(&mut model.zoom) | is_held
+            model.unmark() | std::mem::take(&mut model.zoom) | is_held
         }
-        View::Messages => browse.message.take().is_some(),
-        View::Log => browse.log.held.take().is_some(),
-        View::Jobs => {
-            let is_open = browse.jobs_all || !browse.jobs_marked.is_empty() || !browse.jobs_pages.is_empty();
-            browse.unmark_jobs();
-            browse.restart_jobs();
-            is_open
-        }
-        View::Election | View::Queues | View::Faults | View::Flow | View::Keys | View::Placement | View::Job => false,
+        (View::Messages, _) => model.browse.message.take().is_some(),
+        (View::Log, _) => model.browse.log.held.take().is_some(),
+        _ => false,
     };
-    let is_filtered = model.filters.remove(&model.view).is_some_and(|filter| !filter.is_empty());
-    if is_open | is_filtered | !std::mem::take(&mut model.marked).is_empty() {
+    let filter = model.filtered().and_then(|(name, _)| model.filters.remove(name));
+    if is_open || filter.is_some_and(|filter| !filter.is_empty()) {
         return Vec::new();
     }
+    let left =
+        model.browse.page.as_ref().filter(|page| model.view == View::Page && *page.list == lists::commands::LIST);
+    let left = left.and_then(|page| page.id.parse().ok()).map(ActId);
     match model.views_before.pop() {
         Some(view) => show(model, view),
         None if model.view != View::Cluster => show(model, View::Cluster),
-        None => {
-            if matches!(model.source, Source::Cluster) {
-                playback::end(model);
-            }
-            Vec::new()
-        }
+        None if matches!(model.source, Source::Cluster) => playback::end(model),
+        None => {}
     }
-}
-
-/// Requests the shown jobs or log again, if it is time.
-pub(crate) fn request_data(model: &mut Model) -> Vec<Effect> {
-    let now = model.now.run_ms;
-    let is_soon = model.browse.requested_run_ms.is_some_and(|at| now.saturating_sub(at) < ASK_EVERY_MS);
-    if is_soon || !model.needs_data() {
-        return Vec::new();
-    }
-    model.browse.requested_run_ms = Some(now);
-    let slot = Slot(model.cursor);
-    let request = match model.view {
-        View::Jobs => {
-            let request = lists::wanted(model).request;
-            let before_id = model.browse.jobs_pages.last().copied().unwrap_or_default();
-            let list = wire::ListRequest { limit: jobs::PAGE_MAX, before_id, ..request.clone() };
-            return [Some(Effect::List(list)), count(model, request)].into_iter().flatten().collect();
-        }
-        View::Flow => Some(Effect::ReadFlow),
-        View::Job => Some(Effect::Get(model.browse.job)),
-        View::Log if model.browse.log.held.is_none() => {
-            model.live.node(slot).and_then(|node| node.id).map(|id| Effect::ReadLog { slot, id })
-        }
-        _ => None,
-    };
-    request.into_iter().collect()
-}
-
-/// Counts the jobs that match a filter, from time to time.
-fn count(model: &mut Model, request: wire::ListRequest) -> Option<Effect> {
-    let now = model.now.run_ms;
-    let is_soon = model.browse.counted_run_ms.is_some_and(|at| now.saturating_sub(at) < COUNT_EVERY_MS);
-    if is_soon || request == wire::ListRequest::default() {
-        return None;
-    }
-    model.browse.counted_run_ms = Some(now);
-    Some(Effect::Count(request))
-}
-
-/// Marks all jobs that match the filter, or removes the marks.
-pub(crate) fn mark_all(model: &mut Model) -> Result<(), String> {
-    let is_marked = model.browse.jobs_all;
-    jobs::selection(&lists::wanted(model))?;
-    model.browse.unmark_jobs();
-    model.browse.jobs_all = !is_marked;
-    Ok(())
-}
-
-/// Shows the jobs that have failed for good, or all jobs again.
-pub(crate) fn failed(model: &mut Model) -> Result<Vec<Effect>, String> {
-    let is_shown = model.filter().is_some_and(|filter| filter.text == FAILED);
-    list_jobs(model, if is_shown { "" } else { FAILED })
-}
-
-/// Shows the jobs that have the state and the handler of the one under the cursor.
-pub(crate) fn similar(model: &mut Model) -> Result<Vec<Effect>, String> {
-    let job = lists::job_under_cursor(model).ok_or("no job under the cursor")?;
-    let filter = format!("state:{} handler:{}", jobs::state(job), job.handler);
-    list_jobs(model, &filter)
-}
-
-fn list_jobs(model: &mut Model, filter: &str) -> Result<Vec<Effect>, String> {
-    set_filter(model, filter)?;
-    model.browse.rows.insert(View::Jobs, 0);
-    Ok(request_data(model))
+    left.map(|act| commands::leave(model, act)).unwrap_or_default()
 }
 
 /// Takes the lines of a log, or why they could not be read.
 pub(crate) fn read(model: &mut Model, slot: Slot, read: Result<Vec<String>, String>) {
     let log = &mut model.browse.log;
     if log.of == Some(slot) && log.held.is_none() {
-        log.why = read.as_ref().err().cloned().unwrap_or_default();
-        log.lines = read.unwrap_or_default();
-    }
-}
-
-/// Marks the job or the node under the cursor, or removes its mark. In the list of jobs, moves to the next.
-pub(crate) fn mark(model: &mut Model) {
-    let slot = Slot(model.cursor);
-    if model.view == View::Jobs {
-        model.browse.jobs_all = false;
-        if let Some(id) = lists::job_under_cursor(model).map(|job| job.id) {
-            toggle(&mut model.browse.jobs_marked, id);
-            vertical(model, 1);
+        match read {
+            Ok(lines) => (log.lines, log.why, log.read_run_ms) = (lines, String::new(), Some(model.now.run_ms)),
+            Err(why) => log.why = why,
         }
-    } else if model.shown().node(slot).is_some() {
-        toggle(&mut model.marked, slot);
     }
 }
 
@@ -369,7 +241,7 @@ pub(crate) fn toggle<T: Ord>(set: &mut BTreeSet<T>, item: T) {
     }
 }
 
-pub(crate) fn next_node(model: &mut Model) -> Vec<Effect> {
+pub(crate) fn next_node(model: &mut Model) {
     model.cursor = (model.cursor + 1) % model.live.nodes.len().max(1);
-    go(model, View::Log)
+    go(model, View::Log);
 }

@@ -1,105 +1,142 @@
-//! The palette (`:` and `?`): finds every action by a few letters of its name, and runs commands with an argument.
+//! The palette (`:` and `?`): finds every action and every verb by a few letters of its name, and runs command lines.
 //!
-//! Both are the same list; `?` also shows all keys and a legend. A text with a space in it is a command with an argument,
-//! such as `kill n3`.
+//! Both are the same list; `?` has only what has a key or a name, those of the present view first, and a legend. A text with a space in
+//! it is a command line, such as `kill n3`.
 //!
 //! Law: Enter runs only what was named, in full or by its beginning, or selected with the arrows. A row that merely contains
 //! the typed letters is shown and not run: it may be one that changes the cluster.
 
 use crossterm::event::{KeyCode, KeyEvent};
+use raftdeck_control::verbs::table::Verb;
 
-use super::{
-    actions,
-    command_line::{run, usages},
-    commands, fuzzy,
-};
-use crate::model::{Dialog, Model, Palette, keymap::Row, msg::Effect, text_field::Field};
+use super::{actions, command_line, commands, fuzzy};
+use crate::model::{Dialog, Model, Palette, bindings::When, keymap::Row, msg::Effect, text_field::Field};
 
-/// Returns the rows that match the typed text, best first; all rows in the order of the table if nothing is typed. Rows that
-/// cannot be used now are left out.
-pub(crate) fn rows<'a>(model: &'a Model, palette: &Palette) -> Vec<&'a Row> {
-    let typed = palette.field.text();
-    let usable = model.keys.rows.iter().filter(|row| !(row.binding.action.changes_cluster() && model.read_only));
-    let mut found: Vec<(i32, &Row)> = usable
-        .filter_map(|row| {
-            let by_name = fuzzy::score(&typed, row.binding.name).map(|score| score + 1000);
-            by_name.or_else(|| fuzzy::score(&typed, row.binding.help)).map(|score| (score, row))
-        })
-        .collect();
-    if !typed.trim().is_empty() {
-        found.sort_by_key(|(score, _)| std::cmp::Reverse(*score));
+/// After `:`, these are the verbs of the command line, and not the keys of the same names.
+const VERBS_FIRST: [&str; 3] = ["up", "down", "suspend"];
+
+const HISTORY_MAX: usize = 200;
+
+/// An action with its row of the key table, or the first word of a command line.
+#[derive(Debug)]
+pub(crate) struct Entry<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) help: String,
+    pub(crate) row: Option<&'a Row>,
+}
+
+/// Returns the entries that match the typed text, best first. Those that are not allowed are left out.
+pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>> {
+    let (typed, place) = (palette.field.text(), model.place());
+    let mut rows = Vec::from_iter(model.keys.rows.iter().filter(|row| model.allows(row.binding.action)));
+    rows.retain(|row| palette.help || !VERBS_FIRST.contains(&row.binding.name));
+    rows.sort_by_key(|row| (!row.binding.when.holds(place), row.binding.when == When::Always));
+    let mut all = Vec::from_iter(rows.into_iter().map(|row| Entry {
+        name: row.binding.name,
+        help: row.binding.help.into(),
+        row: Some(row),
+    }));
+    if !palette.help {
+        let verbs = model
+            .verbs
+            .all()
+            .filter(|verb| Verb::named(verb.get_name()).is_none_or(|verb| model.check_verb(verb).is_ok()));
+        let verbs = verbs.map(|verb| (verb.get_name(), verb.get_about().map(ToString::to_string).unwrap_or_default()));
+        let own = command_line::OWN.map(|(name, _, does)| (name, does.to_owned()));
+        all.extend(own.into_iter().chain(verbs).map(|(name, help)| Entry { name, help, row: None }));
+        let mut names = std::collections::BTreeSet::new();
+        all.retain(|entry| names.insert(entry.name));
     }
-    found.into_iter().map(|(_, row)| row).collect()
+    if typed.trim().is_empty() {
+        return all;
+    }
+    let score = |entry: &Entry<'_>| {
+        fuzzy::score(&typed, entry.name).map(|score| score + 1000).or_else(|| fuzzy::score(&typed, &entry.help))
+    };
+    all.retain(|entry| score(entry).is_some());
+    all.sort_by_cached_key(|entry| std::cmp::Reverse(score(entry)));
+    all
 }
 
-/// Returns the highlighted row: the one that Enter would run.
-pub(crate) fn highlighted(model: &Model, palette: &Palette) -> Option<usize> {
-    let row = chosen(model, palette).ok().flatten()?;
-    rows(model, palette).iter().position(|shown| shown.binding.name == row.binding.name)
-}
-
-/// Returns the name that Tab completes to: that of the best row, else that of a command with an argument.
-fn completion(model: &Model, palette: &Palette) -> Option<&'static str> {
+/// Returns the highlighted entry: the one that was selected, the one whose full name was typed, or the best action that starts with
+/// the typed text.
+pub(crate) fn highlighted(palette: &Palette, entries: &[Entry<'_>]) -> Option<usize> {
     let typed = palette.field.text().trim().to_lowercase();
-    let row = rows(model, palette).get(palette.at).map(|row| row.binding.name);
-    let beginning = row.filter(|name| palette.is_selected || name.starts_with(&typed));
-    beginning.or_else(|| usages().map(|(name, _)| name).find(|name| name.starts_with(&typed))).or(row)
-}
-
-/// Returns what Enter runs: the row that was selected, the row whose full name was typed, or the only row that starts with the
-/// typed text. Without text, nothing.
-fn chosen<'a>(model: &'a Model, palette: &Palette) -> Result<Option<&'a Row>, String> {
-    let typed = palette.field.text().trim().to_lowercase();
-    let row = rows(model, palette).get(palette.at).copied();
     if palette.is_selected {
-        return Ok(row);
+        return Some(palette.at).filter(|at| *at < entries.len());
     }
-    if typed.is_empty() {
-        return Ok(None);
+    let begins = || {
+        entries
+            .first()
+            .filter(|best| best.row.is_some() && !typed.is_empty() && best.name.starts_with(&typed))
+            .map(|_| 0)
+    };
+    entries.iter().position(|entry| entry.name == typed).or_else(begins)
+}
+
+fn enter(model: &mut Model, palette: &Palette) -> Result<Vec<Effect>, String> {
+    let line = palette.field.text().trim().to_owned();
+    let name = if line == "exit" { "quit".into() } else { line.to_lowercase() };
+    let entries = entries(model, palette);
+    let chosen =
+        highlighted(palette, &entries).map(|at| &entries[at]).filter(|_| palette.is_selected || !line.contains(' '));
+    // An action that is not allowed has no entry, and says why.
+    let named = model
+        .keys
+        .named(&name)
+        .filter(|_| !VERBS_FIRST.contains(&&*name) && chosen.is_none_or(|entry| entry.name != name));
+    let binding = named.filter(|_| !palette.is_selected).or(chosen.and_then(|entry| entry.row)).map(|row| row.binding);
+    if let Some(verb) = chosen.filter(|entry| entry.row.is_none() && palette.is_selected) {
+        model.dialog =
+            Some(Dialog::Palette(Palette { field: Field::new(&format!("{} ", verb.name)), ..Palette::default() }));
+        return Ok(Vec::new());
     }
-    let name = if typed == "exit" { "quit" } else { &typed };
-    if let Some(row) = model.keys.named(name) {
-        return Ok(Some(row));
+    let line = binding.map_or(line, |binding| binding.name.to_owned());
+    if !line.is_empty() && !palette.help {
+        model.typed.retain(|before| *before != line);
+        model.typed.push(line.clone());
+        model.typed.drain(..model.typed.len().saturating_sub(HISTORY_MAX));
     }
-    if let Some((name, takes)) = usages().find(|(with, _)| *with == name) {
-        return Err(format!("{name} needs an argument: {takes}"));
+    match binding {
+        Some(binding) => Ok(actions::by_name(model, binding)),
+        None if line.is_empty() => Ok(Vec::new()),
+        None => command_line::run(model, &line),
     }
-    let starts = |row: &&Row| row.binding.name.starts_with(name);
-    let mut others = model.keys.rows.iter().filter(starts);
-    let only = others.next().filter(|_| others.next().is_none());
-    row.filter(starts).or(only).ok_or_else(|| format!("no such command: {typed}")).map(Some)
 }
 
 pub(crate) fn key(model: &mut Model, mut palette: Palette, key: &KeyEvent) -> Vec<Effect> {
-    let highlighted = || highlighted(model, &palette);
-    let selected = match key.code {
-        KeyCode::Enter => {
-            let typed = palette.field.text();
-            let outcome = match (typed.trim().split_once(' '), chosen(model, &palette)) {
-                (Some((name, word)), _) => run(model, name, word.trim()),
-                (None, Ok(Some(row))) => return actions::by_name(model, row.binding),
-                (None, Ok(None)) => Ok(Vec::new()),
-                (None, Err(why)) => Err(why),
-            };
-            return commands::or_notify(model, outcome);
-        }
-        KeyCode::Up => Some(highlighted().map_or(0, |at| at.saturating_sub(1))),
-        // The first step selects the first row, if none is highlighted yet.
-        KeyCode::Down => Some(highlighted().map_or(0, |at| at + 1)),
-        KeyCode::PageUp => Some(palette.at.saturating_sub(10)),
-        KeyCode::PageDown => Some(palette.at + 10),
-        _ => None,
-    };
-    if let Some(row) = selected {
-        palette.at = row.min(rows(model, &palette).len().saturating_sub(1));
-        palette.is_selected = true;
-    } else if key.code == KeyCode::Tab {
-        if let Some(name) = completion(model, &palette) {
-            palette = Palette { field: Field::new(&format!("{name} ")), help: palette.help, ..Palette::default() };
-        }
-    } else if palette.field.key(key) {
-        (palette.at, palette.is_selected) = (0, false);
+    if key.code == KeyCode::Enter {
+        let outcome = enter(model, &palette);
+        return commands::or_notify(model, outcome);
     }
+    let line = palette.field.text();
+    let entries = if line.contains(' ') && !palette.help { Vec::new() } else { entries(model, &palette) };
+    let (highlighted, last) = (highlighted(&palette, &entries), entries.len().saturating_sub(1));
+    let typing = |text: &str| Palette { field: Field::new(text), help: palette.help, ..Palette::default() };
+    let recall =
+        |at: usize| model.typed.get(at).map_or(typing(""), |line| Palette { recalled: Some(at), ..typing(line) });
+    let select = |at: usize| Palette { at: at.min(last), is_selected: !entries.is_empty(), ..palette.clone() };
+    palette = match (key.code, palette.recalled) {
+        (KeyCode::Up, Some(at)) => recall(at.saturating_sub(1)),
+        (KeyCode::Down, Some(at)) => recall(at + 1),
+        (KeyCode::Up, None) if !palette.is_selected && !palette.help && line.is_empty() => {
+            recall(model.typed.len().saturating_sub(1))
+        }
+        (KeyCode::Up, None) => highlighted.map_or(palette.clone(), |at| select(at.saturating_sub(1))),
+        (KeyCode::Down, None) => select(highlighted.map_or(0, |at| at + 1)),
+        (KeyCode::PageUp, _) => select(palette.at.saturating_sub(10)),
+        (KeyCode::PageDown, _) => select(palette.at + 10),
+        (KeyCode::Tab, _) if line.contains(' ') => {
+            typing(&command_line::hints(model, &line).complete(&line).unwrap_or(line))
+        }
+        (KeyCode::Tab, _) => entries
+            .get(highlighted.unwrap_or_default())
+            .map_or(palette.clone(), |entry| typing(&format!("{} ", entry.name))),
+        _ => match palette.field.key(key) {
+            true => Palette { field: palette.field, help: palette.help, ..Palette::default() },
+            false => palette,
+        },
+    };
     model.dialog = Some(Dialog::Palette(palette));
     Vec::new()
 }

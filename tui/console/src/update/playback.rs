@@ -3,6 +3,8 @@
 //! In a recording, the present is its end. In a simulation it is as far as has been simulated, and a move beyond that makes the
 //! simulation run on.
 
+use raftdeck_control::text::zone::Zone;
+
 use crate::{
     history::{
         facts::History,
@@ -56,6 +58,7 @@ pub(crate) fn open_recording(model: &mut Model, records: Vec<Record>) {
 
 /// Shows the beginning of a simulation.
 pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: Stretch) {
+    model.skin.zone = Zone::Utc; // Its time of the day is the time since its start.
     model.live = World::simulated();
     model.history = History::of_simulation(model.live.clone());
     model.source = Source::Simulation(Box::new(Run::new(simulation)));

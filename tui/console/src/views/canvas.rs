@@ -11,9 +11,9 @@ use ratatui::{
 };
 
 use crate::{
-    model::text_field::Field,
+    model::{Drawn, Hit, text_field::Field},
     style::{
-        text::{fit, width, wrap},
+        text::{CHARS_MAX, fit, width, wrap},
         theme::{Skin, Tone},
     },
 };
@@ -28,17 +28,24 @@ pub(super) struct Canvas<'a> {
     pub(super) area: Rect,
     buf: &'a mut Buffer,
     skin: &'a Skin,
+    pub(super) drawn: &'a mut Drawn,
     /// How frames and their titles are drawn.
     frames: (Tone, Tone),
 }
 
 impl<'a> Canvas<'a> {
-    pub(super) fn new(skin: &'a Skin, area: Rect, buf: &'a mut Buffer) -> Canvas<'a> {
-        Canvas { area: area.intersection(buf.area), buf, skin, frames: (Tone::Dim, Tone::Focus) }
+    pub(super) fn new(skin: &'a Skin, area: Rect, buf: &'a mut Buffer, drawn: &'a mut Drawn) -> Canvas<'a> {
+        Canvas { area: area.intersection(buf.area), buf, skin, drawn, frames: (Tone::Dim, Tone::Focus) }
     }
 
     pub(super) fn part(&mut self, area: Rect) -> Canvas<'_> {
-        Canvas { area: area.intersection(self.area), buf: self.buf, skin: self.skin, frames: self.frames }
+        Canvas {
+            area: area.intersection(self.area),
+            buf: self.buf,
+            skin: self.skin,
+            drawn: self.drawn,
+            frames: self.frames,
+        }
     }
 
     /// Returns the part without its first rows.
@@ -103,6 +110,14 @@ impl<'a> Canvas<'a> {
         }
     }
 
+    /// Says what a click on some columns of a row means.
+    pub(super) fn hit(&mut self, row: usize, columns: std::ops::Range<usize>, hit: Hit) {
+        if let Some(line) = self.area.rows().nth(row) {
+            let [start, end] = [columns.start, columns.end].map(|column| column.min(self.width()) as u16);
+            self.drawn.hits.push((Rect { x: line.x + start, width: end - start, ..line }, hit));
+        }
+    }
+
     /// Draws the cursor over a row.
     pub(super) fn cursor(&mut self, row: usize) {
         if let Some(area) = self.area.rows().nth(row) {
@@ -145,6 +160,7 @@ impl<'a> Canvas<'a> {
         self.area = Rect { x, y, width, height };
         self.frames = (Tone::Focus, Tone::Focus);
         Clear.render(self.area, self.buf);
+        self.drawn.hits.clear();
         self.inside(self.block(title).padding(Padding::horizontal(1)))
     }
 
@@ -174,10 +190,17 @@ pub(super) fn labelled(label: Span<'static>, text: &Span<'_>, room: usize) -> Ve
     labels.zip(parts).map(|(label, part)| Line::from(vec![label, Span::styled(part, text.style)])).collect()
 }
 
-/// Returns the text of a field that is being edited, with its cursor.
-pub(super) fn edited(skin: &Skin, field: &Field) -> [Span<'static>; 3] {
+/// Returns the text of a field that is being edited, with its cursor. A text of more than `room` cells is cut at its beginning.
+pub(super) fn edited(skin: &Skin, field: &Field, room: usize) -> [Span<'static>; 3] {
     let (before, after) = field.halves();
-    let mut after = after.chars();
+    let mut used = 0;
+    let is_too_far = |(_, c): &(usize, char)| {
+        used += width(c.encode_utf8(&mut [0; 4]));
+        used >= room
+    };
+    let before =
+        before[before.char_indices().rev().find(is_too_far).map_or(0, |(at, c)| at + c.len_utf8())..].to_owned();
+    let mut after = after.chars().take(CHARS_MAX);
     let cursor = after.next().map_or(" ".to_owned(), String::from);
     [Span::raw(before), skin.span(Tone::Cursor, cursor), Span::raw(after.collect::<String>())]
 }

@@ -23,10 +23,11 @@ use super::{
 use crate::{
     model::Model,
     style::{
-        text::{clean, fit, minute_ms, width},
+        text::{clean, fit, width},
         theme::Tone,
     },
     world::{
+        fact::Slot,
         node::Node,
         overview::Overview,
         trace::{Answered, Row, acks},
@@ -34,7 +35,7 @@ use crate::{
 };
 
 /// Cells of the time.
-const STAMP: usize = 11;
+const STAMP: usize = 13;
 
 /// The least width of a lane.
 const LANE_MIN: usize = 8;
@@ -48,7 +49,7 @@ pub(super) struct Chart<'a> {
 }
 
 impl<'a> Chart<'a> {
-    /// Gives each node a lane. If not all fit, first those that the rows mention.
+    /// Gives each node a lane. If not all fit, first the leader, those that are down, and those that the rows mention.
     pub(super) fn new(
         model: &'a Model,
         overview: &'a Overview,
@@ -66,7 +67,9 @@ impl<'a> Chart<'a> {
         let lanes = (room / LANE_MIN).max(1 + clients) - clients;
         if nodes.len() > lanes {
             let mentioned: BTreeSet<NodeId> = rows.iter().flat_map(ends).flatten().collect();
-            nodes.sort_by_key(|(at, n)| (!n.id.is_some_and(|id| mentioned.contains(&id)), *at));
+            nodes.sort_by_key(|(at, n)| {
+                (overview.leader != Some(Slot(*at)), n.live(), !n.id.is_some_and(|id| mentioned.contains(&id)), *at)
+            });
             nodes.truncate(lanes);
             nodes.sort_by_key(|(at, _)| *at);
         }
@@ -181,7 +184,7 @@ impl<'a> Chart<'a> {
     /// Draws a row into the first row of the canvas.
     pub(super) fn row(&self, model: &Model, shown: Row<'_>, canvas: &mut Canvas<'_>) {
         let glyphs = &model.skin.glyphs;
-        canvas.text(0, Tone::Dim, &minute_ms(shown.stamp().at_ms));
+        canvas.text(0, Tone::Dim, &model.skin.zone.stamp(shown.stamp().at_ms));
         let (text, tone, from, to) = self.arrow(model, shown);
         let Some(to) = to.map(|lane| self.middle(lane)) else {
             canvas.text_at(STAMP, 0, Tone::Dim, " of a node that has no lane here");

@@ -1,9 +1,11 @@
 //! The question before a command runs: what the command does to the quorum, before and after.
 
+use raftdeck_control::commands::Command;
+
 use super::canvas::{Canvas, Line, Span, labelled};
 use crate::{
-    model::{Button, Confirm, Model},
-    style::theme::Tone,
+    model::{Button, Confirm, Hit, Model},
+    style::{text::clean, theme::Tone},
     update::commands,
 };
 
@@ -11,13 +13,18 @@ pub(super) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
     let preview = commands::preview(model, &confirm.command);
     let skin = &model.skin;
     let width = canvas.width().min(84).saturating_sub(4);
-    let text =
-        |label: &str, tone, text: &str| labelled(skin.span(Tone::Dim, label.to_owned()), &skin.span(tone, text), width);
+    let text = |label: &str, tone, text: &str| match text {
+        "" => Vec::new(),
+        text => labelled(skin.span(Tone::Dim, label.to_owned()), &skin.span(tone, clean(text)), width),
+    };
+    let others = Vec::from_iter(confirm.more.iter().map(Command::title)).join("; ");
+    let others = if others.is_empty() { others } else { format!("And {} more: {others}", confirm.more.len()) };
     let after = if preview.loses_quorum { Tone::Bad } else { Tone::Good };
     let note = if preview.hits_leader && !preview.loses_quorum { Tone::Warn } else { after };
     let mut lines = [
         vec![Line::default()],
         text("", Tone::Title, &preview.question),
+        text("", Tone::Title, &others),
         vec![Line::default()],
         text("now    ", Tone::Plain, &preview.now),
         text("after  ", after, &preview.after),
@@ -51,10 +58,14 @@ pub(super) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
     }
     let gap = width.saturating_sub(last.width() + buttons.iter().map(Span::width).sum::<usize>());
     last.push_span(" ".repeat(gap));
+    let start = last.width();
     last.extend(buttons);
     lines.push(last);
     let mut canvas = canvas.popup("Confirm", width + 4, lines.len() + 2);
     // If not all lines fit, the last one with the buttons is kept.
     let cut = lines.len().saturating_sub(canvas.height());
     canvas.lines(lines.into_iter().skip(cut));
+    let row = canvas.height().saturating_sub(1);
+    canvas.hit(row, start..start + 10, Hit::Button(Button::Cancel));
+    canvas.hit(row, start + 11..start + 20, Hit::Button(Button::Go));
 }

@@ -1,7 +1,7 @@
 //! One election: the candidates, the answer of each voter and the reason of each refusal; and below, the messages from the first pre-vote
 //! to the new leader's first commit.
 
-use raftdeck_control::text::{clock as clock_ms, span_ms};
+use raftdeck_control::text::span_ms;
 use raftdeck_shared::wire::{Role, observation::What};
 
 use super::{
@@ -30,7 +30,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let at = model.browse.row(View::Election).min(elections.len().saturating_sub(1));
     let state = match elections.len() {
         0 | 1 => String::new(),
-        n if model.view != View::Election => format!("of {n} (3: all)"),
+        n if model.view != View::Election => format!("the newest of {n} (3 shows all)"),
         n => format!("{} of {n} (up, down)", at + 1),
     };
     let mut canvas = canvas.frame(&in_group(model, "Election"), Tone::Dim, &state);
@@ -67,7 +67,7 @@ fn title(model: &Model, overview: &Overview, election: &Election, is_newest: boo
     };
     let mut first = Line::from(vec![
         skin.span(Tone::Title, format!(" {what} {}", election.term)),
-        skin.span(Tone::Dim, format!("  {}", clock_ms(election.at_ms))),
+        skin.span(Tone::Dim, format!("  {}", model.skin.zone.stamp(election.at_ms))),
     ]);
     if let Some((leader, _)) = election.won {
         let votes = election.granted(leader).len();

@@ -5,9 +5,9 @@ use super::{
     in_group,
 };
 use crate::{
-    model::{Model, Source, view::Pane},
+    model::{Model, Source, bindings::Action, view::Pane},
     style::{
-        text::{count, fit, minute_ms},
+        text::{count, fit},
         theme::Tone,
     },
     world::events::shown,
@@ -39,7 +39,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
             Tone::Dim,
             match (world.live(), &model.source) {
                 (0, _) => " no node answers yet, retrying; `raftdeck up` starts a local cluster",
-                (_, Source::Cluster) if !model.read_only => {
+                (_, Source::Cluster) if model.allows(Action::Cut) => {
                     " no events yet: K kills a node, x cuts links, s submits a job"
                 }
                 _ => " no events yet",
@@ -52,7 +52,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         if lines.len() >= rows {
             break;
         }
-        let stamp = skin.span(Tone::Dim, format!("{:<10}", minute_ms(event.stamp.at_ms)));
+        let stamp = skin.span(Tone::Dim, format!("{:<13}", model.skin.zone.stamp(event.stamp.at_ms)));
         lines.extend(labelled(stamp, &skin.span(event.tone, &event.text), width).into_iter().rev());
     }
     lines.truncate(rows);

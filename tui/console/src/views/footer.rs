@@ -3,51 +3,64 @@
 use super::canvas::{Canvas, Line, Span, edited};
 use crate::{
     model::{
-        Dialog, Model, Source,
-        bindings::{Action, NODE, Place},
-        keymap::Row,
-        lists,
+        Dialog, Hit, Model, Source,
+        bindings::{Action, Place, When},
+        keymap::{Key, Row},
         view::View,
     },
     style::{
-        text::{fit, width},
+        text::{fit, fold, width},
         theme::Tone,
     },
     world::filter::Filter,
 };
 
+/// Most rows of a message.
+const TOAST_ROWS_MAX: usize = 3;
+
 /// The line of a scenario is shown beside the views if it has at least this many cells.
 const SCRIPT_MIN: usize = 16;
 
-/// Draws the message, or what is in progress, into the last row.
+/// Draws the message, or what is in progress, into the last rows.
 pub(super) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     let pending = model.pending.values().next_back();
     let (tone, text) = match (&model.toast, pending, model.goal()) {
         (_, _, Some(goal)) => (Tone::You, format!(" runs {} ...  {}", goal.describe(), model.shown().script)),
         (Some(toast), _, None) => (toast.tone, format!(" {}", toast.text)),
-        (None, Some((what, _)), None) => (Tone::Dim, format!(" {what} ...")),
+        (None, Some(pending), None) => (Tone::Dim, format!(" {} ...", pending.title)),
         (None, None, None) => return,
     };
-    let (width, last) = (canvas.width(), canvas.height().saturating_sub(1));
-    let text = text + " ";
-    canvas.text_at(1, last, tone, &fit(&text, self::width(&text).min(width.saturating_sub(2)), false));
+    let rows = fold(text.trim(), canvas.width().saturating_sub(4));
+    let first = canvas.height().saturating_sub(rows.len().min(TOAST_ROWS_MAX));
+    for (at, row) in rows.into_iter().take(TOAST_ROWS_MAX).enumerate() {
+        canvas.text_at(1, first + at, tone, &format!(" {} ", row.trim_end()));
+    }
 }
 
-/// Draws the views, and the line of the scenario that runs.
+/// Draws the views, and the line of the scenario that runs. A narrow screen has shorter names, and then only the keys of some.
 pub(super) fn tabs(model: &Model, mut canvas: Canvas<'_>) {
-    let has_groups = model.shown().has_groups();
-    let views = View::ALL.into_iter().filter(|view| has_groups || *view != View::Placement);
-    let spaced: usize = views.clone().map(|view| width(&model.keys.label(view.name())) + view.name().len() + 3).sum();
-    let gap = if spaced > canvas.width() { "" } else { " " };
-    let pad = if has_groups && spaced - View::ALL.len() > canvas.width() { "" } else { " " };
+    let open = if model.view == View::Page { model.list().map_or(View::Page, View::of) } else { model.view };
+    let views =
+        View::ALL.into_iter().filter(|view| *view != View::Placement || model.shown().has_groups() || *view == open);
+    let mut tabs = Vec::from_iter(views.map(|view| (view, model.keys.label(view.name()), view.name())));
+    let total = |tabs: &[(View, String, &str)]| {
+        tabs.iter().map(|(_, key, name)| width(key) + name.len() + 1 + usize::from(!name.is_empty())).sum::<usize>()
+    };
+    let gap = if total(&tabs) + tabs.len() > canvas.width() { "" } else { " " };
+    let shorter = [(View::Messages, "msgs"), (View::Election, "votes"), (View::Placement, "")].into_iter();
+    for (short, name) in shorter.chain(View::ALL.into_iter().rev().map(|view| (view, ""))) {
+        if total(&tabs) > canvas.width() {
+            tabs.iter_mut()
+                .filter(|(view, ..)| *view == short && (*view != open || !name.is_empty()))
+                .for_each(|tab| tab.2 = name);
+        }
+    }
     let mut line = Line::default();
-    for view in views {
-        let gap = if view == View::Cluster { " " } else { gap };
-        let is_open = view == model.view || (view, model.view) == (View::Jobs, View::Job);
-        line.push_span(model.skin.span(Tone::Key, format!("{gap}{}", model.keys.label(view.name()))));
-        line.push_span(
-            model.skin.span(if is_open { Tone::Cursor } else { Tone::Dim }, format!("{pad}{} ", view.name())),
-        );
+    for (view, key, name) in tabs {
+        let start = line.width();
+        line.push_span(model.skin.span(Tone::Key, format!(" {key}{}", if name.is_empty() { "" } else { " " })));
+        line.extend([model.skin.span(if view == open { Tone::Cursor } else { Tone::Dim }, name), Span::raw(gap)]);
+        canvas.hit(0, start..line.width(), Hit::Action(Action::Go(view)));
     }
     let script = &model.shown().script;
     let room = canvas.width().saturating_sub(line.width() + 4);
@@ -61,19 +74,21 @@ pub(super) fn tabs(model: &Model, mut canvas: Canvas<'_>) {
 pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     if let Some(Dialog::Filter(field)) = &model.dialog {
-        let (tone, hint) = match Filter::new(&field.text(), lists::fields(model.view)) {
-            Ok(_) => (Tone::Dim, "words !words node:n2 term>6   enter keep   esc clear".into()),
+        let (_, fields) = model.filtered().unwrap_or_default();
+        let names = fields.iter().map(|(name, _)| format!(" {name}:")).filter(|name| !name[1..].contains(' '));
+        let (tone, hint) = match Filter::new(&field.text(), &fields) {
+            Ok(_) => (Tone::Dim, format!("enter keep   esc clear   words !words{}", String::from_iter(names.take(6)))),
             Err(why) => (Tone::Warn, why),
         };
-        let [before, cursor, after] = edited(skin, field);
+        let [before, cursor, after] = edited(skin, field, canvas.width() / 2);
         let hint = skin.span(tone, format!("   {hint}"));
         canvas.line(0, vec![skin.span(Tone::Key, " /"), before, cursor, after, hint]);
         return;
     }
     let place = model.place();
     let is_useful = |row: &&Row| {
-        let allowed = !row.binding.action.changes_cluster() || !model.read_only;
-        row.binding.when.holds(place) && has_effect(row.binding.action, place) && !row.keys.is_empty() && allowed
+        let allowed = model.allows(row.binding.action);
+        row.binding.when.holds(place) && has_effect(model, row.binding.action, place) && !row.keys.is_empty() && allowed
     };
     let mut keys: Vec<(String, &str)> = match (&model.lesson, &model.playback) {
         (Some(lesson), _) if !lesson.is_free => lesson.keys(),
@@ -83,22 +98,11 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
             useful.filter_map(|row| Some((row.label(), row.binding.footer?))).collect()
         }
     };
-    let marked = match model.view {
-        View::Jobs | View::Job => model.browse.jobs_marked.len(),
-        View::Cluster
-        | View::Messages
-        | View::Election
-        | View::Queues
-        | View::Log
-        | View::Faults
-        | View::Flow
-        | View::Keys
-        | View::Placement => model.marked.len(),
-    };
-    let marked = match model.browse.jobs_all {
-        true => " all marked ".to_owned(),
-        false if marked == 0 => String::new(),
-        false => format!(" {marked} marked "),
+    let listing = place.list.filter(|_| model.view != View::Page).map(|list| model.listing(list));
+    let marked = match listing.map_or(model.marked.len(), |listing| listing.marks.len()) {
+        _ if listing.is_some_and(|listing| listing.is_all_marked) => " all marked ".to_owned(),
+        0 => String::new(),
+        marked => format!(" {marked} marked "),
     };
     let room = canvas.width().saturating_sub(width(&marked));
     let total = |keys: &[(String, &str)], gap: usize| -> usize {
@@ -110,6 +114,9 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     }
     let mut line = Line::from(skin.span(Tone::You, marked));
     for (label, word) in keys {
+        if let Ok(key) = Key::parse(&label) {
+            canvas.hit(0, line.width() + 1..line.width() + width(&label) + word.len() + 2, Hit::Key(key.event()));
+        }
         line.extend([
             Span::raw(" "),
             skin.span(Tone::Key, label),
@@ -120,13 +127,21 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
 }
 
 /// Some keys work everywhere, but have an effect only in some views.
-fn has_effect(action: Action, place: Place) -> bool {
+fn has_effect(model: &Model, action: Action, place: Place) -> bool {
+    let is_list = When::Lists.holds(place);
     match action {
-        Action::Mark => NODE.holds(place) || place.view == View::Jobs,
-        Action::Open => {
-            !matches!(place.view, View::Election | View::Log | View::Job | View::Flow | View::Keys | View::Placement)
+        Action::Mark => When::Node.holds(place) || place.list.is_some_and(|list| is_list && !list.actions.is_empty()),
+        Action::Open => is_list || matches!(place.view, View::Cluster | View::Messages),
+        Action::Filter => model.filtered().is_some(),
+        Action::NextPane => place.view.lists().count() != 1,
+        Action::Heal | Action::Form(_) => {
+            place.list.is_none()
+                || matches!(
+                    (action, place.view),
+                    (Action::Heal, View::Faults) | (Action::Form(_), View::Jobs | View::Queues)
+                )
         }
-        Action::Filter => matches!(place.view, View::Cluster | View::Messages | View::Jobs | View::Log),
+        Action::Back | Action::Copy => place.view == View::Page,
         _ => true,
     }
 }

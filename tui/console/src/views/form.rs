@@ -4,12 +4,12 @@ use super::canvas::{Canvas, Line, Span, edited, labelled, window};
 use crate::{
     model::{Model, form::Form},
     style::{
-        text::{fit, width},
+        text::{clean, fit, width},
         theme::Tone,
     },
 };
 
-const LABEL: usize = 13;
+const LABEL: usize = 16;
 
 pub(super) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
     let count = form.entries.len();
@@ -19,14 +19,14 @@ pub(super) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
     let room = canvas.height().saturating_sub(2).min(count);
     let start = window(count, room, form.at);
     canvas.below(1).lines((start..start + room).map(|at| field(model, form, at, width.saturating_sub(LABEL))));
-    let names = &form.entries[form.at].names;
+    let names = model.names(&form.entries[form.at].kind);
     let (tone, note) = if !form.wrong.is_empty() {
         (Tone::Bad, form.wrong.clone())
     } else if !names.is_empty() {
-        (Tone::Dim, format!("known: {}", names.join(" ")))
+        (Tone::Dim, clean(&format!("known: {}", names.join(" "))))
     } else {
-        let command = form.command().ok();
-        (Tone::Dim, command.map_or(String::new(), |command| format!("same as: {}", command.line(&model.flags))))
+        let command = form.command(&model.verbs).ok();
+        (Tone::Dim, command.map_or(String::new(), |command| clean(&format!("same as: {}", command.line(&model.flags)))))
     };
     let note = labelled(Span::raw(""), &model.skin.span(tone, note), width);
     canvas.below(2 + count).lines(note.into_iter().take(2));
@@ -38,17 +38,13 @@ fn field(model: &Model, form: &Form, at: usize, room: usize) -> Line<'static> {
     let skin = &model.skin;
     let (entry, is_current) = (&form.entries[at], at == form.at);
     let label = skin.span(if is_current { Tone::Key } else { Tone::Dim }, format!("{:<LABEL$}", entry.label));
-    let [mut before, mut cursor, after] = edited(skin, &entry.text);
+    let [before, mut cursor, after] = edited(skin, &entry.text, room);
     if !is_current {
         cursor = Span::raw(cursor.content);
     }
-    // A long text is cut at its beginning, so that the cursor is visible.
-    while before.width() >= room && !before.content.is_empty() {
-        before.content.to_mut().remove(0);
-    }
     let used = before.width() + cursor.width() + after.width();
-    let aside = match entry.completion() {
-        Some(whole) if is_current => format!("  {whole} (right: take)"),
+    let aside = match is_current.then(|| entry.completion(&model.names(&entry.kind))).flatten() {
+        Some(whole) => clean(&format!("  {whole} (right: take)")),
         _ if entry.value().is_empty() => format!(" {}", entry.hint),
         _ => String::new(),
     };

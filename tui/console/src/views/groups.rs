@@ -7,7 +7,8 @@ use super::{
     is_lit,
 };
 use crate::{
-    model::{Model, view::Pane},
+    lists::groups::tone,
+    model::{Hit, Model, view::Pane},
     style::{
         text::{count, fit, width},
         theme::Tone,
@@ -27,15 +28,6 @@ const TABLE_ROWS: usize = 5;
 /// Cells of a row beside those of the nodes.
 const TABLE_CELLS: usize = 49;
 
-pub(super) fn tone(state: State) -> Tone {
-    match state {
-        State::Ok => Tone::Good,
-        State::Moving => Tone::Focus,
-        State::Degraded | State::Electing => Tone::Warn,
-        State::NoQuorum | State::Lost => Tone::Bad,
-    }
-}
-
 fn word(state: State) -> String {
     if state >= State::NoQuorum { state.to_string().to_uppercase() } else { state.to_string() }
 }
@@ -43,8 +35,12 @@ fn word(state: State) -> String {
 /// Counts the groups in each state, for the header. The brief form has only the two worst states.
 pub(super) fn summary(model: &Model, groups: &[Group], brief: bool) -> Line<'static> {
     let states = groups.chunk_by(|a, b| a.state == b.state).take(if brief { 2 } else { usize::MAX });
-    let states = states
-        .map(|same| vec![model.skin.span(tone(same[0].state), format!("{} {}", same.len(), word(same[0].state)))]);
+    let states = states.map(|same| {
+        vec![model.skin.span(
+            same.iter().map(tone).find(|tone| *tone != Tone::Good).unwrap_or(Tone::Good),
+            format!("{} {}", same.len(), word(same[0].state)),
+        )]
+    });
     [vec![Span::raw(format!("{} groups: ", groups.len()))], states.collect::<Vec<_>>().join(&Span::raw(", "))]
         .concat()
         .into()
@@ -122,6 +118,9 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
     if let Some((last, selected)) = shown.last_mut().zip(selected) {
         *last = selected;
     }
+    for (at, group) in shown.iter().enumerate() {
+        canvas.hit(1 + at, 0..usize::MAX, Hit::Group(group.id));
+    }
     canvas.below(1).list(shown.len(), shown.iter().position(|group| group.id == world.group()), |at| {
         let group = shown[at];
         let mut row = vec![skin.span(Tone::Title, fit(&format!(" {}", group.id), 5, false))];
@@ -146,7 +145,7 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
             count(group.commit),
             count(group.live_jobs)
         )));
-        row.push(skin.span(tone(group.state), format!("{} {detail}", word(group.state))));
+        row.push(skin.span(tone(group), format!("{} {detail}", word(group.state))));
         row
     });
     for (at, label) in ["has", "leads"].into_iter().enumerate().filter(|_| has_columns) {
@@ -166,8 +165,7 @@ fn compact(model: &Model, groups: &[Group], nodes: &[&Node], names: usize) -> Ve
         let label = skin.span(Tone::Title, format!(" {} ", fit(label, names, false)));
         Line::from_iter([label].into_iter().chain(groups.iter().map(cursor)).chain([skin.span(Tone::Dim, end)]))
     };
-    let digit =
-        |group: &Group, at: usize| skin.span(tone(group.state), format!("{:>2}", group.id.0)[at..=at].to_owned());
+    let digit = |group: &Group, at: usize| skin.span(tone(group), format!("{:>2}", group.id.0)[at..=at].to_owned());
     let head =
         [line("", &|group| digit(group, 0), String::new()), line("g", &|group| digit(group, 1), " has leads".into())];
     let rows = nodes.iter().map(|node| {

@@ -1,65 +1,91 @@
-//! The first line: the cluster, its leader, the quorum, the jobs, and what time is shown. If the line is too short, it first
-//! leaves out extras, then uses fewer words, and then leaves out parts by their weight.
+//! The header: the cluster, its user, its leader, the quorum, the jobs, and what time is shown. Except on a wide screen it has two
+//! lines. If they are too short, it first uses fewer words, and then leaves out parts by their weight.
 
 use raftdeck_control::{
     cluster::quorum::{Share, is_frozen},
-    text::{clock as clock_ms, span_ms, values},
+    text::{span_ms, values},
 };
 use raftdeck_types::JobState;
+use ratatui::layout::Rect;
 
 use super::{
     SLOW_US,
     canvas::{Canvas, Line, Span},
-    groups,
+    depth, groups,
 };
 use crate::{
     model::{Model, Source},
     style::{
-        text::{clock, count, span_us},
+        text::{count, fit, span_us, width},
         theme::Tone,
     },
     world::{node::Node, overview::Overview},
 };
 
-/// A part of this weight or more is left out before the words are shortened.
-const EXTRA: u8 = 5;
+/// The least width of a header of one line, and the least height of a screen that can spare a second.
+const WIDTH_ONE_LINE: u16 = 190;
+const HEIGHT_TWO_LINES: u16 = 20;
 
-/// A part of the line. The part with the greatest weight is left out first, one of weight 0 never.
+/// A part of this weight or more is left out before the words are shortened.
+const EXTRA: u8 = 7;
+
+/// A part of this weight or more goes to the second line, if there is one.
+const SECOND: u8 = 3;
+
+/// A part of a line. The part with the greatest weight is left out first, one of weight 0 never.
 type Part = (u8, Line<'static>);
 
-pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
-    let state = state(model);
-    let bar = model.skin.span(Tone::Dim, format!(" {} ", model.skin.glyphs.bar));
-    let room = canvas.width().saturating_sub(state.width() + 2);
-    let mut parts = parts(model, overview, false);
-    if !shorten(&mut parts, EXTRA, room, bar.width()) {
-        parts = self::parts(model, overview, true);
-        shorten(&mut parts, 1, room, bar.width());
-    }
-    let parts: Vec<Vec<Span<'_>>> = parts.into_iter().map(|(_, part)| part.spans).collect();
-    canvas.line(0, [vec![Span::raw(" ")], parts.join(&bar)].concat());
-    canvas.line(0, state.right_aligned());
+pub(super) fn height(model: &Model, screen: Rect) -> u16 {
+    if screen.width >= WIDTH_ONE_LINE || screen.height < HEIGHT_TWO_LINES || model.lesson.is_some() { 1 } else { 2 }
 }
 
-/// Leaves out parts down to a weight until the others fit. Returns false if they do not fit even then.
-fn shorten(parts: &mut Vec<Part>, down_to: u8, room: usize, bar: usize) -> bool {
-    while parts.iter().map(|(_, part)| part.width() + bar).sum::<usize>() > room + bar {
-        let heaviest = (0..parts.len()).max_by_key(|at| parts[*at].0).filter(|at| parts[*at].0 >= down_to);
-        let Some(heaviest) = heaviest else { return false };
-        parts.remove(heaviest);
+pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+    let (state, time) = state(model);
+    let bar = model.skin.span(Tone::Dim, format!(" {} ", model.skin.glyphs.bar));
+    let ends = match canvas.height() {
+        1 if canvas.width() < 100 => vec![state],
+        1 => vec![Line::from([state.spans, time.spans].concat())],
+        _ => vec![state, time],
+    };
+    let lay_out = |brief: bool| {
+        let (mut left, mut lines, mut fits) =
+            (parts(model, overview, brief).into_iter().enumerate().collect::<Vec<_>>(), Vec::new(), true);
+        for (row, end) in ends.iter().enumerate() {
+            let is_last = row + 1 == ends.len();
+            let (mut line, mut rest): (Vec<_>, Vec<_>) =
+                left.into_iter().partition(|(_, (weight, _))| is_last || *weight < SECOND);
+            let room = canvas.width().saturating_sub(end.width() + 2) + bar.width();
+            while line.iter().map(|(_, (_, part))| part.width() + bar.width()).sum::<usize>() > room {
+                let heaviest = (0..line.len()).max_by_key(|at| line[*at].1.0).filter(|at| line[*at].1.0 > 0);
+                fits &= heaviest.is_some_and(|at| line[at].1.0 >= EXTRA);
+                let Some(heaviest) = heaviest else { break };
+                rest.push(line.remove(heaviest));
+            }
+            rest.sort_by_key(|(place, _)| *place);
+            lines.push(Vec::from_iter(line.into_iter().map(|(_, (_, part))| part.spans)).join(&bar));
+            left = rest;
+        }
+        Some(lines).filter(|_| fits || brief)
+    };
+    let lines = lay_out(false).or_else(|| lay_out(true)).unwrap_or_default();
+    for (row, (line, end)) in lines.into_iter().zip(ends).enumerate() {
+        canvas.line(row, [vec![Span::raw(" ")], line].concat());
+        canvas.line(row, end.right_aligned());
     }
-    true
 }
 
 fn parts(model: &Model, overview: &Overview, brief: bool) -> Vec<Part> {
     let world = model.shown();
     let part = |weight, tone, text: String| (weight, Line::from(model.skin.span(tone, text)));
-    let title = match world.cluster_id.as_str() {
-        "" => "raftdeck".to_owned(),
-        id if id.starts_with("raftdeck") => id.to_owned(),
-        id => format!("raftdeck {id}"),
+    let title = match (&model.context, world.cluster_id.as_str()) {
+        (Some(context), _) => context.clone(),
+        (_, "") => "raftdeck".to_owned(),
+        (_, id) if brief || id.starts_with("raftdeck") => id.to_owned(),
+        (_, id) => format!("raftdeck {id}"),
     };
-    let mut parts = vec![part(4, Tone::Title, title)];
+    let mut parts = vec![part(0, Tone::Title, fit(&title, width(&title).min(if brief { 20 } else { 40 }), false))];
+    parts.extend(model.user.as_ref().map(|(user, role)| part(3, Tone::You, format!("{user} ({role})"))));
+    parts.extend(model.read_only.then(|| part(3, Tone::You, "read-only".into())));
     if world.nodes.iter().all(|n| n.last_status().is_none()) {
         let first = world.nodes.first().map_or("a node", |n| &n.api);
         let others = match world.nodes.len() {
@@ -75,75 +101,67 @@ fn parts(model: &Model, overview: &Overview, brief: bool) -> Vec<Part> {
     let (mut leads, more) = match leader {
         Some(node) => {
             let reaches = if brief { String::new() } else { format!(" reaches {have} of {of}") };
-            (part(0, Tone::Good, format!("leader {} {}", node.name, overview.term)), reaches)
+            (part(1, Tone::Good, format!("leader {} {}", node.name, overview.term)), reaches)
         }
         None => {
             let lost = world.leadership.lost.map(|lost| span_ms(world.now.run_ms.saturating_sub(lost.run_ms)));
             let since = lost.map_or(String::new(), |since| format!(" for {since}"));
-            (part(0, Tone::Bad, format!("NO LEADER{since}")), format!(" {}", overview.term))
+            (part(1, Tone::Bad, format!("NO LEADER{since}")), format!(" {}", overview.term))
         }
     };
     leads.1.push_span(more);
     let quorum = match overview.network.has_quorum() {
-        true if brief => part(0, Tone::Good, format!("{have}/{of} quorum OK")),
-        true => part(0, Tone::Good, "quorum OK".into()),
-        false => part(0, Tone::Bad, format!("quorum LOST ({have} of {of})")),
+        true if !overview.network.has_spare_vote() && brief => part(2, Tone::Warn, format!("{have}/{of} no spare")),
+        true if !overview.network.has_spare_vote() => part(2, Tone::Warn, "quorum, no vote to spare".into()),
+        true if brief => part(2, Tone::Good, format!("{have}/{of} quorum OK")),
+        true => part(2, Tone::Good, "quorum OK".into()),
+        false => part(1, Tone::Bad, format!("quorum LOST ({have} of {of})")),
     };
     if overview.groups.is_empty() {
         parts.extend([leads, quorum]);
     } else {
         // All that follows the name of the selected group is about it.
         leads.1.spans.insert(0, Span::raw(format!("{}: ", world.group())));
-        parts.extend([(0, groups::summary(model, &overview.groups, brief)), (2, leads.1)]);
+        parts.extend([(1, groups::summary(model, &overview.groups, brief)), (5, leads.1)]);
     }
+    let jobs = &overview.jobs;
+    let (graph, _) = depth::graph(model, if brief { 8 } else { 20 }, 1);
+    let waiting = Span::raw(format!("{} waiting ", count(jobs.count(JobState::Available))));
+    parts.push((0, Line::from(vec![waiting, model.skin.span(Tone::Warn, graph.concat())])));
     if !overview.network.voters.outgoing.is_empty() {
-        parts.push(part(1, Tone::Warn, if brief { "members" } else { "members change" }.into()));
+        parts.push(part(4, Tone::Warn, if brief { "members" } else { "members change" }.into()));
+    }
+    let (links, others) = world.faults();
+    let faults = [(links, format!("{} cut", values::count(links, "link"))), (others, values::count(others, "fault"))];
+    parts.extend(faults.into_iter().filter(|(count, _)| *count > 0).map(|(_, text)| part(4, Tone::Warn, text)));
+    parts.push(part(6, Tone::Plain, format!("{} running", count(jobs.count(JobState::Running)))));
+    parts.push(part(EXTRA, Tone::Plain, format!("{} done", count(jobs.ended()))));
+    let discarded = jobs.count(JobState::Discarded);
+    parts.extend((discarded > 0).then(|| part(5, Tone::Warn, format!("{} discarded", count(discarded)))));
+    if let Some(throughput) = world.throughput.jobs_per_s(world.now.run_ms) {
+        parts.push(part(6, Tone::Plain, format!("{}{}", count(throughput), if brief { "/s" } else { " job/s" })));
     }
     if let Some(latency) = leader.and_then(|node| node.last_status()?.commit_latency) {
         let (p50, p99) = (span_us(latency.p50_us), span_us(latency.p99_us));
         let text = if brief { format!("p99 {p99}") } else { format!("commit p50 {p50} p99 {p99}") };
-        parts.push(part(2, if latency.p99_us >= SLOW_US { Tone::Warn } else { Tone::Plain }, text));
+        parts.push(if latency.p99_us >= SLOW_US { part(4, Tone::Warn, text) } else { part(6, Tone::Plain, text) });
     }
-    let jobs = &overview.jobs;
-    // The same count as in the table of nodes.
-    let waiting = count(jobs.count(JobState::Available));
-    let text = match brief {
-        true => format!("q {waiting}"),
-        false => {
-            format!("{waiting} waiting, {} running, {} done", count(jobs.count(JobState::Running)), count(jobs.ended()))
-        }
-    };
-    parts.push(part(2, Tone::Plain, text));
-    if let Some(throughput) = world.throughput.jobs_per_s(world.now.run_ms) {
-        let unit = if brief { "/s" } else { " job/s" };
-        parts.push(part(3, Tone::Plain, format!("{}{unit}", count(throughput))));
-    }
-    let discarded = jobs.count(JobState::Discarded);
-    if discarded > 0 {
-        parts.push(part(1, Tone::Warn, format!("{} discarded", count(discarded))));
-    }
-    parts.push(part(EXTRA + 1, Tone::Plain, format!("commit {}", overview.commit)));
-    let (links, others) = world.faults();
-    let faults = [(links, format!("{} cut", values::count(links, "link"))), (others, values::count(others, "fault"))];
-    for (_, text) in faults.into_iter().filter(|(count, _)| *count > 0) {
-        parts.push(part(1, Tone::Warn, text));
-    }
-    if model.read_only {
-        parts.push(part(1, Tone::You, "read-only".into()));
-    }
+    parts.extend(
+        overview.groups.is_empty().then(|| part(EXTRA + 1, Tone::Plain, format!("commit {}", overview.commit))),
+    );
     parts
 }
 
-/// Returns what time is shown, and how many nodes are live.
-fn state(model: &Model) -> Line<'static> {
+/// Returns whether the present is shown and how many nodes are live; and the time of day with its zone.
+fn state(model: &Model) -> (Line<'static>, Line<'static>) {
     let world = model.shown();
     let glyphs = &model.skin.glyphs;
     let (tone, text, at) = if let Some(playback) = &model.playback {
         let mark = if playback.playing || model.goal().is_some() { glyphs.right } else { glyphs.paused };
         let speed = if playback.playing { format!(" {}", playback.speed()) } else { String::new() };
         let text = match &model.source {
-            Source::Cluster => format!("{mark} PAST{speed} {}", clock_ms(playback.shown_ms())),
-            Source::Recording => format!("{mark} REPLAY{speed} {}", clock_ms(playback.shown_ms())),
+            Source::Cluster => format!("{mark} PAST{speed} {}", model.skin.zone.stamp(playback.shown_ms())),
+            Source::Recording => format!("{mark} REPLAY{speed} {}", model.skin.zone.stamp(playback.shown_ms())),
             Source::Simulation(run) => {
                 let (seed, ms) = (run.of.seed, world.now.run_ms);
                 format!("{mark} SIM seed {seed}{speed} {}.{:03}s", ms / 1000, ms % 1000)
@@ -163,6 +181,11 @@ fn state(model: &Model) -> Line<'static> {
         (tone, text, world.nodes.iter().filter(|n| n.live()).filter_map(Node::last_status).map(|s| s.at_ms).max())
     };
     let recording = model.skin.span(Tone::Bad, if model.recording.is_some() { "REC " } else { "" });
-    let at = at.map_or(String::new(), |at| format!(" as of {}", clock(at)));
-    Line::from(vec![recording, model.skin.span(tone, text), Span::raw(at), Span::raw(" ")])
+    let zone = model.skin.zone;
+    let time = match (at, &model.source) {
+        (Some(at), _) => format!("as of {} {} ", zone.clock(at), zone.name(at)),
+        (None, Source::Simulation(_)) => String::new(),
+        (None, _) => format!("{} ", zone.name(world.now.unix_ms)),
+    };
+    (Line::from(vec![recording, model.skin.span(tone, text), Span::raw(" ")]), time.into())
 }

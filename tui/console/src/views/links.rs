@@ -5,13 +5,15 @@ use raftdeck_control::text::span_ms;
 use raftdeck_shared::wire::LinkState;
 
 use super::{
-    canvas::{Canvas, Line, window},
-    is_lit, votes,
+    canvas::{Canvas, Line},
+    is_lit,
+    nodes::listed,
+    votes,
 };
 use crate::{
-    model::{Model, view::Pane},
+    model::{Hit, Model, view::Pane},
     style::{
-        text::{fit, minute_ms, width as cells},
+        text::{fit, width as cells},
         theme::Tone,
     },
     world::{node::Node, overview::Overview, status::SLOW_MS},
@@ -33,10 +35,10 @@ fn label(model: &Model) -> usize {
 pub(super) fn draw(model: &Model, overview: &Overview, has_votes: bool, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
     let label = label(model);
-    // Only whole columns, the one of the node under the cursor among them.
+    // Only whole columns.
     let all = world.nodes.len();
     let room = (canvas.width().saturating_sub(2 + label) / COLUMN).min(all);
-    let peers: Vec<&Node> = world.nodes.iter().skip(window(all, room, model.cursor)).take(room).collect();
+    let peers: Vec<&Node> = listed(model, overview, room, |_| true).map(|(_, node)| node).collect();
     let state = match all - peers.len() {
         0 => "row hears column, ms ago".to_owned(),
         hidden => format!("row hears column; {hidden} of {all} columns not shown"),
@@ -45,8 +47,9 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_votes: bool, mut canv
     canvas.text(0, Tone::Dim, &(" ".repeat(label) + &votes::head(&peers, COLUMN)));
     let (width, height) = (canvas.width(), canvas.height());
     let rows = all.min(height.saturating_sub(1));
-    let nodes = world.slots().skip(window(all, rows, model.cursor)).take(rows);
-    canvas.below(1).lines(nodes.map(|(slot, node)| {
+    let nodes = Vec::from_iter(listed(model, overview, rows, |_| true));
+    nodes.iter().enumerate().for_each(|(at, (slot, _))| canvas.hit(1 + at, 0..usize::MAX, Hit::Node(*slot)));
+    canvas.below(1).lines(nodes.into_iter().map(|(slot, node)| {
         let is_chosen = slot.0 == model.cursor && model.focus == Pane::Links;
         let name = format!("{}{}", if is_chosen { skin.glyphs.cursor } else { " " }, fit(&node.name, label - 1, false));
         let links = peers.iter().map(|peer| link(model, overview, node, peer));
@@ -105,7 +108,7 @@ fn newest_votes(model: &Model, voters: &[&Node], widths: (usize, usize), width: 
     let elections = world.elections();
     let Some(election) = elections.first() else { return Vec::new() };
     let title = format!(" {} {}", if election.pre { "Pre-votes" } else { "Votes" }, election.term);
-    let when = format!(", {}: row asks column", minute_ms(election.at_ms));
+    let when = format!(", {}: row asks column", model.skin.zone.stamp(election.at_ms));
     let mut lines = vec![vec![skin.span(Tone::Title, title), skin.span(Tone::Dim, when)].into()];
     lines.extend(election.candidates.keys().map(|of| votes::row(model, (election, *of), voters, widths).into()));
     lines.extend(votes::refusals(model, election, width));

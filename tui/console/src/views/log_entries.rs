@@ -14,7 +14,7 @@ use super::{
     nodes::{listed, mark},
 };
 use crate::{
-    model::{Model, view::Pane},
+    model::{Hit, Model, view::Pane},
     style::{
         text::{fit, width},
         theme::Tone,
@@ -64,6 +64,10 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         canvas.text(0, Tone::Dim, &(" ".repeat(names + 4) + &ruler(&columns, digits + BRACKETS)));
     }
     let leader = overview.leader.and_then(|slot| world.node(slot));
+    nodes
+        .iter()
+        .enumerate()
+        .for_each(|(at, (slot, _))| canvas.hit(usize::from(has_ruler) + at, 0..usize::MAX, Hit::Node(*slot)));
     canvas.below(has_ruler.into()).lines(nodes.iter().map(|(slot, node)| {
         let (mark, tone) = mark(model, overview, node).unwrap_or((" ", Tone::Plain));
         let is_chosen = slot.0 == model.cursor && model.focus == Pane::Logs;

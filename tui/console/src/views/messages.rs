@@ -8,11 +8,8 @@ use super::{
     in_group,
 };
 use crate::{
-    model::{Model, lists},
-    style::{
-        text::{fit, minute_ms},
-        theme::Tone,
-    },
+    model::{Model, messages},
+    style::{text::fit, theme::Tone},
     world::{
         event_text,
         events::{Stamp, shown},
@@ -27,7 +24,7 @@ const DETAILS: usize = 5;
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
-    let rows = lists::messages(model);
+    let rows = messages::rows(model);
     let end = shown(&rows, model.browse.message, |row| row.stamp());
     let details_height = if canvas.height() > DETAILS + 8 && !rows.is_empty() { DETAILS } else { 0 };
     let height = canvas.height() - details_height;
@@ -94,10 +91,10 @@ fn details(model: &Model, shown: Row<'_>, mut canvas: Canvas<'_>) {
     let cause = cause.map(|cause| {
         let side = if Stamp::of(cause) <= at { "before" } else { "after" };
         let (ms, text) = (at.at_ms.abs_diff(cause.at_ms), event_text::text(cause, &name));
-        skin.span(Tone::Plain, format!(" caused by {} {text}, {ms} ms {side}", minute_ms(cause.at_ms)))
+        skin.span(Tone::Plain, format!(" caused by {} {text}, {ms} ms {side}", model.skin.zone.stamp(cause.at_ms)))
     });
     let lines = [
-        skin.span(Tone::Plain, format!(" {} {what}", minute_ms(at.at_ms))),
+        skin.span(Tone::Plain, format!(" {} {what}", model.skin.zone.stamp(at.at_ms))),
         skin.span(Tone::Dim, format!(" {origin}")),
         cause.unwrap_or_else(|| skin.span(Tone::Dim, " no cause was observed")),
     ];

@@ -7,6 +7,7 @@ mod canvas;
 mod chart;
 mod commit;
 mod confirm;
+mod depth;
 mod election;
 mod events;
 mod faults;
@@ -14,19 +15,17 @@ mod footer;
 mod form;
 mod groups;
 mod header;
-mod jobs;
-mod key_store;
 mod lesson;
 mod links;
+mod list;
 mod log_columns;
 mod log_entries;
 mod log_file;
 mod messages;
 mod nodes;
+mod page;
 mod palette;
 mod placement;
-mod queues;
-mod schedules;
 mod timeline;
 mod votes;
 
@@ -42,14 +41,12 @@ use ratatui::{
 use self::canvas::Canvas;
 use crate::{
     model::{
-        COLUMNS_MIN, Dialog, Model, ROWS_MIN, is_too_small,
+        COLUMNS_MIN, Dialog, Drawn, Hit, Model, ROWS_MIN, is_too_small,
         view::{Pane, View},
     },
     style::theme::Tone,
     world::{node::Node, overview::Overview},
 };
-
-// Most views need these.
 
 /// The width from which links and events are side by side.
 const WIDTH_WIDE: u16 = 110;
@@ -69,23 +66,29 @@ const HEIGHT_LARGE: u16 = 50;
 /// The height from which a lesson leaves the layout as it is.
 const HEIGHT_LESSON: u16 = 20;
 
-pub(crate) fn draw(model: &Model, frame: &mut Frame<'_>) {
-    render(model, frame.area(), frame.buffer_mut());
+pub(crate) fn draw(model: &Model, frame: &mut Frame<'_>) -> Drawn {
+    render(model, frame.area(), frame.buffer_mut())
 }
 
-pub(crate) fn render(model: &Model, area: Rect, buf: &mut Buffer) {
+pub(crate) fn render(model: &Model, area: Rect, buf: &mut Buffer) -> Drawn {
+    let mut drawn = Drawn::default();
+    screen(model, Canvas::new(&model.skin, area, buf, &mut drawn));
+    drawn
+}
+
+fn screen(model: &Model, mut canvas: Canvas<'_>) {
     let overview = model.shown().overview();
-    let mut canvas = Canvas::new(&model.skin, area, buf);
+    let area = canvas.area;
     if is_too_small(area.width, area.height) {
         essentials(model, &overview, canvas);
         return;
     }
-    let [top, body, tabs, bottom] = rows(area, [Length(1), FILL, Length(1), Length(1)]);
+    let [top, body, tabs, bottom] = rows(area, [Length(header::height(model, area)), FILL, Length(1), Length(1)]);
     header::draw(model, &overview, canvas.part(top));
     let body = lesson::draw(model, canvas.part(body));
     match model.view {
         View::Cluster => cluster(model, &overview, canvas.part(body)),
-        view => list(view, model, &overview, canvas.part(body)),
+        view => single(view, model, &overview, canvas.part(body)),
     }
     footer::tabs(model, canvas.part(tabs));
     footer::keys(model, canvas.part(bottom));
@@ -140,8 +143,9 @@ fn is_lit(model: &Model, node: &Node) -> bool {
 /// Draws the two facts that matter, and how much room is missing.
 fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let all = overview.groups.iter().all(|group| group.network.has_quorum());
+    let good = if overview.network.has_spare_vote() { Tone::Good } else { Tone::Warn };
     let (quorum, tone) =
-        if all && overview.network.has_quorum() { ("quorum OK", Tone::Good) } else { ("quorum LOST", Tone::Bad) };
+        if all && overview.network.has_quorum() { ("quorum OK", good) } else { ("quorum LOST", Tone::Bad) };
     let world = model.shown();
     let leader = overview.leader.and_then(|slot| world.node(slot)).map_or("no leader", |n| &n.name);
     let (width, height) = (canvas.width(), canvas.height());
@@ -215,21 +219,17 @@ fn cluster(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     }
 }
 
-/// Draws a view that is one list. While the past is shown, the timeline is below it.
-fn list(view: View, model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+/// Draws any other view. While the past is shown, the timeline is below it.
+fn single(view: View, model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let [upper, lower] = rows(canvas.area, [FILL, Length(timeline_height(model, canvas.area.height))]);
     timeline::draw(model, canvas.part(lower));
     let canvas = canvas.part(upper);
     match view {
         View::Messages => messages::draw(model, overview, canvas),
         View::Election => election::draw(model, overview, canvas),
-        View::Jobs => jobs::list(model, canvas),
-        View::Job => jobs::detail(model, canvas),
-        View::Queues => queues::draw(model, canvas),
+        View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin => list::draw(model, canvas),
+        View::Page => page::draw(model, canvas),
         View::Log => log_file::draw(model, canvas),
-        View::Faults => faults::draw(model, canvas),
-        View::Flow => schedules::draw(model, canvas),
-        View::Keys => key_store::draw(model, canvas),
         View::Placement => placement::draw(model, canvas),
         View::Cluster => {}
     }
@@ -238,6 +238,7 @@ fn list(view: View, model: &Model, overview: &Overview, mut canvas: Canvas<'_>) 
 fn pane(which: Pane, model: &Model, overview: &Overview, canvas: Canvas<'_>) {
     let (frame, title) = if model.focus == which { (Tone::Focus, Tone::Focus) } else { (Tone::Dim, Tone::Title) };
     let canvas = canvas.with_frames(frame, title);
+    canvas.drawn.hits.push((canvas.area, Hit::Pane(which)));
     let has_election = canvas.screen_width() >= WIDTH_LARGE && !model.zoom;
     match which {
         Pane::Nodes => nodes::draw(model, overview, canvas),

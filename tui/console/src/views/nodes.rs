@@ -9,11 +9,11 @@ use raftdeck_types::JobState;
 
 use super::{
     SLOW_US, WIDTH_WIDE,
-    canvas::{Canvas, Line, Span, window},
+    canvas::{Canvas, Line, Span},
     in_group, is_lit,
 };
 use crate::{
-    model::{Model, view::Pane},
+    model::{Hit, Model, view::Pane},
     style::{
         text::{count, fit, natural, span_us, width},
         theme::Tone,
@@ -22,9 +22,9 @@ use crate::{
         fact::{NEVER, Slot},
         fault,
         node::{Conn, Node},
-        order::Order,
+        order::{Order, most_important},
         overview::Overview,
-        status::Status,
+        status::{SLOW_MS, Status},
     },
 };
 
@@ -57,27 +57,31 @@ const fn number(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>
 
 const ELECTION: &str = "election";
 const FAULT: &str = "fault";
+const SIDE: &str = "side";
 
 /// On a wide screen, what is wrong with a node is more important than its number of jobs.
 const FAULT_WIDE: usize = 18;
 
 /// The columns in the order of the screen. The last one gets the remaining width.
-const COLUMNS: [Column; 17] = [
+const COLUMNS: [Column; 18] = [
     text("node", 0, 4, |row| (row.node.name.clone(), Tone::Title)),
+    text(SIDE, 0, 4, |row| side(row.overview, row.node).map_or_else(none, |(name, tone)| (name.into(), tone))),
     text("role", 0, 9, |row| row.role()),
     number("term", 0, 4, |row| row.reported(|s| (s.term.to_string(), Tone::Term(s.term)))),
-    text("voted", 7, 5, |row| row.voted()),
+    text("voted", 10, 5, |row| row.voted()),
     number("last", 2, 4, |row| row.reported(|s| plain(s.last.to_string()))),
     number("commit", 1, 6, |row| row.reported(|s| plain(s.commit.to_string()))),
-    number("applied", 6, 7, |row| row.reported(|s| plain(s.applied.to_string()))),
-    number("match", 8, 5, |row| row.progress().map_or_else(none, |(matched, _)| plain(matched.to_string()))),
+    number("applied", 8, 7, |row| row.reported(|s| plain(s.applied.to_string()))),
+    number("match", 9, 5, |row| {
+        row.progress().filter(|(matched, _)| *matched > 0).map_or_else(none, |(matched, _)| plain(matched.to_string()))
+    }),
     number("lag", 3, 4, |row| row.lag()),
-    number("heard", 4, 5, |row| row.heard()),
-    text(ELECTION, 5, BAR, |row| row.election_bar()),
-    number("", 6, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| span_ms(left)), Tone::Dim)),
-    number("queue", 9, 5, |row| row.reported(|s| plain(count(s.jobs().count(JobState::Available))))),
-    number("run", 10, 3, |row| row.node.last_status().map_or_else(none, |s| plain(count(s.executing)))),
-    number("fsync", 5, 5, |row| row.fsync()),
+    number("heard", 3, 5, |row| row.heard()),
+    text(ELECTION, 4, BAR, |row| row.election_bar()),
+    number("", 7, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| span_ms(left)), Tone::Dim)),
+    number("queue", 5, 5, |row| row.waiting()),
+    number("run", 6, 3, |row| row.node.last_status().map_or_else(none, |s| plain(count(s.executing)))),
+    number("fsync", 6, 5, |row| row.fsync()),
     text("conn", 1, 9, |row| row.conn()),
     text(FAULT, 1, 10, |row| row.fault()),
 ];
@@ -97,6 +101,19 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         (Tone::You, format!("{} marked: x cuts them off", model.marked.len()))
     } else if let Some(change) = change_of_members(model, overview) {
         (Tone::Warn, change)
+    } else if !overview.sides.is_empty() {
+        let side = |(nodes, name): (&Nodes, &str)| {
+            format!("{name}: {}", Vec::from_iter(nodes.iter().map(|id| model.shown().name(*id))).join(" "))
+        };
+        let more = if hidden > 0 { format!("{hidden} more; ") } else { String::new() };
+        (
+            Tone::Bad,
+            format!(
+                "{more}split {}",
+                Vec::from_iter(overview.sides.iter().zip(SIDES).map(side))
+                    .join(&format!(" {} ", model.skin.glyphs.cut))
+            ),
+        )
     } else if model.order != Order::default() {
         (Tone::Dim, format!("by {}{}", model.order.by.name(), if model.order.reversed { ", reversed" } else { "" }))
     } else if hidden > 0 {
@@ -114,6 +131,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         columns.iter().map(|(column, wide)| fit(column.title, *wide, column.is_number) + " ").collect();
     canvas.text(0, Tone::Dim, &format!("  {titles}"));
     canvas.below(1).lines(rows.iter().map(|row| line(row, &columns)));
+    rows.iter().enumerate().for_each(|(at, row)| canvas.hit(1 + at, 0..usize::MAX, Hit::Node(row.slot)));
 }
 
 /// Describes a change of members that is in flight: the old and the new ones, and what is missing to a majority of each.
@@ -143,6 +161,7 @@ fn columns(rows: &[Row<'_>], room: usize) -> Vec<(&'static Column, usize)> {
         }
     };
     let mut columns: Vec<(&Column, usize)> = COLUMNS.iter().map(|column| (column, wide(column))).collect();
+    columns.retain(|(column, _)| column.title != SIDE || rows.iter().any(|row| !row.overview.sides.is_empty()));
     let total = |columns: &[(&Column, usize)]| 2 + columns.iter().map(|(_, wide)| wide + 1).sum::<usize>();
     while total(&columns) > room {
         let heaviest = (0..columns.len()).max_by_key(|at| columns[*at].0.weight);
@@ -178,7 +197,7 @@ fn line(row: &Row<'_>, columns: &[(&Column, usize)]) -> Line<'static> {
     line
 }
 
-/// Returns the nodes that fit into so many rows, in the chosen order, the one under the cursor among them.
+/// Returns the nodes that fit into so many rows, in the chosen order.
 pub(super) fn listed<'a>(
     model: &'a Model,
     overview: &Overview,
@@ -187,20 +206,29 @@ pub(super) fn listed<'a>(
 ) -> impl Iterator<Item = (Slot, &'a Node)> {
     let mut order = model.order.of(model.shown(), overview);
     order.retain(|slot| model.shown().node(*slot).is_some_and(&is_wanted));
-    let cursor = order.iter().position(|slot| slot.0 == model.cursor).unwrap_or_default();
-    // The replicas of a group come first, and stay in view for as long as possible.
-    let start =
-        if overview.groups.is_empty() { window(order.len(), rows, cursor) } else { (cursor + 1).saturating_sub(rows) };
-    order.into_iter().skip(start).take(rows).filter_map(|slot| Some((slot, model.shown().node(slot)?)))
+    most_important(model.shown(), overview, &mut order, Slot(model.cursor), rows);
+    order.into_iter().filter_map(|slot| Some((slot, model.shown().node(slot)?)))
 }
 
-/// Returns the mark of a node that leads, is down, or has faults.
+/// The names of the sides of a partition.
+const SIDES: [&str; 9] = ["A", "B", "C", "D", "E", "F", "G", "H", "I"];
+
+/// Returns the side of a node in a partition. One that can have a leader is good.
+pub(super) fn side(overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
+    let at = overview.side(node)?;
+    let has_quorum = overview.sides[at].iter().any(|node| overview.network.can_lead(*node));
+    Some((SIDES.get(at).unwrap_or(&"+"), if has_quorum { Tone::Good } else { Tone::Bad }))
+}
+
+/// Returns the mark of a node that leads, is down, is on a side of a partition, or has faults.
 pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
     let (world, glyphs) = (model.shown(), &model.skin.glyphs);
     if overview.leader.and_then(|slot| world.node(slot)).is_some_and(|leader| leader.id == node.id) {
         Some((glyphs.leader, Tone::Good))
     } else if node.failed && !world.gone(node) {
         Some((glyphs.down, Tone::Bad))
+    } else if let Some(side) = side(overview, node) {
+        Some(side)
     } else if node.last_status().is_some_and(|status| !status.faults.is_empty()) {
         Some((glyphs.cut, Tone::Bad))
     } else {
@@ -261,6 +289,19 @@ impl Row<'_> {
         (text.to_owned(), tone)
     }
 
+    /// The jobs that wait in the replicas of the node.
+    fn waiting(&self) -> Cell {
+        let of_groups = |s: &Status| {
+            s.groups
+                .iter()
+                .filter_map(|own| own.job_counts.get(JobState::Available as usize))
+                .fold(0, |sum: u64, jobs| sum.saturating_add(*jobs))
+        };
+        self.node
+            .last_status()
+            .map_or_else(none, |s| plain(count(of_groups(s).max(s.jobs().count(JobState::Available)))))
+    }
+
     fn voted(&self) -> Cell {
         self.reported(|s| if s.voted_for == 0 { none() } else { plain(self.model.shown().name(NodeId(s.voted_for))) })
     }
@@ -270,8 +311,16 @@ impl Row<'_> {
         let status = self.replica()?;
         let leader = self.model.shown().node(self.overview.leader?)?.last_status()?;
         let matched = leader.peer(status.id())?.match_index;
-        // A new leader does not know yet, so the node's own status has to do.
-        let has = if matched == 0 { status.last } else { matched };
+        // A new leader does not know yet, so the node's own status has to do. Its entries beyond its commit may be of another leader.
+        let (term, last) = status.log_end();
+        let is_same = leader.tail.term_at(last) == Some(term) || term.0 == leader.term;
+        let has = matched.max(if matched > 0 {
+            0
+        } else if is_same {
+            status.last
+        } else {
+            status.commit
+        });
         Some((matched, leader.last.saturating_sub(has)))
     }
 
@@ -289,7 +338,7 @@ impl Row<'_> {
             _ if self.is_gone() => none(),
             _ if !self.node.live() => (span_ms(self.node.age_ms(self.model.shown().now)), Tone::Warn),
             Role::Leader => none(),
-            _ => plain(span_ms(status.heard_ms)),
+            _ => (span_ms(status.heard_ms), if status.heard_ms > SLOW_MS { Tone::Warn } else { Tone::Plain }),
         })
     }
 
@@ -337,6 +386,7 @@ impl Row<'_> {
         let world = self.model.shown();
         match (&self.node.conn, &self.node.status) {
             _ if self.is_gone() => ("left the cluster".into(), Tone::Dim),
+            (Conn::Retrying { why, .. }, _) if why == "connection refused" => ("no process".into(), Tone::Warn),
             (Conn::Retrying { why, .. }, _) => (why.strip_prefix("connection ").unwrap_or(why).to_owned(), Tone::Warn),
             (Conn::Silent { .. }, _) => ("nothing heard".into(), Tone::Warn),
             (Conn::Foreign(cluster), _) => (format!("belongs to {cluster}"), Tone::Bad),
@@ -355,12 +405,15 @@ impl Row<'_> {
                 if status.peers.len() > 1 && status.peers.iter().all(|peer| is_cut(peer.node)) {
                     faults = vec!["all".into()];
                 }
+                let tone = side(self.overview, self.node)
+                    .filter(|(_, tone)| *tone == Tone::Good)
+                    .map_or(Tone::Bad, |_| Tone::Warn);
                 let age = world.now.run_ms.saturating_sub(at.run_ms);
                 let left = match status.faults.iter().map(|fault| fault.left_ms).max() {
                     None | Some(NEVER) => String::new(),
                     Some(left_ms) => format!("{} ", span_ms(left_ms.saturating_sub(age))),
                 };
-                (format!("{} {left}{}", self.model.skin.glyphs.cut, faults.join(" ")), Tone::Bad)
+                (format!("{} {left}{}", self.model.skin.glyphs.cut, faults.join(" ")), tone)
             }
             (Conn::Live, Some((status, _))) if status.clock_ahead_ms != 0 => {
                 (format!("clock off by {}", span_ms(status.clock_ahead_ms.unsigned_abs())), Tone::Bad)

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     model::Model,
     style::{
-        text::{clock, span_us},
+        text::span_us,
         theme::{Glyphs, Tone},
     },
     world::timeline::Slice,
@@ -33,7 +33,7 @@ pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
     let kept = match model.history.span() {
         Some((first, last)) => {
             let kept = span_ms(last.run_ms.saturating_sub(first.run_ms));
-            format!("Timeline  {kept} kept, from {}", clock(first.unix_ms))
+            format!("Timeline  {kept} kept, from {}", model.skin.zone.clock(first.unix_ms))
         }
         None => "Timeline".into(),
     };

@@ -36,3 +36,9 @@ pub(crate) fn describe(fault: &Fault) -> String {
 pub(crate) fn effect(fault: &Fault) -> String {
     kind(fault).map(|kind| faults::effect(kind, &fault.effect.unwrap_or_default())).unwrap_or_default()
 }
+
+/// Describes a fault with the node or the link that has it.
+pub(crate) fn name(node: &str, fault: &Fault, names: &dyn Fn(NodeId) -> String) -> String {
+    let peer = peer(fault).map(|peer| format!(" -> {}", names(peer))).unwrap_or_default();
+    format!("{node}{peer}: {}", describe(fault))
+}

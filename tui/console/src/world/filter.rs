@@ -13,6 +13,8 @@ pub(crate) enum Takes {
     Text,
     /// A number, or a comparison with one.
     Number,
+    /// Either of them.
+    Any,
     /// A part of the name of a job state.
     State,
     /// A part of the name of an observation, or of `lost`.
@@ -26,6 +28,7 @@ impl Takes {
     fn check(self, name: &str, how: How, value: &str) -> Result<(), String> {
         let is_valid = match self {
             Takes::Text => how == How::Has,
+            Takes::Any => how == How::Has || value.parse::<u64>().is_ok(),
             Takes::Number => value.parse::<u64>().is_ok(),
             Takes::State => how == How::Has && JobState::ALL.iter().any(|state| state.as_str().contains(value)),
             Takes::Kind => how == How::Has && KINDS.into_iter().chain(["lost"]).any(|kind| kind.contains(value)),
@@ -35,6 +38,7 @@ impl Takes {
         }
         Err(match self {
             Takes::Text => format!("{name}:TEXT"),
+            Takes::Any => format!("{name}:TEXT, {name}>6 or {name}<6"),
             Takes::Number => format!("{name}:6, {name}>6 or {name}<6"),
             Takes::State => format!("{name}: and one of {}", JobState::ALL.map(JobState::as_str).join(", ")),
             Takes::Kind => format!("{name}:vote, {name}:append, {name}:lost and such"),
@@ -85,7 +89,7 @@ pub(crate) struct Filter {
 
 impl Filter {
     /// Parses a filter for a list with these fields.
-    pub(crate) fn new(text: &str, fields: Fields) -> Result<Filter, String> {
+    pub(crate) fn new(text: &str, fields: &[(&'static str, Takes)]) -> Result<Filter, String> {
         let mut words = Vec::new();
         for typed in text.split_whitespace() {
             let (not, word) = typed.strip_prefix('!').map_or((false, typed), |rest| (true, rest));
@@ -108,7 +112,7 @@ impl Filter {
     }
 
     /// Whether the last word may be the beginning of a field, which is not to be searched in the text.
-    pub(crate) fn is_unfinished(text: &str, fields: Fields) -> bool {
+    pub(crate) fn is_unfinished(text: &str, fields: &[(&'static str, Takes)]) -> bool {
         let last = text.rsplit(char::is_whitespace).next().unwrap_or_default().to_lowercase();
         let last = last.strip_prefix('!').unwrap_or(&last);
         !last.is_empty() && fields.iter().any(|(name, _)| name.starts_with(last))

@@ -12,9 +12,12 @@ use raftdeck_control::{
     },
     text::span_ms,
 };
-use raftdeck_shared::ids::{GroupId, NodeId};
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    wire::QueueStatus,
+};
 
-use super::{World, node::Node};
+use super::{World, node::Node, overview, status::Status};
 use crate::style::theme::Tone;
 
 pub(crate) const ONE_GROUP: &str = "this cluster has one group; `raftdeck up --groups G` creates one with more";
@@ -44,6 +47,26 @@ impl World {
         let mut groups = self.groups();
         groups.sort_by_key(|group| Reverse(group.state));
         groups
+    }
+
+    /// The jobs of a group, as the replica has them that is furthest. None if its nodes do not report them.
+    pub(crate) fn jobs_of(&self, group: GroupId) -> Option<QueueStatus> {
+        let rows =
+            self.nodes.iter().filter_map(|node| Some((node.live(), node.last_status()?.groups.get(group.position())?)));
+        let (_, newest) =
+            rows.filter(|(_, row)| !row.job_counts.is_empty()).max_by_key(|(live, row)| (row.commit, *live))?;
+        Some(QueueStatus { counts: newest.job_counts.clone(), ..QueueStatus::default() })
+    }
+
+    /// The jobs of the whole cluster.
+    pub(crate) fn all_jobs(&self) -> Option<QueueStatus> {
+        let count = self.nodes.iter().filter_map(Node::last_status).map(|status| status.groups.len()).max()?;
+        let groups = Vec::from_iter(GroupId::all(count).filter_map(|group| self.jobs_of(group)));
+        if groups.is_empty() {
+            return overview::most_applied(&self.nodes, overview::leader(&self.nodes)).map(Status::jobs);
+        }
+        let sum = |state| groups.iter().fold(0, |sum: u64, jobs| sum.saturating_add(jobs.count(state)));
+        Some(QueueStatus::new(String::new(), false, sum))
     }
 
     /// Whether a node is a member of a group, or is meant to be one. `None` if there is only one group.
@@ -90,7 +113,9 @@ impl World {
             && let Some(slowest) = leaders.keys().find(|group| !before.contains_key(*group))
             && let Some(since) = self.group_leaders.lost_run_ms.take()
         {
-            let gap = span_ms(self.now.run_ms.saturating_sub(since));
+            let gap_ms = self.now.run_ms.saturating_sub(since);
+            self.outages.groups_lead_again(gap_ms);
+            let gap = span_ms(gap_ms);
             self.note(Tone::Good, format!("all groups have a leader again after {gap} (slowest: {slowest})"));
         }
         self.group_leaders.known = leaders;
@@ -99,10 +124,11 @@ impl World {
     /// Forgets what belongs to the group before.
     pub(super) fn select(&mut self, group: GroupId) {
         self.selected = Some(group);
-        (self.leadership, self.throughput, self.timeline, self.losses) = Default::default();
+        (self.leadership, self.timeline, self.losses) = Default::default();
         let broken = std::mem::take(&mut self.checks).broken;
         self.checks.broken = broken;
         self.events.forget_group();
+        self.outages.forget_group();
         for node in &mut self.nodes {
             (node.log, node.keys) = Default::default();
             if let Some((status, _)) = &mut node.status {

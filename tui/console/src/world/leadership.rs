@@ -38,6 +38,7 @@ pub(crate) struct Change {
     pub(crate) leader: NodeId,
     pub(crate) term: Term,
     pub(crate) without_ms: u64,
+    pub(crate) elected_at_ms: u64,
 }
 
 impl Leadership {
@@ -107,6 +108,6 @@ impl Leadership {
         let elected_at_ms = elected.map_or(leader.at_ms, |(_, _, at_ms)| at_ms);
         let lost_at_ms =
             self.last_transfer.filter(|(of, _)| *of == term).map(|(_, at_ms)| at_ms).or(by_majority_at_ms)?;
-        Some(Change { leader: id, term, without_ms: elected_at_ms.saturating_sub(lost_at_ms) })
+        Some(Change { leader: id, term, without_ms: elected_at_ms.saturating_sub(lost_at_ms), elected_at_ms })
     }
 }

@@ -2,6 +2,7 @@
 //! operator did. Each other file derives one thing from them, such as the overview, the elections or the events.
 
 pub(crate) mod checks;
+pub(crate) mod depth;
 pub(crate) mod event_text;
 pub(crate) mod events;
 pub mod fact;
@@ -10,7 +11,6 @@ pub(crate) mod filter;
 pub(crate) mod groups;
 pub(crate) mod hidden;
 pub(crate) mod jobs;
-pub(crate) mod key_tables;
 pub(crate) mod leadership;
 pub(crate) mod log_tail;
 pub(crate) mod lost;
@@ -19,7 +19,6 @@ pub(crate) mod order;
 pub(crate) mod outage;
 pub(crate) mod overview;
 pub(crate) mod placement;
-pub(crate) mod schedules;
 pub(crate) mod status;
 pub(crate) mod throughput;
 pub(crate) mod timeline;
@@ -32,11 +31,13 @@ use raftdeck_control::text::span_ms;
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
     ids::{GroupId, Index, NodeId, Term},
-    wire::{Job, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
+    wire::{Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
 };
+use raftdeck_types::JobState;
 
 use self::{
     checks::Checks,
+    depth::Depth,
     event_text::Event,
     events::{Events, Line, Stamp},
     fact::{Fact, NodeMsg, Slot, Time},
@@ -45,7 +46,7 @@ use self::{
     leadership::{Change, Leadership},
     lost::{Losses, on_the_way},
     node::{Conn, Node},
-    outage::Outages,
+    outage::{Cause, Outages},
     overview::Overview,
     status::Status,
     throughput::Throughput,
@@ -70,6 +71,7 @@ pub(crate) struct World {
     pub(crate) leadership: Leadership,
     pub(crate) group_leaders: GroupLeaders,
     pub(crate) throughput: Throughput,
+    pub(crate) depth: Depth,
     pub(crate) timeline: Timeline,
     pub(crate) losses: Losses,
     pub(crate) outages: Outages,
@@ -110,13 +112,21 @@ impl World {
     }
 
     pub(crate) fn overview(&self) -> Overview {
-        Overview::of(&self.nodes, self.worst_groups_first())
+        Overview::of(&self.nodes, self.worst_groups_first(), self.all_jobs().unwrap_or_default())
     }
 
     /// The queues as the leader reports them; without a leader, as the node that has applied most.
     pub(crate) fn queues(&self) -> &[QueueStatus] {
         let status = overview::most_applied(&self.nodes, overview::leader(&self.nodes));
         status.map_or(&[], |status| &status.queues)
+    }
+
+    /// The keys of the node with the highest revision; among equal ones, of the newest leader.
+    pub(crate) fn key_summary(&self) -> Option<&KeysSummary> {
+        let read =
+            self.nodes.iter().filter_map(|node| Some((node.live_status()?, node.keys.as_ref()?.as_deref().ok()?)));
+        read.max_by_key(|(status, keys)| (keys.revision, status.term, status.role() == Role::Leader))
+            .map(|(_, keys)| keys)
     }
 
     pub(crate) fn elections(&self) -> Vec<Election> {
@@ -182,7 +192,10 @@ impl World {
 
     /// Whether a value on the screen changes every second by itself, such as a countdown.
     pub(crate) fn changes_slowly(&self) -> bool {
-        self.faults() != (0, 0) || self.live() < self.members() || self.throughput.jobs_per_s(self.now.run_ms) > Some(0)
+        self.faults() != (0, 0)
+            || self.live() < self.members()
+            || self.depth.has_changed(self.now.run_ms)
+            || self.throughput.jobs_per_s(self.now.run_ms) > Some(0)
     }
 
     /// Advances the time. Facts can arrive slightly out of order, but time never runs back.
@@ -340,7 +353,7 @@ impl World {
             return;
         }
         self.timeline.mark(self.now.run_ms, '!');
-        self.outages.begin(self.now.unix_ms, format!("{name} lost"));
+        self.outages.fault(self.now.unix_ms, Cause::Lost(name.clone()));
         self.note(Tone::Bad, format!("console: lost {name}: {why}"));
     }
 
@@ -379,6 +392,8 @@ impl World {
         let was_live = node.connected();
         node.id = Some(status.id());
         node.name.clone_from(&status.name);
+        let own = status.known.iter().find(|known| known.node == status.node);
+        (node.version, node.peer) = (status.version.clone(), own.map(|own| own.peer.clone()).unwrap_or_default());
         node.conn = Conn::Live;
         node.failed = false;
         node.ahead = None;
@@ -434,8 +449,15 @@ impl World {
             },
             Some(What::VoteCast(vote)) => self.losses.answered(o, vote),
             Some(What::PeerDisconnected(link)) => self.leadership.link_lost(id, NodeId(link.peer), o.at_ms),
-            Some(What::Committed(_)) if by_leader => self.outages.committed(o.at_ms, term),
-            Some(What::FaultStarted(_)) => self.outages.fault(o.at_ms, format!("fault on {}", self.name(id))),
+            Some(What::Appended(new)) if by_leader => self.outages.appended(o.at_ms, term, new.last),
+            Some(What::Committed(new)) if by_leader => self.outages.committed(o.at_ms, term, new.index),
+            Some(What::FaultStarted(started)) => {
+                let cause = match fault::cut(started) {
+                    Some(peer) => Cause::Cut(self.name(id), self.name(peer)),
+                    None => Cause::Other(fault::name(&self.name(id), started, &|peer| self.name(peer))),
+                };
+                self.outages.fault(o.at_ms, cause);
+            }
             _ => {}
         }
         self.timeline.observed(self.now.run_ms, o);
@@ -480,10 +502,12 @@ impl World {
     /// Tracks when the cluster loses its leader and when it has one again.
     fn leadership(&mut self) {
         let (now, slot) = (self.now, overview::leader(&self.nodes));
-        let ended = overview::most_applied(&self.nodes, slot).map(|status| status.jobs().ended());
-        if let Some(ended) = ended {
-            self.throughput.add(now.run_ms, ended);
+        let jobs = self.all_jobs();
+        if let Some(jobs) = &jobs {
+            self.throughput.add(now.run_ms, jobs.ended());
+            self.depth.add(now.run_ms, jobs.count(JobState::Available));
         }
+        let ended = jobs.map(|jobs| jobs.ended());
         let leader = slot.and_then(|slot| self.nodes[slot.0].last_status());
         self.timeline.advance(now.run_ms, leader.map(|s| Term(s.term)), ended);
         if let Some(latency) = leader.and_then(|leader| leader.commit_latency) {
@@ -493,9 +517,10 @@ impl World {
             self.outages.end(now.unix_ms);
         }
         let statuses = self.nodes.iter().filter_map(Node::live_status);
-        if let Some(Change { leader, term, without_ms }) = self.leadership.update(leader, statuses, now) {
+        if let Some(Change { leader, term, without_ms, elected_at_ms }) = self.leadership.update(leader, statuses, now)
+        {
             let gap = span_ms(without_ms);
-            self.outages.leader_changed(term, without_ms);
+            self.outages.leader_changed(term, without_ms, elected_at_ms);
             let of = if self.has_groups() { format!("{}: ", self.group()) } else { String::new() };
             self.note(Tone::Good, format!("{of}{} elected in {term} after {gap} without a leader", self.name(leader)));
         }

@@ -33,6 +33,9 @@ pub(crate) struct Node {
     pub(crate) id: Option<NodeId>,
     pub(crate) name: String,
     pub(crate) api: String,
+    /// These two are from the first status of its stream.
+    pub(crate) peer: String,
+    pub(crate) version: String,
     pub(crate) conn: Conn,
     /// It has not been reachable since it was last live.
     pub(crate) failed: bool,

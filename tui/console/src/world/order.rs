@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::{World, fact::Slot, node::Node, overview::Overview};
+use super::{World, fact::Slot, fault, node::Node, overview::Overview};
 use crate::style::text::natural;
 
 /// The number of nodes that have room on a screen of 120x40.
@@ -10,7 +10,7 @@ const SEEN_MAX: usize = 11;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum By {
-    /// As in the cluster file. If there are more than [`SEEN_MAX`], those in trouble and the leader come first. With several
+    /// As in the cluster file, and by the sides of a partition. If there are more than [`SEEN_MAX`], those in trouble and the leader come first. With several
     /// groups, the replicas of the selected one do.
     #[default]
     Listed,
@@ -62,7 +62,7 @@ impl Order {
                 let votes = |node: &Node| node.id.is_some_and(|id| overview.network.voters.contains(id));
                 slots.sort_by_cached_key(|(_, n)| (!votes(n), !world.has_replica(n)));
             }
-            By::Listed if slots.len() <= SEEN_MAX => {}
+            By::Listed if slots.len() <= SEEN_MAX => slots.sort_by_key(|(_, n)| overview.side(n).unwrap_or(usize::MAX)),
             By::Listed => slots.sort_by_key(|(slot, n)| (!troubled(n), follows(*slot))),
             By::Name => slots.sort_by_key(|(_, n)| natural(&n.name)),
             By::Role => slots.sort_by_key(|(slot, n)| (follows(*slot), !n.live(), Reverse(role(n)))),
@@ -76,6 +76,26 @@ impl Order {
         }
         slots.into_iter().map(|(slot, _)| slot).collect()
     }
+}
+
+/// Keeps so many of the nodes, in their order. The one under the cursor, the leader and those in trouble are the last to go.
+pub(crate) fn most_important(world: &World, overview: &Overview, slots: &mut Vec<Slot>, cursor: Slot, count: usize) {
+    let near = slots.iter().position(|slot| *slot == cursor).unwrap_or_default();
+    let rank = |(at, slot): &(usize, Slot)| {
+        let node = &world.nodes[slot.0];
+        let is_apart = overview.side(node) > Some(0) || overview.stale.contains(slot);
+        // In a partition, the nodes of all sides have faults.
+        let has_fault = node
+            .last_status()
+            .is_some_and(|status| status.faults.iter().any(|f| overview.sides.is_empty() || fault::cut(f).is_none()));
+        let reasons =
+            [overview.leader == Some(*slot), *slot == cursor, !node.live() && !world.gone(node), is_apart || has_fault];
+        (reasons.iter().position(|holds| *holds).unwrap_or(reasons.len()), at.abs_diff(near))
+    };
+    let mut ranked = Vec::from_iter(slots.iter().copied().enumerate());
+    ranked.sort_by_cached_key(rank);
+    ranked.truncate(count);
+    slots.retain(|slot| ranked.iter().any(|(_, kept)| kept == slot));
 }
 
 #[cfg(test)]

@@ -25,6 +25,9 @@ pub(crate) struct Overview {
     pub(crate) stale: BTreeSet<Slot>,
     /// The highest term of the live nodes; if none is live, the highest that is known.
     pub(crate) term: Term,
+    /// Of a partition, the largest first.
+    pub(crate) sides: Vec<Nodes>,
+    /// Of all groups.
     pub(crate) jobs: QueueStatus,
     pub(crate) commit: u64,
     /// The worst first. The other fields are about the selected one.
@@ -32,20 +35,27 @@ pub(crate) struct Overview {
 }
 
 impl Overview {
-    pub(crate) fn of(nodes: &[Node], groups: Vec<Group>) -> Overview {
+    pub(crate) fn of(nodes: &[Node], groups: Vec<Group>, jobs: QueueStatus) -> Overview {
         let live = nodes.iter().filter_map(Node::live_status);
         let known = || nodes.iter().filter_map(Node::last_status);
         let live_term = nodes.iter().filter_map(Node::live_status).map(|status| status.term).max();
         let leader = leader(nodes);
+        let network = Network::of_group(voters(nodes), live.map(|status| &**status));
         Overview {
-            network: Network::of_group(voters(nodes), live.map(|status| &**status)),
+            sides: network.sides(),
+            network,
             leader,
             groups,
             stale: claims(nodes).filter(|(_, leads)| !leads).map(|(slot, _)| slot).collect(),
             term: Term(live_term.or_else(|| known().map(|status| status.term).max()).unwrap_or_default()),
-            jobs: most_applied(nodes, leader).map(Status::jobs).unwrap_or_default(),
+            jobs,
             commit: known().map(|status| status.commit).max().unwrap_or_default(),
         }
+    }
+
+    /// The side of a partition that a node is on.
+    pub(crate) fn side(&self, node: &Node) -> Option<usize> {
+        self.sides.iter().position(|side| node.id.is_some_and(|id| side.contains(&id)))
     }
 
     pub(crate) fn up(&self, id: NodeId) -> bool {

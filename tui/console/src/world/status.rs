@@ -7,8 +7,8 @@ use raftdeck_shared::{
     groups::GROUPS_MAX,
     ids::{GroupId, Index, NodeId, Term},
     wire::{
-        GroupStatus, MemberAddress, Membership, NodeStatus, Observation, PeerStatus, QueueStatus, Role, VoteRefusal,
-        observation::What,
+        GroupStatus, MemberAddress, Membership, NodeStatus, Observation, Origin, PeerStatus, QueueStatus, Role,
+        VoteRefusal, observation::What,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,7 @@ impl Status {
         // The history keeps thousands of statuses, so they lose what is never shown.
         message.peers.shrink_to_fit();
         message.ended_faults = Vec::new();
-        (message.storage_id, message.version) = Default::default();
+        message.storage_id = String::new();
         if let Some(Membership { voters, outgoing, learners, .. }) = message.membership.take() {
             let [voters, outgoing] = [voters, outgoing].map(|ids| ids.into_iter().take(LIST_MAX).collect());
             let learners = learners.into_iter().take(LIST_MAX).collect();
@@ -104,9 +104,16 @@ impl Status {
         voters.chain(learners).map(NodeId)
     }
 
-    /// Takes the addresses that the node knows out of the status.
-    pub(crate) fn take_known(&mut self) -> Vec<MemberAddress> {
-        std::mem::take(&mut self.message.known)
+    /// Takes the addresses that the node knows out of the status. The first status of a stream keeps the node's own.
+    pub(crate) fn take_known(&mut self, is_first: bool) -> Vec<MemberAddress> {
+        let known = std::mem::take(&mut self.message.known);
+        self.message.known.extend(known.iter().find(|known| is_first && known.node == self.message.node).cloned());
+        known
+    }
+
+    /// Takes out who this console is to the node, which is no part of a recording.
+    pub(crate) fn take_caller(&mut self) -> Option<Origin> {
+        self.message.caller.take()
     }
 
     /// Roughly the memory that it takes.
@@ -116,7 +123,7 @@ impl Status {
             + size_of_val(&self.peers[..])
             + size_of_val(&self.queues[..])
             + figures
-            + 2 * size_of_val(&self.groups[..])
+            + 3 * size_of_val(&self.groups[..])
             + 2 * size_of_val(&self.voters[..])
             + 400
     }

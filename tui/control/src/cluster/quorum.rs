@@ -185,6 +185,26 @@ impl Network {
         self.voters.all().into_iter().any(|node| self.can_lead(node))
     }
 
+    /// The sets of running nodes between which no link works, the largest first. Empty unless there are several.
+    pub fn sides(&self) -> Vec<Nodes> {
+        let mut sides: Vec<Nodes> = Vec::new();
+        for &node in &self.up {
+            let is_linked =
+                |side: &Nodes| side.iter().any(|other| !self.cuts.contains(&(node.min(*other), node.max(*other))));
+            let (linked, apart): (Vec<Nodes>, _) = sides.into_iter().partition(is_linked);
+            sides = apart;
+            sides.push(linked.into_iter().flatten().chain([node]).collect());
+        }
+        sides.sort_by_key(|side| (std::cmp::Reverse(side.len()), side.first().copied()));
+        if sides.len() > 1 { sides } else { Vec::new() }
+    }
+
+    /// Whether the quorum would outlast the loss of any one more node.
+    pub fn has_spare_vote(&self) -> bool {
+        let best = self.best_of(&self.voters.all());
+        best.is_some_and(|node| self.share_of(node).margin() > 0)
+    }
+
     /// The voters that do not run.
     pub fn down(&self) -> Nodes {
         &self.voters.all() - &self.up
@@ -225,7 +245,7 @@ mod tests {
 
     impl Network {
         /// The partitions of the network, largest first. The nodes of a partition are connected directly or through others.
-        fn sides(&self) -> Vec<Nodes> {
+        fn sides_of_voters(&self) -> Vec<Nodes> {
             let mut rest: Nodes = self.voters.all().intersection(&self.up).copied().collect();
             let mut sides = Vec::new();
             while let Some(first) = rest.pop_first() {
@@ -318,7 +338,7 @@ mod tests {
     fn an_even_split_has_no_quorum() {
         let split = connected(4).split(&nodes([1, 2]), &nodes([3, 4]));
         assert!(!split.has_quorum());
-        assert_eq!(split.sides(), [nodes([1, 2]), nodes([3, 4])]);
+        assert_eq!(split.sides_of_voters(), [nodes([1, 2]), nodes([3, 4])]);
         assert!(connected(5).split(&nodes([1, 2]), &nodes([3, 4, 5])).has_quorum());
     }
 
@@ -330,7 +350,7 @@ mod tests {
                 chain.cut(NodeId(a), NodeId(b));
             }
         }
-        assert_eq!(chain.sides().len(), 1);
+        assert_eq!(chain.sides_of_voters().len(), 1);
         assert!(!chain.has_quorum(), "no node of the chain reaches four others directly");
         let mut star = connected(3);
         star.cut(NodeId(1), NodeId(3));
@@ -368,9 +388,9 @@ mod tests {
 
         #[test]
         fn at_most_one_side_has_a_majority(net in networks()) {
-            let enough = net.sides().iter().filter(|side| net.voters.majority(|node| side.contains(&node))).count();
+            let enough = net.sides_of_voters().iter().filter(|side| net.voters.majority(|node| side.contains(&node))).count();
             prop_assert!(enough <= 1);
-            prop_assert_eq!(net.sides().iter().map(Nodes::len).sum::<usize>(), net.voters.all().intersection(&net.up).count());
+            prop_assert_eq!(net.sides_of_voters().iter().map(Nodes::len).sum::<usize>(), net.voters.all().intersection(&net.up).count());
         }
     }
 }

@@ -44,6 +44,8 @@ pub struct Target {
     pub credentials: Credentials,
     /// The group that all calls go to, if one was selected.
     pub group: Option<GroupId>,
+    /// See [`ClusterArgs::ignores_environment`].
+    pub ignores_environment: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,6 +104,12 @@ pub struct ClusterArgs {
     /// Authority to trust when calling with the token in RAFTDECK_TOKEN [env: RAFTDECK_CA] [default: that of --dir or --cluster]
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "cert")]
     pub ca: Option<PathBuf>,
+    /// File with a token, instead of RAFTDECK_TOKEN
+    #[arg(long, global = true, value_name = "FILE", conflicts_with = "cert")]
+    pub token_file: Option<PathBuf>,
+    /// It is a named cluster, to which the credentials of the environment do not belong.
+    #[arg(skip)]
+    pub ignores_environment: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -156,13 +164,23 @@ impl Target {
     /// The cluster that the command line or the environment names.
     pub fn find(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         let mut target = Target::without_certificate(cluster_args)?;
+        target.ignores_environment = cluster_args.ignores_environment;
+        let variable = |name| variable(name).filter(|_| !cluster_args.ignores_environment);
         // A token is never an argument, because other users of the machine can read those.
-        if let Some(token) = variable("RAFTDECK_TOKEN").filter(|_| cluster_args.cert.is_none()) {
+        let token = match &cluster_args.token_file {
+            Some(path) => {
+                target.flags.extend(["--token-file".to_owned(), whole(path)]);
+                let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+                Some(text.trim_start_matches('\u{feff}').trim().to_owned())
+            }
+            None => variable("RAFTDECK_TOKEN").filter(|_| cluster_args.cert.is_none()),
+        };
+        if let Some(token) = token {
             let authorities = target.authorities(cluster_args)?;
             target.credentials = Credentials::with_token(&authorities, &token)?;
             target.flags.extend(["--ca".to_owned(), whole(&authorities)]);
         } else if cluster_args.ca.is_some() {
-            return Err(Failure::Usage("--ca needs a token in RAFTDECK_TOKEN".into()));
+            return Err(Failure::Usage("--ca needs a token in RAFTDECK_TOKEN or --token-file".into()));
         } else if let Some(path) = cluster_args.cert.clone().or_else(|| variable("RAFTDECK_CERT").map(PathBuf::from)) {
             target.credentials = Credentials::load(&Files::beside(&path));
             target.flags.extend(["--cert".to_owned(), whole(&path)]);
@@ -179,7 +197,8 @@ impl Target {
 
     /// The file with the authorities that a caller with a token trusts.
     fn authorities(&self, cluster_args: &ClusterArgs) -> Result<PathBuf, Failure> {
-        if let Some(path) = cluster_args.ca.clone().or_else(|| variable("RAFTDECK_CA").map(PathBuf::from)) {
+        let of_environment = variable("RAFTDECK_CA").filter(|_| !cluster_args.ignores_environment);
+        if let Some(path) = cluster_args.ca.clone().or(of_environment.map(PathBuf::from)) {
             return Ok(path);
         }
         let Some(tls) = self.file.as_ref().and_then(|file| file.tls.as_ref()) else {
@@ -221,7 +240,16 @@ impl Target {
         };
         let members = file.nodes.iter().map(member).collect();
         let (flags, caller, credentials) = (Vec::new(), Caller::default(), Credentials::None);
-        Target { members, file: Some(file), folder: None, flags, caller, credentials, group: None }
+        Target {
+            members,
+            file: Some(file),
+            folder: None,
+            flags,
+            caller,
+            credentials,
+            group: None,
+            ignores_environment: false,
+        }
     }
 
     /// A cluster of which only some api addresses are known.
@@ -237,7 +265,16 @@ impl Target {
         let apis: Vec<&str> = members.iter().map(|member| member.api.as_str()).collect();
         let flags = ["--connect".to_owned(), apis.join(",")].into();
         let (caller, credentials) = (Caller::default(), Credentials::None);
-        Ok(Target { members, file: None, folder: None, flags, caller, credentials, group: None })
+        Ok(Target {
+            members,
+            file: None,
+            folder: None,
+            flags,
+            caller,
+            credentials,
+            group: None,
+            ignores_environment: false,
+        })
     }
 
     pub fn keys(&self) -> Result<Keys, Failure> {

@@ -8,11 +8,13 @@ pub(super) use crate::{cluster::Target, failure::Failure};
 pub(super) use raftdeck_scenario::action::ActionKind;
 
 pub trait Execute {
-    /// Whether the console asks before it runs the command. One that takes nothing away runs at once.
-    const ASKS: bool = true;
-
     /// How it is marked on the timeline of the console.
     const KIND: ActionKind;
+
+    /// Whether the console asks before it runs the command. One that takes nothing away runs at once.
+    fn asks(&self) -> bool {
+        true
+    }
 
     /// Describes what it would do now. Fails if it would be refused.
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure>;

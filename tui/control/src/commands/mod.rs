@@ -3,7 +3,8 @@
 //! The command line and the console parse the same words into the same value. It says what it would do to the quorum, and
 //! runs.
 //!
-//! To add a command, write a file with its arguments and their [`Execute`], and add a line to the list below. Help, parser,
+//! To add a command, write a file with its arguments and their [`Execute`], and add a line to the list below and a word to
+//! [`verbs::table`](crate::verbs::table). Help, parser,
 //! palette and dialog follow from it.
 
 pub mod cluster;
@@ -47,7 +48,7 @@ pub mod members {
     pub mod transfer;
 }
 
-use std::{sync::OnceLock, time::Duration};
+use std::time::Duration;
 
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, parser::ValueSource};
 use raftdeck_scenario::action::ActionKind;
@@ -61,6 +62,10 @@ use crate::{
     cluster::Target,
     failure::{Failure, usage_line},
     text::{format_duration, shell_line},
+    verbs::{
+        Verbs,
+        table::{Kind, Verb},
+    },
 };
 
 pub use self::{
@@ -82,17 +87,23 @@ macro_rules! commands {
             }
         }
 
-        impl Command {
-            pub fn asks(&self) -> bool {
-                match self.arguments { $(Arguments::$name(_) => <$arguments as Execute>::ASKS,)* }
+        impl Arguments {
+            fn asks(&self) -> bool {
+                match self {
+                    $(Arguments::$name(arguments) => arguments.asks(),)*
+                }
             }
 
-            pub fn action(&self) -> ActionKind {
-                match self.arguments { $(Arguments::$name(_) => <$arguments as Execute>::KIND,)* }
+            fn action(&self) -> ActionKind {
+                match self {
+                    $(Arguments::$name(_) => <$arguments as Execute>::KIND,)*
+                }
             }
 
-            pub fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-                match &self.arguments { $(Arguments::$name(arguments) => arguments.preview(cluster),)* }
+            fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+                match self {
+                    $(Arguments::$name(arguments) => arguments.preview(cluster),)*
+                }
             }
         }
     };
@@ -167,7 +178,9 @@ struct Line {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Command {
     words: Vec<String>,
-    arguments: Arguments,
+    pub verb: &'static Verb,
+    /// None for a verb that runs as a program.
+    arguments: Option<Arguments>,
     duration: Option<Duration>,
 }
 
@@ -181,30 +194,63 @@ impl Command {
         let (name, given) = given.subcommand().expect("clap requires one");
         Ok(Command {
             words: words_of(parser.find_subcommand(name).expect("clap found it"), given),
-            arguments: line.arguments,
+            verb: Verb::named(name).ok_or_else(|| format!("{name} does not run in the console"))?,
+            arguments: Some(line.arguments),
             duration: given.try_get_one("lasts").ok().flatten().copied(),
         })
     }
 
-    /// The names of all commands, and what each takes: `kill` and `<NODE>`.
-    pub fn usages() -> &'static [(String, String)] {
-        static USAGES: OnceLock<Vec<(String, String)>> = OnceLock::new();
-        USAGES.get_or_init(|| {
-            let usage = |command: &clap::Command| {
-                let name = command.get_name().to_owned();
-                let usage = command.clone().render_usage().to_string();
-                let takes = usage.split_once(&name).map_or("", |(_, takes)| takes);
-                (name, takes.replace("[OPTIONS]", "").trim().to_owned())
-            };
-            Line::command().get_subcommands().map(usage).collect()
+    /// The same for any verb of the command line.
+    pub fn parse_any(verbs: &Verbs, words: &[&str]) -> Result<Command, String> {
+        if words.first().is_some_and(|name| Arguments::has_subcommand(name) || *name == "pause-node") {
+            return Command::parse(words.iter().copied());
+        }
+        let verb = verbs.check(words)?;
+        Ok(Command {
+            words: words.iter().map(|word| (*word).to_owned()).collect(),
+            verb,
+            arguments: None,
+            duration: None,
         })
     }
 
-    /// The parser of one command, which knows its options.
-    pub fn parser(name: &str) -> Option<clap::Command> {
-        let mut line = Line::command();
-        line.build();
-        line.find_subcommand(name).cloned()
+    /// Whether the console asks before it runs it.
+    pub fn asks(&self) -> bool {
+        let asks = matches!(self.verb.kind, Kind::Asks(_) | Kind::TakesQuorum(_));
+        self.arguments.as_ref().map_or(asks, Arguments::asks)
+    }
+
+    pub fn action(&self) -> ActionKind {
+        self.arguments.as_ref().map_or(ActionKind::Request, Arguments::action)
+    }
+
+    pub fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        match (&self.arguments, self.verb.kind) {
+            (Some(arguments), _) => arguments.preview(cluster),
+            (None, kind @ (Kind::Asks(after) | Kind::TakesQuorum(after))) => Ok(Preview {
+                question: format!("Run {}?", self.title()),
+                after: after.into(),
+                loses_quorum: matches!(kind, Kind::TakesQuorum(_)),
+                ..Preview::default()
+            }),
+            (None, _) => Ok(Preview::default()),
+        }
+    }
+
+    /// Its words for a log: without payloads and values, which may be secrets.
+    pub fn title(&self) -> String {
+        let shown = if self.arguments.is_some() { usize::MAX } else { self.verb.name.split(' ').count() + 1 };
+        let is_shown = |word: &&String| self.arguments.is_some() || !word.starts_with('-');
+        Vec::from_iter(self.words.iter().take(shown).take_while(is_shown).map(String::as_str)).join(" ")
+    }
+
+    /// Whether it is run by [`program::run`](crate::verbs::program::run), and not by [`Command::run`].
+    pub fn is_program(&self) -> bool {
+        self.arguments.is_none()
+    }
+
+    pub async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        self.arguments.as_ref().ok_or("it runs as a program")?.run(target).await
     }
 
     pub fn words(&self) -> &[String] {
@@ -213,16 +259,15 @@ impl Command {
 
     /// The command line that does the same. `flags` name the cluster.
     pub fn line(&self, flags: &[String]) -> String {
-        shell_line(&[&["raftdeck".to_owned()], self.words(), flags].concat())
+        // Behind `--`, the flags would be values.
+        let (options, values) =
+            self.words.split_at(self.words.iter().position(|word| word == "--").unwrap_or(self.words.len()));
+        shell_line(&[&["raftdeck".to_owned()], options, flags, values].concat())
     }
 
     /// What has to be typed before it may take the quorum away: `kill n1`.
     pub fn phrase(&self) -> String {
         self.words.iter().take(2).map(String::as_str).collect::<Vec<_>>().join(" ")
-    }
-
-    pub async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
-        self.arguments.run(target).await
     }
 
     /// How long its effect lasts, if that can be chosen.
@@ -318,12 +363,5 @@ mod tests {
             ["link", "n1", "n2", "--flap", "2s"]
         );
         assert_eq!(Command::parse(["pause-node", "n1"]).unwrap().words(), ["freeze", "n1"]);
-    }
-
-    #[test]
-    fn usages_list_the_arguments_of_each_command() {
-        let usage =
-            |name: &str| Command::usages().iter().find(|(known, _)| known == name).map(|(_, takes)| takes.as_str());
-        assert_eq!((usage("kill"), usage("retry"), usage("fly")), (Some("<NODE>"), Some("[ID]..."), None));
     }
 }

@@ -24,9 +24,10 @@ const POLL_EVERY: Duration = Duration::from_millis(10);
 /// Writes the pid to the first argument and becomes the rest.
 const START: &str = "echo $$ > \"$0.new\" && mv \"$0.new\" \"$0\" && exec \"$@\"";
 
-/// Runs a command and waits for enter after its end. An interrupt is for the command.
-const KEEP: &str =
-    "trap : INT; \"$@\"; printf '\\n%s ended with status %s; enter closes this\\n' \"$0\" \"$?\"; read -r _";
+/// Runs a command, says in the title that it has ended, and waits for enter. An interrupt is for the command.
+const KEEP: &str = "trap : INT; \"$@\"; \
+    printf '\\r\\033[K%s ended with status %s; enter closes this\\n\\033]2;%s down\\007' \"$0\" \"$?\" \"$0\"; \
+    [ -z \"$TMUX\" ] || printf '\\033k%s down\\033\\\\' \"$0\"; read -r _";
 
 const NEW_ID: &str = "<ID>";
 
@@ -338,7 +339,7 @@ mod tests {
             ),
             (
                 "kitty",
-                format!("kitty @ launch --type=tab --tab-title n1 --cwd /d {{id}} --keep-focus --hold {start}"),
+                format!("kitty @ launch --type=tab --cwd /d {{id}} --keep-focus --hold {start}"),
                 "kitty @ focus-window --match id:7",
                 "kitty @ close-window --match id:7",
             ),

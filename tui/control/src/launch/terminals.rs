@@ -50,8 +50,11 @@ pub struct Commands {
     pub close: &'static str,
 }
 
+/// Lets a node name its window.
+const TITLED: &str = "set-option -w -t {id} allow-rename on";
+
 const TMUX: Commands = Commands {
-    open: &["new-window -n {name} -d -P -F #{pane_id} -c {dir} -- {command}"],
+    open: &["new-window -n {name} -d -P -F #{pane_id} -c {dir} -- {command}", TITLED],
     open_first: None,
     open_in_older: None,
     restart: Some("respawn-pane -k -t {id} -c {dir} -- {command}"),
@@ -60,7 +63,7 @@ const TMUX: Commands = Commands {
 };
 
 const OWN_TMUX: Commands = Commands {
-    open: &["new-window -n {name} -t raftdeck: -d -P -F #{pane_id} -c {dir} -- {command}"],
+    open: &["new-window -n {name} -t raftdeck: -d -P -F #{pane_id} -c {dir} -- {command}", TITLED],
     open_first: Some("new-session -s raftdeck -n {name} -x 200 -y 50 -d -P -F #{pane_id} -c {dir} -- {command}"),
     ..TMUX
 };
@@ -76,7 +79,7 @@ const ZELLIJ: Commands = Commands {
 };
 
 const KITTY: Commands = Commands {
-    open: &["launch --type=tab --tab-title {name} --cwd {dir} --keep-focus --hold {command}"],
+    open: &["launch --type=tab --cwd {dir} --keep-focus --hold {command}"],
     open_first: None,
     open_in_older: None,
     restart: None,

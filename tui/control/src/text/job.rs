@@ -21,6 +21,11 @@ pub fn job_output(job: &wire::Job) -> Option<&Bytes> {
     (states::from_number(job.state) == Some(JobState::Completed)).then_some(&job.result)
 }
 
+/// When a job may start, if it waits for that time.
+pub fn job_due_ms(job: &wire::Job) -> Option<u64> {
+    matches!(states::from_number(job.state), Some(JobState::Scheduled | JobState::Retryable)).then_some(job.run_at_ms)
+}
+
 /// Describes an error of a call about one job. The text names the job, even if the node's message does not.
 pub fn job_error(id: u64, error: &ClientError) -> String {
     let text = error.to_string();
@@ -45,7 +50,7 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
         ("key", vec![job.key.clone() + &weight]),
         ("batch", vec![job.batch.clone()]),
         ("needs", vec![job.needs.join(", ")]),
-        ("expires", Vec::from_iter(job.expires_at_ms.map(date_time))),
+        ("expires", Vec::from_iter(job.expires_at_ms.map(|at_ms| date_time(at_ms) + " UTC"))),
         ("after", job.dependencies.iter().map(dependency).collect()),
         ("before", vec![Vec::from_iter(dependents).join(", ")]),
         ("progress", vec![progress_bar(progress.done, progress.total)]),

@@ -7,10 +7,11 @@ pub mod placement;
 pub mod schedules;
 pub mod table;
 pub mod values;
+pub mod zone;
 
 pub use self::{
     excerpt::{add_bytes, excerpt},
-    job::{count_jobs, job_details, job_error, job_output, job_state, progress_bar},
+    job::{count_jobs, job_details, job_due_ms, job_error, job_output, job_state, progress_bar},
     table::Table,
     values::{
         clock, count, day, duration, format_duration, host, ms, now_ms, offset_ms, percent_ppm, shell_line, shell_path,

@@ -1,6 +1,6 @@
 //! Reads and prints durations, times, sizes and percentages.
 //!
-//! All times are UTC: the nodes of a cluster may be in several time zones, and logs have to be comparable.
+//! These times are UTC: the nodes of a cluster may be in several time zones, and logs have to be comparable.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -50,8 +50,11 @@ impl Heal {
 }
 
 impl Execute for Heal {
-    const ASKS: bool = false;
     const KIND: ActionKind = ActionKind::Repair;
+
+    fn asks(&self) -> bool {
+        false
+    }
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let orders = self.orders(cluster)?;

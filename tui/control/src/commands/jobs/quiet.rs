@@ -34,7 +34,7 @@ impl Execute for Quiet {
     fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
         Ok(Preview {
             question: format!("Give worker {} {}?", self.worker, self.gets()),
-            now: "the flow view shows its state".into(),
+            now: format!("it gets {}", if self.off { "no new jobs" } else { "jobs" }),
             after: format!("it gets {}", self.gets()),
             note: "Running jobs continue.".into(),
             undo: format!("quiet {}{}", self.worker, if self.off { "" } else { " --off" }),

@@ -45,15 +45,26 @@ pub struct Restart {
 }
 
 impl Execute for Restart {
-    const ASKS: bool = false;
     const KIND: ActionKind = ActionKind::Start;
 
-    /// The console restarts only nodes that are down: a running one would be stopped without a question.
+    fn asks(&self) -> bool {
+        self.rolling
+    }
+
+    /// The console restarts a single node only if that is down: a running one would be stopped without a question.
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         if !cluster.is_local {
             return Err("the nodes do not run in a folder of this machine: restart them there".into());
         }
-        let Some(name) = &self.node else { return Ok(Preview::default()) };
+        let Some(name) = &self.node else {
+            return Ok(Preview {
+                question: "Restart all nodes, one after the other?".into(),
+                now: cluster.describe(&cluster.network),
+                after: "all nodes run as new processes".into(),
+                note: "Nodes that are down start first. A node stops only while no quorum needs it.".into(),
+                ..Preview::default()
+            });
+        };
         let node = cluster.node(name)?;
         match node.takes_faults {
             Some(_) => Err(format!("{0} is running; kill {0} first", node.name).into()),

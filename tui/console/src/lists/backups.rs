@@ -1,0 +1,22 @@
+//! The backups that were taken, as far as the audit logs have them.
+
+use raftdeck_shared::wire::operator_request::Request;
+
+use super::{
+    audit,
+    declaration::{Does, FormSpec, List, Word, on},
+};
+
+pub(crate) const LIST: List = List {
+    name: "backups",
+    about: "when backups were taken, and by whom",
+    read: Some(|api, request| {
+        Box::pin(audit::read(api, request, |asked| matches!(asked.request, Some(Request::Backup(_)))))
+    }),
+    empty: "none among the last requests (A takes one)",
+    actions: &[on(&["A"], "backup", "take a backup", Does::Form(&TAKE))],
+    ..audit::LIST
+};
+
+pub(crate) const TAKE: FormSpec =
+    FormSpec::new("Take a backup", "backup _", &[("file", Word::Text("on this machine"))]);

@@ -1,0 +1,60 @@
+//! The commands that this console has run, newest first. The page of one has its whole output.
+
+use std::sync::Arc;
+
+use super::{
+    declaration::{Does, List, on},
+    row::{Row, Value, lines},
+    source::Known,
+};
+use crate::style::theme::Tone;
+
+pub(crate) const LIST: List = List {
+    name: "commands",
+    about: "the commands of this console, with their output",
+    columns: &[("age", 1), ("state", 0), ("command", 0), ("output", 0)],
+    known: Some(|Known { outputs, .. }| outputs.iter().rev().map(row).collect()),
+    empty: "none yet (: runs one)",
+    actions: &[on(&["c"], "stop", "stop the command", Does::Stop)],
+    ..List::PLAIN
+};
+
+/// Of one command. Older ones are dropped, and counted.
+const LINES_MAX: usize = 20_000;
+
+/// A command, and what it has printed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Output {
+    pub(crate) act: u64,
+    /// As it is typed after `:`.
+    pub(crate) line: String,
+    pub(crate) at_ms: u64,
+    pub(crate) lines: Arc<Vec<String>>,
+    pub(crate) dropped: u64,
+    /// None while it runs.
+    pub(crate) ended: Option<Result<(), String>>,
+}
+
+impl Output {
+    pub(crate) fn add(&mut self, bytes: &[u8]) {
+        let kept = Arc::make_mut(&mut self.lines);
+        kept.extend(lines(bytes));
+        self.dropped += kept.drain(..kept.len().saturating_sub(LINES_MAX)).len() as u64;
+    }
+}
+
+fn row(output: &Output) -> Row {
+    let (state, tone) = match &output.ended {
+        None => ("runs", Tone::Focus),
+        Some(Ok(())) => ("done", Tone::Good),
+        Some(Err(_)) => ("failed", Tone::Bad),
+    };
+    Row::new(&output.act)
+        .toned("command", &*output.line, Tone::Title)
+        .toned("state", state, tone)
+        .field("age", Value::Age(output.at_ms))
+        .toned("error", output.ended.clone().and_then(Result::err), Tone::Bad)
+        .toned("dropped", (output.dropped > 0).then(|| format!("its first {} lines", output.dropped)), Tone::Warn)
+        .field("output", (!output.lines.is_empty()).then(|| Value::Lines(Arc::clone(&output.lines))))
+        .argument("command", Some(&output.line))
+}

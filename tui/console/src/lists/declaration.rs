@@ -1,0 +1,156 @@
+//! What a list declares.
+
+use raftdeck_shared::identity::Role;
+
+use super::{
+    row::Table,
+    source::{Known, Read},
+};
+use crate::world::filter::{Fields, Takes};
+
+#[derive(Debug)]
+pub(crate) struct List {
+    /// Opens it after `:`.
+    pub(crate) name: &'static str,
+    pub(crate) about: &'static str,
+    /// The name of the view that it is part of.
+    pub(crate) view: &'static str,
+    /// The fields of a row that are shown, each with its weight. If not all fit, the heaviest is left out first, one of weight 0
+    /// never. The page of a row has all its fields.
+    pub(crate) columns: &'static [(&'static str, u8)],
+    /// What a filter can name beside the columns, or more strictly.
+    pub(crate) fields: Fields,
+    pub(crate) scope: Scope,
+    /// Asks the cluster for its rows, once a second while it is shown.
+    pub(crate) read: Option<Read>,
+    /// Its rows as far as they follow from what the console has: until the cluster has answered, and in the past.
+    pub(crate) known: Option<fn(&Known<'_>) -> Table>,
+    /// Asks for one row with more fields than the list has.
+    pub(crate) read_details: Option<Read>,
+    /// Counts the rows that match a filter, on all pages.
+    pub(crate) count: Option<Read>,
+    /// A field of the row under the cursor that is shown below the list.
+    pub(crate) preview: &'static str,
+    /// Who may read it.
+    pub(crate) roles: &'static [Role],
+    /// Stands for its rows if there are none.
+    pub(crate) empty: &'static str,
+    /// What enter does instead of opening the page of the row.
+    pub(crate) open: Option<Does>,
+    pub(crate) actions: &'static [RowAction],
+}
+
+impl PartialEq for List {
+    fn eq(&self, other: &List) -> bool {
+        self.name == other.name
+    }
+}
+
+impl List {
+    pub(super) const PLAIN: List = List {
+        name: "",
+        about: "",
+        view: "admin",
+        columns: &[],
+        fields: &[],
+        scope: Scope::Cluster,
+        read: None,
+        known: None,
+        read_details: None,
+        count: None,
+        preview: "",
+        roles: &Role::ALL,
+        empty: "none",
+        open: None,
+        actions: &[],
+    };
+
+    pub(crate) fn filter_fields(&self) -> Vec<(&'static str, Takes)> {
+        self.fields.iter().copied().chain(self.columns.iter().map(|(name, _)| (*name, Takes::Any))).collect()
+    }
+}
+
+/// What a list is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Cluster,
+    /// The selected group.
+    Group,
+    /// The selected group on the node under the cursor.
+    Replica,
+}
+
+/// A key of a list, which also works on the page of a row.
+#[derive(Debug)]
+pub(crate) struct RowAction {
+    pub(crate) key: &'static [&'static str],
+    /// For the palette and the config file. Its first word is in the footer.
+    pub(crate) name: &'static str,
+    pub(crate) help: &'static str,
+    pub(crate) does: Does,
+}
+
+pub(super) const fn on(key: &'static [&'static str], name: &'static str, help: &'static str, does: Does) -> RowAction {
+    RowAction { key, name, help, does }
+}
+
+/// In a line, `{name}` is that argument of the row. Of several lines with `|` between them, the first counts whose arguments it has.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Does {
+    /// Runs a command line for each marked row, or for the one under the cursor.
+    Each(&'static str),
+    /// Runs one command line with the arguments of all of them.
+    Together(&'static str),
+    /// Runs a command line for the row under the cursor alone.
+    One(&'static str),
+    Form(&'static FormSpec),
+    /// Opens a list with a filter. If it has that filter, removes it.
+    Show(&'static str, &'static str),
+    /// Opens the page of the node `{node}`.
+    Node,
+    /// Shows the cluster at the time `{at_ms}`.
+    Moment,
+    /// Stops the command of the row.
+    Stop,
+}
+
+/// What a form asks for.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct FormSpec {
+    pub(crate) title: &'static str,
+    /// The beginning of the command line. Each `_` is one of the words.
+    pub(crate) line: &'static str,
+    pub(crate) words: &'static [(&'static str, Word)],
+    /// The options that it offers; all if there is none here.
+    pub(crate) options: &'static [&'static str],
+    /// It changes the row under the cursor, whose arguments fill the fields of the same names.
+    pub(crate) edits: bool,
+}
+
+impl FormSpec {
+    pub(crate) const fn new(
+        title: &'static str,
+        line: &'static str,
+        words: &'static [(&'static str, Word)],
+    ) -> FormSpec {
+        FormSpec { title, line, words, options: &[], edits: false }
+    }
+}
+
+/// The kind of a word, which decides its first value and the names that complete it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Word {
+    /// Any text, with a hint.
+    Text(&'static str),
+    /// One of the known names of the kind that its label says.
+    Name,
+    /// Text that is taken with its spaces.
+    Value,
+    /// The same, and it may be empty.
+    Payload,
+    /// The marked node at this place.
+    Node(usize),
+    Marked,
+    /// All other nodes.
+    Others,
+}

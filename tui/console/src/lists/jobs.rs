@@ -1,0 +1,224 @@
+//! The jobs, newest first. The leaders apply the filter, and the history keeps each page.
+
+use std::{sync::Arc, time::Instant};
+
+use raftdeck_control::{
+    commands::jobs::selection::describe_group,
+    text::{job_details, job_due_ms, job_error, job_output, now_ms, progress_bar, span_ms},
+};
+use raftdeck_shared::{
+    ids::JobId,
+    operations::roles::READERS_OF_JOBS,
+    wire::{Job, ListReply, ListRequest},
+};
+
+use super::{
+    declaration::{Does, List, on},
+    row::{Row, Table, Value},
+    source::{Answer, Api, CALL_MAX, Known, Request, SEARCH_MAX},
+};
+use crate::{
+    style::{text::clean, theme::Tone},
+    world::{
+        fact::Fact,
+        jobs::{self, Wanted, state},
+    },
+};
+
+pub(crate) const LIST: List = List {
+    name: "jobs",
+    about: "jobs",
+    view: "jobs",
+    columns: &[
+        ("id", 0),
+        ("state", 0),
+        ("queue", 1),
+        ("handler", 1),
+        ("prio", 5),
+        ("attempt", 3),
+        ("age", 2),
+        ("submitted", 6),
+        ("due", 2),
+        ("ran", 4),
+        ("worker, error", 0),
+    ],
+    fields: jobs::FIELDS,
+    read: Some(|api, request| Box::pin(read(api, request))),
+    known: Some(known),
+    read_details: Some(|api, request| Box::pin(read_details(api, request))),
+    count: Some(|api, request| Box::pin(count(api, request))),
+    roles: READERS_OF_JOBS,
+    empty: "no jobs (s submits one)",
+    actions: &[
+        on(&["c"], "cancel", "cancel the marked jobs, or the one under the cursor", Does::Together("cancel {job}")),
+        on(&["r"], "retry", "retry the marked jobs now, or the one under the cursor", Does::Together("retry {job}")),
+        on(
+            &["f"],
+            "failed",
+            "only discarded jobs, which have failed for good, or all again",
+            Does::Show("jobs", "state:discarded"),
+        ),
+        on(
+            &["m"],
+            "similar",
+            "only jobs with the state and handler of this one",
+            Does::Show("jobs", "state:{state} handler:{handler}"),
+        ),
+        on(
+            &["D"],
+            "purge",
+            "delete the marked finished jobs, or the one under the cursor",
+            Does::Together("purge {job}"),
+        ),
+        on(
+            &["P"],
+            "hold",
+            "suspend waiting jobs, or let them start",
+            Does::Together("unsuspend {suspended} | suspend {job}"),
+        ),
+    ],
+    ..List::PLAIN
+};
+
+/// Most groups of equal jobs that are named above the list.
+const CAUSES_MAX: usize = 4;
+
+fn wanted(request: &Request) -> Wanted {
+    let (queues, handlers) = (request.queues.iter().map(String::as_str), request.handlers.iter().map(String::as_str));
+    jobs::wanted(Some(&request.query.filter), &queues, &handlers)
+}
+
+/// `<17` begins a page after job 17, and `17` with it.
+async fn read(api: Arc<Api>, request: Request) -> Answer {
+    let (wanted, from, begun) = (wanted(&request), &request.query.from, Instant::now());
+    let before_id = from.trim_start_matches('<').parse().unwrap_or(0);
+    let mut list = ListRequest { limit: jobs::PAGE_MAX, before_id, allow_empty: true, ..wanted.request.clone() };
+    let mut page = api.client.list(list.clone(), CALL_MAX).await?;
+    // A node looks at millions of jobs in parts, of which some have no match.
+    while page.jobs.is_empty() && page.more && page.next_before > 0 && begun.elapsed() < SEARCH_MAX {
+        list.before_id = page.next_before;
+        page = api.client.list(list.clone(), CALL_MAX).await?;
+    }
+    if let Ok(first) = from.parse() {
+        let first = api.client.get(JobId(first), 0, CALL_MAX).await.ok().and_then(|reply| reply.job);
+        page.jobs.splice(..0, first.map(|job| Job { payload: Default::default(), result: Default::default(), ..job }));
+    }
+    let page = jobs::clean_page(page);
+    Ok(Table { selection: Some(jobs::selection(&wanted)), ..table(Arc::new(page), now_ms()) })
+}
+
+fn known(Known { world, .. }: &Known<'_>) -> Table {
+    let mut table = world.jobs.clone().map(|page| table(page, world.now.unix_ms)).unwrap_or_default();
+    if let Some(job) = &world.job
+        && let Some(listed) = table.rows.iter_mut().find(|row| row.id == job.id.to_string())
+    {
+        *listed = with_details(listed.clone(), job);
+    }
+    table
+}
+
+pub(crate) fn table(page: Arc<ListReply>, now_ms: u64) -> Table {
+    let next = page.more.then(|| format!("<{}", page.next_before)).filter(|_| page.next_before > 0);
+    let table = Table { next, ..page.jobs.iter().map(|job| row(job, now_ms)).collect() }.as_of(page.applied);
+    let discarded = (page.discarded > 0).then(|| format!("{} discarded (f shows only these)", page.discarded));
+    Table { fact: Some(Fact::Jobs(page)), ..table.noting(Tone::Warn, discarded) }
+}
+
+fn row(job: &Job, now_ms: u64) -> Row {
+    let tone = match state(job) {
+        "running" => Tone::Focus,
+        "completed" => Tone::Good,
+        "retryable" => Tone::Warn,
+        "cancelled" | "discarded" => Tone::Bad,
+        _ => Tone::Plain,
+    };
+    let ran_ms = job.started_at_ms.map(|started_ms| job.ended_at_ms.unwrap_or(now_ms).saturating_sub(started_ms));
+    Row::new(&job.id)
+        .field("id", job.id)
+        .toned("state", state(job), tone)
+        .field("queue", &*job.queue)
+        .field("handler", &*job.handler)
+        .field("prio", job.priority)
+        .field("attempt", format!("{}/{}", job.attempt, job.max_attempts))
+        .field("age", Value::Age(job.submitted_at_ms))
+        .toned("submitted", Value::Time(job.submitted_at_ms), Tone::Dim)
+        .field("due", job_due_ms(job).map(Value::Age))
+        .toned("ran", ran_ms.map(Value::Span), tone)
+        .field("worker, error", remarks(job))
+        .argument("job", Some(job.id))
+        .argument("suspended", (state(job) == "suspended").then_some(job.id))
+        .argument("state", Some(state(job)))
+        .argument("handler", Some(&job.handler))
+        .argument("queue", Some(&job.queue))
+        .argument("priority", Some(job.priority))
+        .argument("attempt", Some(job.attempt))
+        .argument("worker", Some(&job.worker))
+        .argument("node", Some(&job.worker))
+        .argument("error", Some(&job.error))
+        .argument("command", Some(format!("job {}", job.id)))
+}
+
+/// How far a running job is and its worker, what a job waits for, and the last error.
+fn remarks(job: &Job) -> String {
+    let progress = job.progress.clone().filter(|_| job.token.is_some()).unwrap_or_default();
+    let after = match state(job) {
+        "blocked" => format!("after {}", job.waits_for.join(", ")),
+        "available" if !job.needs.is_empty() => format!("needs {}", job.needs.join(", ")),
+        "available" if !job.key.is_empty() => format!("key {}", job.key),
+        _ => String::new(),
+    };
+    let parts =
+        [&progress_bar(progress.done, progress.total), &job.worker, &after, progress.log.last().unwrap_or(&job.error)];
+    Vec::from_iter(parts.into_iter().map(String::as_str).filter(|part| !part.is_empty())).join(" ")
+}
+
+async fn read_details(api: Arc<Api>, request: Request) -> Answer {
+    let id = request.query.from.parse()?;
+    let reply = api.client.get(JobId(id), 0, CALL_MAX).await.map_err(|error| job_error(id, &error))?;
+    Ok(details(reply.job.ok_or_else(|| format!("job {id}: no such job"))?, now_ms()))
+}
+
+pub(crate) fn details(job: Job, now_ms: u64) -> Table {
+    let rows = vec![with_details(row(&job, now_ms), &job)];
+    Table { rows, fact: Some(Fact::Job(Arc::new(jobs::clean_job(job)))), ..Table::default() }
+}
+
+fn with_details(mut row: Row, job: &Job) -> Row {
+    row.fields.retain(|(name, ..)| !matches!(*name, "age" | "due" | "worker, error"));
+    row = row
+        .field("runs at", job_due_ms(job).map(Value::Time))
+        .field("waits for", job.waits_for.join(", "))
+        .field("finished", job.finished_at_ms.map(Value::Time))
+        .field("worker", &*job.worker)
+        .field("token", job.token.or(job.completed_token));
+    for (label, text) in job_details(job) {
+        match row.fields.last_mut() {
+            Some((_, Value::Text(lines), _)) if label.is_empty() => *lines += &format!("\n{text}"),
+            _ => row = row.field(label, text),
+        }
+    }
+    let step = |step: &raftdeck_shared::wire::JobEvent| {
+        let after = span_ms(step.at_ms.saturating_sub(job.submitted_at_ms));
+        clean(&format!("+{after:<6} entry {:<7} attempt {:<3} {}  {}", step.index, step.attempt, step.what, step.note))
+    };
+    let is_cut = job.payload_bytes > job.payload.len() as u64;
+    row.field("history", Vec::from_iter(job.history.iter().map(step)).join("\n"))
+        .toned("error", &*job.error, Tone::Bad)
+        .toned("cut", is_cut.then_some("the history keeps only the beginning of payload and output"), Tone::Warn)
+        .field("payload", Value::block(&job.payload))
+        .toned("output", Value::block(&job.result), Tone::Good)
+        .argument("content", Some(String::from_utf8_lossy(job_output(job).unwrap_or(&job.payload))))
+}
+
+async fn count(api: Arc<Api>, request: Request) -> Answer {
+    let request = wanted(&request).request;
+    let summary = api.client.summarize(request.clone(), CALL_MAX).await?;
+    Ok(counted(request, summary))
+}
+
+pub(crate) fn counted(request: ListRequest, summary: raftdeck_shared::wire::JobSummary) -> Table {
+    let causes = summary.groups.iter().take(CAUSES_MAX);
+    let notes = causes.map(|group| (Tone::Plain, format!("{:>7}  {}", group.jobs, describe_group(group)))).collect();
+    let state = format!("of {}{}", summary.jobs, if summary.incomplete { " or more" } else { "" });
+    Table { notes, state, matching: Some((request, Arc::new(jobs::clean_summary(summary)))), ..Table::default() }
+}

@@ -1,0 +1,91 @@
+//! The nodes as processes on machines. The cluster view has their part in Raft.
+
+use raftdeck_shared::{
+    describe,
+    wire::{MB, Problem},
+};
+
+use super::{
+    declaration::{Does, List, on},
+    row::{Row, Value},
+    source::Known,
+};
+use crate::{
+    style::theme::Tone,
+    world::{World, node::Node},
+};
+
+pub(crate) const LIST: List = List {
+    name: "nodes",
+    about: "nodes with their addresses, versions, memory and disks",
+    columns: &[
+        ("node", 0),
+        ("state", 0),
+        ("api", 1),
+        ("peer", 7),
+        ("version", 2),
+        ("pid", 6),
+        ("up for", 5),
+        ("zone", 4),
+        ("leads", 4),
+        ("memory", 1),
+        ("disk", 1),
+        ("problems", 3),
+    ],
+    known: Some(|Known { world, .. }| world.nodes.iter().map(|node| row(world, node)).collect()),
+    open: Some(Does::Node),
+    actions: &[
+        on(&["K"], "kill", "kill the node under the cursor", Does::One("kill {node}")),
+        on(&["r"], "restart", "restart the node under the cursor", Does::One("restart {node}")),
+        on(
+            &["d"],
+            "drain",
+            "move all replicas off the node, or use it again",
+            Does::One("drain --undo {draining} | drain {node}"),
+        ),
+        on(
+            &["x"],
+            "cut",
+            "cut the marked nodes, or the one under the cursor, from the others",
+            Does::Together("cut {node},"),
+        ),
+        on(&["T"], "transfer", "make the node under the cursor the leader", Does::One("transfer {node}")),
+    ],
+    ..List::PLAIN
+};
+
+pub(crate) fn row(world: &World, node: &Node) -> Row {
+    let row = Row::new(&node.name).name("node", &node.name).argument("copy", Some(&node.api));
+    let Some(status) = node.live_status() else {
+        let state = if world.gone(node) { "gone" } else { "no answer" };
+        return row.toned("state", state, Tone::Bad).field("api", &*node.api).field("peer", &*node.peer);
+    };
+    let is_draining = status.draining.contains(&status.node);
+    let (state, tone) = match status.groups.len() {
+        _ if is_draining => ("draining", Tone::Warn),
+        0 => (describe::role(status.role()), Tone::Good),
+        _ => ("up", Tone::Good),
+    };
+    let leads = status.groups.iter().filter(|group| group.leader == status.node).count() as u64;
+    let memory = status.memory.map(|memory| format!("{} of {} MB", memory.used_bytes / MB, memory.limit_bytes / MB));
+    let disk = status.disk_space.map(|space| format!("{} MB free", space.free_bytes / MB));
+    let problem = |problem: &Problem| format!("{}; {}", problem.detail, problem.cause().remedy());
+    row.toned("state", state, tone)
+        .field("api", &*node.api)
+        .field("peer", &*node.peer)
+        .field("version", &*node.version)
+        .field("pid", status.pid)
+        .field("up for", Value::Span(status.uptime_ms))
+        .field("zone", &*status.zone)
+        .field("leads", (!status.groups.is_empty()).then_some(leads))
+        .field("memory", memory)
+        .field("budget", status.memory.map(|memory| format!("{} MB", memory.budget_bytes / MB)))
+        .toned(
+            "disk",
+            disk,
+            if status.disk_space.is_some_and(|space| space.is_low()) { Tone::Bad } else { Tone::Plain },
+        )
+        .field("running jobs", status.executing)
+        .toned("problems", Vec::from_iter(status.problems.iter().map(problem)).join("\n"), Tone::Bad)
+        .argument("draining", is_draining.then_some(&node.name))
+}

@@ -1,0 +1,225 @@
+//! The state of a list, the same for all of them: what its source has answered, its order, its cursor and its marks.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use raftdeck_shared::ids::GroupId;
+use raftdeck_types::{JobState, Role};
+
+use super::{Model, Source, view::View};
+use crate::{
+    lists::{
+        self,
+        declaration::{List, Scope},
+        row::{Row, Table, Value},
+        source::{Known, Query},
+    },
+    world::fact::Slot,
+};
+
+/// Data that is older says so.
+pub(crate) const FRESH_MS: u64 = 2_000;
+
+/// What a list can ask the cluster for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    Rows,
+    Count,
+    Details,
+}
+
+/// One part of one list: the last question and the last answer.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Feed {
+    pub(crate) asked: Option<(Query, u64)>,
+    /// No answer has come yet.
+    pub(crate) is_open: bool,
+    /// With the time at which it came.
+    pub(crate) answer: Option<(Query, Arc<Table>, u64)>,
+    /// Why the last question has no answer.
+    pub(crate) error: Option<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Listing {
+    /// The id of the row under the cursor. Without one, the cursor is on the first row, whichever that is.
+    pub(crate) cursor: Option<String>,
+    /// Where that row was. If it goes, the cursor stays there.
+    pub(crate) place: usize,
+    pub(crate) marks: BTreeMap<String, Row>,
+    /// All rows that match the filter are marked, also those of other pages.
+    pub(crate) is_all_marked: bool,
+    /// The column to sort by; without one, the order is that of the source.
+    pub(crate) sort: Option<usize>,
+    pub(crate) is_reversed: bool,
+    /// Where each page after the first begins, up to the one that is shown.
+    pub(crate) pages: Vec<String>,
+    pub(crate) feeds: BTreeMap<Part, Feed>,
+}
+
+static UNTOUCHED: Listing = Listing {
+    cursor: None,
+    place: 0,
+    marks: BTreeMap::new(),
+    is_all_marked: false,
+    sort: None,
+    is_reversed: false,
+    pages: Vec::new(),
+    feeds: BTreeMap::new(),
+};
+
+/// The page of a row.
+#[derive(Clone, Debug)]
+pub(crate) struct Page {
+    pub(crate) list: &'static List,
+    pub(crate) id: String,
+    /// The first line that is shown. Beyond the last one that can be first, the page follows its end.
+    pub(crate) top: usize,
+}
+
+/// A list as it is shown.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    pub(crate) table: Arc<Table>,
+    order: Vec<usize>,
+    pub(crate) cursor: usize,
+}
+
+impl Listed {
+    pub(crate) fn len(&self) -> usize {
+        self.order.len()
+    }
+
+    pub(crate) fn get(&self, at: usize) -> Option<&Row> {
+        self.order.get(at).map(|at| &self.table.rows[*at])
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &Row> + Clone {
+        self.order.iter().map(|at| &self.table.rows[*at])
+    }
+}
+
+impl Model {
+    pub(crate) fn listing(&self, list: &List) -> &Listing {
+        self.browse.listings.get(list.name).unwrap_or(&UNTOUCHED)
+    }
+
+    pub(crate) fn listing_mut(&mut self, list: &List) -> &mut Listing {
+        self.browse.listings.entry(list.name).or_default()
+    }
+
+    /// The list that has the keys, or whose row is open. Until a key is pressed, it is the first of its view that has rows.
+    pub(crate) fn list(&self) -> Option<&'static List> {
+        if self.view == View::Page {
+            return self.browse.page.as_ref().map(|page| page.list);
+        }
+        let first = || self.view.lists().find(|list| !self.table(list).rows.is_empty()).or(self.view.lists().next());
+        self.browse.focused.get(&self.view).copied().or_else(first)
+    }
+
+    /// The lists on the screen.
+    pub(crate) fn lists_shown(&self) -> Vec<&'static List> {
+        let is_alone = self.zoom || matches!(self.view, View::Admin | View::Page);
+        if is_alone { Vec::from_iter(self.list()) } else { self.view.lists().collect() }
+    }
+
+    /// Whether the present of a running cluster is shown.
+    pub(crate) fn is_live(&self) -> bool {
+        self.playback.is_none() && matches!(self.source, Source::Cluster)
+    }
+
+    /// What a part of a list is to show now.
+    pub(crate) fn query(&self, list: &List, part: Part) -> Query {
+        let group = self.live.selected.filter(|group| list.scope != Scope::Cluster && *group != GroupId::FIRST);
+        let node =
+            self.live.node(Slot(self.cursor)).filter(|_| list.scope == Scope::Replica).map(|node| node.name.clone());
+        let filter = self.filters.get(list.name).filter(|_| part != Part::Details).cloned().unwrap_or_default();
+        let from = match part {
+            Part::Rows => self.listing(list).pages.last().cloned(),
+            Part::Count => None,
+            Part::Details => self.browse.page.as_ref().map(|page| page.id.clone()),
+        };
+        Query { filter, from: from.unwrap_or_default(), group, node: node.unwrap_or_default() }
+    }
+
+    /// The answer to exactly that, and its age.
+    pub(crate) fn answer(&self, list: &List, part: Part) -> Option<(&Arc<Table>, u64)> {
+        let (query, table, at_ms) = self.listing(list).feeds.get(&part)?.answer.as_ref()?;
+        (self.is_live() && *query == self.query(list, part)).then(|| (table, self.now.run_ms.saturating_sub(*at_ms)))
+    }
+
+    /// Until another filter or page has its answer, the rows before stay.
+    fn table(&self, list: &List) -> Arc<Table> {
+        let (answer, now) = (
+            self.listing(list).feeds.get(&Part::Rows).and_then(|feed| feed.answer.as_ref()),
+            self.query(list, Part::Rows),
+        );
+        match answer.filter(|(query, ..)| self.is_live() && (query.group, &query.node) == (now.group, &now.node)) {
+            Some((_, table, _)) => Arc::clone(table),
+            None => Arc::new(
+                list.known
+                    .map(|known| known(&Known { world: self.shown(), outputs: &self.outputs }))
+                    .unwrap_or_default(),
+            ),
+        }
+    }
+
+    pub(crate) fn listed(&self, list: &List) -> Listed {
+        let (table, listing) = (self.table(list), self.listing(list));
+        let filter = self.filters.get(list.name).filter(|filter| !filter.is_empty());
+        let mut order = Vec::from_iter(
+            (0..table.rows.len()).filter(|at| filter.is_none_or(|filter| table.rows[*at].matches(filter))),
+        );
+        if let Some((column, _)) = listing.sort.map(|at| list.columns[at]) {
+            let value = |at: &usize| table.rows[*at].get(column).map(|(value, _)| value);
+            order.sort_by(|a, b| Value::order(value(a), value(b)));
+        }
+        if listing.is_reversed {
+            order.reverse();
+        }
+        let place = |id: &String| order.iter().position(|at| table.rows[*at].id == *id).unwrap_or(listing.place);
+        let cursor = listing.cursor.as_ref().map_or(0, place).min(order.len().saturating_sub(1));
+        Listed { table, order, cursor }
+    }
+
+    /// The row under the cursor, or the one that is open.
+    pub(crate) fn row(&self) -> Option<Row> {
+        let list = self.list()?;
+        let Some(page) = self.browse.page.as_ref().filter(|_| self.view == View::Page) else {
+            let listed = self.listed(list);
+            return listed.get(listed.cursor).cloned();
+        };
+        let details = self.answer(list, Part::Details).and_then(|(table, _)| table.rows.first().cloned());
+        details.or_else(|| self.table(list).rows.iter().find(|row| row.id == page.id).cloned())
+    }
+
+    /// The known names of a kind of thing, such as `node` or `queue`.
+    pub(crate) fn names(&self, kind: &str) -> Vec<String> {
+        let mut names: Vec<String> = match kind {
+            "node" => {
+                return self
+                    .live
+                    .nodes
+                    .iter()
+                    .filter(|node| !self.live.gone(node))
+                    .map(|node| node.name.clone())
+                    .collect();
+            }
+            "state" => return JobState::ALL.map(|state| state.to_string()).into(),
+            "role" => return Role::ALL.map(|role| role.to_string()).into(),
+            "handler" => self.handlers.clone(),
+            "queue" => self.live.queues().iter().map(|queue| queue.name.clone()).collect(),
+            "worker" | "schedule" | "user" | "key" => Vec::new(),
+            _ => return Vec::new(),
+        };
+        let answers = lists::ALL.iter().filter_map(|list| self.listing(list).feeds.get(&Part::Rows)?.answer.as_ref());
+        for text in answers.flat_map(|(_, table, _)| &table.rows).filter_map(|row| row.given(kind)) {
+            // A worker has several handlers.
+            names.extend(
+                text.split(|c| c == ' ' && kind == "handler").filter(|name| !name.is_empty()).map(str::to_owned),
+            );
+        }
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+}

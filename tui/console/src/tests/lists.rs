@@ -1,0 +1,283 @@
+//! What all lists have: a cursor that stays, filter, sort, marks, pages of details, the age of their data, and the mouse.
+
+use crossterm::event::KeyCode;
+use raftdeck_control::verbs::table::Verb;
+use raftdeck_shared::wire;
+
+use super::{
+    fixture::{TestConsole, UNIX_MS, acts, asks, job, jobs, run, split, status, toast},
+    screens::answer_flow,
+};
+use crate::{
+    lists::{self, declaration::Does, row::Table},
+    model::{
+        Dialog,
+        bindings::Action,
+        listing::Part,
+        msg::{Body, Effect},
+        view::View,
+    },
+};
+
+fn page(ids: impl IntoIterator<Item = u64>) -> wire::ListReply {
+    let jobs: Vec<_> = ids.into_iter().map(|id| wire::Job { id, ..jobs().jobs[0].clone() }).collect();
+    wire::ListReply { more: true, next_before: jobs.last().map_or(0, |job| job.id), jobs, ..Default::default() }
+}
+
+#[test]
+fn each_list_is_in_a_view_and_each_command_of_it_is_a_verb() {
+    for list in lists::ALL {
+        assert!(
+            View::of(list).lists().any(|known| known == *list) && (list.read.is_some() || list.known.is_some()),
+            "{}",
+            list.name
+        );
+        for action in list.actions {
+            match action.does {
+                Does::Each(lines) | Does::Together(lines) | Does::One(lines) => {
+                    assert!(lines.split(" | ").all(|line| Verb::of_line(line).is_some()), "{lines}");
+                }
+                Does::Form(spec) => assert!(Action::Form(spec).verb().is_some(), "{}", spec.line),
+                Does::Show(name, _) => assert!(lists::named(name).is_some(), "{name}"),
+                Does::Node | Does::Moment | Does::Stop => {}
+            }
+        }
+        let mut console = TestConsole::healthy();
+        console.enter(list.name);
+        assert_eq!(console.model.list(), Some(*list));
+    }
+}
+
+#[test]
+fn the_cursor_stays_on_its_job_when_newer_ones_arrive() {
+    let mut console = TestConsole::healthy();
+    console.keys("4");
+    console.list_jobs(page([3, 2, 1]));
+    console.list_jobs(page([4, 3, 2]));
+    assert_eq!(console.cursor(), "4", "until it is moved, it follows the newest");
+    console.keys("j");
+    console.list_jobs(page([5, 4, 3]));
+    assert_eq!(console.cursor(), "3");
+
+    let effects = console.list_jobs(page([9, 8, 7]));
+    assert_eq!((console.cursor(), &*asks(&effects, Part::Rows)[0].1.query.from), ("3".into(), "5"), "its page is held");
+    console.list_jobs(page([5, 4, 3, 2]));
+    assert_eq!(acts(console.keys("cy")), [run(1, "cancel 3")]);
+    console.keys("g");
+    console.list_jobs(page([9, 8, 7]));
+    assert_eq!(console.cursor(), "9");
+}
+
+#[test]
+fn data_that_is_older_than_two_seconds_says_so() {
+    let mut console = TestConsole::healthy();
+    console.keys("4");
+    console.list_jobs(jobs());
+    for (run_ms, says) in [(2_000, false), (2_100, true)] {
+        console.run_ms = run_ms;
+        console.tell(Body::Tick);
+        assert_eq!(console.draw(80, 24).contains("s old"), says);
+    }
+    console.tell(Body::Table("jobs", Part::Rows, Default::default(), Err("no leader".into())));
+    let screen = console.draw(80, 24);
+    assert!(screen.contains("2.1s old: no leader") && screen.contains(" 312 "), "{screen}");
+    console.keys("8");
+    answer_flow(&mut console);
+    assert!(!console.draw(80, 24).contains("s old"));
+}
+
+fn with_queues(names: &[(&str, u64)]) -> TestConsole {
+    let mut console = TestConsole::healthy();
+    let queue =
+        |&(name, available): &(&str, u64)| wire::QueueStatus { name: name.into(), available, ..Default::default() };
+    console.status(wire::NodeStatus { queues: names.iter().map(queue).collect(), ..status(2) });
+    console.keys("5");
+    console
+}
+
+#[test]
+fn a_list_is_filtered_and_sorted_and_its_marked_rows_get_a_command_each() {
+    let mut console = with_queues(&[("-odd", 1), ("mail", 30), ("reports", 200)]);
+    let ids = |console: &TestConsole| {
+        Vec::from_iter(console.model.listed(&lists::queues::LIST).rows().map(|row| row.id.clone()))
+    };
+    console.keys("joo");
+    assert_eq!(
+        (ids(&console), console.cursor()),
+        (["reports", "mail", "-odd"].map(String::from).into(), "mail".into())
+    );
+    console.enter("filter waiting<100");
+    assert_eq!(ids(&console), ["mail", "-odd"]);
+    console.keys("aP");
+    assert!(console.draw(80, 24).contains("And 1 more: pause mail"));
+    assert_eq!(acts(console.keys("y")), [run(1, "pause -- -odd"), run(2, "pause mail")]);
+    console.keys("0/");
+    assert_eq!((toast(&console), console.model.dialog.is_none()), ("this view has nothing to filter", true));
+}
+
+#[test]
+fn schedules_limits_and_workers_have_their_actions() {
+    let mut console = TestConsole::healthy();
+    console.keys("8");
+    answer_flow(&mut console);
+    assert_eq!(acts(console.keys("Py")), [run(1, "schedule pause report")]);
+    console.keys("je0");
+    console.press(KeyCode::Enter);
+    assert_eq!(acts(console.keys("y")), [run(2, "limit mail --running 50")]);
+    assert_eq!(acts(console.keys("jjPy")), [run(3, "quiet --off w1")]);
+}
+
+#[test]
+fn a_key_is_edited_only_if_nothing_of_it_would_be_lost() {
+    let mut console = TestConsole::healthy();
+    console.enter("keys");
+    let key = |key: &'static str, value: Option<&'static str>, lease| wire::KeyRow {
+        whole_key: key.into(),
+        whole_value: value.map(Into::into),
+        lease,
+        ..Default::default()
+    };
+    let keys = vec![
+        key("a b", Some(" x"), 0),
+        key("long", None, 0),
+        key("lines", Some("1\n2"), 0),
+        key("leased", Some("x"), 7),
+    ];
+    console.answer(
+        &lists::keys::LIST,
+        Part::Rows,
+        lists::keys::table(&wire::KeysSummary { keys, ..Default::default() }),
+    );
+    console.keys("e!");
+    console.press(KeyCode::Enter);
+    assert_eq!(acts(console.keys("y")), [run(1, "keys put 'a b' ' x!'")]);
+    for _ in 0..3 {
+        console.keys("je");
+        assert!(
+            console.model.dialog.is_none() && toast(&console).starts_with("this cannot be edited here"),
+            "{}",
+            toast(&console)
+        );
+    }
+}
+
+#[test]
+fn the_page_of_a_job_has_its_time_and_all_its_output() {
+    let mut console = TestConsole::healthy();
+    console.enter("job 312");
+    let result: String = (1..=3000).map(|line| format!("line-{line}\n")).collect();
+    let job = wire::Job { payload: r#"{"to":"a"}"#.into(), result: result.clone().into(), ..job() };
+    console.answer(&lists::jobs::LIST, Part::Details, lists::jobs::details(job.clone(), UNIX_MS));
+    let screen = console.draw(80, 40);
+    assert!(
+        screen.contains("  \"to\": \"a\"") && screen.contains("line-1 ") && screen.contains("more below"),
+        "{screen}"
+    );
+    console.keys("G");
+    assert!(console.draw(80, 24).contains("line-3000"));
+    console.keys("k");
+    assert!(!console.draw(80, 24).contains("line-3000"));
+    assert_eq!(acts(console.keys("y")), [Effect::Copy(result)]);
+
+    console.keys("g");
+    let waiting = wire::Job { state: wire::JobState::Scheduled.into(), run_at_ms: 1_935_817_689_000, ..job };
+    console.answer(&lists::jobs::LIST, Part::Details, lists::jobs::details(waiting, UNIX_MS));
+    assert!(console.draw(80, 24).contains("runs at      2031-05-06 07:08:09 UTC, in 2404d"));
+    console.enter("job 999");
+    let query = console.model.query(&lists::jobs::LIST, Part::Details);
+    console.tell(Body::Table("jobs", Part::Details, query, Err("job 999: no such job".into())));
+    let screen = console.draw(80, 24);
+    assert!(screen.contains("no such job") && !screen.contains("loading") && !screen.contains("line-1"), "{screen}");
+}
+
+/// Clicks on the last place of the screen that has a text.
+fn click(console: &mut TestConsole, text: &str) -> Vec<Effect> {
+    let screen = console.draw(120, 40);
+    let places =
+        screen.lines().zip(0..).filter_map(|(line, row)| Some((line[..line.find(text)?].chars().count(), row)));
+    let (column, row) = places.last().unwrap_or_else(|| panic!("no {text:?} in\n{screen}"));
+    acts(console.tell(Body::Click(column as u16, row)))
+}
+
+#[test]
+fn a_click_selects_and_the_next_one_opens() {
+    let mut console = TestConsole::healthy();
+    click(&mut console, "n3   follower");
+    click(&mut console, "K kill");
+    assert_eq!(click(&mut console, "Do it"), [run(1, "kill n3")]);
+    click(&mut console, "4 jobs");
+    console.list_jobs(jobs());
+    click(&mut console, "309");
+    assert_eq!((console.model.view, console.cursor()), (View::Jobs, "309".into()));
+    click(&mut console, "attempt");
+    assert_eq!(console.model.listed(&lists::jobs::LIST).get(0).unwrap().id, "312");
+    click(&mut console, "309");
+    assert_eq!(console.model.view, View::Page);
+}
+
+#[test]
+fn a_viewer_is_named_and_is_offered_only_what_it_may_do() {
+    let mut console = TestConsole::healthy();
+    let caller = wire::Origin { user: "ann".into(), role: "viewer".into(), ..Default::default() };
+    console.snapshot(wire::NodeStatus { caller: Some(caller), ..status(1) });
+    let screen = console.draw(80, 24);
+    assert!(screen.contains("demo-5") && screen.contains("ann (viewer)") && !screen.contains("K kill"), "{screen}");
+    console.keys("K");
+    assert_eq!(
+        (toast(&console), console.model.dialog.is_none()),
+        ("kill needs the role admin, and ann is viewer", true)
+    );
+    assert_eq!(console.enter("users"), []);
+    assert!(console.draw(80, 24).contains("users needs the role admin"));
+    assert!(console.model.live.nodes[0].last_status().unwrap().caller.is_none(), "a recording does not name the user");
+}
+
+#[test]
+fn the_help_begins_with_the_keys_of_the_view() {
+    let mut console = TestConsole::healthy();
+    console.keys("4");
+    console.answer(&lists::jobs::LIST, Part::Rows, Table::default());
+    console.keys("?");
+    assert!(matches!(console.model.dialog, Some(Dialog::Palette(_))));
+    let screen = console.draw(80, 24);
+    assert!(screen.lines().nth(4).unwrap().contains("cancel") && !screen.contains("kill"), "{screen}");
+}
+
+#[test]
+fn a_partition_has_sides_and_a_quorum_without_a_spare_vote_says_so() {
+    let screen = split().draw(120, 40);
+    assert!(screen.contains("split A: n1 n2 n3 ╳ B: n4") && screen.contains("no vote to spare"), "{screen}");
+}
+
+#[test]
+fn a_small_screen_keeps_the_leader_and_the_node_that_is_down() {
+    let mut console = TestConsole::new(20);
+    for id in 1..=20 {
+        let role = if id == 20 { wire::Role::Leader } else { wire::Role::Follower }.into();
+        console.snapshot(wire::NodeStatus { role, leader: 20, voters: (1..=20).collect(), ..status(id) });
+    }
+    console.lose(13);
+    console.enter("sort name");
+    for (keys, row) in [("", "{}  "), ("\t\t\t", "│ {}"), ("2", " {}")] {
+        for key in keys.chars() {
+            console.press(if key == '\t' { KeyCode::Tab } else { KeyCode::Char(key) });
+        }
+        let screen = console.draw(80, 24);
+        let body = String::from_iter(screen.lines().skip(2));
+        assert!(["n20", "n13"].iter().all(|name| body.contains(&row.replace("{}", name))), "{screen}");
+    }
+}
+
+#[test]
+fn a_node_that_was_removed_is_not_announced() {
+    let mut console = TestConsole::new(3);
+    let address = |node: u64| wire::MemberAddress {
+        node,
+        name: format!("n{node}"),
+        api: format!("127.0.0.1:710{node}"),
+        ..Default::default()
+    };
+    let membership = Some(wire::Membership { voters: (1..=3).collect(), ..Default::default() });
+    console.snapshot(wire::NodeStatus { membership, known: (1..=4).map(address).collect(), ..status(2) });
+    assert_eq!((console.model.live.nodes.len(), console.model.live.events.is_empty()), (3, true));
+}

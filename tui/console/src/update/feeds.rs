@@ -1,0 +1,141 @@
+//! Asks the cluster for what the screen shows, and takes its answers.
+//!
+//! Laws:
+//! - a part of a list has one open question at most, so a slow cluster is not asked more and more;
+//! - the cursor stays on its row. If newer rows would push that off the page, the page stays.
+
+use std::sync::Arc;
+
+use raftdeck_shared::ids::{GroupId, NodeId};
+
+use crate::{
+    lists::{
+        self,
+        declaration::List,
+        row::Table,
+        source::{Query, Request},
+    },
+    model::{Dialog, Model, listing::Part, msg::Effect, view::View},
+    world::{
+        fact::{Fact, Slot},
+        overview,
+    },
+};
+
+const ASK_EVERY_MS: u64 = 750;
+
+/// To count, the leaders look at all jobs.
+const COUNT_EVERY_MS: u64 = 10_000;
+
+/// Asks for all that is due.
+pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
+    if !model.is_live() {
+        return Vec::new();
+    }
+    let mut parts = Vec::new();
+    for list in model.lists_shown() {
+        match model.view {
+            View::Page if list.read_details.is_some() => parts.push((list, Part::Details)),
+            _ if model.filters.get(list.name).is_none_or(|filter| filter.is_empty()) => parts.push((list, Part::Rows)),
+            _ => parts.extend([(list, Part::Rows), (list, Part::Count)]),
+        }
+    }
+    let mut effects = Vec::from_iter(parts.into_iter().filter_map(|(list, part)| ask(model, list, part, ASK_EVERY_MS)));
+    effects.extend(log(model));
+    effects
+}
+
+/// Asks for the names that complete what is being typed.
+pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
+    let is_typed = matches!(model.dialog, Some(Dialog::Form(_) | Dialog::Palette(_))) && model.is_live();
+    let lists = [&lists::queues::LIST, &lists::workers::LIST, &lists::schedules::LIST];
+    lists.into_iter().filter(|_| is_typed).filter_map(|list| ask(model, list, Part::Rows, COUNT_EVERY_MS)).collect()
+}
+
+fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Option<Effect> {
+    let every_ms = match part {
+        Part::Rows => list.read.map(|_| every_ms),
+        Part::Count => list.count.map(|_| COUNT_EVERY_MS),
+        Part::Details => list.read_details.map(|_| every_ms),
+    }?;
+    model.check_role("", list.roles).ok()?;
+    let (query, now_ms) = (model.query(list, part), model.now.run_ms);
+    let feed = model.listing_mut(list).feeds.entry(part).or_default();
+    let is_recent =
+        feed.asked.as_ref().is_some_and(|(asked, at_ms)| *asked == query && now_ms.saturating_sub(*at_ms) < every_ms);
+    if feed.is_open || is_recent {
+        return None;
+    }
+    feed.error.take_if(|_| feed.asked.as_ref().is_some_and(|(asked, _)| *asked != query));
+    (feed.asked, feed.is_open) = (Some((query.clone(), now_ms)), true);
+    let world = &model.live;
+    let live = || world.nodes.iter().filter(|node| node.live());
+    let address = |id: NodeId| live().find(|node| node.id == Some(id)).map(|node| node.api.clone());
+    let servers = match world.groups() {
+        groups if groups.is_empty() => {
+            let best = overview::most_applied(&world.nodes, overview::leader(&world.nodes));
+            vec![best.and_then(|status| address(status.id())).or_else(|| live().next().map(|node| node.api.clone()))]
+        }
+        groups => {
+            groups.iter().map(|group| group.leader.iter().chain(&group.replicas).find_map(|id| address(*id))).collect()
+        }
+    };
+    let nodes = live().map(|node| (node.id.map_or(0, |id| id.0), node.name.clone(), node.api.clone())).collect();
+    let [queues, handlers] =
+        ["queue", "handler"].map(|kind| if query.filter.is_empty() { Vec::new() } else { model.names(kind) });
+    Some(Effect::Ask(list, part, Box::new(Request { query, nodes, servers, queues, handlers })))
+}
+
+fn log(model: &mut Model) -> Option<Effect> {
+    let (slot, log, now_ms) = (Slot(model.cursor), &mut model.browse.log, model.now.run_ms);
+    let is_due = log.asked_run_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) >= ASK_EVERY_MS);
+    let node = model.live.node(slot).filter(|_| model.view == View::Log && log.held.is_none() && is_due)?;
+    log.asked_run_ms = Some(now_ms);
+    Some(Effect::ReadLog { slot, id: node.id?, api: node.api.clone() })
+}
+
+/// Lets everything be asked for again at once, because a command has changed it.
+pub(crate) fn expire(model: &mut Model) {
+    let feeds = model.browse.listings.values_mut().flat_map(|listing| listing.feeds.values_mut());
+    feeds.for_each(|feed| feed.asked = None);
+}
+
+pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answer: Result<Arc<Table>, String>) {
+    let Some(list) = lists::named(name) else { return };
+    let (is_wanted, now_ms) = (query == model.query(list, part), model.now.run_ms);
+    let held = answer
+        .as_ref()
+        .ok()
+        .filter(|_| is_wanted && part == Part::Rows)
+        .and_then(|table| held_page(model, list, table));
+    match answer.as_ref().ok().and_then(|table| table.fact.clone()).filter(|_| is_wanted && held.is_none()) {
+        Some(Fact::Jobs(page)) if model.live.jobs.as_ref() == Some(&page) => {}
+        Some(Fact::Job(job)) if model.live.job.as_ref() == Some(&job) => {}
+        Some(fact) => model.add_fact(fact),
+        None => {}
+    }
+    let listing = model.listing_mut(list);
+    let feed = listing.feeds.entry(part).or_default();
+    feed.is_open = false;
+    match (answer, held) {
+        _ if !is_wanted => {}
+        (_, Some(first)) => listing.pages.push(first),
+        (Ok(table), None) => (feed.answer, feed.error) = (Some((query, table, now_ms)), None),
+        (Err(why), None) => feed.error = Some(why),
+    }
+}
+
+/// Returns the first row of the page that is shown, if a new first page has lost the row of the cursor at its end.
+fn held_page(model: &Model, list: &List, new: &Table) -> Option<String> {
+    let (listing, (old, _)) = (model.listing(list), model.answer(list, Part::Rows)?);
+    let cursor = listing.cursor.as_ref().filter(|_| new.next.is_some() && listing.pages.is_empty())?;
+    let from_cursor = &old.rows[old.rows.iter().position(|row| row.id == *cursor)?..];
+    let has_grown = new.rows.first().is_some_and(|first| old.rows.iter().all(|row| row.id != first.id));
+    (has_grown && from_cursor.iter().all(|row| new.rows.iter().all(|kept| kept.id != row.id)))
+        .then(|| old.rows[0].id.clone())
+}
+
+/// The group of the lists whose scope is the selected one, as an option of a command.
+pub(crate) fn group(model: &Model, list: &List) -> Option<GroupId> {
+    model.query(list, Part::Rows).group
+}

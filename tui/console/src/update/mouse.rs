@@ -1,0 +1,45 @@
+//! What a click does: it selects what was drawn there, and opens what is selected already.
+
+use ratatui::layout::Position;
+
+use super::{actions::act, commands, dialog, groups, rows};
+use crate::model::{Hit, Model, bindings::Action, msg::Effect, view::Pane};
+
+pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
+    let hits = model.last_frame.hits.iter().filter(|(area, _)| area.contains(Position::new(column, row)));
+    let hits = Vec::from_iter(hits.map(|(_, hit)| hit.clone()));
+    let was_focused = hits.iter().all(|hit| !matches!(hit, Hit::Pane(pane) if *pane != model.focus));
+    if let Some(Hit::Pane(pane)) = hits.first().filter(|_| model.dialog.is_none()) {
+        model.focus = *pane;
+    }
+    match hits.last().cloned() {
+        Some(Hit::Button(button)) => return dialog::press(model, button),
+        // The dialog has not been drawn yet.
+        _ if model.dialog.is_some() => {}
+        Some(Hit::Key(key)) => return super::key(model, &key),
+        Some(Hit::Action(action)) => return act(model, action),
+        Some(Hit::Node(slot)) if slot.0 == model.cursor && was_focused => return act(model, Action::Open),
+        Some(Hit::Node(slot)) => (model.cursor, model.is_cursor_placed) = (slot.0, true),
+        Some(Hit::Group(group)) if group == model.live.group() && model.focus == Pane::Groups && was_focused => {
+            return act(model, Action::Open);
+        }
+        Some(Hit::Group(group)) => {
+            let selected = groups::select(model, group).map(|()| Vec::new());
+            return commands::or_notify(model, selected);
+        }
+        Some(Hit::Row(list, id)) => {
+            let is_selected = model.list() == Some(list) && model.listing(list).cursor.as_ref() == Some(&id);
+            rows::show(model, list);
+            model.listing_mut(list).cursor = Some(id);
+            if is_selected {
+                return act(model, Action::Open);
+            }
+        }
+        Some(Hit::Column(list, column)) if model.listing(list).sort == Some(column) => {
+            model.listing_mut(list).is_reversed ^= true
+        }
+        Some(Hit::Column(list, column)) => rows::sort(model, list, Some(column)),
+        Some(Hit::Pane(_)) | None => {}
+    }
+    Vec::new()
+}

@@ -1,0 +1,242 @@
+//! The keys of every list: cursor, pages, marks, order, and the actions that the list declares.
+
+use raftdeck_control::commands::Command;
+
+use super::{commands, feeds, navigation, playback};
+use crate::{
+    lists::{
+        self,
+        declaration::{Does, List},
+        row::Row,
+    },
+    model::{
+        Model,
+        listing::{Page, Part},
+        msg::{ActId, Effect},
+        view::View,
+    },
+    world::filter::Filter,
+};
+
+/// Shows a list, and gives it the keys.
+pub(crate) fn show(model: &mut Model, list: &'static List) {
+    model.browse.focused.insert(View::of(list), list);
+    if model.view != View::of(list) {
+        navigation::go(model, View::of(list));
+    }
+}
+
+/// Gives the keys to the list that is so many places further in its view.
+pub(crate) fn turn(model: &mut Model, list: &List, by: isize) {
+    let all =
+        Vec::from_iter(model.view.lists().filter(|other| *other == list || model.check_role("", other.roles).is_ok()));
+    let at = all.iter().position(|other| *other == list).unwrap_or_default();
+    model.unmark();
+    show(model, all[(at + all.len()).saturating_add_signed(by) % all.len()]);
+}
+
+/// Puts the cursor on a row.
+pub(crate) fn select(model: &mut Model, list: &List, at: usize) {
+    let listed = model.listed(list);
+    let at = at.min(listed.len().saturating_sub(1));
+    let listing = model.listing_mut(list);
+    if let Some(row) = listed.get(at) {
+        (listing.cursor, listing.place) = (Some(row.id.clone()), at);
+    }
+}
+
+/// If the row of a cursor has gone, the cursor takes the one in its place.
+pub(crate) fn settle(model: &mut Model) {
+    for list in model.lists_shown() {
+        let is_loading = list.read.is_some() && model.is_live() && model.answer(list, Part::Rows).is_none();
+        if model.listing(list).cursor.is_some() && !is_loading && model.view != View::Page {
+            select(model, list, model.listed(list).cursor);
+        }
+    }
+}
+
+/// Moves by some rows. Beyond the ends of a page are the other pages, and beyond those the other lists on the screen.
+pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
+    let (listed, shown) = (model.listed(list), model.lists_shown());
+    let is_at_end = if by < 0 { listed.cursor == 0 } else { listed.cursor + 1 >= listed.len() };
+    let is_loaded = model.answer(list, Part::Rows).is_some();
+    let at = shown.iter().position(|other| *other == list).unwrap_or_default();
+    let has_rows = |other: &&&List| model.listed(other).len() > 0;
+    let beside =
+        if by < 0 { shown[..at].iter().rfind(has_rows) } else { shown[at + 1..].iter().find(has_rows) }.copied();
+    let listing = model.listing_mut(list);
+    let is_beyond = is_at_end && by != isize::MAX;
+    match (&listed.table.next, beside) {
+        _ if by == isize::MIN => (listing.cursor, listing.pages) = (None, Vec::new()),
+        // The rows that are shown are still those of the page before.
+        _ if !is_loaded && by > 0 && listing.cursor.as_deref() == Some("") => {}
+        (Some(next), _) if is_beyond && by > 0 => {
+            listing.pages.extend(is_loaded.then(|| next.clone()));
+            (listing.cursor, listing.place) = (Some(String::new()), 0);
+        }
+        _ if is_beyond && by < 0 && !listing.pages.is_empty() => {
+            listing.pages.pop_if(|_| is_loaded);
+            listing.place = usize::MAX;
+        }
+        (_, Some(beside)) if is_beyond => {
+            model.unmark();
+            show(model, beside);
+            select(model, beside, if by < 0 { usize::MAX } else { 0 });
+        }
+        _ => select(model, list, listed.cursor.saturating_add_signed(by)),
+    }
+}
+
+/// Goes back to the first page and its first row. Returns whether it was on another page.
+pub(crate) fn restart(model: &mut Model, list: &List) -> bool {
+    let listing = model.listing_mut(list);
+    (listing.cursor, listing.is_all_marked) = (None, false);
+    !std::mem::take(&mut listing.pages).is_empty()
+}
+
+/// Marks the row under the cursor, or removes its mark, and moves to the next.
+pub(crate) fn mark(model: &mut Model, list: &List) {
+    let (Some(row), at) = (model.row(), model.listed(list).cursor) else { return };
+    let listing = model.listing_mut(list);
+    listing.is_all_marked = false;
+    if listing.marks.remove(&row.id).is_none() {
+        listing.marks.insert(row.id.clone(), row);
+    }
+    select(model, list, at + 1);
+}
+
+/// Marks all rows that match the filter, or removes the marks.
+pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
+    let (listed, has_pages) = (model.listed(list), model.listed(list).table.selection.is_some());
+    if has_pages {
+        selection(model, list)?;
+    }
+    let was_all = model.listing(list).is_all_marked || model.listing(list).marks.len() == listed.len();
+    model.unmark();
+    let listing = model.listing_mut(list);
+    listing.is_all_marked = has_pages && !was_all;
+    listing.marks = listed.rows().filter(|_| !has_pages && !was_all).map(|row| (row.id.clone(), row.clone())).collect();
+    Ok(())
+}
+
+fn selection(model: &Model, list: &List) -> Result<Vec<String>, String> {
+    let answer = model.answer(list, Part::Rows).and_then(|(table, _)| table.selection.clone());
+    answer.unwrap_or_else(|| Err(format!("the {} that match have not come yet", list.name)))
+}
+
+/// Sorts by a column, or as the source does.
+pub(crate) fn sort(model: &mut Model, list: &List, column: Option<usize>) {
+    let listing = model.listing_mut(list);
+    (listing.sort, listing.is_reversed) = (column.filter(|column| *column < list.columns.len()), false);
+}
+
+/// Opens the page of a row.
+pub(crate) fn open_page(model: &mut Model, list: &'static List, id: String) {
+    model.filters.remove(View::Page.name());
+    model.browse.page = Some(Page { list, id, top: 0 });
+    navigation::go(model, View::Page);
+}
+
+/// Opens the page of the row under the cursor, on which the cursor then stays.
+pub(crate) fn details(model: &mut Model, list: &'static List) {
+    if let Some(row) = model.row().filter(|_| model.view != View::Page) {
+        select(model, list, model.listed(list).cursor);
+        open_page(model, list, row.id);
+    }
+}
+
+/// Runs an action of a list.
+pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<Vec<Effect>, String> {
+    let row = model.row();
+    let none = || format!("no row of {} under the cursor", list.name);
+    let argument = |name| row.as_ref().and_then(|row| row.given(name)).ok_or_else(none);
+    match does {
+        Does::Each(line) | Does::Together(line) | Does::One(line) => {
+            let lines = lines(model, list, does, line)?;
+            let parse = |words: &Vec<String>| {
+                Command::parse_any(&model.verbs, &Vec::from_iter(words.iter().map(String::as_str)))
+            };
+            let commands = lines.iter().map(parse).collect::<Result<_, _>>()?;
+            return commands::ask(model, commands, None);
+        }
+        Does::Form(spec) => {
+            let row = if spec.edits { Some(row.as_ref().ok_or_else(none)?) } else { None };
+            if let Some(why) = row.and_then(|row| row.given("not editable")) {
+                return Err(format!("this cannot be edited here: {why}"));
+            }
+            let group = feeds::group(model, list).map(|group| group.0.to_string());
+            let given = |name: &str| {
+                row.and_then(|row| row.given(name)).map(str::to_owned).or(group.clone().filter(|_| name == "group"))
+            };
+            commands::open_form(model, spec, given)?;
+        }
+        Does::Show(name, filter) => {
+            let words = fill(filter, &row.unwrap_or_default()).ok_or_else(none)?;
+            let (to, text) = (
+                lists::named(name).ok_or_else(none)?,
+                Vec::from_iter(words.into_iter().map(|(word, _)| word)).join(" "),
+            );
+            let is_shown = to == list && model.filter().is_some_and(|filter| filter.text == text);
+            model.filters.insert(to.name, Filter::new(if is_shown { "" } else { &text }, &to.filter_fields())?);
+            restart(model, to);
+            show(model, to);
+        }
+        Does::Node => {
+            model.cursor = model.live.called(argument("node")?).ok_or_else(none)?.0;
+            navigation::go(model, View::Log);
+        }
+        Does::Moment => {
+            let (at_ms, (_, end)) =
+                argument("at_ms")?.parse::<u64>().ok().zip(model.history.span()).ok_or_else(none)?;
+            playback::to(model, end.run_ms.saturating_sub(end.unix_ms.saturating_sub(at_ms)));
+            navigation::go(model, View::Cluster);
+        }
+        Does::Stop => return commands::stop(model, ActId(row.and_then(|row| row.id.parse().ok()).ok_or_else(none)?)),
+    }
+    Ok(Vec::new())
+}
+
+/// The command lines of an action for the marked rows, or for the one under the cursor.
+fn lines(model: &Model, list: &List, does: Does, line: &str) -> Result<Vec<Vec<String>>, String> {
+    let (listing, takes_marks) = (model.listing(list), model.view != View::Page && !matches!(does, Does::One(_)));
+    if listing.is_all_marked && takes_marks {
+        let verb = line.rsplit("| ").next().unwrap_or(line).split(' ').take(1).map(str::to_owned);
+        return Ok(vec![verb.chain(selection(model, list)?).collect()]);
+    }
+    let rows = match takes_marks && !listing.marks.is_empty() {
+        true => listing.marks.values().cloned().collect(),
+        false if !line.contains('{') => vec![Row::default()],
+        false => vec![model.row().ok_or_else(|| format!("no row of {} under the cursor", list.name))?],
+    };
+    // Each line is its own words, and those of its rows.
+    let mut lines: Vec<(Vec<String>, Vec<String>)> = Vec::new();
+    for row in &rows {
+        let words = line.split(" | ").find_map(|line| fill(line, row)).ok_or("its name cannot be part of a command")?;
+        let (values, own): (Vec<_>, Vec<_>) = words.into_iter().partition(|(_, is_value)| *is_value);
+        let [values, own] = [values, own].map(|words| Vec::from_iter(words.into_iter().map(|(word, _)| word)));
+        match lines.iter_mut().find(|(same, _)| matches!(does, Does::Together(_)) && *same == own) {
+            Some((_, all)) => all.extend(values),
+            None => lines.push((own, values)),
+        }
+    }
+    let whole = |(mut own, values): (Vec<String>, Vec<String>)| {
+        own.extend(feeds::group(model, list).map(|group| format!("--group={}", group.0)));
+        own.extend(values.iter().any(|value| value.starts_with('-')).then(|| "--".to_owned()));
+        own.extend(if line.ends_with(',') { vec![values.concat().trim_end_matches(',').to_owned()] } else { values });
+        own
+    };
+    Ok(lines.into_iter().map(whole).collect())
+}
+
+/// Puts the arguments of a row into a line. Returns each word, and whether it begins with one. None if the row lacks one.
+fn fill(line: &str, row: &Row) -> Option<Vec<(String, bool)>> {
+    let word = |word: &str| {
+        let Some((before, (name, after))) =
+            word.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?)))
+        else {
+            return Some((word.to_owned(), false));
+        };
+        Some((format!("{before}{}{after}", row.given(name)?), before.is_empty()))
+    };
+    line.split(' ').map(word).collect()
+}

@@ -1,0 +1,246 @@
+//! Draws lists: those of a view one below the other, or one of them alone.
+
+use raftdeck_control::text::{count, span_ms};
+use ratatui::layout::Rect;
+
+use super::{
+    canvas::{Canvas, Line, Span, window},
+    depth, in_group,
+};
+use crate::{
+    lists::{
+        declaration::{List, Scope},
+        row::{Row, Value},
+    },
+    model::{
+        Hit, Model, Source,
+        bindings::Action,
+        listing::{FRESH_MS, Listed, Part},
+        view::View,
+    },
+    style::{
+        text::{clean, fit, width},
+        theme::Tone,
+    },
+};
+
+/// The greatest width of a column while others need the room, and the least one to which it is cut.
+const COLUMN_MAX: usize = 28;
+const COLUMN_MIN: usize = 14;
+
+/// The widths of the columns follow from so many rows around the cursor.
+const MEASURED_MAX: usize = 200;
+
+pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
+    let (shown, focus) = (model.lists_shown(), model.list());
+    let mut top = if model.view == View::Queues { depth::draw(model, canvas.below(0)) } else { 0 };
+    if model.view.lists().count() > shown.len() {
+        top = siblings(model, canvas.below(0));
+    }
+    let lists = Vec::from_iter(shown.into_iter().map(|list| (list, model.listed(list))));
+    // A list needs its title. The other rows go to them in turn, more to the one that has the keys, and what none wants to the last.
+    let wanted = Vec::from_iter(
+        lists
+            .iter()
+            .map(|(list, listed)| 1 + notes(model, list, listed).len() + listed.len() + usize::from(listed.len() > 0)),
+    );
+    let (mut heights, mut left) = (vec![1; lists.len()], canvas.height().saturating_sub(top + 1 + lists.len()));
+    while left > 0 {
+        let needy = (0..lists.len()).filter(|at| heights[*at] < wanted[*at]);
+        let share = |at: &usize| if Some(lists[*at].0) == focus { heights[*at] } else { 2 * heights[*at].max(2) - 3 };
+        let next = needy.min_by_key(share).unwrap_or(lists.len() - 1);
+        heights[next] += 1;
+        left -= 1;
+    }
+    for (at, ((list, listed), height)) in lists.iter().zip(heights).enumerate() {
+        let area = Rect { height: height as u16 + 1, ..canvas.below(top).area };
+        let is_focused = Some(*list) == focus;
+        let mut part = canvas.part(area).with_frames(Tone::Dim, if is_focused { Tone::Focus } else { Tone::Title });
+        part.drawn.hits.push((area, Hit::Action(Action::List(list))));
+        one(model, list, listed, is_focused, part.below(0));
+        if at > 0 {
+            let [left, right] = model.skin.glyphs.joints;
+            part.text_at(0, 0, Tone::Dim, left);
+            part.text_at(part.width() - 1, 0, Tone::Dim, right);
+        }
+        top += height;
+    }
+}
+
+/// Names the lists of a view that shows one of them. Returns the rows that this takes.
+fn siblings(model: &Model, mut canvas: Canvas<'_>) -> usize {
+    let mut line = Line::default();
+    for list in model.view.lists().filter(|list| model.allows(Action::List(list))) {
+        let tone = if model.list() == Some(list) { Tone::Cursor } else { Tone::Dim };
+        canvas.hit(0, line.width() + 1..line.width() + 1 + list.name.len(), Hit::Action(Action::List(list)));
+        line.extend([Span::raw(" "), model.skin.span(tone, list.name)]);
+    }
+    canvas.line(0, line);
+    1
+}
+
+/// Says what is wrong with a part of a list: it is refused, missing or old.
+pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, String)> {
+    if !model.is_live() {
+        let when = if matches!(model.source, Source::Cluster) {
+            "the past does not have them (L shows now)"
+        } else {
+            "only a running cluster has them"
+        };
+        return list.known.is_none().then(|| (Tone::Dim, when.into()));
+    }
+    if let Err(why) = model.check_role(list.name, list.roles) {
+        return Some((Tone::Warn, why));
+    }
+    let feed = model.listing(list).feeds.get(&part)?;
+    let last_ms = feed.answer.as_ref().map(|(.., at_ms)| model.now.run_ms.saturating_sub(*at_ms));
+    let age_ms = model.answer(list, part).map(|(_, age_ms)| age_ms).or(last_ms.filter(|_| part == Part::Rows));
+    let old = age_ms.filter(|age_ms| *age_ms > FRESH_MS).map(|age_ms| format!("{} old", span_ms(age_ms)));
+    match (old, &feed.error) {
+        (Some(old), Some(why)) => Some((Tone::Bad, format!("{old}: {why}"))),
+        (Some(old), None) => Some((Tone::Warn, format!("{old}: waiting for the cluster"))),
+        (None, Some(why)) => Some((Tone::Bad, why.clone())),
+        (None, None) => age_ms.is_none().then(|| (Tone::Dim, "loading".into())),
+    }
+}
+
+/// The lines above the rows. What a list without rows has to say is in its title.
+fn notes(model: &Model, list: &List, listed: &Listed) -> Vec<(Tone, String)> {
+    let trouble = trouble(model, list, Part::Rows).filter(|(tone, _)| *tone != Tone::Dim);
+    let counted = model.answer(list, Part::Count).into_iter().flat_map(|(table, _)| &table.notes);
+    trouble
+        .into_iter()
+        .chain(listed.table.notes.iter().chain(counted).map(|(tone, text)| (*tone, clean(text))))
+        .collect()
+}
+
+/// Names a list or the page of a row, with the group and the node that it is about.
+pub(super) fn title(model: &Model, list: &List, name: &str) -> String {
+    let name = format!("{}{}", name[..1].to_uppercase(), &name[1..]);
+    match list.scope {
+        Scope::Cluster => name,
+        Scope::Group => in_group(model, &name),
+        Scope::Replica => in_group(model, &format!("{name} of {}", model.query(list, Part::Rows).node)),
+    }
+}
+
+fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
+    let (listing, filter) = (model.listing(list), model.filters.get(list.name).filter(|filter| !filter.is_empty()));
+    let notes = notes(model, list, listed);
+    let empty = match trouble(model, list, Part::Rows) {
+        _ if listed.len() > 0 => String::new(),
+        Some((Tone::Dim, text)) => text,
+        Some(_) => String::new(),
+        None if listed.table.next.is_some() => "no match so far (down looks further)".into(),
+        None if filter.is_some() => format!("no matching {} (esc clears the filter)", list.name),
+        None => list.empty.into(),
+    };
+    let more = if listed.table.next.is_some() { "+" } else { "" };
+    let state = [
+        filter.map(|filter| format!("/{}", filter.text)),
+        Some(empty.clone()).filter(|_| canvas.height() < 3),
+        (listed.len() > 0).then(|| count(listed.len(), "row").replacen(' ', &format!("{more} "), 1)),
+        model.answer(list, Part::Count).map(|(table, _)| table.state.clone()),
+        (!listing.pages.is_empty()).then(|| "further down (g: top)".into()),
+        listing.sort.map(|at| format!("by {}", list.columns[at].0)),
+        listing.is_reversed.then(|| "reversed".into()),
+        Some(clean(&listed.table.state)),
+    ];
+    let state = Vec::from_iter(state.into_iter().flatten().filter(|part| !part.is_empty())).join("  ");
+    let mut canvas = canvas.frame(&title(model, list, list.name), Tone::Dim, &state);
+    let (above, room) = (
+        notes.len().min(if listed.len() > 0 { canvas.height() / 2 } else { usize::MAX }),
+        canvas.width().saturating_sub(1),
+    );
+    canvas.lines(
+        notes
+            .iter()
+            .take(above)
+            .map(|(tone, text)| model.skin.span(*tone, format!(" {}", fit(text, room, false))).into()),
+    );
+    let mut canvas = canvas.below(above);
+    if listed.len() == 0 {
+        return canvas.text(0, Tone::Dim, &format!(" {empty}"));
+    }
+    let (zone, now_ms) = (model.skin.zone, model.shown().now.unix_ms);
+    let preview = listed
+        .get(listed.cursor)
+        .and_then(|row| row.get(list.preview))
+        .map(|(value, _)| value.whole(zone, now_ms))
+        .unwrap_or_default();
+    let below = if preview.is_empty() { 0 } else { (preview.len() + 1).min(canvas.height() / 3) };
+    let tones = [Tone::Dim].into_iter().chain(std::iter::repeat(Tone::Plain));
+    let lines = tones.zip(preview.iter()).map(|(tone, text)| model.skin.span(tone, format!("  {text}")).into());
+    canvas.below(canvas.height() + 1 - below).lines(lines);
+    table(model, list, listed, is_focused, canvas.above(below));
+}
+
+/// A column that is shown.
+struct Column {
+    at: usize,
+    width: usize,
+    is_number: bool,
+}
+
+fn table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
+    let (skin, listing) = (&model.skin, model.listing(list));
+    let cell = |row: &Row, at: usize| {
+        let (value, tone) = row.get(list.columns[at].0).unwrap_or((&Value::None, Tone::Plain));
+        (value.brief(skin.zone, model.shown().now.unix_ms), tone)
+    };
+    let measured = listed.rows().skip(window(listed.len(), MEASURED_MAX, listed.cursor)).take(MEASURED_MAX);
+    let measure = |(at, (name, weight)): (usize, &(&str, u8))| {
+        let widest =
+            measured.clone().map(|row| width(&cell(row, at).0)).max().filter(|widest| *widest > 0 || *weight == 0)?;
+        let is_number = measured.clone().filter_map(|row| row.get(name)).any(|(value, _)| value.is_number());
+        Some(Column { at, width: widest.max(name.len()), is_number })
+    };
+    let columns =
+        fitted(list, list.columns.iter().enumerate().filter_map(measure).collect(), canvas.width().saturating_sub(2));
+    let has_head = canvas.height() > 1;
+    let mut head = Line::from("  ");
+    for Column { at, width, is_number } in columns.iter().filter(|_| has_head) {
+        canvas.hit(0, head.width()..head.width() + width, Hit::Column(list, *at));
+        head.push_span(skin.span(
+            if listing.sort == Some(*at) { Tone::Key } else { Tone::Dim },
+            fit(list.columns[*at].0, *width, *is_number) + " ",
+        ));
+    }
+    canvas.line(0, head);
+    let mut canvas = canvas.below(has_head.into());
+    let start = window(listed.len(), canvas.height(), listed.cursor);
+    for (line, row) in listed.rows().skip(start).take(canvas.height()).enumerate() {
+        let is_chosen = is_focused && start + line == listed.cursor;
+        let is_marked = listing.is_all_marked || listing.marks.contains_key(&row.id);
+        let marks = [
+            Span::raw(if is_chosen { skin.glyphs.cursor } else { " " }),
+            skin.span(Tone::You, if is_marked { skin.glyphs.marked } else { " " }),
+        ];
+        let cells = columns.iter().flat_map(|column| {
+            let (text, tone) = cell(row, column.at);
+            [skin.span(tone, fit(&text, column.width, column.is_number)), Span::raw(" ")]
+        });
+        canvas.line(line, Line::from_iter(marks.into_iter().chain(cells)));
+        canvas.hit(line, 0..usize::MAX, Hit::Row(list, row.id.clone()));
+        if is_chosen {
+            canvas.cursor(line);
+        }
+    }
+}
+
+/// Leaves out columns by their weight, and then cuts the widest, until they fit. The last one may always be cut.
+fn fitted(list: &List, mut columns: Vec<Column>, room: usize) -> Vec<Column> {
+    let last = list.columns.len() - 1;
+    let least = |column: &Column| column.width.min(if column.at == last { COLUMN_MIN + 6 } else { COLUMN_MAX });
+    while columns.iter().map(|column| least(column) + 1).sum::<usize>() > room + 1 {
+        let heaviest = (0..columns.len()).max_by_key(|at| list.columns[columns[*at].at].1);
+        let Some(heaviest) = heaviest.filter(|at| list.columns[columns[*at].at].1 > 0) else { break };
+        columns.remove(heaviest);
+    }
+    let total: usize = columns.iter().map(|column| column.width + 1).sum();
+    for _ in room + 1..total {
+        let widest = columns.iter_mut().max_by_key(|column| (column.width > least(column), column.width));
+        widest.into_iter().for_each(|column| column.width = column.width.saturating_sub(1));
+    }
+    columns
+}

@@ -1,0 +1,74 @@
+//! The page of a row: all its fields with all their lines, wrapped.
+
+use std::sync::Arc;
+
+use super::{
+    canvas::{Canvas, Line},
+    list::{title, trouble},
+};
+use crate::{
+    model::{Model, listing::Part},
+    style::{
+        text::{fit, fold},
+        theme::Tone,
+    },
+};
+
+/// Cells of a label, with the spaces around it.
+const LABEL: usize = 14;
+
+pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
+    let Some(page) = &model.browse.page else { return };
+    let (skin, list, row) = (&model.skin, page.list, model.row());
+    let whole = |(label, value, tone): &(&'static str, crate::lists::row::Value, Tone)| {
+        (*label, *tone, value.whole(skin.zone, model.shown().now.unix_ms))
+    };
+    let mut fields = Vec::from_iter(row.iter().flat_map(|row| &row.fields).map(whole));
+    if let Some(filter) = model.filter() {
+        for (label, _, lines) in &mut fields {
+            *lines = Arc::new(
+                lines.iter().filter(|line| filter.wants(&format!("{label} {line}"), |_| None)).cloned().collect(),
+            );
+        }
+    }
+    let part = if list.read_details.is_some() { Part::Details } else { Part::Rows };
+    let gone = row.is_none().then(|| (Tone::Warn, format!("it is not among the {} of this moment", list.name)));
+    let trouble = trouble(model, list, part).or(gone).filter(|(tone, _)| row.is_none() || *tone != Tone::Dim);
+    fields.splice(..0, trouble.map(|(tone, text)| ("", tone, Arc::new(vec![text]))));
+
+    // An output is made for the whole width of a terminal.
+    let indent = |label: &str| if label == "output" && list.name == "commands" { 0 } else { LABEL };
+    let (width, height) = (canvas.width().saturating_sub(2), canvas.height().saturating_sub(2));
+    let lines = || {
+        fields.iter().flat_map(|(label, tone, lines)| {
+            lines.iter().enumerate().map(move |(at, line)| (*label, at == 0, *tone, line))
+        })
+    };
+    let all: usize = fields.iter().map(|(.., lines)| lines.len()).sum();
+    let mut used = 0;
+    let fit_at_end = lines().rev().take_while(|(label, .., line)| {
+        used += fold(line, width.saturating_sub(indent(label))).len();
+        used <= height
+    });
+    let top_max = all.saturating_sub(fit_at_end.count().max(1));
+    let top = page.top.min(top_max);
+    let filter = model.filter().map_or(String::new(), |filter| format!("/{}  ", filter.text));
+    let place = if top_max == 0 {
+        String::new()
+    } else {
+        format!("line {} of {all}{}", top + 1, if top < top_max { ", more below" } else { "" })
+    };
+    let name = row
+        .as_ref()
+        .and_then(|row| row.fields.first())
+        .map_or(page.id.clone(), |(_, value, _)| value.brief(skin.zone, 0));
+    let name = format!("{}: {}", title(model, list, list.name), fit(&name, 40, false).trim_end());
+    canvas.drawn.top_max = Some(top_max);
+    let rows = lines().skip(top).flat_map(|(label, is_first, tone, line)| {
+        fold(line, width.saturating_sub(indent(label))).into_iter().enumerate().map(move |(at, text)| {
+            let shown = if is_first && at == 0 { format!(" {label}") } else { String::new() };
+            Line::from(vec![skin.span(Tone::Dim, fit(&shown, indent(label), false)), skin.span(tone, text)])
+        })
+    });
+    canvas.frame(&name, Tone::Dim, &(filter + &place)).lines(rows);
+}

@@ -1,0 +1,179 @@
+//! The lists of the console in a real terminal, while the cluster has work: they follow it, and agree with `--json`.
+
+use std::{
+    fs,
+    process::{Child, Stdio},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use raftdeck_shared::worker::{Options, Worker};
+use raftdeck_test_support::cluster::Cluster;
+use serde_json::Value;
+
+use super::terminal::{Terminal, console};
+
+const FRESH_WITHIN: Duration = Duration::from_secs(2);
+
+/// Other tests may hold up a change or two. A list that has stopped shows none.
+const CHANGES_MAX: u64 = 4;
+
+/// A command that ends with the test.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn spawn(cluster: &Cluster, line: &str) -> Running {
+    let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
+    Running(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
+}
+
+fn json(cluster: &Cluster, line: &str) -> Value {
+    serde_json::from_str(&cluster.run(&format!("{line} --json"))).unwrap()
+}
+
+/// Returns true if a row has these words in this order.
+fn has_row(screen: &str, words: &str) -> bool {
+    screen.lines().any(|row| {
+        let mut cells = row.split([' ', '│', '┃']);
+        words.split(' ').all(|word| cells.any(|cell| cell == word))
+    })
+}
+
+/// Opens a list and changes the cluster. `change` returns the words of the row that must then appear.
+#[track_caller]
+fn assert_follows(terminal: &Terminal, list: &str, filter: &str, mut change: impl FnMut(u64) -> String) {
+    terminal.run(&format!(":{list}"));
+    if !filter.is_empty() {
+        terminal.run(&format!("/{filter}"));
+    }
+    let mut delay = |number| {
+        let (words, changed) = (change(number), Instant::now());
+        terminal.until(&format!("{words:?} in {list}"), |screen| has_row(screen, &words));
+        changed.elapsed()
+    };
+    // The first change may come with the first answer.
+    delay(1);
+    assert!((2..=CHANGES_MAX + 1).any(|number| delay(number) <= FRESH_WITHIN), "{list} is late");
+}
+
+fn lists_follow_a_busy_cluster(name: &str, options: &str) {
+    let cluster = Cluster::with_options(&format!("--tls --enable-faults --nodes 3 {options}"));
+    let Some(terminal) = Terminal::open(name, (180, 60)) else { return };
+    let _load = spawn(&cluster, "load --rate 20 --seconds 600");
+    cluster.run("pause parked");
+    terminal.run(&console(&cluster, ""));
+    terminal.until("the console", |screen| screen.contains("LIVE") && screen.contains("(admin)"));
+
+    let park = || cluster.run("submit echo --queue parked x");
+    assert_follows(&terminal, "jobs", "queue:parked", |_| {
+        park();
+        let job = &json(&cluster, "jobs --queue parked")["jobs"][0];
+        format!("{} {} parked echo", job["id"], job["state"].as_str().unwrap())
+    });
+    assert_follows(&terminal, "queues", "", |_| {
+        park();
+        let queues = json(&cluster, "queues");
+        let queue = queues["queues"].as_array().unwrap().iter().find(|queue| queue["name"] == "parked").unwrap();
+        format!("parked {} {} {} paused", queue["available"], queue["running"], queue["completed"])
+    });
+    assert_follows(&terminal, "limits", "", |number| {
+        cluster.run(&format!("limit parked --running {}", 70 + number));
+        format!("parked {}", json(&cluster, "limits")["queues"][0]["running"])
+    });
+    assert_follows(&terminal, "schedules", "", |number| {
+        cluster.run(&format!("schedule add s{number} echo x --cron @yearly"));
+        format!("s{number} @yearly echo active")
+    });
+    assert_follows(&terminal, "keys", "", |number| {
+        format!("k{number} {} v{number}", json(&cluster, &format!("keys put k{number} v{number}"))["revision"])
+    });
+    let mut holders = Vec::new();
+    let mut lock = |name: String| {
+        holders.push(spawn(&cluster, &format!("lock {name} -- cat")));
+        let key = || json(&cluster, &format!("keys get --prefix {name}/"))["keys"].get(0).cloned();
+        raftdeck_test_support::wait::block_for("the lock", super::terminal::WITHIN, || key().ok_or("none".into()))
+    };
+    assert_follows(&terminal, "locks", "", |number| format!("l{number} {}", lock(format!("l{number}"))["revision"]));
+    assert_follows(&terminal, "leases", "", |number| lock(format!("m{number}"))["lease"].as_str().unwrap().into());
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    assert_follows(&terminal, "workers", "", |number| {
+        let _context = runtime.enter();
+        let worker = Worker::new(format!("w{number}"), Arc::new(cluster.client(None)), Options::default());
+        let worker = worker.handle("idle", |_| async { Ok("".into()) });
+        runtime.spawn(worker.run(std::future::pending::<()>()));
+        runtime.block_on(cluster.until("workers", &format!("w{number} ")));
+        format!("w{number} active 0 idle")
+    });
+    assert_follows(&terminal, "users", "", |number| {
+        cluster.run(&format!("user set u{number} --role viewer"));
+        format!("u{number} viewer")
+    });
+    assert_follows(&terminal, "tokens", "", |number| {
+        let user = format!("t{number}");
+        cluster.run(&format!("user set {user} --role viewer"));
+        cluster.run(&format!("token create {user}"));
+        user
+    });
+    assert_follows(&terminal, "certificates", "", |number| {
+        cluster.run(&format!("cert client c{number} --role viewer"));
+        format!("c{number}")
+    });
+    assert_follows(&terminal, "audit", "", |number| {
+        cluster.run(&format!("pause a{number}"));
+        format!("a{number}")
+    });
+    assert_follows(&terminal, "faults", "", |number| {
+        cluster.run(&format!("link n1 n2 --delay {number}ms --for 5m"));
+        format!("{number}ms")
+    });
+    assert_follows(&terminal, "nodes", "", |_| {
+        cluster.run("kill n3 --yes");
+        cluster.up();
+        format!("n3 {}", json(&cluster, "status")["nodes"][2]["pid"])
+    });
+}
+
+#[test]
+fn the_lists_follow_a_busy_cluster_with_one_group() {
+    lists_follow_a_busy_cluster("one", "--groups 1");
+}
+
+#[test]
+fn the_lists_follow_a_busy_cluster_with_eight_groups() {
+    lists_follow_a_busy_cluster("eight", "--groups 8");
+}
+
+#[test]
+fn a_context_brings_its_cluster_and_its_protection() {
+    let (prod, staging) = (Cluster::start(1, ""), Cluster::start(1, ""));
+    let config = prod.path("console.toml");
+    let (prod_dir, staging_dir) = (prod.path(""), staging.path(""));
+    let text =
+        format!("[contexts.prod]\ndir = {prod_dir:?}\nread_only = true\n[contexts.staging]\ndir = {staging_dir:?}\n");
+    fs::write(&config, text).unwrap();
+    let config = config.to_str().unwrap();
+    let submit = |name| Cluster::call_elsewhere(&["--config", config, "--context", name, "submit", "echo", "x"]);
+    assert!(submit("prod").err.contains("read-only"), "{:?}", submit("prod"));
+    assert!(submit("test").err.contains("the config file has prod, staging"));
+    assert_eq!(submit("staging").code, 0);
+    assert_eq!(json(&prod, "jobs")["jobs"], serde_json::json!([]));
+
+    let Some(terminal) = Terminal::open("contexts", (120, 40)) else { return };
+    let program = env!("CARGO_BIN_EXE_raftdeck");
+    terminal.run(&format!("clear; LC_ALL=C.UTF-8 {program} --config {config} --context prod"));
+    terminal.until("prod", |screen| screen.contains("prod") && screen.contains("READ-ONLY"));
+    terminal.run(":context staging");
+    terminal.until("staging", |screen| {
+        screen.contains("staging") && screen.contains("LIVE") && !screen.contains("READ-ONLY")
+    });
+    terminal.run(":submit echo --queue typed 'two words'");
+    terminal.keys(&["4"]);
+    terminal.until("the job", |screen| has_row(screen, "2 completed typed echo"));
+    assert_eq!(json(&staging, "job 2")["payload"], "two words");
+}

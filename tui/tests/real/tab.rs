@@ -1,0 +1,60 @@
+//! A node in a real terminal, and what it reports about itself for the console.
+
+use raftdeck_shared::wire::{FindKeysRequest, ProcessLogRequest};
+use raftdeck_test_support::cluster::Cluster;
+
+use super::terminal::Terminal;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
+    let cluster = Cluster::with_options("--nodes 1 --enable-faults");
+    cluster.run("down");
+    let Some(terminal) = Terminal::open("tab", (140, 100)) else { return };
+    terminal.run(&format!("{} --dir {} up --tabs", env!("CARGO_BIN_EXE_raftdeck"), cluster.path("").display()));
+    let windows = || String::from_utf8(terminal.tmux(&["list-windows", "-F", "#W"]).stdout).unwrap();
+    terminal.until("the title of the leader", |_| windows().contains("n1 ★ T2"));
+    terminal.tmux(&["select-window", "-t", ":1"]);
+    cluster.run("submit echo x --wait");
+    let expected = ["n1 ★ leader  T2  leader n1  commit", "becomes leader of T2", "runs job 1"];
+    terminal.until("the state and the job", |screen| expected.iter().all(|text| screen.contains(text)));
+
+    cluster.run("kill n1 --yes");
+    terminal.until("the title of a killed node", |_| windows().contains("n1 down"));
+    cluster.run("restart n1");
+    terminal.until("the next term", |_| windows().contains("n1 ★ T3"));
+    terminal.until("both lives", |screen| screen.contains("leader of T2") && screen.contains("leader of T3"));
+    assert!(!cluster.log_of(0).contains('\x1b'), "the file is plain");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_gives_its_log_and_finds_keys_beyond_the_first_page() {
+    let cluster = Cluster::start(1, "");
+    let lines = cluster.admin(0).process_log(ProcessLogRequest {}).await.unwrap().into_inner().lines;
+    assert!(lines.iter().any(|line| line.contains(&cluster.file.nodes[0].api.to_string())), "{lines:?}");
+
+    let keys =
+        raftdeck_shared::client::Keys::new(&cluster.credentials(), [cluster.file.nodes[0].api.to_string()]).unwrap();
+    for number in 0..120 {
+        keys.put(format!("k{number:03}"), format!("Value {number}")).await.unwrap();
+    }
+    let find = async |from: &[u8], words: &[&str]| {
+        let request = FindKeysRequest { from: from.to_vec().into(), words: words.iter().map(|&w| w.into()).collect() };
+        cluster.admin(0).find_keys(request).await.map(tonic::Response::into_inner)
+    };
+    let first = find(b"", &[]).await.unwrap();
+    let second = find(&first.next, &[]).await.unwrap();
+    assert_eq!((first.keys.len(), second.keys.len(), second.next.len()), (100, 20, 0));
+    let found = find(b"", &["value", "117"]).await.unwrap().keys;
+    assert_eq!(Vec::from_iter(found.iter().map(|row| row.key.as_str())), ["k117"]);
+    assert_eq!(find(b"", &["a"; 17]).await.unwrap_err().code(), tonic::Code::InvalidArgument);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_cut_off_says_how_long_it_has_not_heard_a_leader() {
+    let cluster = Cluster::start(3, "");
+    let leader = cluster.wait_for_leader().await;
+    let follower = cluster.statuses().await.into_iter().find(|status| status.node != leader.node).unwrap();
+    cluster.run(&format!("cut {} --for 5m", follower.name));
+    // Its election timer starts again several times in this time.
+    cluster.node_until(follower.node, "a long silence", |status| status.heard_ms >= 5_000).await;
+}
