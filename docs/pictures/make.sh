@@ -7,7 +7,7 @@ set -eu
 cd "$(dirname "$0")"
 program=${RAFTDECK:-../../target/release/raftdeck}
 unset NO_COLOR
-export LC_ALL=C.UTF-8
+export LC_ALL=C.UTF-8 TZ=UTC
 
 # NAME SIZE AT KEYS
 draw() {
