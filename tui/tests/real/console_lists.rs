@@ -7,11 +7,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck_shared::worker::{Options, Worker};
-use raftdeck_test_support::cluster::Cluster;
+use raftdeck_shared::{
+    client::Client,
+    worker::{Options, Worker},
+};
+use raftdeck_test_support::{cluster::Cluster, wait::block_for};
 use serde_json::Value;
 
-use super::terminal::{Terminal, console};
+use super::terminal::{Terminal, WITHIN, console};
 
 const FRESH_WITHIN: Duration = Duration::from_secs(2);
 
@@ -29,7 +32,8 @@ impl Drop for Running {
 }
 
 fn spawn(cluster: &Cluster, line: &str) -> Running {
-    let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
+    let mut command = cluster.command(&[]);
+    command.args(line.split(' '));
     Running(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
 }
 
@@ -65,10 +69,11 @@ fn assert_follows(terminal: &Terminal, list: &str, filter: &str, mut change: imp
 fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     let cluster = Cluster::with_options(&format!("--tls --enable-faults --nodes 3 {options}"));
     let Some(terminal) = Terminal::open(name, (180, 60)) else { return };
-    let _load = spawn(&cluster, "load --rate 20 --seconds 600");
+    let _load = spawn(&cluster, "load --rate 20 --for 10m");
     cluster.run("pause parked");
     terminal.run(&console(&cluster, ""));
     terminal.until("the console", |screen| screen.contains("LIVE") && screen.contains("(admin)"));
+    terminal.until("the load", |screen| screen.contains(" done") && !screen.contains(" 0 done"));
 
     let park = || cluster.run("submit echo --queue parked x");
     assert_follows(&terminal, "jobs", "queue:parked", |_| {
@@ -97,18 +102,20 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     let mut lock = |name: String| {
         holders.push(spawn(&cluster, &format!("lock {name} -- cat")));
         let key = || json(&cluster, &format!("keys get --prefix {name}/"))["keys"].get(0).cloned();
-        raftdeck_test_support::wait::block_for("the lock", super::terminal::WITHIN, || key().ok_or("none".into()))
+        block_for("the lock", WITHIN, || key().ok_or("none".into()))
     };
     assert_follows(&terminal, "locks", "", |number| format!("l{number} {}", lock(format!("l{number}"))["revision"]));
     assert_follows(&terminal, "leases", "", |number| lock(format!("m{number}"))["lease"].as_str().unwrap().into());
     let runtime = tokio::runtime::Runtime::new().unwrap();
     assert_follows(&terminal, "workers", "", |number| {
         let _context = runtime.enter();
-        let worker = Worker::new(format!("w{number}"), Arc::new(cluster.client(None)), Options::default());
+        let addresses = cluster.file.nodes.iter().map(|node| node.api.to_string());
+        let client = Client::with_credentials(cluster.credentials(), addresses).unwrap();
+        let worker = Worker::new(format!("w{number}"), Arc::new(client), Options::default());
         let worker = worker.handle("idle", |_| async { Ok("".into()) });
         runtime.spawn(worker.run(std::future::pending::<()>()));
         runtime.block_on(cluster.until("workers", &format!("w{number} ")));
-        format!("w{number} active 0 idle")
+        format!("admin/w{number} active 0 idle")
     });
     assert_follows(&terminal, "users", "", |number| {
         cluster.run(&format!("user set u{number} --role viewer"));
@@ -133,7 +140,7 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
         format!("{number}ms")
     });
     assert_follows(&terminal, "nodes", "", |_| {
-        cluster.run("kill n3 --yes");
+        cluster.run("kill n3");
         cluster.up();
         format!("n3 {}", json(&cluster, "status")["nodes"][2]["pid"])
     });
@@ -167,10 +174,10 @@ fn a_context_brings_its_cluster_and_its_protection() {
     let Some(terminal) = Terminal::open("contexts", (120, 40)) else { return };
     let program = env!("CARGO_BIN_EXE_raftdeck");
     terminal.run(&format!("clear; LC_ALL=C.UTF-8 {program} --config {config} --context prod"));
-    terminal.until("prod", |screen| screen.contains("prod") && screen.contains("READ-ONLY"));
+    terminal.until("prod", |screen| screen.contains("prod") && screen.contains("read-only"));
     terminal.run(":context staging");
     terminal.until("staging", |screen| {
-        screen.contains("staging") && screen.contains("LIVE") && !screen.contains("READ-ONLY")
+        screen.contains("staging") && screen.contains("LIVE") && !screen.contains("read-only")
     });
     terminal.run(":submit echo --queue typed 'two words'");
     terminal.keys(&["4"]);

@@ -18,7 +18,7 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
     let expected = ["n1 ★ leader  T2  leader n1  commit", "becomes leader of T2", "runs job 1"];
     terminal.until("the state and the job", |screen| expected.iter().all(|text| screen.contains(text)));
 
-    cluster.run("kill n1 --yes");
+    cluster.run("kill n1");
     terminal.until("the title of a killed node", |_| windows().contains("n1 down"));
     cluster.run("restart n1");
     terminal.until("the next term", |_| windows().contains("n1 ★ T3"));
