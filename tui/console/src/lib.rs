@@ -14,21 +14,16 @@
 //!   drawn, and the header shows the time of the last change.
 //! - A node that is down is shown as down; it never ends the console.
 //!
-//! The layers, each of which imports only those before it: `style` is how text looks; `world` is the cluster at one moment;
-//! `history` is the same at any time; `lists` declares each list;
-//! `model` adds what the operator looks at; `update` changes the model; `views` draw it; `io`
-//! has the event loop, the network, the terminal and files.
+//! The layers above `raftdeck_world`, each of which imports only those before it: `lists` declares each list; `model` adds what
+//! the operator looks at; `update` changes the model; `views` draw it; `io` has the event loop, the network, the terminal and files.
 
-pub mod history;
 pub mod io;
 pub(crate) mod lists;
 pub mod model;
-pub mod style;
 #[cfg(test)]
 mod tests;
 pub(crate) mod update;
 mod views;
-pub mod world;
 
 use std::{io::IsTerminal as _, path::Path};
 
@@ -38,6 +33,7 @@ use raftdeck_control::{
     signals::Signals,
 };
 use raftdeck_scenario::lesson::Lesson;
+use raftdeck_world::{history, style, world};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -104,7 +100,7 @@ pub async fn simulate(simulation: Simulation, console_args: &ConsoleArgs) -> any
     need_terminal("raftdeck sim, in a pipe")?;
     let (sender, inbox) = sender();
     let mut model = model(None, console_args, sender.clock.now());
-    let mut stretches = simulation.start().context("cannot simulate")?;
+    let mut stretches = io::simulator::start(&simulation).context("cannot simulate")?;
     let first = stretches.recv().await.context("the simulation did not begin")?;
     playback::open_simulation(&mut model, simulation, first);
     open(model, None, Some(stretches), (sender, inbox), console_args).await

@@ -13,7 +13,6 @@ use raftdeck_console::{
     self,
     io::streams::{self, EventSender},
     model::msg::{Body, Msg},
-    world::fact::{NodeMsg, Slot},
 };
 use raftdeck_control::{
     cluster::{Member, Target, View},
@@ -26,6 +25,7 @@ use raftdeck_shared::{
     plain::plain,
     wire::{Observation, Topic, observation::What},
 };
+use raftdeck_world::world::fact::{NodeMsg, Slot};
 use serde::Serialize;
 use tokio::{
     sync::mpsc,
@@ -172,7 +172,7 @@ mod tests {
     use raftdeck_shared::ids::GroupId;
 
     use super::*;
-    use raftdeck_console::world::fact::Time;
+    use raftdeck_world::world::fact::Time;
 
     #[tokio::test]
     async fn the_streams_are_those_of_the_selected_group() {

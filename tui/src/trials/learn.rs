@@ -10,7 +10,6 @@ use clap::Args;
 use futures_util::StreamExt as _;
 use raftdeck_console::{
     self,
-    history::simulation::Simulation,
     io::{headless::Headless, settings::ConsoleArgs},
 };
 use raftdeck_control::{
@@ -24,6 +23,7 @@ use raftdeck_control::{
     text::{Table, count, ms},
 };
 use raftdeck_sim::{PlayError, play};
+use raftdeck_world::history::simulation::Simulation;
 use serde_json::json;
 
 use super::{handout, simulation};

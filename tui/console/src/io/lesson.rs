@@ -60,7 +60,7 @@ pub(crate) fn start(target: &Target, lesson: Lesson, sender: EventSender) -> (In
 
 /// Simulates a lesson to its end, and shows its first text. The reader then moves back and forth in what has happened.
 pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: &Lesson) -> anyhow::Result<()> {
-    let mut stretches = simulation.start().context("cannot simulate")?;
+    let mut stretches = super::simulator::start(&simulation).context("cannot simulate")?;
     let mut progress = Progress::simulated(lesson);
     let mut first = stretches.recv().await.context("the simulation did not begin")?;
     first.records.retain(|record| !progress.read(record));

@@ -159,7 +159,7 @@ impl Rpc {
                 Body::Table(list.name, part, query, answer.map(Arc::new).map_err(|why| clean(why.message())))
             }),
             Effect::ReadLog { slot, id, api } => {
-                self.answer(async move { Body::Log(slot, rpc.read_log(id, &api).await) })
+                self.answer(async move { Body::Log(slot, rpc.read_log(id, &api).await) });
             }
         }
     }

@@ -36,27 +36,25 @@ const NOWHERE: &str = "simulated";
 /// The name of the simulator's thread. A panic there is caught, and shown as a broken law.
 pub(crate) const THREAD: &str = "simulation";
 
-impl Simulation {
-    /// Starts the simulator. It ends when the receiver is dropped.
-    pub(crate) fn start(&self) -> std::io::Result<mpsc::Receiver<Stretch>> {
-        let (queue, receiver) = mpsc::channel(AHEAD_MAX);
-        let of = self.clone();
-        thread::Builder::new().name(THREAD.into()).spawn(move || of.send_to(&queue))?;
-        Ok(receiver)
-    }
+/// Starts the simulator. It ends when the receiver is dropped.
+pub(crate) fn start(of: &Simulation) -> std::io::Result<mpsc::Receiver<Stretch>> {
+    let (queue, receiver) = mpsc::channel(AHEAD_MAX);
+    let of = of.clone();
+    thread::Builder::new().name(THREAD.into()).spawn(move || send_to(&of, &queue))?;
+    Ok(receiver)
+}
 
-    fn send_to(&self, queue: &mpsc::Sender<Stretch>) {
-        let converter = Arc::new(Mutex::new(Converter::default()));
-        let (shared, out) = (Arc::clone(&converter), queue.clone());
-        let observer: Observer = Arc::new(move |frame| {
-            let stretch = shared.lock().expect("no holder panics").convert(frame);
-            if out.blocking_send(stretch).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
-        if let Some(ending) = (self.run)(&observer) {
-            let last = converter.lock().expect("no holder panics").end(ending, &self.again);
-            // The receiver is gone if the console was closed.
-            let _ = queue.blocking_send(last);
-        }
+fn send_to(of: &Simulation, queue: &mpsc::Sender<Stretch>) {
+    let converter = Arc::new(Mutex::new(Converter::default()));
+    let (shared, out) = (Arc::clone(&converter), queue.clone());
+    let observer: Observer = Arc::new(move |frame| {
+        let stretch = shared.lock().expect("no holder panics").convert(frame);
+        if out.blocking_send(stretch).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    if let Some(ending) = (of.run)(&observer) {
+        let last = converter.lock().expect("no holder panics").end(ending, &of.again);
+        // The receiver is gone if the console was closed.
+        let _ = queue.blocking_send(last);
     }
 }
 

@@ -119,7 +119,7 @@ fn known(Known { world, .. }: &Known<'_>) -> Table {
 
 pub(crate) fn table(page: Arc<ListReply>, now_ms: u64) -> Table {
     let next = page.more.then(|| format!("<{}", page.next_before)).filter(|_| page.next_before > 0);
-    let table = Table { next, ..page.jobs.iter().map(|job| row(job, now_ms)).collect() }.as_of(page.applied);
+    let table = Table { next, ..page.jobs.iter().map(|job| row(job, now_ms)).collect() }.at_entry(page.applied);
     let discarded = (page.discarded > 0).then(|| format!("{} discarded (f shows only these)", page.discarded));
     Table { fact: Some(Fact::Jobs(page)), ..table.noting(Tone::Warn, discarded) }
 }

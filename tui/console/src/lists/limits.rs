@@ -34,7 +34,7 @@ const SET: FormSpec = FormSpec::new("Limits of a queue", "limit _", &[("queue", 
 
 async fn read(api: Arc<Api>, _: Request) -> Answer {
     let reply = api.client.limits(CALL_MAX).await?;
-    Ok(reply.queues.iter().map(row).collect::<Table>().as_of(reply.applied))
+    Ok(reply.queues.iter().map(row).collect::<Table>().at_entry(reply.applied))
 }
 
 pub(crate) fn row(limits: &QueueLimits) -> Row {

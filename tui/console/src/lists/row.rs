@@ -46,7 +46,7 @@ impl FromIterator<Row> for Table {
 
 impl Table {
     /// A reply of several groups has no index.
-    pub(super) fn as_of(self, applied: u64) -> Table {
+    pub(super) fn at_entry(self, applied: u64) -> Table {
         Table { state: if applied == 0 { String::new() } else { format!("as of entry {applied}") }, ..self }
     }
 

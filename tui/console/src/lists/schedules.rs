@@ -58,7 +58,7 @@ const ADD: FormSpec = FormSpec {
 
 async fn read(api: Arc<Api>, _: Request) -> Answer {
     let reply = api.client.schedules("", CALL_MAX).await?;
-    Ok(reply.schedules.iter().map(row).collect::<Table>().as_of(reply.applied))
+    Ok(reply.schedules.iter().map(row).collect::<Table>().at_entry(reply.applied))
 }
 
 pub(crate) fn row(status: &ScheduleStatus) -> Row {

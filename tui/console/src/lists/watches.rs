@@ -24,7 +24,7 @@ fn known(Known { world, .. }: &Known<'_>) -> Table {
     for node in world.nodes.iter().filter(|node| !world.gone(node)) {
         match &node.keys {
             _ if !node.live() => {
-                notes.push((Tone::Warn, format!("{} does not answer; its watches are not shown", node.name)))
+                notes.push((Tone::Warn, format!("{} does not answer; its watches are not shown", node.name)));
             }
             Some(Err(why)) => notes.push((Tone::Warn, format!("{}: {why}", node.name))),
             Some(Ok(summary)) => {

@@ -89,7 +89,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Hide(group) => navigation::toggle(&mut model.browse.hidden, group),
         Action::Mark if !When::Node.holds(model.place()) => is_elsewhere(model, "mark", When::Node),
         Action::Mark if model.cursor < model.live.nodes.len() => {
-            navigation::toggle(&mut model.marked, Slot(model.cursor))
+            navigation::toggle(&mut model.marked, Slot(model.cursor));
         }
         Action::Mark | Action::MarkAll | Action::Details => {}
         Action::Back => return Ok(navigation::back(model)),

@@ -36,7 +36,7 @@ pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
             }
         }
         Some(Hit::Column(list, column)) if model.listing(list).sort == Some(column) => {
-            model.listing_mut(list).is_reversed ^= true
+            model.listing_mut(list).is_reversed ^= true;
         }
         Some(Hit::Column(list, column)) => rows::sort(model, list, Some(column)),
         Some(Hit::Pane(_)) | None => {}

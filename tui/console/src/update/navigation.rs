@@ -137,7 +137,7 @@ pub(crate) fn open(model: &mut Model) -> Result<Vec<Effect>, String> {
             None => rows::details(model, list),
         },
         (View::Cluster, _) if model.focus == Pane::Groups => {
-            rows::open_page(model, &lists::groups::LIST, model.shown().group().to_string())
+            rows::open_page(model, &lists::groups::LIST, model.shown().group().to_string());
         }
         (View::Cluster, _) if model.focus == Pane::Logs => {
             let (list, held) = (&lists::entries::LIST, model.log_held);

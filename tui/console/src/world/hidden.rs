@@ -1,9 +1,0 @@
-//! The kinds of messages that the operator can hide.
-
-/// The kinds of messages that the message view can hide.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Hidden {
-    Appends,
-    Votes,
-    Jobs,
-}

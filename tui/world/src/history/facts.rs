@@ -1,0 +1,444 @@
+//! The history: every fact that the world took, and now and then the world itself, so that any moment can be shown again.
+//!
+//! Facts are kept in the order of hybrid time, not in that in which they came, because one stream is always a little ahead of
+//! another. Each fact has a [`Moment`]: an observation that of its stamp, any other fact the one right after all that was known
+//! when it came. A moment of the past is the facts that are not after it, and nothing else.
+//!
+//! To go to a moment, the last checkpoint before it is taken, and the facts from there. The history of a running cluster is
+//! bounded, and the oldest facts go in whole stretches from checkpoint to checkpoint. That of a recording is whole.
+//!
+//! Laws:
+//! - a world of the past is made by the same function as the live one. A fact that comes late is also given to the checkpoints
+//!   after it;
+//! - there is always a checkpoint at or before the first record, so every position that is kept can be shown.
+
+use std::collections::VecDeque;
+
+use raftdeck_scenario::action::ActionKind;
+use raftdeck_shared::wire::{Role, observation::What};
+
+use crate::world::{
+    NODES_MAX, World,
+    event_text::{Weight, weigh},
+    events::Stamp,
+    fact::{Fact, NodeMsg, Record, Time},
+};
+
+/// How far back the history of a running cluster goes.
+pub const KEPT_MS: u64 = 600_000;
+
+/// Bytes of facts kept of a running cluster, as estimated by [`weight`].
+const KEPT_BYTES: usize = 24 << 20;
+
+/// The same of a simulation, in which more happens.
+const KEPT_SIMULATED_BYTES: usize = 96 << 20;
+
+/// A checkpoint is made after so many facts: the most that one step back has to take again.
+const CHECKPOINT_EVERY: u64 = 8192;
+
+/// Most checkpoints of a recording. In a long one they are further apart.
+const CHECKPOINTS_MAX: u64 = 48;
+
+/// Both ends of a link report a fault, and so does the command that sets it: within this time they are one turn.
+const SAME_FAULT_MS: u64 = 250;
+
+/// How much a record matters to an operator who goes through time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mark {
+    Nothing,
+    /// An observation that has no line of its own in the events pane.
+    Seen,
+    Event,
+    /// A fault, a command of the operator, or a role that changed.
+    Turn,
+    /// A law was broken.
+    Broken,
+}
+
+/// A place in hybrid time. Facts with the same stamp are in the order in which they came.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Moment {
+    stamp: Stamp,
+    /// The number of facts that had come, this one included.
+    arrivals: u64,
+}
+
+impl Moment {
+    /// Unix milliseconds.
+    pub fn at_ms(self) -> u64 {
+        self.stamp.at_ms
+    }
+
+    /// The moment as a time of the run and as unix time, for a fact that came at `came`.
+    fn time(self, came: Time) -> Time {
+        let at_ms = self.at_ms();
+        Time { run_ms: came.run_ms.saturating_add(at_ms).saturating_sub(came.unix_ms), unix_ms: at_ms }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Kept {
+    moment: Moment,
+    /// The time at which a world of the past takes it: not later than that of the next record.
+    applied_at: Time,
+    record: Record,
+    mark: Mark,
+}
+
+impl Kept {
+    fn time(&self) -> Time {
+        self.moment.time(self.record.at)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct History {
+    /// Position of the oldest record.
+    pub(super) first: u64,
+    records: VecDeque<Kept>,
+    /// Worlds as they were before the record at a position; the first is at or before `first`.
+    checkpoints: VecDeque<(u64, World)>,
+    checkpoint_every: u64,
+    bytes: usize,
+    /// Older records are dropped, and the oldest if there are more bytes.
+    max_ms: u64,
+    max_bytes: usize,
+    /// Laws known to be broken.
+    broken: usize,
+    /// When a fault last began or ended.
+    fault_run_ms: Option<u64>,
+    pub(super) arrivals: u64,
+    newest: Stamp,
+    /// Since when each node is known. Its older observations are shown at that moment, because it has no row before.
+    members: Vec<Stamp>,
+}
+
+impl Default for History {
+    fn default() -> History {
+        History::of_live(World::default())
+    }
+}
+
+impl History {
+    /// The history of a cluster that is watched from now on.
+    pub fn of_live(world: World) -> History {
+        History::new(world, KEPT_MS, KEPT_BYTES)
+    }
+
+    /// The history of a simulation that is to begin.
+    pub fn of_simulation(world: World) -> History {
+        History::new(world, u64::MAX, KEPT_SIMULATED_BYTES)
+    }
+
+    /// The history of a recording, and the world at its end.
+    pub fn of_records(records: impl ExactSizeIterator<Item = Record>) -> (History, World) {
+        let mut world = World::default();
+        let mut history = History::new(world.clone(), u64::MAX, usize::MAX);
+        history.checkpoint_every = CHECKPOINT_EVERY.max(records.len() as u64 / CHECKPOINTS_MAX);
+        for record in records {
+            world.apply(record.at, &record.fact);
+            history.push(record, &world);
+        }
+        (history, world)
+    }
+
+    fn new(world: World, max_ms: u64, max_bytes: usize) -> History {
+        History {
+            first: 0,
+            records: VecDeque::new(),
+            checkpoints: VecDeque::from([(0, world)]),
+            checkpoint_every: CHECKPOINT_EVERY,
+            bytes: 0,
+            max_ms,
+            max_bytes,
+            broken: 0,
+            fault_run_ms: None,
+            arrivals: 0,
+            newest: Stamp::default(),
+            members: Vec::new(),
+        }
+    }
+
+    /// Position behind the newest record.
+    pub fn end(&self) -> u64 {
+        self.first + self.records.len() as u64
+    }
+
+    /// Time of the oldest record and of the newest.
+    pub fn span(&self) -> Option<(Time, Time)> {
+        Some((self.records.front()?.time(), self.records.back()?.time()))
+    }
+
+    /// Adds a record, and returns its position. `after` is the live world, which has taken it.
+    pub fn push(&mut self, record: Record, after: &World) -> u64 {
+        self.bytes += weight(&record.fact);
+        let now_ms = record.at.run_ms;
+        let broken = after.checks.broken.len();
+        let mark = match mark(&record.fact) {
+            _ if broken > self.broken => Mark::Broken,
+            Mark::Turn if self.repeats_fault(&record) => Mark::Event,
+            mark => mark,
+        };
+        self.broken = broken;
+        let moment = self.moment(&record);
+        // A node that was not heard for a minute reports all of it at once, and each fact is behind some ten thousand others.
+        let place = self.records.partition_point(|kept| kept.moment <= moment);
+        let position = self.first + place as u64;
+        let next = self.records.get(place).map(|next| next.applied_at);
+        let times = [Some(record.at), Some(moment.time(record.at)), next].into_iter().flatten();
+        let applied_at = times.min_by_key(|time| time.run_ms).unwrap_or(record.at);
+        for (at, world) in self.checkpoints.iter_mut().rev().take_while(|(at, _)| *at > position) {
+            *at += 1;
+            world.apply(applied_at, &record.fact);
+        }
+        self.records.insert(place, Kept { moment, applied_at, record, mark });
+        // Large facts fill the history before a checkpoint is due, and it is cut only at checkpoints.
+        let is_filling = self.checkpoints.len() == 1 && self.bytes > self.max_bytes / 2;
+        if is_filling || self.end() >= self.checkpoints.back().map_or(0, |(at, _)| *at) + self.checkpoint_every {
+            self.checkpoints.push_back((self.end(), after.clone()));
+        }
+        self.drop_old(now_ms);
+        position
+    }
+
+    /// Whether a record is about a fault that another record has just told of.
+    fn repeats_fault(&mut self, record: &Record) -> bool {
+        let is_observed = match &record.fact {
+            Fact::Did { .. } => false,
+            Fact::Node(_, NodeMsg::Observed(o))
+                if matches!(o.what, Some(What::FaultStarted(_) | What::FaultEnded(_))) =>
+            {
+                true
+            }
+            _ => return false,
+        };
+        let before = self.fault_run_ms.replace(record.at.run_ms);
+        is_observed && before.is_some_and(|before| record.at.run_ms.saturating_sub(before) <= SAME_FAULT_MS)
+    }
+
+    /// Drops the oldest stretches up to a checkpoint, while there is too much, or the newest record of a stretch is too old.
+    fn drop_old(&mut self, now_ms: u64) {
+        while let Some(upto) = self.checkpoints.get(1).map(|(at, _)| *at) {
+            let newest = self.at(upto.saturating_sub(1)).map_or(now_ms, |newest| newest.applied_at.run_ms);
+            if self.bytes <= self.max_bytes && now_ms.saturating_sub(newest) <= self.max_ms {
+                return;
+            }
+            self.checkpoints.pop_front();
+            for gone in self.records.drain(..(upto - self.first) as usize) {
+                self.bytes -= weight(&gone.record.fact);
+            }
+            self.first = upto;
+        }
+    }
+
+    /// The moment of a fact that comes now.
+    fn moment(&mut self, record: &Record) -> Moment {
+        let Stamp { at_ms, logical, .. } = self.newest;
+        let now = match record.at.unix_ms {
+            unix_ms if unix_ms > at_ms => Stamp { at_ms: unix_ms, ..Stamp::default() },
+            _ => Stamp { at_ms, logical: logical.saturating_add(1), ..Stamp::default() },
+        };
+        let stamp = match &record.fact {
+            Fact::Node(slot, NodeMsg::Observed(o)) => {
+                Stamp::of(o).max(self.members.get(slot.0).copied().unwrap_or_default())
+            }
+            _ => now,
+        };
+        if matches!(record.fact, Fact::Member { .. }) && self.members.len() < NODES_MAX {
+            self.members.push(now);
+        }
+        if matches!(record.fact, Fact::Group(_)) {
+            self.members.fill(now); // Before this moment, a world would ignore the observations of the group.
+        }
+        self.newest = self.newest.max(stamp);
+        self.arrivals += 1;
+        Moment { stamp, arrivals: self.arrivals }
+    }
+
+    /// The world as it was when it had taken the records before a position.
+    pub fn world_at(&self, position: u64) -> World {
+        let position = position.clamp(self.first, self.end());
+        let checkpoint = self.checkpoints.iter().rev().find(|(at, _)| *at <= position).unwrap_or(&self.checkpoints[0]);
+        let mut world = checkpoint.1.clone();
+        self.forward(&mut world, checkpoint.0, position);
+        world
+    }
+
+    /// Takes a world on from one position to a later one.
+    pub fn forward(&self, world: &mut World, from: u64, to: u64) {
+        for position in from.max(self.first)..to.min(self.end()) {
+            let Kept { applied_at, record, .. } = &self.records[(position - self.first) as usize];
+            world.apply(*applied_at, &record.fact);
+        }
+    }
+
+    /// The position behind all records up to a moment.
+    pub fn position(&self, upto: Moment) -> u64 {
+        self.first + self.records.partition_point(|kept| kept.moment <= upto) as u64
+    }
+
+    /// The end of a millisecond of the run, in hybrid time.
+    pub fn moment_at(&self, run_ms: u64) -> Moment {
+        // The record before it gives the difference between the two clocks.
+        let at = self.records.partition_point(|kept| kept.time().run_ms <= run_ms);
+        let Some(near) = self.records.get(at.saturating_sub(1)) else { return Moment::default() };
+        let Time { run_ms: near_ms, unix_ms } = near.time();
+        let at_ms = unix_ms.saturating_add(run_ms).saturating_sub(near_ms);
+        Moment { stamp: Stamp { at_ms, logical: u32::MAX, node: u64::MAX, seq: u64::MAX }, arrivals: u64::MAX }
+    }
+
+    /// The next record at or after a position that fits, or the last one before it.
+    pub fn find(&self, position: u64, back: bool, fits: impl Fn(&Fact, Mark) -> bool) -> Option<u64> {
+        let at = usize::try_from(position.clamp(self.first, self.end()) - self.first).ok()?;
+        let fits = |at: &usize| fits(&self.records[*at].record.fact, self.records[*at].mark);
+        let found = if back { (0..at).rev().find(fits) } else { (at..self.records.len()).find(fits) };
+        found.map(|at| self.first + at as u64)
+    }
+
+    /// The record at a position, if it is kept.
+    fn at(&self, position: u64) -> Option<&Kept> {
+        self.records.get(usize::try_from(position.checked_sub(self.first)?).ok()?)
+    }
+
+    /// The time and the moment of a record.
+    pub fn place(&self, position: u64) -> Option<(Time, Moment)> {
+        self.at(position).map(|kept| (kept.time(), kept.moment))
+    }
+
+    /// The facts that came after so many others, in the order in which they came.
+    pub fn since(&self, arrivals: u64) -> Vec<&Record> {
+        let new = usize::try_from(self.arrivals - arrivals).unwrap_or(usize::MAX);
+        // New facts are near the end of the history, so this ends early.
+        let mut found: Vec<&Kept> =
+            self.records.iter().rev().filter(|kept| kept.moment.arrivals > arrivals).take(new).collect();
+        found.sort_unstable_by_key(|kept| kept.moment.arrivals);
+        found.into_iter().map(|kept| &kept.record).collect()
+    }
+
+    /// The newest time of the run at this time of the day, in milliseconds since midnight.
+    pub fn run_ms_of_day(&self, of_day_ms: u64) -> Option<u64> {
+        const DAY_MS: u64 = 86_400_000;
+        let (first, last) = self.span()?;
+        let back = (last.unix_ms % DAY_MS + DAY_MS - of_day_ms % DAY_MS) % DAY_MS;
+        let at = last.run_ms.checked_sub(back)?;
+        (at >= first.run_ms).then_some(at)
+    }
+}
+
+/// Roughly the memory that a fact takes.
+fn weight(fact: &Fact) -> usize {
+    // The ring of records doubles when it grows, so it may be half empty.
+    2 * size_of::<Kept>()
+        + match fact {
+            Fact::Node(_, NodeMsg::Snapshot(status) | NodeMsg::Status(status)) => status.weight(),
+            // With its counts of references, its boot id and a short list.
+            Fact::Node(_, NodeMsg::Observed(o) | NodeMsg::Earlier(o)) => size_of_val(&**o) + 96,
+            Fact::Jobs(page) => 400 * page.jobs.len(),
+            Fact::Job(job) => 1_000 + 120 * job.history.len(),
+            Fact::Keys(_, Some(Ok(of))) => {
+                200 * (1 + of.locks.len() + of.keys.len() + of.leases.len() + of.watches.len())
+            }
+            _ => 60,
+        }
+}
+
+fn mark(fact: &Fact) -> Mark {
+    match fact {
+        Fact::Broken(_) => Mark::Broken,
+        Fact::Script { action: ActionKind::Comment | ActionKind::Request | ActionKind::Check, .. } => Mark::Event,
+        Fact::Script { .. } | Fact::Did { .. } => Mark::Turn,
+        Fact::Own(_, _) | Fact::Refused(_) | Fact::Node(_, NodeMsg::Dropped(_)) => Mark::Event,
+        Fact::Node(_, NodeMsg::Observed(o)) => match &o.what {
+            Some(What::DiskDamaged(_) | What::DiskRepaired(_) | What::FaultStarted(_) | What::FaultEnded(_)) => {
+                Mark::Turn
+            }
+            // A pre-candidate does not count: a node that is cut off asks for pre-votes twice a second.
+            Some(What::RoleChanged(new)) if matches!(new.role(), Role::Candidate | Role::Leader) => Mark::Turn,
+            _ => match weigh(o, false).1 {
+                Weight::Headline | Weight::Echo => Mark::Event,
+                Weight::Work | Weight::Detail => Mark::Seen,
+            },
+        },
+        _ => Mark::Nothing,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::style::theme::Tone;
+
+    fn record(run_ms: u64, by_operator: bool) -> Record {
+        let text = format!("at {run_ms}");
+        let fact =
+            if by_operator { Fact::Did { text, action: ActionKind::Request } } else { Fact::Own(Tone::Plain, text) };
+        Record { at: Time { run_ms, unix_ms: 86_400_000 * 9 + run_ms }, fact }
+    }
+
+    fn texts(world: &World) -> Vec<String> {
+        world.wanted(true, None).into_iter().map(|l| l.text).collect()
+    }
+
+    #[test]
+    fn history_restores_the_state_at_any_position() {
+        let mut world = World::default();
+        let mut history = History { checkpoint_every: 4, ..History::of_live(world.clone()) };
+        let mut live = vec![texts(&world)];
+        for at in 0..23 {
+            let record = record(at * 10, false);
+            world.apply(record.at, &record.fact);
+            history.push(record, &world);
+            live.push(texts(&world));
+        }
+        for (position, then) in live.iter().enumerate() {
+            assert_eq!(texts(&history.world_at(position as u64)), *then, "{position}");
+        }
+        let position = |run_ms| history.position(history.moment_at(run_ms));
+        assert_eq!((position(45), position(0), position(9_999)), (5, 1, 23));
+        assert_eq!(history.run_ms_of_day(100), Some(100));
+        assert_eq!(history.run_ms_of_day(100_000), None);
+    }
+
+    #[test]
+    fn old_records_are_dropped_and_the_others_can_still_be_shown() {
+        let mut world = World::default();
+        let mut history = History { checkpoint_every: 4, ..History::of_live(world.clone()) };
+        for at in 0..100 {
+            let record = record(at * KEPT_MS / 50, false);
+            world.apply(record.at, &record.fact);
+            history.push(record, &world);
+        }
+        assert!((46..56).contains(&history.records.len()), "{}", history.records.len());
+        assert_eq!(texts(&history.world_at(0)).len() as u64, history.first, "the oldest position that is kept");
+        assert_eq!(texts(&history.world_at(100)), texts(&world));
+    }
+
+    #[test]
+    fn the_kept_time_does_not_shrink_when_records_are_rare() {
+        let mut world = World::default();
+        // A checkpoint is written every twenty minutes.
+        let mut history = History { checkpoint_every: 100, ..History::of_live(world.clone()) };
+        for at in 0..1_000 {
+            let record = record(at * KEPT_MS / 50, false);
+            world.apply(record.at, &record.fact);
+            history.push(record, &world);
+            let (first, last) = history.span().expect("the history is not empty");
+            assert!(first.run_ms == 0 || last.run_ms - first.run_ms >= KEPT_MS, "{first:?} {last:?}");
+        }
+        assert!(history.records.len() < 200, "{}", history.records.len());
+    }
+
+    #[test]
+    fn find_searches_marks_in_both_directions() {
+        let acts = [false, true, false, false, true];
+        let (history, _) = History::of_records(
+            acts.iter().enumerate().map(|(at, act)| record(at as u64, *act)).collect::<Vec<_>>().into_iter(),
+        );
+        let turn = |_: &Fact, mark: Mark| mark >= Mark::Turn;
+        assert_eq!(history.find(0, false, turn), Some(1));
+        assert_eq!(history.find(2, false, turn), Some(4));
+        assert_eq!(history.find(5, false, turn), None);
+        assert_eq!(history.find(4, true, turn), Some(1));
+        assert_eq!(history.find(4, true, |_, mark| mark >= Mark::Event), Some(3));
+    }
+}

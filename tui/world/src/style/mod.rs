@@ -1,0 +1,4 @@
+//! How text looks: colours, marks, and its width in cells.
+
+pub mod text;
+pub mod theme;

@@ -1,0 +1,126 @@
+//! Text in cells: padding, cutting and wrapping it, and short forms of numbers and times.
+//!
+//! Text from nodes and jobs passes [`clean`] before it is kept. It removes control characters ([`plain`]), and characters
+//! that take no cell, because they would shift all cells behind them.
+//!
+//! Law: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
+
+pub use raftdeck_control::text::cells::width;
+use raftdeck_control::text::{cells, span_ms};
+use raftdeck_shared::plain::plain;
+
+/// The greatest length of a text.
+pub const CHARS_MAX: usize = 400;
+
+/// Makes a text from outside safe to draw.
+pub fn clean(text: &str) -> String {
+    plain(text).chars().filter(|c| cells::width_of(*c) > 0).take(CHARS_MAX).collect()
+}
+
+/// Pads a text to `cells` cells, or cuts it and ends it with `~`.
+pub fn fit(text: &str, cells: usize, right: bool) -> String {
+    cells::fit(text, cells, right, '~')
+}
+
+/// Breaks a text between words into lines of at most `cells` cells.
+pub fn wrap(text: &str, cells: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split(' ') {
+        let line = lines.last_mut().expect("there is always one");
+        if line.is_empty() {
+            line.push_str(word);
+        } else if width(line) + 1 + width(word) <= cells {
+            line.push(' ');
+            line.push_str(word);
+        } else {
+            lines.push(word.to_owned());
+        }
+    }
+    lines
+}
+
+/// Sorts n2 before n10.
+pub fn natural(name: &str) -> impl Ord + use<> {
+    let head = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    (head.to_owned(), name.len(), name.to_owned())
+}
+
+/// Shortens a count: `42`, `9120`, `12k`, `3.4M`.
+pub fn count(n: u64) -> String {
+    match n {
+        0..10_000 => n.to_string(),
+        10_000..1_000_000 => format!("{}k", n / 1000),
+        1_000_000.. => format!("{}.{}M", n / 1_000_000, n % 1_000_000 / 100_000),
+    }
+}
+
+/// Formats a short duration in at most five cells: `0.4ms`, `12ms`, `1.3s`.
+pub fn span_us(us: u64) -> String {
+    match us.div_ceil(100) {
+        tenths @ 0..100 => format!("{}.{}ms", tenths / 10, tenths % 10),
+        _ => span_ms(us / 1000),
+    }
+}
+
+/// Breaks a line into rows of at most `cells` cells, at a space where there is one. Its other spaces stay.
+pub fn fold(mut line: &str, cells: usize) -> Vec<&str> {
+    let mut rows = Vec::new();
+    loop {
+        let mut used = 0;
+        let over = line.char_indices().find(|(at, c)| {
+            used += cells::width_of(*c);
+            used > cells && *at > 0
+        });
+        let Some((end, _)) = over else { break };
+        let (row, rest) =
+            line.split_at(line[..end].rfind(' ').filter(|space| *space > end / 2).map_or(end, |space| space + 1));
+        rows.push(row);
+        line = rest;
+    }
+    rows.push(line);
+    rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_characters_from_the_wire_are_removed() {
+        let hostile = "ok\u{1b}[2J\u{7}\u{9b}31m\u{200b}\u{202e}evil\u{fe0f}\u{301}\nnext\tcol\u{ad}";
+        assert_eq!(clean(hostile), "ok[2J31mevil next col");
+        assert_eq!(clean(&"x".repeat(5000)).len(), CHARS_MAX);
+    }
+
+    #[test]
+    fn fit_pads_or_cuts_to_the_exact_width() {
+        assert_eq!(fit("n1", 4, false), "n1  ");
+        assert_eq!(fit("n1", 4, true), "  n1");
+        assert_eq!(fit("follower", 5, false), "foll~");
+        assert_eq!(width(&fit("日本語", 4, false)), 4);
+        assert_eq!(fit("abc", 0, false), "");
+    }
+
+    #[test]
+    fn a_folded_line_loses_nothing() {
+        assert_eq!(fold("  one two three", 9), ["  one ", "two three"]);
+        assert_eq!(fold("日本語abc", 5), ["日本", "語abc"]);
+        assert_eq!(fold("ab", 0), ["a", "b"]);
+    }
+
+    #[test]
+    fn names_are_sorted_by_their_numbers() {
+        let mut names = ["n10", "n2", "west-3", "n1", "east-12", "east-9"];
+        names.sort_by_key(|name| natural(name));
+        assert_eq!(names, ["east-9", "east-12", "n1", "n2", "n10", "west-3"]);
+    }
+
+    #[test]
+    fn durations_are_formatted_briefly() {
+        for (ms, text) in [(0, "0ms"), (999, "999ms"), (1340, "1.3s"), (42_000, "42s"), (130_000, "2m")] {
+            assert_eq!(span_ms(ms), text);
+        }
+        assert!(span_ms(999_999_999).len() <= 5);
+        assert_eq!([40, 850, 9_901, 12_400, 2_000_000].map(span_us), ["0.1ms", "0.9ms", "9ms", "12ms", "2.0s"]);
+    }
+}

@@ -1,0 +1,104 @@
+//! What must hold in every Raft cluster, checked on what the nodes report:
+//!
+//! - at most one leader in a term (election safety);
+//! - a committed entry has the same term on all nodes (log matching, leader completeness);
+//! - nodes that applied the same index have the same state (state machine safety);
+//! - the commit index of a node never falls while its process runs, unless its replica has moved away.
+//!
+//! These are not proofs, because the console sees samples. The counts say how much was compared, and a broken law comes with its
+//! evidence.
+
+use std::collections::BTreeMap;
+
+use raftdeck_shared::{
+    ids::{Index, NodeId, Term},
+    wire::Role,
+};
+
+use super::status::Status;
+
+/// Indexes and terms remembered per check.
+const REMEMBERED_MAX: usize = 4096;
+
+const BROKEN_MAX: usize = 8;
+
+#[derive(Clone, Debug, Default)]
+pub struct Checks {
+    pub leaders: BTreeMap<Term, NodeId>,
+    /// The term of each committed entry, and the node that first showed it.
+    committed: BTreeMap<Index, (Term, NodeId)>,
+    /// The state hash after each applied entry, and the node that first showed it.
+    states: BTreeMap<u64, (u64, NodeId)>,
+    /// The boot id and the commit index in the last status of each node.
+    commits: BTreeMap<NodeId, (String, u64)>,
+    /// Statuses of a node compared with its one before.
+    pub commits_compared: u64,
+    /// Committed entries of which two nodes showed the same term.
+    pub entries_agreed: u64,
+    /// State hashes that were equal on two nodes.
+    pub states_agreed: u64,
+    /// Evidence of what does not hold.
+    pub broken: Vec<String>,
+}
+
+impl Checks {
+    pub fn status(&mut self, s: &Status) {
+        if s.role() == Role::Leader {
+            self.leader(Term(s.term), s.id(), &s.name);
+        }
+        let was_deleted = !s.groups.is_empty() && (s.commit == 0 || s.damaged);
+        let before = self.commits.insert(s.id(), (s.boot_id.clone(), s.commit));
+        if let Some((boot, commit)) = &before
+            && *boot == s.boot_id
+            && !was_deleted
+        {
+            self.commits_compared += 1;
+            if *commit > s.commit {
+                self.found(format!("{}: commit fell from {commit} to {}", s.name, s.commit));
+            }
+        }
+        // All of the tail is compared each time, but counted as agreed once.
+        let counted = before.map_or(0, |(_, commit)| commit);
+        for (index, term) in s.tail.cells().filter(|(index, _)| index.0 <= s.commit) {
+            let (seen, witness) = *self.committed.entry(index).or_insert((term, s.id()));
+            if seen != term {
+                self.found(format!("entry {index}: {seen} committed on {witness}, {term} on {}", s.name));
+            } else if witness != s.id() && index.0 > counted {
+                self.entries_agreed += 1;
+            }
+        }
+        if s.applied > 0 {
+            let (hash, witness) = *self.states.entry(s.applied).or_insert((s.state_hash, s.id()));
+            if hash != s.state_hash {
+                let (applied, other) = (s.applied, s.state_hash);
+                self.found(format!("state after {applied}: {hash:016x} on {witness}, {other:016x} on {}", s.name));
+            } else if witness != s.id() {
+                self.states_agreed += 1;
+            }
+        }
+        forget(&mut self.leaders);
+        forget(&mut self.committed);
+        forget(&mut self.states);
+    }
+
+    /// A node is or was leader of a term.
+    pub fn leader(&mut self, term: Term, id: NodeId, name: &str) {
+        let first = *self.leaders.entry(term).or_insert(id);
+        if first != id {
+            self.found(format!("{term}: both {first} and {name} lead"));
+        }
+    }
+
+    /// Adds the evidence of a broken law.
+    pub fn found(&mut self, evidence: String) {
+        if self.broken.len() < BROKEN_MAX && !self.broken.contains(&evidence) {
+            self.broken.push(evidence);
+        }
+    }
+}
+
+fn forget<K: Ord, V>(map: &mut BTreeMap<K, V>) {
+    while map.len() > REMEMBERED_MAX {
+        map.pop_first();
+    }
+}

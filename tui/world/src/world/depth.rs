@@ -1,0 +1,52 @@
+//! The recent past of the number of jobs that wait in the whole cluster.
+
+use std::collections::VecDeque;
+
+/// Seconds that are kept.
+const KEPT_S: u64 = 600;
+
+/// The seconds in which the number has changed, each with the greatest number in it and the last.
+#[derive(Clone, Debug, Default)]
+pub struct Depth(VecDeque<(u64, u64, u64)>);
+
+impl Depth {
+    pub fn add(&mut self, run_ms: u64, waiting: u64) {
+        let second = run_ms / 1000;
+        match self.0.back_mut() {
+            Some((.., last)) if *last == waiting => {}
+            Some((at, most, last)) if *at >= second => (*most, *last) = (waiting.max(*most), waiting),
+            _ => self.0.push_back((second, waiting, waiting)),
+        }
+        while self.0.get(1).is_some_and(|(at, ..)| at.saturating_add(KEPT_S) < second) {
+            self.0.pop_front();
+        }
+    }
+
+    /// The number in each of so many seconds up to a time; none before it was known.
+    pub fn until(&self, run_ms: u64, seconds: usize) -> impl Iterator<Item = Option<u64>> + Clone {
+        (0..seconds as u64).rev().map(move |ago| {
+            let second = (run_ms / 1000).checked_sub(ago)?;
+            let (at, most, last) = self.0[self.0.partition_point(|(at, ..)| *at <= second).checked_sub(1)?];
+            Some(if at == second { most } else { last })
+        })
+    }
+
+    /// Whether a graph of it still moves.
+    pub fn has_changed(&self, run_ms: u64) -> bool {
+        self.0.len() > 1 && self.0.back().is_some_and(|(at, ..)| at.saturating_add(KEPT_S) > run_ms / 1000)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_has_its_greatest_number_and_the_next_ones_the_last() {
+        let mut depth = Depth::default();
+        for (run_ms, waiting) in [(1_000, 2), (3_100, 9), (3_900, 4)] {
+            depth.add(run_ms, waiting);
+        }
+        assert_eq!(Vec::from_iter(depth.until(4_500, 6)), [None, None, Some(2), Some(2), Some(9), Some(4)]);
+    }
+}

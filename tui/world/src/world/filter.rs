@@ -1,0 +1,202 @@
+//! Filters of lists: `text`, `!text`, `node:n2`, `kind:vote`, `term>6`, `state:running`. All words must match.
+//!
+//! Each list names its fields and what they take. A word without a field of the list is searched in the text of a line. A field
+//! with a value that it can never have (`term>abc`, `state:flying`) is an error, because it would hide every line.
+
+use raftdeck_shared::describe::KINDS;
+use raftdeck_types::JobState;
+
+/// The kind of value that a filter field accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Takes {
+    /// A part of the text.
+    Text,
+    /// A number, or a comparison with one.
+    Number,
+    /// Either of them.
+    Any,
+    /// A part of the name of a job state.
+    State,
+    /// A part of the name of an observation, or of `lost`.
+    Kind,
+}
+
+pub type Fields = &'static [(&'static str, Takes)];
+
+impl Takes {
+    /// Checks the value that was typed for a field. The error is what was expected.
+    fn check(self, name: &str, how: How, value: &str) -> Result<(), String> {
+        let is_valid = match self {
+            Takes::Text => how == How::Has,
+            Takes::Any => how == How::Has || value.parse::<u64>().is_ok(),
+            Takes::Number => value.parse::<u64>().is_ok(),
+            Takes::State => how == How::Has && JobState::ALL.iter().any(|state| state.as_str().contains(value)),
+            Takes::Kind => how == How::Has && KINDS.into_iter().chain(["lost"]).any(|kind| kind.contains(value)),
+        };
+        if is_valid && !value.is_empty() {
+            return Ok(());
+        }
+        Err(match self {
+            Takes::Text => format!("{name}:TEXT"),
+            Takes::Any => format!("{name}:TEXT, {name}>6 or {name}<6"),
+            Takes::Number => format!("{name}:6, {name}>6 or {name}<6"),
+            Takes::State => format!("{name}: and one of {}", JobState::ALL.map(JobState::as_str).join(", ")),
+            Takes::Kind => format!("{name}:vote, {name}:append, {name}:lost and such"),
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum How {
+    Has,
+    Below,
+    Above,
+}
+
+impl How {
+    fn holds(self, has: &str, value: &str) -> bool {
+        let numbers = || Some((has.parse::<f64>().ok()?, value.parse::<f64>().ok()?));
+        match self {
+            How::Has => has.contains(value),
+            How::Below => numbers().is_some_and(|(has, value)| has < value),
+            How::Above => numbers().is_some_and(|(has, value)| has > value),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Word {
+    not: bool,
+    /// Without a field, the value is searched in the text.
+    field: Option<(&'static str, How)>,
+    /// In lower case.
+    value: String,
+}
+
+/// Splits a word such as `term>6` into field, comparison and value.
+fn split(word: &str) -> Option<(&str, How, &str)> {
+    let by = |by: char, how| word.split_once(by).map(|(name, value)| (name, how, value));
+    by(':', How::Has).or_else(|| by('>', How::Above)).or_else(|| by('<', How::Below))
+}
+
+/// An empty filter matches every line.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Filter {
+    words: Vec<Word>,
+    /// As it was typed.
+    pub text: String,
+}
+
+impl Filter {
+    /// Parses a filter for a list with these fields.
+    pub fn new(text: &str, fields: &[(&'static str, Takes)]) -> Result<Filter, String> {
+        let mut words = Vec::new();
+        for typed in text.split_whitespace() {
+            let (not, word) = typed.strip_prefix('!').map_or((false, typed), |rest| (true, rest));
+            let word = word.to_lowercase();
+            let field = split(&word).and_then(|(name, how, value)| {
+                let (name, takes) = fields.iter().find(|(known, _)| *known == name)?;
+                Some((*name, *takes, how, value))
+            });
+            match field {
+                Some((name, takes, how, value)) => {
+                    let valid = takes.check(name, how, value);
+                    valid.map_err(|expected| format!("{typed} is not a filter: expected {expected}"))?;
+                    words.push(Word { not, field: Some((name, how)), value: value.to_owned() });
+                }
+                None if word.is_empty() => {}
+                None => words.push(Word { not, field: None, value: word }),
+            }
+        }
+        Ok(Filter { words, text: text.to_owned() })
+    }
+
+    /// Whether the last word may be the beginning of a field, which is not to be searched in the text.
+    pub fn is_unfinished(text: &str, fields: &[(&'static str, Takes)]) -> bool {
+        let last = text.rsplit(char::is_whitespace).next().unwrap_or_default().to_lowercase();
+        let last = last.strip_prefix('!').unwrap_or(&last);
+        !last.is_empty() && fields.iter().any(|(name, _)| name.starts_with(last))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.words.is_empty()
+    }
+
+    /// The words: each with its field and its value in lower case, if it asks for a part of a text. `None` for a word that excludes
+    /// or compares.
+    pub fn parts(&self) -> impl Iterator<Item = Option<(&'static str, &str)>> {
+        self.words.iter().map(|word| match word.field {
+            _ if word.not => None,
+            None => Some(("", &*word.value)),
+            Some((name, How::Has)) => Some((name, &*word.value)),
+            Some((_, How::Below | How::Above)) => None,
+        })
+    }
+
+    pub fn wants(&self, text: &str, field: impl Fn(&str) -> Option<String>) -> bool {
+        let text = text.to_lowercase();
+        self.words.iter().all(|word| {
+            let holds = match word.field {
+                None => text.contains(&word.value),
+                Some((name, how)) => field(name).is_some_and(|has| how.holds(&has.to_lowercase(), &word.value)),
+            };
+            holds != word.not
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIELDS: Fields =
+        &[("node", Takes::Text), ("term", Takes::Number), ("state", Takes::State), ("kind", Takes::Kind)];
+
+    #[test]
+    fn a_filter_matches_when_all_of_its_words_match() {
+        let field = |name: &str| match name {
+            "node" => Some("n2".to_owned()),
+            "term" => Some("7".to_owned()),
+            _ => None,
+        };
+        for (filter, wanted) in [
+            ("", true),
+            ("  ", true),
+            ("VOTES", true),
+            ("votes n1", true),
+            ("!votes", false),
+            ("node:n2 term>6", true),
+            ("node:n2 term>7", false),
+            ("term<8 !node:n3", true),
+            ("10:5", true),
+            ("why:not", false),
+            ("!", true),
+        ] {
+            let read = Filter::new(filter, FIELDS).unwrap();
+            assert_eq!(read.wants("n2 votes for n1 at 10:5", field), wanted, "{filter:?}");
+        }
+    }
+
+    #[test]
+    fn a_value_that_a_field_cannot_have_is_an_error() {
+        let number = "expected term:6, term>6 or term<6";
+        let states = "expected state: and one of scheduled, available, running, retryable, completed, cancelled, discarded, blocked, suspended";
+        for (text, why) in [
+            ("votes term>abc", format!("term>abc is not a filter: {number}")),
+            ("!term:", format!("!term: is not a filter: {number}")),
+            ("TERM<", format!("TERM< is not a filter: {number}")),
+            ("node:", "node: is not a filter: expected node:TEXT".to_owned()),
+            ("node>3", "node>3 is not a filter: expected node:TEXT".to_owned()),
+            ("state:flying", format!("state:flying is not a filter: {states}")),
+            ("kind:pig", "kind:pig is not a filter: expected kind:vote, kind:append, kind:lost and such".to_owned()),
+        ] {
+            assert_eq!(Filter::new(text, FIELDS).unwrap_err(), why);
+        }
+        for text in ["term:7", "state:run", "STATE:Running", "kind:vote", "kind:lost", "kind:append", "flying:", "x>"] {
+            assert!(Filter::new(text, FIELDS).is_ok(), "{text}");
+        }
+        let unfinished = ["t", "votes !TERM", "kin"].map(|text| Filter::is_unfinished(text, FIELDS));
+        let finished = ["", "term ", "term>", "votes"].map(|text| Filter::is_unfinished(text, FIELDS));
+        assert_eq!((unfinished, finished), ([true; 3], [false; 4]));
+    }
+}

@@ -1,0 +1,113 @@
+//! The leader, and for how long there was none: the measured effect of faults and commands.
+//!
+//! It is measured with the clocks of the nodes. The time without a leader begins when the old leader was last heard by so many
+//! followers that they are a majority with it. The status of a follower has that time, and so has a connection that broke. A
+//! follower that is cut off together with its leader hears it for longer, but does not count. The time ends with the election.
+//! In a transfer, the time begins when the successor becomes a candidate, because the old leader has a majority until then.
+
+use std::collections::BTreeMap;
+
+use raftdeck_shared::{
+    ids::{Index, NodeId, Term},
+    wire::Role,
+};
+
+use super::{fact::Time, status::Status};
+
+/// Most candidates that are remembered.
+const CANDIDATES_MAX: usize = 256;
+
+#[derive(Clone, Debug, Default)]
+pub struct Leadership {
+    /// The last leader that had a majority.
+    last: Option<(NodeId, Term)>,
+    /// When each of its followers last heard it.
+    heard_at_ms: BTreeMap<NodeId, u64>,
+    /// The newest election that was observed, and its time.
+    elected: Option<(Term, NodeId, u64)>,
+    /// The newest term that began with a transfer, and its time.
+    last_transfer: Option<(Term, u64)>,
+    /// Where the log of each candidate ended when it asked for votes in a term.
+    pub logs: BTreeMap<(Term, NodeId), (Term, Index)>,
+    /// Since when there is no leader, by the console's clock.
+    pub lost: Option<Time>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Change {
+    pub leader: NodeId,
+    pub term: Term,
+    pub without_ms: u64,
+    pub elected_at_ms: u64,
+}
+
+impl Leadership {
+    /// A node observed that it was elected.
+    pub fn elected(&mut self, term: Term, id: NodeId, at_ms: u64) {
+        self.elected = self.elected.max(Some((term, id, at_ms)));
+    }
+
+    /// A node became a candidate because the leader transferred leadership to it.
+    pub fn transfer_began(&mut self, term: Term, at_ms: u64) {
+        self.last_transfer = self.last_transfer.max(Some((term, at_ms)));
+    }
+
+    /// A node asks for votes in a term, or whether it would get them.
+    pub fn asked(&mut self, term: Term, candidate: &Status) {
+        self.logs.insert((term, candidate.id()), candidate.log_end());
+        if self.logs.len() > CANDIDATES_MAX {
+            self.logs.pop_first();
+        }
+    }
+
+    /// The connection of a node to a peer broke.
+    pub fn link_lost(&mut self, at: NodeId, peer: NodeId, at_ms: u64) {
+        if self.last.is_some_and(|(leader, _)| leader == peer) {
+            self.heard(at, at_ms);
+        }
+    }
+
+    fn heard(&mut self, by: NodeId, at_ms: u64) {
+        let last = self.heard_at_ms.entry(by).or_default();
+        *last = at_ms.max(*last);
+    }
+
+    /// Takes the statuses of the live nodes, and that of the leader among them that has a majority. Returns a change from one
+    /// leader to another, if the time between is known.
+    pub fn update<'a>(
+        &mut self,
+        leader: Option<&Status>,
+        live: impl Iterator<Item = &'a Status>,
+        now: Time,
+    ) -> Option<Change> {
+        if let Some((id, term)) = self.last {
+            for status in live.filter(|s| s.role() == Role::Follower && (s.leader, s.term) == (id.0, term.0)) {
+                self.heard(status.id(), status.at_ms.saturating_sub(status.heard_ms));
+            }
+        }
+        let Some(leader) = leader else {
+            if self.last.is_some() {
+                self.lost.get_or_insert(now);
+            }
+            return None;
+        };
+        self.lost = None;
+        let (id, term) = (leader.id(), Term(leader.term));
+        let before = self.last.replace((id, term));
+        if before == self.last {
+            return None;
+        }
+        let heard_at_ms = std::mem::take(&mut self.heard_at_ms);
+        let (old, voters) = (before.map(|(id, _)| id), leader.voters());
+        let by_majority = |at_ms: &u64| {
+            let heard = |node| heard_at_ms.get(&node).is_some_and(|heard_ms| heard_ms >= at_ms);
+            voters.majority(|node| Some(node) == old || heard(node))
+        };
+        let by_majority_at_ms = heard_at_ms.values().copied().filter(by_majority).max();
+        let elected = self.elected.filter(|(of, node, _)| (*of, *node) == (term, id));
+        let elected_at_ms = elected.map_or(leader.at_ms, |(_, _, at_ms)| at_ms);
+        let lost_at_ms =
+            self.last_transfer.filter(|(of, _)| *of == term).map(|(_, at_ms)| at_ms).or(by_majority_at_ms)?;
+        Some(Change { leader: id, term, without_ms: elected_at_ms.saturating_sub(lost_at_ms), elected_at_ms })
+    }
+}

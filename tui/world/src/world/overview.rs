@@ -1,0 +1,114 @@
+//! The cluster as a whole, put together from what each node reports of itself and its links.
+//!
+//! - A node that the console cannot reach still counts as up while another node hears it.
+//! - A link counts as broken when either end reports it.
+//! - A leader is *stale* when a higher term is known, when it cannot reach a majority, or while it is frozen.
+
+use std::collections::BTreeSet;
+
+use raftdeck_control::cluster::{
+    groups::Group,
+    quorum::{Network, Nodes, Voters, is_frozen, is_refilling},
+};
+use raftdeck_shared::{
+    ids::{NodeId, Term},
+    wire::{LinkState, QueueStatus, Role},
+};
+
+use super::{fact::Slot, node::Node, status::Status};
+
+#[derive(Clone, Debug, Default)]
+pub struct Overview {
+    pub network: Network,
+    /// The leader that can commit.
+    pub leader: Option<Slot>,
+    pub stale: BTreeSet<Slot>,
+    /// The highest term of the live nodes; if none is live, the highest that is known.
+    pub term: Term,
+    /// Of a partition, the largest first.
+    pub sides: Vec<Nodes>,
+    /// Of all groups.
+    pub jobs: QueueStatus,
+    pub commit: u64,
+    /// The worst first. The other fields are about the selected one.
+    pub groups: Vec<Group>,
+}
+
+impl Overview {
+    pub fn of(nodes: &[Node], groups: Vec<Group>, jobs: QueueStatus) -> Overview {
+        let live = nodes.iter().filter_map(Node::live_status);
+        let known = || nodes.iter().filter_map(Node::last_status);
+        let live_term = nodes.iter().filter_map(Node::live_status).map(|status| status.term).max();
+        let leader = leader(nodes);
+        let network = Network::of_group(voters(nodes), live.map(|status| &**status));
+        Overview {
+            sides: network.sides(),
+            network,
+            leader,
+            groups,
+            stale: claims(nodes).filter(|(_, leads)| !leads).map(|(slot, _)| slot).collect(),
+            term: Term(live_term.or_else(|| known().map(|status| status.term).max()).unwrap_or_default()),
+            jobs,
+            commit: known().map(|status| status.commit).max().unwrap_or_default(),
+        }
+    }
+
+    /// The side of a partition that a node is on.
+    pub fn side(&self, node: &Node) -> Option<usize> {
+        self.sides.iter().position(|side| node.id.is_some_and(|id| side.contains(&id)))
+    }
+
+    pub fn up(&self, id: NodeId) -> bool {
+        self.network.up.contains(&id)
+    }
+}
+
+/// The leader that can commit. It is needed after each status, so this does without the whole network.
+pub fn leader(nodes: &[Node]) -> Option<Slot> {
+    claims(nodes).find(|(_, leads)| *leads).map(|(slot, _)| slot)
+}
+
+/// The status to take jobs from: that of the leader, or else of the node that has applied most.
+pub fn most_applied(nodes: &[Node], leader: Option<Slot>) -> Option<&Status> {
+    let leader = leader.and_then(|slot| nodes.get(slot.0)?.last_status());
+    leader.or_else(|| nodes.iter().filter_map(Node::last_status).max_by_key(|status| status.applied))
+}
+
+/// The live nodes that claim to lead, each with whether it does: no term is newer, and it reaches a majority.
+fn claims(nodes: &[Node]) -> impl Iterator<Item = (Slot, bool)> {
+    let live = || nodes.iter().enumerate().filter_map(|(at, node)| Some((Slot(at), node.live_status()?)));
+    let term = live().map(|(_, status)| status.term).max().unwrap_or_default();
+    live().filter(|(_, status)| status.role() == Role::Leader).map(move |(slot, status)| {
+        let leads = status.term == term
+            && !is_frozen(status)
+            && voters(nodes).majority(|voter| reaches(nodes, status.id(), voter));
+        (slot, leads)
+    })
+}
+
+/// Whether a live node has a direct link to a voter and both can vote, as [`Network`] has it.
+fn reaches(nodes: &[Node], node: NodeId, voter: NodeId) -> bool {
+    let live = || nodes.iter().filter_map(Node::live_status);
+    let reports = |status: &Status, to: NodeId, links: &[LinkState]| {
+        status.peers.iter().any(|peer| peer.node == to.0 && links.contains(&peer.link()))
+    };
+    let is_up = live().any(|status| status.id() == voter || reports(status, voter, &[LinkState::Up]));
+    let breaks = |at: NodeId, to: NodeId| {
+        live().any(|status| status.id() == at && reports(status, to, &[LinkState::Down, LinkState::Cut]))
+    };
+    let is_frozen = live().any(|status| status.id() == voter && is_frozen(status));
+    let commit = live().map(|status| status.commit).max().unwrap_or_default();
+    let has_no_vote =
+        live().any(|status| [node, voter].contains(&status.id()) && is_refilling(status.damaged, status.last, commit));
+    !has_no_vote && (voter == node || (is_up && !is_frozen && !breaks(node, voter) && !breaks(voter, node)))
+}
+
+/// The voters, as the node with the newest log reports them: a membership holds from the moment it is in the log.
+fn voters(nodes: &[Node]) -> Voters {
+    let statuses = nodes.iter().filter_map(Node::last_status);
+    let newest = statuses.filter(|status| !status.voters.is_empty()).max_by_key(|status| status.log_end());
+    newest.map_or_else(
+        || Voters { current: nodes.iter().filter_map(|node| node.id).collect(), outgoing: Nodes::new() },
+        Status::voters,
+    )
+}
