@@ -211,7 +211,8 @@ pub fn refusal(refusal: VoteRefusal, node: u64, names: Names<'_>) -> Option<Stri
 }
 
 /// Describes the request of an operator: `pause queue mail`.
-fn request(request: &Request, names: Names<'_>) -> String {
+/// What an operator asked for, as the words after "to".
+pub fn request(request: &Request, names: Names<'_>) -> String {
     let name = |node: u64| names(NodeId(node));
     match request {
         Request::PauseQueue(queue) => format!("pause queue {queue}"),

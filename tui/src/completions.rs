@@ -52,7 +52,7 @@ pub fn run(shell: Shell, out: Out) -> Result<(), Failure> {
 /// The parser of the command line, with the values that its arguments can have. Options are offered after a dash, or if there is
 /// nothing else.
 fn parser() -> clap::Command {
-    let is_option = env::args().next_back().is_some_and(|word| word.starts_with('-'));
+    let is_option = env::args_os().next_back().is_some_and(|word| word.as_encoded_bytes().starts_with(b"-"));
     let offer = move |argument: Arg| {
         let is_hidden = !is_option && !argument.is_positional();
         argument.hide(is_hidden)
@@ -96,7 +96,7 @@ fn handlers() -> Vec<String> {
 
 /// The file of the cluster that the command line names so far.
 fn file() -> Option<ClusterFile> {
-    let words: Vec<String> = env::args().collect();
+    let words = Vec::from_iter(env::args_os());
     let after = |option: &str| Some(PathBuf::from(words.get(words.iter().position(|word| word == option)? + 1)?));
     let cluster_args = ClusterArgs { cluster: after("--cluster"), dir: after("--dir"), ..ClusterArgs::default() };
     Target::find(&cluster_args).ok()?.file

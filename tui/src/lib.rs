@@ -40,8 +40,9 @@ pub fn main() -> ExitCode {
     if raftdeck_shared::system::HAS_FEW_OPEN_FILES {
         let _ = raftdeck_shared::system::raise_open_files_limit(); // Most commands work without.
     }
+    let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
     // Without this, the error for a missing subcommand is the whole help.
-    let parser = help::parser(std::env::args().skip(1)).mut_subcommands(|verb| verb.arg_required_else_help(false));
+    let parser = help::parser(words).mut_subcommands(|verb| verb.arg_required_else_help(false));
     let parsed = parser.try_get_matches();
     let done = match parsed.and_then(|given| Cli::from_arg_matches(&given)) {
         Ok(call) => in_context(call).and_then(|call| run(&call)),
@@ -67,11 +68,20 @@ fn in_context(mut call: Cli) -> Result<Cli, Failure> {
                 "--context names a cluster and its credentials; leave out the other options for them".into(),
             ));
         }
+        if matches!(call.verb, Some(Verb::Demo(_) | Verb::Learn(_) | Verb::Replay(_) | Verb::Sim(_))) {
+            return Err(Failure::Usage("this command shows a cluster of its own; leave out --context".into()));
+        }
         call.cluster_args = cluster_args;
-        // The console may go on to another context.
-        call.console_args.read_only |= read_only && call.verb.is_some();
+        if let Some(what) = read_only.filter(|_| call.verb.iter().any(|verb| changes_cluster(verb, &call.cluster_args)))
+        {
+            return Err(refusal(&what));
+        }
     }
     Ok(call)
+}
+
+fn refusal(what: &str) -> Failure {
+    Failure::Usage(format!("{what} allows no command that changes the cluster"))
 }
 
 fn run(call: &Cli) -> Result<(), Failure> {
@@ -94,6 +104,7 @@ fn changes_cluster(verb: &Verb, cluster_args: &ClusterArgs) -> bool {
         Verb::Schedule(schedule) => schedule.changes_cluster(),
         Verb::Keys { command, .. } => command.as_ref().is_some_and(keys::KeysCommand::changes_cluster),
         Verb::Bench(_) => cluster_args.name_running(),
+        Verb::Cert(cert) => cert.changes_cluster(),
         Verb::User(command) => !matches!(command, user::User::List),
         Verb::Up(_)
         | Verb::Token(_)
@@ -120,9 +131,7 @@ async fn dispatch(call: &Cli) -> Result<(), Failure> {
         return Ok(raftdeck_console::run(&target()?, console_args).await?);
     };
     if console_args.read_only && changes_cluster(verb, cluster_args) {
-        let what =
-            console_args.context.as_ref().map_or("--read-only".into(), |name| format!("the read-only context {name}"));
-        return Err(Failure::Usage(format!("{what} allows no command that changes the cluster")));
+        return Err(refusal("--read-only"));
     }
     match verb {
         Verb::Demo(args) => demo::run(args, console_args, out).await,

@@ -19,6 +19,9 @@ pub const LOOKED_AT_MAX: usize = 5_000;
 const KEY_BYTES_MAX: usize = 120;
 const VALUE_BYTES_MAX: usize = 40;
 
+/// Most bytes of a key or a value that are searched.
+const SEARCHED_BYTES_MAX: usize = 400;
+
 /// Most bytes of a key or a value that a row has unchanged.
 const WHOLE_BYTES_MAX: usize = 4096;
 
@@ -79,20 +82,20 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
     found.more_leases = (keys.lease_count() - looked_at) as u64;
 
     let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
-    for (looked_at, (name, key)) in keys.all_from(request.from.clone()).enumerate() {
-        if looked_at == LOOKED_AT_MAX || found.keys.len() == ROWS_MAX {
+    let mut looked_at = 0;
+    for (name, key) in keys.all_from(request.from.clone()).take_while(|_| !request.without_keys) {
+        if looked_at >= LOOKED_AT_MAX || found.keys.len() == ROWS_MAX {
             found.next = name.clone();
             break;
         }
-        let Some((key, row)) = key.filter(|_| !of_locks.contains(name)).map(|key| (key, key_row(key))) else {
-            continue;
-        };
-        if has_words(&[&row.key, &row.value]) {
-            found.keys.push(KeyRow {
-                whole_key: whole(name).unwrap_or_default(),
-                whole_value: whole(&key.value),
-                ..row
-            });
+        looked_at += 1;
+        let Some(key) = key.filter(|_| !of_locks.contains(name)) else { continue };
+        let texts = [name, &key.value].map(|bytes| excerpt(bytes, SEARCHED_BYTES_MAX));
+        // A long key counts as several.
+        looked_at += (texts[0].len() + texts[1].len()) / KEY_BYTES_MAX;
+        if has_words(&[&texts[0], &texts[1]]) {
+            let (whole_key, whole_value) = (whole(name).unwrap_or_default(), whole(&key.value));
+            found.keys.push(KeyRow { whole_key, whole_value, ..key_row(key) });
         }
     }
     found
@@ -142,9 +145,8 @@ fn lock_row(Place { lock, key, lease }: &Place<'_>, ahead: usize, now_ms: u64) -
 }
 
 fn key_row(key: &KeyValue) -> KeyRow {
-    let (value, value_bytes) = (excerpt(&key.value, VALUE_BYTES_MAX), key.value.len() as u64);
-    let (modified, lease) = (key.modified, key.lease.0);
-    KeyRow { key: excerpt(&key.key, KEY_BYTES_MAX), value, modified, lease, value_bytes, ..KeyRow::default() }
+    let (value, modified, lease) = (excerpt(&key.value, VALUE_BYTES_MAX), key.modified, key.lease.0);
+    KeyRow { key: excerpt(&key.key, KEY_BYTES_MAX), value, modified, lease, ..KeyRow::default() }
 }
 
 fn lease_row(lease: LeaseRef<'_>, now_ms: u64) -> LeaseRow {

@@ -8,7 +8,10 @@ use std::{
     fs::File,
     io::{self, IsTerminal as _, Read as _, Seek as _, SeekFrom, Write},
     path::Path,
-    sync::{Arc, Mutex, Weak},
+    sync::{
+        Arc, Mutex, Weak,
+        mpsc::{self, Receiver, SyncSender},
+    },
     thread,
     time::Duration,
 };
@@ -18,15 +21,24 @@ use raftdeck_shared::{
     describe::{self, describe, kind},
     job_events,
     plain::plain,
-    wire::{self, NodeStatus, Observation, Role, Topic, jobs_changed::Event, observation::What},
+    wire::{
+        self, FaultSpec, NodeStatus, Observation, Role, Topic, fault_spec::Fault, jobs_changed::Event,
+        observation::What,
+    },
 };
 use time::{OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, time::timeout};
 use tracing::info;
 
 use crate::context::NodeContext;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// A node that takes longer for its status is shown as silent. It is also how long the end waits for the terminal.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Most writes that wait for the terminal.
+const FRAMES_MAX: usize = 1_000;
 
 /// Most observations of one look.
 const PAGE_MAX: usize = 10_000;
@@ -37,8 +49,14 @@ const HISTORY_BYTES: u64 = 8 << 10;
 /// The state of the node as it is drawn. None unless the log goes to a terminal.
 static TAB: Mutex<Option<Shown>> = Mutex::new(None);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Shown {
+    /// To the only thread that writes: a terminal that is stopped must not hold up the node.
+    frames: SyncSender<String>,
+    /// Is closed when that thread has written all.
+    written: Receiver<()>,
+    /// Frames for which the queue had no room.
+    dropped: u64,
     name: String,
     state: String,
     title: String,
@@ -66,7 +84,15 @@ pub(super) fn open(log_file: Option<&Path>) -> bool {
         return false;
     }
     let has_colours = env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    *TAB.lock().expect("no holder panics") = Some(Shown { has_colours, ..Shown::default() });
+    let ((frames, queue), (writes, written)) = (mpsc::sync_channel::<String>(FRAMES_MAX), mpsc::channel());
+    thread::spawn(move || {
+        // A node outlives its terminal.
+        queue.into_iter().for_each(|frame| drop(io::stderr().write_all(frame.as_bytes())));
+        drop(writes);
+    });
+    let (name, state, title) = Default::default();
+    *TAB.lock().expect("no holder panics") =
+        Some(Shown { frames, written, dropped: 0, name, state, title, has_colours });
     let _ = log_file.map(|path| Lines.write(history(path)?.as_bytes())); // A new node has none.
     true
 }
@@ -86,16 +112,21 @@ pub(super) fn close() {
         shown.state.clear();
         if shown.name.is_empty() { String::new() } else { shown.retitle(format!("{} down", shown.name)) }
     });
-    *TAB.lock().expect("no holder panics") = None;
+    let written = TAB.lock().expect("no holder panics").take().map(|shown| shown.written);
+    let _ = written.map(|written| written.recv_timeout(PATIENCE)); // The log file has what is left.
 }
 
 /// Writes what `text` returns in the place of the state, and the state again behind it.
 fn change(text: impl FnOnce(&mut Shown) -> String) {
     if let Some(shown) = &mut *TAB.lock().expect("no holder panics") {
         let text = text(shown);
+        let gap = if shown.dropped > 0 { format!("{} writes were left out here\n", shown.dropped) } else { "".into() };
         // The state must not wrap, because only its last row would be erased.
-        let frame = format!("\r\x1b[K{text}\x1b[?7l{}\x1b[?7h", shown.state);
-        let _ = io::stderr().write_all(frame.as_bytes()); // A node outlives its terminal.
+        let frame = format!("\r\x1b[K{gap}{text}\x1b[?7l{}\x1b[?7h", shown.state);
+        match shown.frames.try_send(frame) {
+            Ok(()) => shown.dropped = 0,
+            Err(_) => (shown.dropped, shown.title) = (shown.dropped + 1, String::new()),
+        }
     }
 }
 
@@ -134,7 +165,7 @@ impl Shown {
     }
 }
 
-/// Keeps the terminal up to date, on a thread of its own: a terminal that is stopped must not hold up the node.
+/// Keeps the terminal up to date.
 pub(super) fn follow(context: &Arc<NodeContext>) {
     if TAB.lock().expect("no holder panics").is_some() {
         let (context, runtime) = (Arc::downgrade(context), Handle::current());
@@ -144,9 +175,15 @@ pub(super) fn follow(context: &Arc<NodeContext>) {
 
 fn look(context: &Weak<NodeContext>, runtime: &Handle) {
     let mut next = 1;
-    while let Some(context) = context.upgrade()
-        && let Ok(status) = runtime.block_on(context.status())
-    {
+    while let Some(context) = context.upgrade().filter(|_| TAB.lock().expect("no holder panics").is_some()) {
+        let Ok(Ok(status)) = runtime.block_on(async { timeout(PATIENCE, context.status()).await }) else {
+            change(|shown| {
+                shown.state = shown.paint("7;31", &format!(" {} does not answer ", shown.name));
+                shown.retitle(format!("{} ?", shown.name))
+            });
+            thread::sleep(LOOK_EVERY);
+            continue;
+        };
         let observations = context.observer.page(next, PAGE_MAX).observations;
         next = observations.last().map_or(next, |last| last.seq + 1);
         let name = |node: NodeId| context.book.name_of(node);
@@ -194,6 +231,10 @@ fn started_jobs(observations: &[Observation], worker: &str) -> Option<String> {
 /// Returns the title, the state and its colour. Role and term are those of group 1.
 fn describe_state(status: &NodeStatus, name: &dyn Fn(NodeId) -> String) -> (String, String, &'static str) {
     let NodeStatus { name: own, term, commit, executing, .. } = status;
+    let is_pause = |fault: &wire::Fault| matches!(fault.spec, Some(FaultSpec { fault: Some(Fault::Pause(_)), .. }));
+    if status.faults.iter().any(is_pause) {
+        return (format!("{own} frozen"), format!(" {own} frozen in T{term} "), "7;31");
+    }
     let (star, colour) = match status.role() {
         _ if !status.faults.is_empty() && status.role() != Role::Leader => ("", "7;31"),
         Role::Leader => ("★ ", "7;32"),

@@ -197,6 +197,27 @@ impl Keys {
             target_union: Some(pb::compare::TargetUnion::CreateRevision(revision)),
             ..Default::default()
         });
+        self.put_after(compare, put).await
+    }
+
+    /// Writes a key if a certain revision has changed it last, where 0 means that it does not exist. Returns the new revision.
+    pub async fn replace(
+        &self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        revision: i64,
+    ) -> Result<Option<i64>, ClientError> {
+        let put = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+        let compare = pb::Compare {
+            key: put.key.clone(),
+            target: pb::compare::CompareTarget::Mod.into(),
+            target_union: Some(pb::compare::TargetUnion::ModRevision(revision)),
+            ..Default::default()
+        };
+        self.put_after(Some(compare), put).await
+    }
+
+    async fn put_after(&self, compare: Option<pb::Compare>, put: pb::PutRequest) -> Result<Option<i64>, ClientError> {
         let success = vec![pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }];
         let reply = self.txn(pb::TxnRequest { compare: Vec::from_iter(compare), success, failure: Vec::new() }).await?;
         Ok(reply.succeeded.then(|| reply.header.unwrap_or_default().revision))

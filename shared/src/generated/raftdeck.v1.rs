@@ -6554,9 +6554,12 @@ pub struct FindKeysRequest {
     /// the first key to look at
     #[prost(bytes = "bytes", tag = "1")]
     pub from: ::prost::bytes::Bytes,
-    /// at most 16; each is part of a row's names or values as they are shown, in any case
+    /// at most 16 of 256 bytes; each is in the first 400 bytes of a row's name or value, in any case
     #[prost(string, repeated, tag = "2")]
     pub words: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// only locks and leases
+    #[prost(bool, tag = "3")]
+    pub without_keys: bool,
 }
 /// Each list has at most 100 rows; its `more_` field counts what it leaves out. Keys and values are shortened and escaped.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -6635,8 +6638,6 @@ pub struct KeyRow {
     /// likewise
     #[prost(bytes = "bytes", optional, tag = "6")]
     pub whole_value: ::core::option::Option<::prost::bytes::Bytes>,
-    #[prost(uint64, tag = "7")]
-    pub value_bytes: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

@@ -35,6 +35,13 @@ pub struct Cert {
     what: What,
 }
 
+impl Cert {
+    /// Nodes load new certificates while they run.
+    pub fn changes_cluster(&self) -> bool {
+        !matches!(self.what, What::List | What::Check)
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum What {
     /// Create the authority that signs certificates

@@ -64,6 +64,9 @@ pub struct Put {
     /// Its new value
     #[arg(allow_negative_numbers = true)]
     value: String,
+    /// Write only if this is the revision of its last change; 0: only if it does not exist
+    #[arg(long, value_name = "N", conflicts_with = "command", value_parser = clap::value_parser!(i64).range(0..))]
+    if_revision: Option<i64>,
     /// If this machine fails while the command runs, the key expires after this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration, requires = "command")]
     ttl: Duration,
@@ -102,7 +105,7 @@ impl Range {
 }
 
 pub async fn run(target: &Target, command: &KeysCommand, out: Out) -> Result<(), Failure> {
-    if let KeysCommand::Put(Put { key, value, ttl, command }) = command
+    if let KeysCommand::Put(Put { key, value, ttl, command, .. }) = command
         && !command.is_empty()
     {
         let (value, what) = (value.clone(), format!("key {key}"));
@@ -112,7 +115,12 @@ pub async fn run(target: &Target, command: &KeysCommand, out: Out) -> Result<(),
     match command {
         KeysCommand::Get(range) => get(&keys, range, out).await,
         KeysCommand::Put(put) => {
-            let revision = keys.put(put.key.clone(), put.value.clone()).await?;
+            let (key, value) = (put.key.clone(), put.value.clone());
+            let revision = match put.if_revision {
+                None => keys.put(key, value).await?,
+                Some(revision) => (keys.replace(key, value, revision).await?)
+                    .ok_or_else(|| format!("{} was not written: it is not at revision {revision}", put.key))?,
+            };
             out.print(&json!({ "revision": revision }), || format!("{} written at revision {revision}", put.key))
         }
         KeysCommand::Delete(range) => {

@@ -1,7 +1,9 @@
 //! The lists of the console in a real terminal, while the cluster has work: they follow it, and agree with `--json`.
 
 use std::{
+    ffi::OsStr,
     fs,
+    os::unix::ffi::OsStrExt as _,
     process::{Child, Stdio},
     sync::Arc,
     time::{Duration, Instant},
@@ -167,6 +169,8 @@ fn a_context_brings_its_cluster_and_its_protection() {
     let config = config.to_str().unwrap();
     let submit = |name| Cluster::call_elsewhere(&["--config", config, "--context", name, "submit", "echo", "x"]);
     assert!(submit("prod").err.contains("read-only"), "{:?}", submit("prod"));
+    let renewed = Cluster::call_elsewhere(&["--config", config, "--context", "prod", "cert", "renew"]);
+    assert!(renewed.err.contains("read-only"), "{renewed:?}");
     assert!(submit("test").err.contains("the config file has prod, staging"));
     assert_eq!(submit("staging").code, 0);
     assert_eq!(json(&prod, "jobs")["jobs"], serde_json::json!([]));
@@ -183,4 +187,18 @@ fn a_context_brings_its_cluster_and_its_protection() {
     terminal.keys(&["4"]);
     terminal.until("the job", |screen| has_row(screen, "2 completed typed echo"));
     assert_eq!(json(&staging, "job 2")["payload"], "two words");
+}
+
+/// The console edits keys in this way.
+#[test]
+fn a_key_that_has_changed_meanwhile_is_not_overwritten() {
+    let cluster = Cluster::start(1, "");
+    let read = json(&cluster, "keys put k -1 --if-revision 0")["revision"].to_string();
+    cluster.run(&format!("keys put k other --if-revision {read}"));
+    let late = cluster.call(&["keys", "put", "k", "late", "--if-revision", &read]);
+    assert_eq!((late.code, late.err), (1, format!("error: k was not written: it is not at revision {read}\n")));
+    assert_eq!(json(&cluster, "keys get k")["keys"][0]["value"], "other");
+
+    let no_text = cluster.command(&["keys", "put", "k"]).arg(OsStr::from_bytes(b"\xff")).output().unwrap();
+    assert_eq!(no_text.status.code(), Some(2), "{no_text:?}");
 }

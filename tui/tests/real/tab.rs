@@ -18,6 +18,16 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
     let expected = ["n1 ★ leader  T2  leader n1  commit", "becomes leader of T2", "runs job 1"];
     terminal.until("the state and the job", |screen| expected.iter().all(|text| screen.contains(text)));
 
+    // A terminal that takes no output holds up nothing.
+    terminal.keys(&["C-s"]);
+    cluster.run("freeze n1 --for 5m");
+    cluster.run("heal");
+    cluster.run("submit echo x --wait");
+    terminal.keys(&["C-q"]);
+    cluster.run("freeze n1 --for 5m");
+    terminal.until("the title of a frozen node", |_| windows().contains("n1 frozen"));
+    cluster.run("heal");
+
     cluster.run("kill n1");
     terminal.until("the title of a killed node", |_| windows().contains("n1 down"));
     cluster.run("restart n1");
@@ -35,10 +45,14 @@ async fn a_node_gives_its_log_and_finds_keys_beyond_the_first_page() {
     let keys =
         raftdeck_shared::client::Keys::new(&cluster.credentials(), [cluster.file.nodes[0].api.to_string()]).unwrap();
     for number in 0..120 {
-        keys.put(format!("k{number:03}"), format!("Value {number}")).await.unwrap();
+        keys.put(format!("k{number:03}"), format!("{} Value {number}", "x".repeat(50))).await.unwrap();
     }
     let find = async |from: &[u8], words: &[&str]| {
-        let request = FindKeysRequest { from: from.to_vec().into(), words: words.iter().map(|&w| w.into()).collect() };
+        let request = FindKeysRequest {
+            from: from.to_vec().into(),
+            without_keys: false,
+            words: words.iter().map(|&w| w.into()).collect(),
+        };
         cluster.admin(0).find_keys(request).await.map(tonic::Response::into_inner)
     };
     let first = find(b"", &[]).await.unwrap();

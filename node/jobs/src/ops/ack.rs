@@ -39,7 +39,7 @@ impl JobOp for Acks {
     type Reply = Vec<Result<Settled, LeaseRefusal>>;
 
     fn describe(&self) -> String {
-        format!("complete {} jobs", self.acks.len())
+        format!("complete {} job{}", self.acks.len(), if self.acks.len() == 1 { "" } else { "s" })
     }
 
     fn validate(&self) -> Result<(), Invalid> {

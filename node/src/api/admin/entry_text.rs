@@ -29,7 +29,7 @@ pub(super) fn summary(kind: &EntryKind) -> String {
         Ok(Command { calls, .. }) => match &calls[..] {
             [first] => first.op.to_string(),
             [first, last] if last.op.records_origin() => first.op.to_string(),
-            [first, rest @ ..] => format!("{} and {} more calls", first.op, rest.len()),
+            [first, rest @ ..] => format!("{} and {} more", first.op, rest.len()),
             [] => "no calls".into(),
         },
     }

@@ -9,6 +9,7 @@ use super::Store;
 
 /// Most words of a search.
 const WORDS_MAX: usize = 16;
+const WORD_BYTES_MAX: usize = 256;
 
 impl Store {
     /// While authentication is enabled, only root may search.
@@ -18,6 +19,10 @@ impl Store {
         let words = request.words.len();
         if words > WORDS_MAX {
             return Err(Status::invalid_argument(format!("the search has {words} words, the limit is {WORDS_MAX}")));
+        }
+        if let Some(bytes) = request.words.iter().map(String::len).find(|bytes| *bytes > WORD_BYTES_MAX) {
+            let why = format!("a word of the search has {bytes} bytes, the limit is {WORD_BYTES_MAX}");
+            return Err(Status::invalid_argument(why));
         }
         self.query(move |keys| find_keys(keys, &request, wall_ms())).await
     }

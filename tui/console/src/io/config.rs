@@ -241,6 +241,13 @@ mod tests {
     }
 
     #[test]
+    fn a_key_of_the_cluster_view_takes_none_from_the_lists() {
+        let config = parse("[keys]\ncut = [\"a\"]\n", "c.toml");
+        assert_eq!(config.mistakes, [""; 0]);
+        assert_eq!(["cut", "mark-all"].map(|name| config.keys.label(name)), ["a", "a"]);
+    }
+
+    #[test]
     fn keys_can_be_swapped() {
         let config = parse("[keys]\ncut = [\"r\"]\nrestart = [\"x\"]\n", "c.toml");
         assert!(config.mistakes.is_empty(), "{:?}", config.mistakes);

@@ -224,6 +224,7 @@ impl EventLoop {
         let sender = EventSender { clock: self.sender.clock, ..sender };
         let target = match self.model.pending.values().next() {
             Some(pending) => Err(format!("{} still runs: see :commands", pending.title)),
+            None if self.model.recording.is_some() => Err("this cluster is being recorded: stop that first".into()),
             None => settings::target(&console_args),
         };
         let (rpc, target) =

@@ -43,16 +43,21 @@ pub struct ConsoleArgs {
     pub verbs: Option<fn() -> clap::Command>,
 }
 
-/// Returns the options for the cluster that `--context` names, and whether it is read-only.
+/// Returns the options for the cluster that `--context` names, and why it is read-only, if it is.
 ///
 /// # Errors
 /// The config file cannot be read, or does not name that cluster.
-pub fn context(console_args: &ConsoleArgs) -> Result<Option<(ClusterArgs, bool)>, String> {
+pub fn context(console_args: &ConsoleArgs) -> Result<Option<(ClusterArgs, Option<String>)>, String> {
     let Some(name) = &console_args.context else { return Ok(None) };
     let Config { mut contexts, mistakes, is_unsafe, .. } = config::read(console_args.config.as_deref());
     let known = Vec::from_iter(contexts.keys().map(String::as_str)).join(", ");
     match contexts.remove(name) {
-        Some((cluster_args, read_only)) => Ok(Some((cluster_args, read_only || is_unsafe))),
+        Some((cluster_args, false)) if is_unsafe => {
+            Ok(Some((cluster_args, Some(format!("a mistake in the config file ({})", mistakes.join("; "))))))
+        }
+        Some((cluster_args, read_only)) => {
+            Ok(Some((cluster_args, read_only.then(|| format!("the read-only context {name}")))))
+        }
         None if is_unsafe => Err(mistakes.join("; ")),
         None if known.is_empty() => Err(format!("no context {name:?}: the config file has no [contexts.NAME]")),
         None => Err(format!("no context {name:?}: the config file has {known}")),

@@ -43,6 +43,7 @@ use crate::{
     world::{
         event_text,
         fact::{NodeMsg, Slot, Time},
+        node::REFUSED,
         status::Status,
     },
 };
@@ -200,7 +201,7 @@ impl Watch {
         let limit = FIRST_EVENT_MAX * (1 + self.failures.min(4));
         let (mut stream, mut next) = match timeout(limit, opening).await {
             Err(_) => return format!("no answer within {} ms", limit.as_millis()),
-            Ok(Err(status)) => return describe(&status),
+            Ok(Err(status)) => return reason(&status),
             Ok(Ok(opened)) => opened,
         };
         while let Some(ObserveEvent { event }) = next {
@@ -318,8 +319,13 @@ fn ended(status: &tonic::Status) -> String {
         // The keep-alive was not answered.
         Code::Unavailable => "it no longer answers".into(),
         _ if status.source().is_some() => "the connection broke".into(),
-        _ => describe(status),
+        _ => reason(status),
     }
+}
+
+fn reason(status: &tonic::Status) -> String {
+    let is_refused = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
+    format!("{}{}", if is_refused { REFUSED } else { "" }, describe(status))
 }
 
 /// Returns the wait after so many failures. It varies by a fifth, so that several consoles do not connect at the same moment.

@@ -4,10 +4,10 @@ use std::{cmp::Reverse, sync::Arc};
 
 use futures_util::future::join_all;
 use raftdeck_shared::{
-    describe::describe,
+    describe,
     ids::NodeId,
     operations::roles::READERS,
-    wire::{AuditRequest, Observation, OperatorRequest, observation::What},
+    wire::{AuditRequest, Observation, observation::What, operator_request::Request as Asked},
 };
 
 use super::{
@@ -29,7 +29,17 @@ pub(crate) const LIST: List = List {
 /// Of each node.
 const REQUESTS_MAX: u32 = 200;
 
-pub(super) async fn read(api: Arc<Api>, request: Request, is_wanted: fn(&OperatorRequest) -> bool) -> Answer {
+/// Requests for copies within this time are one backup.
+const BACKUP_MS: u64 = 2_000;
+
+pub(super) fn backup_by(seen: &Observation) -> Option<&str> {
+    match &seen.what {
+        Some(What::Operator(asked)) if matches!(asked.request, Some(Asked::Backup(_))) => Some(&asked.principal),
+        _ => None,
+    }
+}
+
+pub(super) async fn read(api: Arc<Api>, request: Request, is_wanted: fn(&Observation) -> bool) -> Answer {
     let ask = |address| {
         api.admin((address, None), AuditRequest { limit: REQUESTS_MAX }, |mut admin, request| async move {
             admin.audit(request).await
@@ -44,18 +54,20 @@ pub(super) async fn read(api: Arc<Api>, request: Request, is_wanted: fn(&Operato
         }
     }
     all.sort_by_key(|seen| Reverse(seen.at_ms));
+    // A backup asks for each group.
+    all.dedup_by(|a, b| backup_by(a).is_some() && backup_by(a) == backup_by(b) && b.at_ms - a.at_ms < BACKUP_MS);
     let name = |id: NodeId| {
         request.nodes.iter().find(|node| node.0 == id.0).map_or_else(|| id.to_string(), |node| node.1.clone())
     };
     let row = |seen: &Observation| {
         let Some(What::Operator(asked)) = &seen.what else { return None };
-        let text = describe(seen, &name).unwrap_or_default();
-        let row = Row::new(&format!("{} {text}", seen.at_ms))
+        let text = describe::request(asked.request.as_ref()?, &name);
+        let row = Row::new(&format!("{} {} {} {text}", seen.at_ms, seen.node, asked.from))
             .field("age", Value::Age(seen.at_ms))
             .field("at", Value::Time(seen.at_ms));
         let row =
             row.field("node", name(NodeId(seen.node))).field("user", &*asked.principal).field("from", &*asked.from);
-        is_wanted(asked).then(|| row.field("request", text))
+        is_wanted(seen).then(|| row.field("request", text))
     };
     let state = format!("the last {REQUESTS_MAX} requests to each of {} nodes", request.nodes.len());
     Ok(Table { notes, state, ..all.iter().filter_map(row).collect() })

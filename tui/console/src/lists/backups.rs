@@ -1,7 +1,5 @@
 //! The backups that were taken, as far as the audit logs have them.
 
-use raftdeck_shared::wire::operator_request::Request;
-
 use super::{
     audit,
     declaration::{Does, FormSpec, List, Word, on},
@@ -10,9 +8,7 @@ use super::{
 pub(crate) const LIST: List = List {
     name: "backups",
     about: "when backups were taken, and by whom",
-    read: Some(|api, request| {
-        Box::pin(audit::read(api, request, |asked| matches!(asked.request, Some(Request::Backup(_)))))
-    }),
+    read: Some(|api, request| Box::pin(audit::read(api, request, |seen| audit::backup_by(seen).is_some()))),
     empty: "none among the last requests (A takes one)",
     actions: &[on(&["A"], "backup", "take a backup", Does::Form(&TAKE))],
     ..audit::LIST

@@ -12,7 +12,7 @@ use crate::style::theme::Tone;
 pub(crate) const LIST: List = List {
     name: "commands",
     about: "the commands of this console, with their output",
-    columns: &[("age", 1), ("state", 0), ("command", 0), ("output", 0)],
+    columns: &[("age", 1), ("state", 0), ("command", 0), ("error", 0), ("output", 0)],
     known: Some(|Known { outputs, .. }| outputs.iter().rev().map(row).collect()),
     empty: "none yet (: runs one)",
     actions: &[on(&["c"], "stop", "stop the command", Does::Stop)],
@@ -28,6 +28,8 @@ pub(crate) struct Output {
     pub(crate) act: u64,
     /// As it is typed after `:`.
     pub(crate) line: String,
+    /// As it is typed in a shell.
+    pub(crate) same_as: Option<String>,
     pub(crate) at_ms: u64,
     pub(crate) lines: Arc<Vec<String>>,
     pub(crate) dropped: u64,
@@ -57,4 +59,5 @@ fn row(output: &Output) -> Row {
         .toned("dropped", (output.dropped > 0).then(|| format!("its first {} lines", output.dropped)), Tone::Warn)
         .field("output", (!output.lines.is_empty()).then(|| Value::Lines(Arc::clone(&output.lines))))
         .argument("command", Some(&output.line))
+        .argument("copy", output.same_as.as_ref())
 }

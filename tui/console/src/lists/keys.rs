@@ -31,7 +31,7 @@ pub(crate) const LIST: List = List {
     roles: READERS,
     empty: "none (A writes one)",
     actions: &[
-        on(&["e"], "edit-key", "change the value of the key", Does::Form(&FormSpec { edits: true, ..PUT })),
+        on(&["e"], "edit-key", "change the value of the key", Does::Form(&EDIT)),
         on(&["A"], "add-key", "write a key", Does::Form(&PUT)),
         on(
             &["D"],
@@ -48,27 +48,30 @@ const PUT: FormSpec = FormSpec {
     ..FormSpec::new("Write a key", "keys put _ _", &[("key", Word::Value), ("value", Word::Value)])
 };
 
+const EDIT: FormSpec = FormSpec { edits: true, options: &["group", "if-revision"], ..PUT };
+
 /// A search goes on until it has so many keys.
 const PAGE_MIN: usize = 100;
 
-/// Also for the lists of locks and leases.
-pub(super) async fn find(api: &Api, request: &Request, from: Bytes) -> Result<KeysSummary, String> {
+/// Finds locks and leases, and the keys from one on.
+pub(super) async fn find(api: &Api, request: &Request, from: Option<Bytes>) -> Result<KeysSummary, String> {
     let words = request
         .query
         .filter
         .parts()
         .flatten()
         .filter(|(field, _)| matches!(*field, "" | "key" | "value" | "lock" | "client"));
-    let message = FindKeysRequest { from, words: words.map(|(_, word)| word.to_owned()).collect() };
+    let (without_keys, words) = (from.is_none(), words.map(|(_, word)| word.to_owned()).collect());
+    let message = FindKeysRequest { from: from.unwrap_or_default(), words, without_keys };
     let to = (request.server(request.group())?, request.query.group);
     api.admin(to, message, |mut admin, request| async move { admin.find_keys(request).await }).await
 }
 
 async fn read(api: Arc<Api>, request: Request) -> Answer {
     let begun = Instant::now();
-    let mut found = find(&api, &request, BASE64.decode(&request.query.from)?.into()).await?;
+    let mut found = find(&api, &request, Some(BASE64.decode(&request.query.from)?.into())).await?;
     while !found.next.is_empty() && found.keys.len() < PAGE_MIN && begun.elapsed() < SEARCH_MAX {
-        let more = find(&api, &request, found.next).await?;
+        let more = find(&api, &request, Some(found.next)).await?;
         found = KeysSummary { keys: [found.keys, more.keys].concat(), ..more };
     }
     Ok(table(&found))
@@ -101,6 +104,7 @@ fn row(key: &KeyRow) -> Row {
         .argument("key", word(&key.whole_key))
         .argument("copy", word(&key.whole_key))
         .argument("value", value.and_then(word))
+        .argument("if-revision", Some(key.modified))
         .argument("not editable", refusal)
 }
 

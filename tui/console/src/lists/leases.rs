@@ -19,9 +19,7 @@ pub(crate) const LIST: List = List {
     view: "keys",
     columns: &[("lease", 0), ("ttl", 1), ("left", 0), ("keys", 0), ("first key", 0)],
     scope: Scope::Group,
-    read: Some(|api, request| {
-        Box::pin(async move { Ok(table(&keys::find(&api, &request, Default::default()).await?)) })
-    }),
+    read: Some(|api, request| Box::pin(async move { Ok(table(&keys::find(&api, &request, None).await?)) })),
     known: Some(|Known { world, .. }| world.key_summary().map(table).unwrap_or_default()),
     roles: READERS,
     actions: &[on(&["D"], "revoke-lease", "end the lease, and delete its keys", Does::Each("keys revoke {lease}"))],

@@ -19,9 +19,7 @@ pub(crate) const LIST: List = List {
     view: "keys",
     columns: &[("lock", 0), ("state", 0), ("client", 0), ("token", 0), ("lease", 2), ("left", 1)],
     scope: Scope::Group,
-    read: Some(|api, request| {
-        Box::pin(async move { Ok(table(&keys::find(&api, &request, Default::default()).await?)) })
-    }),
+    read: Some(|api, request| Box::pin(async move { Ok(table(&keys::find(&api, &request, None).await?)) })),
     known: Some(|Known { world, .. }| world.key_summary().map(table).unwrap_or_default()),
     roles: READERS,
     actions: &[on(

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     style::theme::Tone,
-    world::{World, node::Node},
+    world::{World, fault, node::Node},
 };
 
 pub(crate) const LIST: List = List {
@@ -30,6 +30,7 @@ pub(crate) const LIST: List = List {
         ("leads", 4),
         ("memory", 1),
         ("disk", 1),
+        ("faults", 1),
         ("problems", 3),
     ],
     known: Some(|Known { world, .. }| world.nodes.iter().map(|node| row(world, node)).collect()),
@@ -67,7 +68,9 @@ pub(crate) fn row(world: &World, node: &Node) -> Row {
         _ => ("up", Tone::Good),
     };
     let leads = status.groups.iter().filter(|group| group.leader == status.node).count() as u64;
-    let memory = status.memory.map(|memory| format!("{} of {} MB", memory.used_bytes / MB, memory.limit_bytes / MB));
+    let group = if status.groups.is_empty() { String::new() } else { format!(" in {}", world.group()) };
+    let memory = status.memory.map(|of| format!("{} of {} MB{group}", of.used_bytes.div_ceil(MB), of.limit_bytes / MB));
+    let faults = Vec::from_iter(status.faults.iter().map(|of| fault::name(&node.name, of, &|id| world.name(id))));
     let disk = status.disk_space.map(|space| format!("{} MB free", space.free_bytes / MB));
     let problem = |problem: &Problem| format!("{}; {}", problem.detail, problem.cause().remedy());
     row.toned("state", state, tone)
@@ -86,6 +89,7 @@ pub(crate) fn row(world: &World, node: &Node) -> Row {
             if status.disk_space.is_some_and(|space| space.is_low()) { Tone::Bad } else { Tone::Plain },
         )
         .field("running jobs", status.executing)
+        .toned("faults", faults.join(", "), Tone::Warn)
         .toned("problems", Vec::from_iter(status.problems.iter().map(problem)).join("\n"), Tone::Bad)
         .argument("draining", is_draining.then_some(&node.name))
 }

@@ -43,6 +43,8 @@ pub(crate) struct Entry {
     option: String,
     /// The option is set or not set, and takes no text.
     pub(crate) is_flag: bool,
+    /// It has its first value, which typing replaces.
+    pub(crate) is_default: bool,
     is_required: bool,
     takes_minus: bool,
     keeps_spaces: bool,
@@ -93,6 +95,7 @@ impl Entry {
             keeps_spaces: false,
             option: format!("--{}", option.get_long().unwrap_or_default()),
             is_flag,
+            is_default: first.is_some(),
             is_required: option.is_required_set(),
             takes_minus: option.is_allow_hyphen_values_set(),
         }
@@ -144,8 +147,11 @@ impl Form {
         };
         let options = parser.get_arguments().filter(|option| option.get_long().is_some_and(is_offered));
         let mut entries: Vec<Entry> = words.chain(options.map(Entry::option)).collect();
-        for entry in &mut entries {
-            entry.text = given(&entry.label.replace(' ', "-")).map_or(entry.text.clone(), |text| Field::new(&text));
+        for (at, entry) in entries.iter_mut().enumerate() {
+            if let Some(text) = given(&entry.label.replace(' ', "-")) {
+                entry.takes_minus |= at + 1 == spec.words.len() && !entry.keeps_spaces;
+                (entry.text, entry.is_default) = (Field::new(&text), false);
+            }
         }
         let first_empty =
             entries.iter().position(|entry| entry.value().is_empty() && (entry.is_required || !spec.edits));
@@ -164,7 +170,8 @@ impl Form {
             });
         }
         // Behind `--`, a payload may begin with a minus.
-        let dashed = words.pop_if(|last| last.starts_with('-') && self.spec.line.ends_with('_'));
+        let takes_minus = self.spec.words.len().checked_sub(1).is_some_and(|last| self.entries[last].takes_minus);
+        let dashed = words.pop_if(|last| last.starts_with('-') && self.spec.line.ends_with('_') && takes_minus);
         for entry in entries.filter(|entry| !entry.value().is_empty()) {
             words.push(entry.option.clone());
             words.extend((!entry.is_flag).then(|| entry.value()));
@@ -177,7 +184,10 @@ impl Form {
     /// Parses the command line.
     pub(crate) fn command(&self, verbs: &Verbs) -> Result<Command, String> {
         // A text that begins with a minus would be parsed as an option.
-        let is_dashed = |entry: &&Entry| entry.value().starts_with('-') && !entry.takes_minus;
+        let is_dashed = |entry: &&Entry| {
+            let is_number = entry.keeps_spaces && entry.value().parse::<f64>().is_ok();
+            entry.value().starts_with('-') && !entry.takes_minus && !is_number
+        };
         if let Some(entry) = self.entries.iter().find(is_dashed) {
             return Err(format!("{}: {:?} must not begin with -", entry.label, entry.value()));
         }

@@ -156,8 +156,10 @@ impl Keymap {
     pub(crate) fn set(&mut self, name: &str, keys: &[Key], yields: impl Fn(&Binding) -> bool) -> Result<(), String> {
         // Its name in earlier releases.
         let name = if name == "pause-node" { "freeze" } else { name };
-        let places =
+        let mut places =
             Vec::from_iter(self.rows.iter().filter(|row| row.binding.name == name).map(|row| row.binding.when));
+        // A list that repeats an action of the cluster view gets only those of its keys that are free there.
+        let repeats = Vec::from_iter(places.extract_if(places.len().min(1).., |when| matches!(when, When::List(_))));
         if places.is_empty() {
             return Err(format!("{name:?} is not an action; `raftdeck bindings` lists them"));
         }
@@ -169,9 +171,13 @@ impl Keymap {
         if let Some((key, other)) = firm.find_map(|row| Some((clash(row)?, row.binding.name))) {
             return Err(format!("{key} is already the key of {other}; give {other} another key first"));
         }
+        let others = self.rows.iter().filter(|row| row.binding.name != name);
+        let taken = others.filter(|row| repeats.iter().any(|when| when.meets(row.binding.when)));
+        let taken = Vec::from_iter(taken.flat_map(|row| row.keys.clone()));
         for row in &mut self.rows {
             if row.binding.name == name {
                 row.keys = keys.to_vec();
+                row.keys.retain(|key| !repeats.contains(&row.binding.when) || !taken.contains(key));
             } else if clash(row).is_some() {
                 row.keys.retain(|key| !keys.contains(key));
             }
@@ -199,7 +205,8 @@ impl Keymap {
     /// Returns the page of all keys, for the docs.
     pub(crate) fn page(&self) -> String {
         let rows = self.table().into_iter().map(|[keys, name, help, place]| {
-            format!("| `{}` | {name} | {help} | {place} |\n", keys.replace('|', "\\|"))
+            let keys = if keys.is_empty() { keys } else { format!("`{}`", keys.replace('|', "\\|")) };
+            format!("| {keys} | {name} | {help} | {place} |\n")
         });
         format!("| key | name | does | where |\n|---|---|---|---|\n{}", rows.collect::<String>())
     }

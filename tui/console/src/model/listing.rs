@@ -19,6 +19,9 @@ use crate::{
 /// Data that is older says so.
 pub(crate) const FRESH_MS: u64 = 2_000;
 
+/// The rows of a list that the smallest screen shows.
+const RESTING_MAX: usize = 12;
+
 /// What a list can ask the cluster for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
@@ -41,8 +44,10 @@ pub(crate) struct Feed {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Listing {
-    /// The id of the row under the cursor. Without one, the cursor is on the first row, whichever that is.
+    /// The id of the row on which the operator has put the cursor.
     pub(crate) cursor: Option<String>,
+    /// Until then, the row on which it rests. That holds while the row is among the first, so that new rows stay in view.
+    pub(crate) resting: Option<String>,
     /// Where that row was. If it goes, the cursor stays there.
     pub(crate) place: usize,
     pub(crate) marks: BTreeMap<String, Row>,
@@ -58,6 +63,7 @@ pub(crate) struct Listing {
 
 static UNTOUCHED: Listing = Listing {
     cursor: None,
+    resting: None,
     place: 0,
     marks: BTreeMap::new(),
     is_all_marked: false,
@@ -176,8 +182,11 @@ impl Model {
         if listing.is_reversed {
             order.reverse();
         }
-        let place = |id: &String| order.iter().position(|at| table.rows[*at].id == *id).unwrap_or(listing.place);
-        let cursor = listing.cursor.as_ref().map_or(0, place).min(order.len().saturating_sub(1));
+        let place = |id: &String| order.iter().position(|at| table.rows[*at].id == *id);
+        let cursor = match &listing.cursor {
+            Some(id) => place(id).unwrap_or(listing.place).min(order.len().saturating_sub(1)),
+            None => listing.resting.as_ref().and_then(place).filter(|at| *at < RESTING_MAX).unwrap_or_default(),
+        };
         Listed { table, order, cursor }
     }
 

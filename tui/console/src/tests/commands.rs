@@ -148,7 +148,7 @@ fn a_form_names_its_first_error() {
         ("C", 1, "", "fill in: offset"),
         ("C", 0, "-5s", ""),
         ("P", 1, "", ""),
-        ("P", 1, "s", "invalid value '60ss' for '--for <DURATION>'"),
+        ("P", 1, "s", "invalid value 's' for '--for <DURATION>'"),
         ("W", 1, "5ms", "fill in: to"),
         ("A", 1, "", "fill in: name"),
         ("D", 0, "50", "invalid value '50' for '--stall <DURATION>'"),

@@ -152,3 +152,21 @@ fn groups_that_lose_the_same_leader_share_their_events() {
         ["2 groups lost their leader n2", "all groups have a leader again after 212ms (slowest: g7)"]
     );
 }
+
+#[test]
+fn a_mark_does_not_follow_to_another_group_and_a_question_names_its_key() {
+    let mut console = console(3);
+    let answer = |console: &mut TestConsole, names: [&'static str; 2]| {
+        let keys = names.map(|name| wire::KeyRow { whole_key: name.into(), ..Default::default() }).into();
+        let table = crate::lists::keys::table(&wire::KeysSummary { keys, ..Default::default() });
+        console.answer(&crate::lists::keys::LIST, crate::model::listing::Part::Rows, table);
+    };
+    console.enter("keys");
+    answer(&mut console, ["cfg", "x"]);
+    console.keys(" ");
+    console.enter("group g2");
+    answer(&mut console, ["a", "cfg"]);
+    console.keys("D");
+    let screen = console.draw(100, 30);
+    assert!(screen.contains("Run keys delete a?") && screen.contains("--group=2"), "{screen}");
+}

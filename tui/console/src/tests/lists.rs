@@ -54,7 +54,10 @@ fn the_cursor_stays_on_its_job_when_newer_ones_arrive() {
     console.keys("4");
     console.list_jobs(page([3, 2, 1]));
     console.list_jobs(page([4, 3, 2]));
-    assert_eq!(console.cursor(), "4", "until it is moved, it follows the newest");
+    assert_eq!(console.cursor(), "3");
+    console.list_jobs(page((3..=30).rev()));
+    assert_eq!(console.cursor(), "30", "until it is moved, the newest rows stay in view");
+    console.list_jobs(page([4, 3, 2]));
     console.keys("j");
     console.list_jobs(page([5, 4, 3]));
     assert_eq!(console.cursor(), "3");
@@ -150,7 +153,7 @@ fn a_key_is_edited_only_if_nothing_of_it_would_be_lost() {
     );
     console.keys("e!");
     console.press(KeyCode::Enter);
-    assert_eq!(acts(console.keys("y")), [run(1, "keys put 'a b' ' x!'")]);
+    assert_eq!(acts(console.keys("y")), [run(1, "keys put 'a b' ' x!' --if-revision 0")]);
     for _ in 0..3 {
         console.keys("je");
         assert!(
@@ -280,4 +283,50 @@ fn a_node_that_was_removed_is_not_announced() {
     let membership = Some(wire::Membership { voters: (1..=3).collect(), ..Default::default() });
     console.snapshot(wire::NodeStatus { membership, known: (1..=4).map(address).collect(), ..status(2) });
     assert_eq!((console.model.live.nodes.len(), console.model.live.events.is_empty()), (3, true));
+}
+
+#[test]
+fn a_new_filter_removes_the_marks() {
+    let mut console = with_queues(&[("mail", 30), ("reports", 200)]);
+    console.keys("a");
+    console.enter("filter rep");
+    assert_eq!(acts(console.keys("Py")), [run(1, "pause reports")]);
+}
+
+#[test]
+fn a_queue_opens_its_own_jobs_and_not_those_of_one_that_differs_in_case() {
+    let mut console = with_queues(&[("Q1", 1), ("q1", 1)]);
+    console.keys("j");
+    let effects = console.press(KeyCode::Enter);
+    let [(_, request)] = &asks(&effects, Part::Rows)[..] else { panic!("{effects:?}") };
+    let (queues, none) = (request.queues.iter().map(String::as_str), std::iter::empty());
+    assert_eq!(crate::world::jobs::wanted(Some(&request.query.filter), &queues, &none).request.queue, "q1");
+}
+
+#[test]
+fn the_log_is_that_of_the_node_under_the_cursor() {
+    let mut console = TestConsole::healthy();
+    console.enter("log n1");
+    console.tell(Body::Log(crate::world::fact::Slot(0), Ok(vec!["only in n1".into()])));
+    assert!(console.draw(80, 24).contains("only in n1"));
+    console.enter("node n2");
+    assert!(!console.draw(80, 24).contains("only in n1"));
+}
+
+#[test]
+fn a_command_that_follows_something_ends_when_its_page_is_left() {
+    let mut console = TestConsole::healthy();
+    console.enter("watch");
+    assert_eq!(acts(console.keys("1")), [Effect::Stop(crate::model::msg::ActId(1))]);
+}
+
+#[test]
+fn refused_credentials_are_no_outage() {
+    let mut console = TestConsole::healthy();
+    for id in 1..=5 {
+        let why = format!("{}the token is revoked", crate::world::node::REFUSED);
+        console.node(id, crate::world::fact::NodeMsg::Retrying { at_run_ms: 500, why });
+    }
+    let screen = console.draw(80, 24);
+    assert!(screen.contains("│ the token is revoked") && !screen.contains("quorum"), "{screen}");
 }

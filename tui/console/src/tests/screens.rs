@@ -238,8 +238,9 @@ fn views() {
     consoles.push(("messages, playback".into(), with_view(with_election(playback()), "2")));
     consoles.push(("jobs, filtered, ordered, marked".into(), {
         let mut console = with_view(with_election(TestConsole::healthy()), "4");
-        console.keys("oj j /!completed");
+        console.keys("o/!completed");
         console.press(KeyCode::Enter);
+        console.keys(" j ");
         console
     }));
     consoles.push(("election of fifty".into(), with_view(with_election(fifty()), "3")));

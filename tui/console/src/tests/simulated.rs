@@ -66,7 +66,7 @@ struct Console {
 
 impl Console {
     fn new(simulation: Simulation) -> Console {
-        let mut stretches = simulation.start().unwrap();
+        let mut stretches = crate::io::simulator::start(&simulation).unwrap();
         let mut model = Headless::watching(None, &ConsoleArgs::default()).model;
         let first = stretches.blocking_recv().unwrap();
         playback::open_simulation(&mut model, simulation, first);

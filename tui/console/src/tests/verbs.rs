@@ -45,10 +45,10 @@ fn every_verb_runs_or_says_why_not() {
         match verb.kind {
             Kind::Elsewhere(why) => assert_eq!(toast(&console), format!("{name} does not run in the console: {why}")),
             Kind::Reads | Kind::Adds | Kind::Reports => {
-                assert!(matches!(started[..], [Effect::Run { .. }]), "{name}: {}", toast(&console))
+                assert!(matches!(started[..], [Effect::Run { .. }]), "{name}: {}", toast(&console));
             }
             Kind::Asks(_) | Kind::TakesQuorum(_) => {
-                assert!(is_asked && started.is_empty(), "{name}: {}", toast(&console))
+                assert!(is_asked && started.is_empty(), "{name}: {}", toast(&console));
             }
             Kind::Command => assert!(is_asked != (name == "heal"), "{name}: {}", toast(&console)),
         }

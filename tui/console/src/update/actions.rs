@@ -92,7 +92,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
             navigation::toggle(&mut model.marked, Slot(model.cursor));
         }
         Action::Mark | Action::MarkAll | Action::Details => {}
-        Action::Back => return Ok(navigation::back(model)),
+        Action::Back => navigation::back(model),
         Action::Up => navigation::page(model, -1),
         Action::Down => navigation::page(model, 1),
         Action::PageUp => navigation::page(model, -PAGE),

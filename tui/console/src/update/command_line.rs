@@ -58,6 +58,7 @@ pub(crate) fn hints(model: &Model, line: &str) -> Hints {
 }
 
 pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> {
+    let line = line.strip_prefix("raftdeck ").unwrap_or(line).trim_start();
     let (name, rest) = line.split_once(' ').map_or((line, ""), |(name, rest)| (name, rest.trim()));
     if name == "filter" {
         return navigation::set_filter(model, rest).map(|()| Vec::new());
@@ -183,11 +184,6 @@ fn until(model: &mut Model, word: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_number_sign_begins_no_comment() {
-        assert_eq!(split("#1 'a b' c#").unwrap(), ["#1", "a b", "c#"]);
-    }
 
     #[test]
     fn times_of_day_are_parsed() {

@@ -19,6 +19,7 @@ use crate::{
         form::{self, Form},
         listing::Part,
         msg::{ActId, Effect},
+        view::View,
     },
     style::{text::clean, theme::Tone},
     world::{
@@ -27,8 +28,9 @@ use crate::{
     },
 };
 
-/// Most outputs that are kept of commands that have ended.
+/// Most outputs that are kept of commands that have ended, and their size.
 const OUTPUTS_MAX: usize = 50;
+const OUTPUT_BYTES_MAX: usize = 8 << 20;
 
 /// A longer output does not fit into a message.
 const MESSAGE_BYTES_MAX: usize = 200;
@@ -103,6 +105,8 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
         model.same_as = command.line(&model.flags);
         let pending = Pending { title: clean(&command.title()), verb: Some(command.verb), form: form.cloned() };
         let act = begin(model, pending, shell_line(command.words()));
+        let same_as = model.same_as.clone();
+        output(model, act).into_iter().for_each(|output| output.same_as = Some(same_as.clone()));
         if matches!(command.verb.kind, Kind::Reads | Kind::Reports | Kind::TakesQuorum(_)) {
             rows::open_page(model, &lists::commands::LIST, act.0.to_string());
         }
@@ -114,10 +118,12 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
 /// Registers a command, and makes room for its output.
 fn begin(model: &mut Model, pending: Pending, line: String) -> ActId {
     let act = model.begin(pending);
-    let mut surplus = model.outputs.len().saturating_sub(OUTPUTS_MAX);
-    model
-        .outputs
-        .retain(|output| output.ended.is_none() || surplus.checked_sub(1).map(|left| surplus = left).is_none());
+    let bytes = |outputs: &[Output]| outputs.iter().flat_map(|output| &*output.lines).map(String::len).sum::<usize>();
+    while (model.outputs.len() > OUTPUTS_MAX || bytes(&model.outputs) > OUTPUT_BYTES_MAX)
+        && let Some(oldest) = model.outputs.iter().position(|output| output.ended.is_some())
+    {
+        model.outputs.remove(oldest);
+    }
     model.outputs.push(Output { act: act.0, line, at_ms: model.now.unix_ms, ..Output::default() });
     act
 }
@@ -174,10 +180,12 @@ pub(crate) fn stop(model: &Model, act: ActId) -> Result<Vec<Effect>, String> {
     }
 }
 
-/// The operator leaves the output of a command. One that only follows something ends with that.
-pub(crate) fn leave(model: &Model, act: ActId) -> Vec<Effect> {
-    let verb = model.pending.get(&act.0).and_then(|pending| pending.verb);
-    Vec::from_iter(verb.filter(|verb| matches!(verb.name, "watch" | "logs" | "keys watch")).map(|_| Effect::Stop(act)))
+/// The command whose output is shown, if it only follows something. It ends when the operator leaves it.
+pub(crate) fn followed(model: &Model) -> Option<ActId> {
+    let page =
+        model.browse.page.as_ref().filter(|page| model.view == View::Page && *page.list == lists::commands::LIST);
+    let act = page?.id.parse().ok()?;
+    matches!(model.pending.get(&act)?.verb?.name, "watch" | "logs" | "keys watch").then_some(ActId(act))
 }
 
 pub(crate) fn or_notify(model: &mut Model, asked: Result<Vec<Effect>, String>) -> Vec<Effect> {

@@ -26,7 +26,10 @@ pub(crate) fn copy(model: &mut Model) -> Result<Vec<Effect>, String> {
 fn text(model: &Model) -> Option<String> {
     let log = &model.browse.log;
     match (&model.dialog, model.view) {
-        (Some(Dialog::Confirm(confirm)), _) => Some(confirm.command.line(&model.flags)),
+        (Some(Dialog::Confirm(confirm)), _) => {
+            let all = [&confirm.command].into_iter().chain(&confirm.more);
+            Some(Vec::from_iter(all.map(|command| command.line(&model.flags))).join("; "))
+        }
         _ if model.list().is_some() => Some(of_row(model, &model.row()?)),
         (_, View::Log) => log.held.and_then(|at| log.lines.get(at).cloned()),
         _ if !model.same_as.is_empty() => Some(model.same_as.clone()),

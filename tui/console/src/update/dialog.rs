@@ -168,6 +168,9 @@ fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Effect> {
         }
         (KeyCode::Right, Some(completed)) => entry.text = Field::new(&completed),
         _ => {
+            if std::mem::take(&mut entry.is_default) && matches!(key.code, KeyCode::Char(_)) {
+                entry.text = Field::new("");
+            }
             entry.text.key(key);
         }
     }

@@ -15,7 +15,7 @@ use crate::{
         row::Table,
         source::{Query, Request},
     },
-    model::{Dialog, Model, listing::Part, msg::Effect, view::View},
+    model::{Dialog, LogText, Model, listing::Part, msg::Effect, view::View},
     world::{
         fact::{Fact, Slot},
         overview,
@@ -24,11 +24,17 @@ use crate::{
 
 const ASK_EVERY_MS: u64 = 750;
 
+/// A long search takes at most one part in so many of the time of a node.
+const SEARCH_SHARE: u64 = 3;
+
 /// To count, the leaders look at all jobs.
 const COUNT_EVERY_MS: u64 = 10_000;
 
 /// Asks for all that is due.
 pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
+    if model.view == View::Log && model.browse.log.of != Some(Slot(model.cursor)) {
+        model.browse.log = LogText { of: Some(Slot(model.cursor)), ..LogText::default() };
+    }
     if !model.is_live() {
         return Vec::new();
     }
@@ -61,8 +67,11 @@ fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Opt
     model.check_role("", list.roles).ok()?;
     let (query, now_ms) = (model.query(list, part), model.now.run_ms);
     let feed = model.listing_mut(list).feeds.entry(part).or_default();
-    let is_recent =
-        feed.asked.as_ref().is_some_and(|(asked, at_ms)| *asked == query && now_ms.saturating_sub(*at_ms) < every_ms);
+    let answered_ms = feed.answer.as_ref().filter(|_| !query.filter.is_empty()).map_or(0, |(.., at_ms)| *at_ms);
+    let is_recent = feed.asked.as_ref().is_some_and(|(asked, at_ms)| {
+        let pause_ms = every_ms.max(SEARCH_SHARE * answered_ms.saturating_sub(*at_ms));
+        *asked == query && now_ms.saturating_sub(*at_ms) < pause_ms
+    });
     if feed.is_open || is_recent {
         return None;
     }

@@ -2,7 +2,9 @@
 
 use raftdeck_shared::ids::GroupId;
 
+use super::rows;
 use crate::{
+    lists::{self, declaration::Scope},
     model::{Model, Source},
     world::{fact::Fact, groups::ONE_GROUP},
 };
@@ -33,6 +35,11 @@ pub(crate) fn select(model: &mut Model, group: GroupId) -> Result<(), String> {
     if group != model.live.group() {
         model.add_fact(Fact::Group(group));
         (model.log_held, model.reading, model.browse.message) = (None, None, None);
+        // The same name is another thing in another group.
+        for list in lists::ALL.iter().filter(|list| list.scope != Scope::Cluster) {
+            rows::restart(model, list);
+            model.listing_mut(list).marks.clear();
+        }
         // The cursor goes to a replica, so that the replicas are in view.
         model.cursor = model.order.of(&model.live, &model.live.overview()).first().map_or(0, |slot| slot.0);
     }

@@ -27,7 +27,7 @@ use crate::{
         bindings::{Action, When},
         is_too_small,
         keymap::{self, Row},
-        msg::{Body, Effect, Msg},
+        msg::{ActId, Body, Effect, Msg},
         view::View,
     },
     style::{text::clean, theme::Tone},
@@ -39,7 +39,10 @@ use crate::{
 
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     let (is_news, is_tick) = (matches!(msg.body, Body::Node(..) | Body::Stretch(_)), matches!(msg.body, Body::Tick));
+    let followed = commands::followed(model);
     let mut effects = take(model, msg);
+    let is_left = |act: &ActId| commands::followed(model) != Some(*act) && model.pending.contains_key(&act.0);
+    effects.extend(followed.filter(is_left).map(Effect::Stop));
     if !is_news {
         rows::settle(model);
         effects.extend(feeds::request(model));

@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 
 use raftdeck_shared::ids::Index;
 
-use super::{commands, groups, playback, rows};
+use super::{groups, playback, rows};
 use crate::{
     lists,
     model::{
-        LogText, Model, Source,
+        Model, Source,
         bindings::Direction,
         messages,
-        msg::{ActId, Effect},
+        msg::Effect,
         view::{Pane, View},
     },
     style::theme::Tone,
@@ -34,7 +34,11 @@ pub(crate) fn set_filter(model: &mut Model, text: &str) -> Result<(), String> {
     model.reading = None;
     match (model.list(), &mut model.browse.page) {
         (_, Some(page)) if model.view == View::Page => page.top = 0,
-        (Some(list), _) => drop(rows::restart(model, list)),
+        (Some(list), _) => {
+            // An action must not reach rows that the filter hides.
+            model.unmark();
+            rows::restart(model, list);
+        }
         (None, _) => {}
     }
     Ok(())
@@ -187,14 +191,11 @@ fn show(model: &mut Model, view: View) {
     }
     model.zoom &= [view, model.view].contains(&View::Page);
     model.view = view;
-    if view == View::Log && model.browse.log.of != Some(Slot(model.cursor)) {
-        model.browse.log = LogText { of: Some(Slot(model.cursor)), ..LogText::default() };
-    }
 }
 
 /// Closes what is open in the view, follows the newest rows again, and clears the filter and the marks. If there is nothing to close, goes
 /// back to the view before; from the first one, to the present.
-pub(crate) fn back(model: &mut Model) -> Vec<Effect> {
+pub(crate) fn back(model: &mut Model) {
     model.toast = None;
     let is_open = match (model.view, model.list()) {
         (View::Page, _) => false,
@@ -209,18 +210,14 @@ pub(crate) fn back(model: &mut Model) -> Vec<Effect> {
     };
     let filter = model.filtered().and_then(|(name, _)| model.filters.remove(name));
     if is_open || filter.is_some_and(|filter| !filter.is_empty()) {
-        return Vec::new();
+        return;
     }
-    let left =
-        model.browse.page.as_ref().filter(|page| model.view == View::Page && *page.list == lists::commands::LIST);
-    let left = left.and_then(|page| page.id.parse().ok()).map(ActId);
     match model.views_before.pop() {
         Some(view) => show(model, view),
         None if model.view != View::Cluster => show(model, View::Cluster),
         None if matches!(model.source, Source::Cluster) => playback::end(model),
         None => {}
     }
-    left.map(|act| commands::leave(model, act)).unwrap_or_default()
 }
 
 /// Takes the lines of a log, or why they could not be read.

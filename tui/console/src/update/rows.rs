@@ -15,6 +15,7 @@ use crate::{
         msg::{ActId, Effect},
         view::View,
     },
+    style::theme::Tone,
     world::filter::Filter,
 };
 
@@ -42,6 +43,9 @@ pub(crate) fn select(model: &mut Model, list: &List, at: usize) {
     let listing = model.listing_mut(list);
     if let Some(row) = listed.get(at) {
         (listing.cursor, listing.place) = (Some(row.id.clone()), at);
+        // Other views show the node under the cursor.
+        let node = row.given("node").filter(|_| list.open == Some(Does::Node));
+        model.cursor = node.and_then(|name| model.live.called(name)).map_or(model.cursor, |slot| slot.0);
     }
 }
 
@@ -49,8 +53,13 @@ pub(crate) fn select(model: &mut Model, list: &List, at: usize) {
 pub(crate) fn settle(model: &mut Model) {
     for list in model.lists_shown() {
         let is_loading = list.read.is_some() && model.is_live() && model.answer(list, Part::Rows).is_none();
-        if model.listing(list).cursor.is_some() && !is_loading && model.view != View::Page {
-            select(model, list, model.listed(list).cursor);
+        if is_loading || model.view == View::Page {
+            continue;
+        }
+        let listed = model.listed(list);
+        match model.listing(list).cursor {
+            Some(_) => select(model, list, listed.cursor),
+            None => model.listing_mut(list).resting = listed.get(listed.cursor).map(|row| row.id.clone()),
         }
     }
 }
@@ -67,7 +76,7 @@ pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
     let listing = model.listing_mut(list);
     let is_beyond = is_at_end && by != isize::MAX;
     match (&listed.table.next, beside) {
-        _ if by == isize::MIN => (listing.cursor, listing.pages) = (None, Vec::new()),
+        _ if by == isize::MIN => (listing.cursor, listing.resting, listing.pages) = (None, None, Vec::new()),
         // The rows that are shown are still those of the page before.
         _ if !is_loaded && by > 0 && listing.cursor.as_deref() == Some("") => {}
         (Some(next), _) if is_beyond && by > 0 => {
@@ -90,7 +99,7 @@ pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
 /// Goes back to the first page and its first row. Returns whether it was on another page.
 pub(crate) fn restart(model: &mut Model, list: &List) -> bool {
     let listing = model.listing_mut(list);
-    (listing.cursor, listing.is_all_marked) = (None, false);
+    (listing.cursor, listing.resting, listing.is_all_marked) = (None, None, false);
     !std::mem::take(&mut listing.pages).is_empty()
 }
 
@@ -107,9 +116,16 @@ pub(crate) fn mark(model: &mut Model, list: &List) {
 
 /// Marks all rows that match the filter, or removes the marks.
 pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
-    let (listed, has_pages) = (model.listed(list), model.listed(list).table.selection.is_some());
-    if has_pages {
-        selection(model, list)?;
+    let (listed, is_loaded) = (model.listed(list), model.answer(list, Part::Rows).is_some());
+    let has_pages = matches!(listed.table.selection, Some(Ok(_)));
+    match &listed.table.selection {
+        Some(_) if has_pages || model.filter().is_none_or(Filter::is_empty) || !is_loaded => {
+            selection(model, list)?;
+        }
+        Some(Err(why)) if listed.table.next.is_some() || !model.listing(list).pages.is_empty() => {
+            model.notify(Tone::Warn, format!("only the {} listed ones are marked: {why}", listed.len()));
+        }
+        _ => {}
     }
     let was_all = model.listing(list).is_all_marked || model.listing(list).marks.len() == listed.len();
     model.unmark();
@@ -128,6 +144,7 @@ fn selection(model: &Model, list: &List) -> Result<Vec<String>, String> {
 pub(crate) fn sort(model: &mut Model, list: &List, column: Option<usize>) {
     let listing = model.listing_mut(list);
     (listing.sort, listing.is_reversed) = (column.filter(|column| *column < list.columns.len()), false);
+    listing.resting = None;
 }
 
 /// Opens the page of a row.
@@ -178,6 +195,7 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
             );
             let is_shown = to == list && model.filter().is_some_and(|filter| filter.text == text);
             model.filters.insert(to.name, Filter::new(if is_shown { "" } else { &text }, &to.filter_fields())?);
+            model.unmark();
             restart(model, to);
             show(model, to);
         }
@@ -200,7 +218,9 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
 fn lines(model: &Model, list: &List, does: Does, line: &str) -> Result<Vec<Vec<String>>, String> {
     let (listing, takes_marks) = (model.listing(list), model.view != View::Page && !matches!(does, Does::One(_)));
     if listing.is_all_marked && takes_marks {
-        let verb = line.rsplit("| ").next().unwrap_or(line).split(' ').take(1).map(str::to_owned);
+        let row = model.row().unwrap_or_default();
+        let line = line.split(" | ").find(|line| fill(line, &row).is_some()).or(line.rsplit(" | ").next());
+        let verb = line.unwrap_or_default().split(' ').take(1).map(str::to_owned);
         return Ok(vec![verb.chain(selection(model, list)?).collect()]);
     }
     let rows = match takes_marks && !listing.marks.is_empty() {

@@ -38,6 +38,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
             0,
             Tone::Dim,
             match (world.live(), &model.source) {
+                (0, _) if world.refusal().is_some() => " the nodes refuse these credentials",
                 (0, _) => " no node answers yet, retrying; `raftdeck up` starts a local cluster",
                 (_, Source::Cluster) if model.allows(Action::Cut) => {
                     " no events yet: K kills a node, x cuts links, s submits a job"

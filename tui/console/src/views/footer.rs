@@ -32,8 +32,9 @@ pub(super) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     };
     let rows = fold(text.trim(), canvas.width().saturating_sub(4));
     let first = canvas.height().saturating_sub(rows.len().min(TOAST_ROWS_MAX));
+    let cells = if let [only] = &rows[..] { width(only.trim_end()) } else { canvas.width().saturating_sub(4) };
     for (at, row) in rows.into_iter().take(TOAST_ROWS_MAX).enumerate() {
-        canvas.text_at(1, first + at, tone, &format!(" {} ", row.trim_end()));
+        canvas.text_at(1, first + at, tone, &format!(" {} ", fit(row.trim_end(), cells, false)));
     }
 }
 

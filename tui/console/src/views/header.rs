@@ -19,7 +19,10 @@ use crate::{
         text::{count, fit, span_us, width},
         theme::Tone,
     },
-    world::{node::Node, overview::Overview},
+    world::{
+        node::{Node, REFUSED},
+        overview::Overview,
+    },
 };
 
 /// The least width of a header of one line, and the least height of a screen that can spare a second.
@@ -86,6 +89,10 @@ fn parts(model: &Model, overview: &Overview, brief: bool) -> Vec<Part> {
     let mut parts = vec![part(0, Tone::Title, fit(&title, width(&title).min(if brief { 20 } else { 40 }), false))];
     parts.extend(model.user.as_ref().map(|(user, role)| part(3, Tone::You, format!("{user} ({role})"))));
     parts.extend(model.read_only.then(|| part(3, Tone::You, "read-only".into())));
+    if let Some(why) = world.refusal() {
+        parts.push(part(1, Tone::Bad, why.trim_start_matches(REFUSED).to_owned()));
+        return parts;
+    }
     if world.nodes.iter().all(|n| n.last_status().is_none()) {
         let first = world.nodes.first().map_or("a node", |n| &n.api);
         let others = match world.nodes.len() {
@@ -173,6 +180,7 @@ fn state(model: &Model) -> (Line<'static>, Line<'static>) {
         let frozen = world.nodes.iter().filter_map(Node::live_status).filter(|status| is_frozen(status)).count();
         let (live, all) = (world.live().min(world.members()).saturating_sub(frozen), world.members());
         let (tone, text) = match live {
+            0 if world.refusal().is_some() => (Tone::Bad, format!("{} access refused", glyphs.waiting)),
             0 => (Tone::Bad, format!("{} no node answers", glyphs.waiting)),
             _ if live == all => (Tone::Good, format!("{} LIVE", glyphs.live)),
             _ => (Tone::Warn, format!("{} LIVE {live}/{all}", glyphs.live)),

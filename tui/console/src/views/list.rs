@@ -136,11 +136,12 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
         None => list.empty.into(),
     };
     let more = if listed.table.next.is_some() { "+" } else { "" };
+    let is_whole = listed.table.next.is_none() && listing.pages.is_empty();
     let state = [
         filter.map(|filter| format!("/{}", filter.text)),
         Some(empty.clone()).filter(|_| canvas.height() < 3),
         (listed.len() > 0).then(|| count(listed.len(), "row").replacen(' ', &format!("{more} "), 1)),
-        model.answer(list, Part::Count).map(|(table, _)| table.state.clone()),
+        model.answer(list, Part::Count).filter(|_| !is_whole).map(|(table, _)| table.state.clone()),
         (!listing.pages.is_empty()).then(|| "further down (g: top)".into()),
         listing.sort.map(|at| format!("by {}", list.columns[at].0)),
         listing.is_reversed.then(|| "reversed".into()),

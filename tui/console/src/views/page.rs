@@ -61,7 +61,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let name = row
         .as_ref()
         .and_then(|row| row.fields.first())
-        .map_or(page.id.clone(), |(_, value, _)| value.brief(skin.zone, 0));
+        .map_or(page.id.clone(), |(_, value, _)| value.brief(skin.zone, model.shown().now.unix_ms));
     let name = format!("{}: {}", title(model, list, list.name), fit(&name, 40, false).trim_end());
     canvas.drawn.top_max = Some(top_max);
     let rows = lines().skip(top).flat_map(|(label, is_first, tone, line)| {

@@ -239,9 +239,18 @@ impl Command {
 
     /// Its words for a log: without payloads and values, which may be secrets.
     pub fn title(&self) -> String {
-        let shown = if self.arguments.is_some() { usize::MAX } else { self.verb.name.split(' ').count() + 1 };
-        let is_shown = |word: &&String| self.arguments.is_some() || !word.starts_with('-');
-        Vec::from_iter(self.words.iter().take(shown).take_while(is_shown).map(String::as_str)).join(" ")
+        if self.arguments.is_some() {
+            return self.words.join(" ");
+        }
+        let is_whole_option = |word: &&str| word.starts_with("--") && word.contains('=');
+        let mut words = self.words.iter().map(String::as_str).filter(|word| !is_whole_option(word));
+        let verb = Vec::from_iter(words.by_ref().take(self.verb.name.split(' ').count()));
+        // The word after any other option may be its value.
+        let mut words = words.peekable();
+        let is_escaped = words.next_if_eq(&"--").is_some();
+        let subjects = words.take_while(|word| is_escaped || !word.starts_with('-'));
+        let subjects = subjects.take(if self.verb.name == "token revoke" { 2 } else { 1 });
+        shell_line(&Vec::from_iter(verb.into_iter().chain(subjects).map(str::to_owned)))
     }
 
     /// Whether it is run by [`program::run`](crate::verbs::program::run), and not by [`Command::run`].
@@ -294,7 +303,7 @@ impl Command {
 
 /// Returns the name of a command and the arguments that differ from their defaults, in the order of its help.
 fn words_of(command: &clap::Command, given: &ArgMatches) -> Vec<String> {
-    let mut words = vec![command.get_name().to_owned()];
+    let (mut words, mut dashed) = (vec![command.get_name().to_owned()], Vec::new());
     for argument in command.get_arguments() {
         let id = argument.get_id().as_str();
         let values: Vec<_> = given.get_raw(id).into_iter().flatten().collect();
@@ -306,11 +315,16 @@ fn words_of(command: &clap::Command, given: &ArgMatches) -> Vec<String> {
             words.extend(name());
             continue;
         }
-        for value in values {
-            words.extend(name());
-            words.push(value.to_string_lossy().into_owned());
+        for value in values.iter().map(|value| value.to_string_lossy().into_owned()) {
+            let is_dashed = value.starts_with('-') && !argument.is_allow_hyphen_values_set();
+            match name() {
+                Some(name) if is_dashed => words.push(format!("{name}={value}")),
+                None if is_dashed || !dashed.is_empty() => dashed.push(value),
+                name => words.extend(name.into_iter().chain([value])),
+            }
         }
     }
+    words.extend((!dashed.is_empty()).then(|| "--".to_owned()).into_iter().chain(dashed));
     words
 }
 
@@ -330,6 +344,8 @@ mod tests {
             "purge --state completed --queue mail --older-than 1h",
             "limit mail --running 5 --rate 100/1m --running-per-key 2 --rate-per-key 1/10s --waiting 1000",
             "limit mail --none",
+            "limit --none -- --help",
+            "retry --error=-1",
             "event ready",
             "restart n1",
             "add n6 --peer 127.0.0.1:1 --api 127.0.0.1:2",

@@ -88,12 +88,12 @@ pub fn wanted<'a>(
                 request.states = states.map(|state| state.number().into()).collect();
                 true
             }
-            Some(("queue", value)) if request.queue.is_empty() => {
-                request.queue = named(queues.clone(), value);
+            Some(("queue", _)) if request.queue.is_empty() => {
+                request.queue = named(queues.clone(), typed);
                 !request.queue.is_empty()
             }
-            Some(("handler", value)) if request.handler.is_empty() => {
-                request.handler = named(handlers.clone(), value);
+            Some(("handler", _)) if request.handler.is_empty() => {
+                request.handler = named(handlers.clone(), typed);
                 !request.handler.is_empty()
             }
             Some(("error", value)) if request.error.is_empty() => {
@@ -112,9 +112,15 @@ pub fn wanted<'a>(
     wanted
 }
 
-/// The name that is this one in lower case; empty if none is known.
-fn named<'a>(mut known: impl Iterator<Item = &'a str>, value: &str) -> String {
-    known.find(|name| name.to_lowercase() == value).unwrap_or_default().to_owned()
+/// The name after the colon of a word: as it is typed, or else the only one that differs in case. Empty if none is known.
+fn named<'a>(known: impl Iterator<Item = &'a str>, word: &str) -> String {
+    let typed = word.split_once(':').unwrap_or_default().1;
+    let alike = Vec::from_iter(known.filter(|name| name.to_lowercase() == typed.to_lowercase()));
+    match alike[..] {
+        [only] => only.to_owned(),
+        _ if alike.contains(&typed) => typed.to_owned(),
+        _ => String::new(),
+    }
 }
 
 /// The words of a command for all jobs that match. Fails if the command line has no such filter.

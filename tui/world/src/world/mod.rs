@@ -80,7 +80,7 @@ pub struct World {
     /// The current line of the scenario.
     pub script: String,
     /// Unix time of the current fact. Events of this console get this time.
-    pub(super) fact_at_ms: u64,
+    pub fact_at_ms: u64,
 }
 
 impl World {
@@ -148,6 +148,15 @@ impl World {
 
     pub fn live(&self) -> usize {
         self.nodes.iter().filter(|n| n.live()).count()
+    }
+
+    /// Why the nodes send nothing, if they refuse the credentials. Nothing is known about the cluster then.
+    pub fn refusal(&self) -> Option<&str> {
+        let refusal = self.nodes.iter().find_map(|node| match &node.conn {
+            node::Conn::Retrying { why, .. } if why.starts_with(node::REFUSED) => Some(why.as_str()),
+            _ => None,
+        });
+        refusal.filter(|_| self.live() == 0)
     }
 
     /// Whether the newest status of the live nodes no longer lists it as a member.

@@ -27,6 +27,9 @@ pub enum Conn {
     Foreign(String),
 }
 
+/// Begins the reason of [`Conn::Retrying`] if the node does not accept the credentials.
+pub const REFUSED: &str = "access refused: ";
+
 #[derive(Clone, Debug, Default)]
 pub struct Node {
     /// From the cluster file, or from its first status.

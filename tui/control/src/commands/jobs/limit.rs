@@ -67,9 +67,9 @@ impl Execute for Limit {
     fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
         self.limits()?;
         Ok(Preview {
-            question: format!("Set the limits of queue {}?", self.queue),
+            question: format!("{} the limits of queue {}?", if self.none { "Remove" } else { "Set" }, self.queue),
             now: "the queue has the limits that `raftdeck limits` shows".into(),
-            after: "it has the new ones and no others".into(),
+            after: if self.none { "it has none" } else { "it has the new ones and no others" }.into(),
             note: "Running jobs continue.".into(),
             undo: "set the old limits".into(),
             ..Preview::default()
