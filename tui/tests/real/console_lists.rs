@@ -131,7 +131,7 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     });
     assert_follows(&terminal, "certificates", "", |number| {
         cluster.run(&format!("cert client c{number} --role viewer"));
-        format!("c{number}")
+        format!("client.c{number}.crt")
     });
     assert_follows(&terminal, "audit", "", |number| {
         cluster.run(&format!("pause a{number}"));
@@ -140,6 +140,12 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     assert_follows(&terminal, "faults", "", |number| {
         cluster.run(&format!("link n1 n2 --delay {number}ms --for 5m"));
         format!("{number}ms")
+    });
+    assert_follows(&terminal, "groups", "", |_| {
+        let leader = |status: &Value| status["leader"].as_str().unwrap_or("n1").to_owned();
+        let next = if leader(&json(&cluster, "status")) == "n1" { "n2" } else { "n1" };
+        cluster.run(&format!("transfer {next}"));
+        format!("g1 {next} {}", json(&cluster, "status")["term"])
     });
     assert_follows(&terminal, "nodes", "", |_| {
         cluster.run("kill n3");
