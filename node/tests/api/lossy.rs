@@ -68,7 +68,7 @@ async fn a_call_whose_reply_was_lost_is_executed_once() {
 
     proxy.lose_next_reply();
     let submitted = client.submit(job("echo", "x"), WITHIN).await.unwrap();
-    let sent = entries(&node, "submit 1 jobs").await;
+    let sent = entries(&node, "submit 1 job").await;
     assert_eq!(sent.len(), 2, "the call is twice in the log");
     assert_eq!(
         (submitted.id, submitted.index, submitted.duplicate),

@@ -71,7 +71,7 @@ fn assert_follows(terminal: &Terminal, list: &str, filter: &str, mut change: imp
 fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     let cluster = Cluster::with_options(&format!("--tls --enable-faults --nodes 3 {options}"));
     let Some(terminal) = Terminal::open(name, (180, 60)) else { return };
-    let _load = spawn(&cluster, "load --rate 20 --for 10m");
+    let _load = spawn(&cluster, "load --rate 10 --for 10m");
     cluster.run("pause parked");
     terminal.run(&console(&cluster, ""));
     terminal.until("the console", |screen| screen.contains("LIVE") && screen.contains("(admin)"));
@@ -139,7 +139,7 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     });
     assert_follows(&terminal, "faults", "", |number| {
         cluster.run(&format!("link n1 n2 --delay {number}ms --for 5m"));
-        format!("{number}ms")
+        format!("delay {number} ms")
     });
     assert_follows(&terminal, "groups", "", |_| {
         let leader = |status: &Value| status["leader"].as_str().unwrap_or("n1").to_owned();

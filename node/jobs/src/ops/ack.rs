@@ -39,7 +39,7 @@ impl JobOp for Acks {
     type Reply = Vec<Result<Settled, LeaseRefusal>>;
 
     fn describe(&self) -> String {
-        format!("complete {} job{}", self.acks.len(), if self.acks.len() == 1 { "" } else { "s" })
+        format!("complete {}", super::counted(self.acks.len(), "job"))
     }
 
     fn validate(&self) -> Result<(), Invalid> {

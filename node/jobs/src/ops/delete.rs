@@ -24,7 +24,7 @@ impl JobOp for Delete {
     type Reply = Vec<JobId>;
 
     fn describe(&self) -> String {
-        format!("delete {} finished jobs", self.jobs.len())
+        format!("delete {}", super::counted(self.jobs.len(), "finished job"))
     }
 
     fn validate(&self) -> Result<(), Invalid> {

@@ -26,7 +26,7 @@ impl JobOp for Failures {
     type Reply = Vec<Result<Settled, LeaseRefusal>>;
 
     fn describe(&self) -> String {
-        format!("fail {} jobs", self.failures.len())
+        format!("fail {}", super::counted(self.failures.len(), "job"))
     }
 
     fn validate(&self) -> Result<(), Invalid> {

@@ -33,7 +33,7 @@ impl JobOp for Heartbeat {
     type Reply = Vec<Result<Renewed, LeaseRefusal>>;
 
     fn describe(&self) -> String {
-        format!("renew {} leases", self.leases.len())
+        format!("renew {}", super::counted(self.leases.len(), "lease"))
     }
 
     fn validate(&self) -> Result<(), Invalid> {

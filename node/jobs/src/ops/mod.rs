@@ -386,3 +386,8 @@ impl Operation for Op {
         )
     }
 }
+
+/// A number with its noun: `1 job`, `2 jobs`.
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

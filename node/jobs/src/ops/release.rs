@@ -23,7 +23,7 @@ impl JobOp for Release {
     type Reply = Vec<Result<Settled, LeaseRefusal>>;
 
     fn describe(&self) -> String {
-        format!("release {} jobs", self.leases.len())
+        format!("release {}", super::counted(self.leases.len(), "job"))
     }
 
     fn validate(&self) -> Result<(), Invalid> {
@@ -59,7 +59,7 @@ impl JobOp for Snooze {
     type Reply = Vec<Result<Settled, LeaseRefusal>>;
 
     fn describe(&self) -> String {
-        format!("snooze {} jobs", self.release.leases.len())
+        format!("snooze {}", super::counted(self.release.leases.len(), "job"))
     }
 
     fn validate(&self) -> Result<(), Invalid> {

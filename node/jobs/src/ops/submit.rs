@@ -58,7 +58,7 @@ impl JobOp for Submit {
     type Reply = Result<Vec<Submitted>, SubmitRefusal>;
 
     fn describe(&self) -> String {
-        format!("submit {} jobs", self.jobs.len())
+        format!("submit {}", super::counted(self.jobs.len(), "job"))
     }
 
     fn validate(&self) -> Result<(), Invalid> {

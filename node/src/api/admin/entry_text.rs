@@ -4,6 +4,9 @@ use raftdeck_jobs::NewJob;
 use raftdeck_raft::EntryKind;
 use raftdeck_replica::group::{Command, Op};
 
+/// Most calls that the summary of an entry names.
+const NAMED_MAX: usize = 3;
+
 /// Most lines of the details of an entry.
 const LINES_MAX: usize = 500;
 
@@ -26,12 +29,15 @@ pub(super) fn summary(kind: &EntryKind) -> String {
     };
     match Command::decode(bytes) {
         Err(error) => error.to_string(),
-        Ok(Command { calls, .. }) => match &calls[..] {
-            [first] => first.op.to_string(),
-            [first, last] if last.op.records_origin() => first.op.to_string(),
-            [first, rest @ ..] => format!("{} and {} more", first.op, rest.len()),
-            [] => "no calls".into(),
-        },
+        Ok(Command { calls, .. }) if calls.is_empty() => "no calls".into(),
+        Ok(Command { calls, .. }) => {
+            let mut calls = calls.iter().enumerate().filter(|(at, call)| *at == 0 || !call.op.records_origin());
+            let named = Vec::from_iter(calls.by_ref().take(NAMED_MAX).map(|(_, call)| call.op.to_string())).join("; ");
+            match calls.count() {
+                0 => named,
+                more => format!("{named}; and {more} more"),
+            }
+        }
     }
 }
 

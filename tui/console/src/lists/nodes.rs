@@ -64,6 +64,7 @@ pub(crate) fn row(world: &World, node: &Node) -> Row {
     let is_draining = status.draining.contains(&status.node);
     let (state, tone) = match status.groups.len() {
         _ if is_draining => ("draining", Tone::Warn),
+        _ if !status.faults.is_empty() => ("has faults", Tone::Warn),
         0 => (describe::role(status.role()), Tone::Good),
         _ => ("up", Tone::Good),
     };

@@ -147,5 +147,5 @@ async fn a_page_shows_the_locks_and_watches_of_its_moment() {
     let simulation = simulation::of_scenario(entry.scenario.with_moments(), 1, String::new());
     io::lesson::simulate(&mut console.model, simulation, &entry.lesson).await.unwrap();
     let screen = text(&console.model, 80, 24);
-    assert!(screen.contains("herd holds anna") && screen.contains("1 on n1, 2 on n2, 1 on n3"), "{screen}");
+    assert!(screen.contains("herd  holds  anna") && screen.contains("1 on n1, 2 on n2, 1 on n3"), "{screen}");
 }

@@ -9,13 +9,17 @@ use crate::{model::Model, style::theme::Tone};
 /// The least height of a view that has room for the large graph.
 const HEIGHT_MIN: usize = 16;
 
-/// Returns the rows of a graph, the upper one first, and the number at its top.
+/// A job or two do not fill a graph.
+const SCALE_MIN: u64 = 7;
+
+/// Returns the rows of a graph, the upper one first, and its greatest number.
 pub(super) fn graph(model: &Model, cells: usize, rows: usize) -> (Vec<String>, u64) {
     let (world, rises) = (model.shown(), &model.skin.glyphs.rises);
     let values = world.depth.until(world.now.run_ms, cells);
     let most = values.clone().flatten().max().unwrap_or_default();
     // No job is the lowest line, so that any job is above it.
-    let eighths = |value: u64| 1 + (u128::from(value) * (8 * rows as u128 - 1)).div_ceil(most.max(1).into()) as usize;
+    let eighths =
+        |value: u64| 1 + (u128::from(value) * (8 * rows as u128 - 1)).div_ceil(most.max(SCALE_MIN).into()) as usize;
     let cell = |value: Option<u64>, row: usize| {
         value.map_or(0, eighths).checked_sub(8 * row + 1).map_or(" ", |rise| rises[rise.min(7)])
     };

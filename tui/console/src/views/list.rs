@@ -198,13 +198,14 @@ fn table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, 
     };
     let columns =
         fitted(list, list.columns.iter().enumerate().filter_map(measure).collect(), canvas.width().saturating_sub(2));
-    let has_head = canvas.height() > 1;
+    let is_roomy = columns.iter().map(|column| column.width + 2).sum::<usize>() <= canvas.width();
+    let (has_head, gap) = (canvas.height() > 1, if is_roomy { "  " } else { " " });
     let mut head = Line::from("  ");
     for Column { at, width, is_number } in columns.iter().filter(|_| has_head) {
         canvas.hit(0, head.width()..head.width() + width, Hit::Column(list, *at));
         head.push_span(skin.span(
             if listing.sort == Some(*at) { Tone::Key } else { Tone::Dim },
-            fit(list.columns[*at].0, *width, *is_number) + " ",
+            fit(list.columns[*at].0, *width, *is_number) + gap,
         ));
     }
     canvas.line(0, head);
@@ -219,7 +220,7 @@ fn table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, 
         ];
         let cells = columns.iter().flat_map(|column| {
             let (text, tone) = cell(row, column.at);
-            [skin.span(tone, fit(&text, column.width, column.is_number)), Span::raw(" ")]
+            [skin.span(tone, fit(&text, column.width, column.is_number)), Span::raw(gap)]
         });
         canvas.line(line, Line::from_iter(marks.into_iter().chain(cells)));
         canvas.hit(line, 0..usize::MAX, Hit::Row(list, row.id.clone()));

@@ -65,8 +65,8 @@ const FAULT_WIDE: usize = 18;
 /// The columns in the order of the screen. The last one gets the remaining width.
 const COLUMNS: [Column; 18] = [
     text("node", 0, 4, |row| (row.node.name.clone(), Tone::Title)),
-    text(SIDE, 0, 4, |row| side(row.overview, row.node).map_or_else(none, |(name, tone)| (name.into(), tone))),
     text("role", 0, 9, |row| row.role()),
+    text(SIDE, 0, 4, |row| side(row.overview, row.node).map_or_else(none, |(name, tone)| (name.into(), tone))),
     number("term", 0, 4, |row| row.reported(|s| (s.term.to_string(), Tone::Term(s.term)))),
     text("voted", 10, 5, |row| row.voted()),
     number("last", 2, 4, |row| row.reported(|s| plain(s.last.to_string()))),
