@@ -161,7 +161,9 @@ impl<S: Founded> Replica<S> {
     pub fn lacks_memory(&self, op: &S::Op, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
         let (limit, node) = self.memory_limits.smallest(&self.raft);
         let state = self.machine.service().memory_before(op, limit)?;
-        let log = self.retention.excess_bytes(&self.raft) + self.raft.uncommitted_bytes() as u64 + proposed();
+        let unapplied = self.raft.log().range(Index(self.machine.applied()).next(), self.raft.commit());
+        let coming = self.raft.uncommitted_bytes() + unapplied.iter().map(Entry::weight_bytes).sum::<usize>();
+        let log = self.retention.excess_bytes(&self.raft) + coming as u64 + proposed();
         (state + log >= limit).then(|| MemoryUse { bytes: self.machine.service().memory_bytes() + log, limit, node })
     }
 
