@@ -2,7 +2,7 @@
 
 Laws:
 - each call ends by its deadline;
-- an operation is never done twice: all attempts at it are the same call of one session;
+- an operation is never done twice: all attempts at it are the same call of one session, and no two processes share one;
 - an operation that may have been done raises `Unknown`, never `NotDone` or `Refused`.
 """
 
@@ -20,6 +20,10 @@ from grpc import StatusCode as Code
 
 from . import groups
 from . import jobs_pb2 as wire
+from .forks import PerProcess, may_use_grpcio
+from .plain_grpc import Connections
+from .values import Value, new_job
+from .values import to_bytes as to_bytes
 
 # All times are in seconds.
 TIMEOUT = 10.0
@@ -66,7 +70,7 @@ class Unknown(Error):
 
 
 class Client:
-    """Submits and manages jobs. Threads may share a client.
+    """Submits and manages jobs. Threads may share a client, and so may the children of `fork()`.
 
     `addresses` are the api addresses of some nodes: a list, or `"HOST:PORT,HOST:PORT"`. A cluster with TLS needs the
     file `ca`, and either the files `cert` and `key` or a `token`.
@@ -92,13 +96,28 @@ class Client:
         self._tls = grpc.ssl_channel_credentials(*pems) if ca else None
         self._headers = [("authorization", f"Bearer {token.strip()}")] if token else []
         self._headers.append(("raftdeck-routes", "1"))
-        self._lock = threading.Lock()
+        files = {name: str(Path(file).resolve()) for name, file in {"ca": ca, "cert": cert, "key": key}.items() if file}
+        self._arguments = {"addresses": self._seeds, "token": token, **files}
+        self._locks = PerProcess(threading.Lock)
         self._members: list[str] = []
         self._leader = self._seeds[0]
-        self._channels: dict[str, grpc.Channel] = {}
-        self._idle_sessions: list[wire.SessionCall] = []
+        self._connections: PerProcess[dict[str, grpc.Channel]] = PerProcess(dict)
+        self._plain = PerProcess(lambda: Connections(files))
+        self._sessions: PerProcess[list[wire.SessionCall]] = PerProcess(list)
         self._count = 0  # of the groups among which this client routes; 0 until a node has shown it
         self._in_group: dict[int, Client] = {}
+
+    @property
+    def _lock(self) -> threading.Lock:
+        return self._locks.get()
+
+    @property
+    def _channels(self) -> dict[str, grpc.Channel]:
+        return self._connections.get()
+
+    @property
+    def _idle_sessions(self) -> list[wire.SessionCall]:
+        return self._sessions.get()
 
     def __enter__(self) -> Self:
         return self
@@ -111,11 +130,15 @@ class Client:
         with self._lock:
             while self._channels:
                 self._channels.popitem()[1].close()
+        if plain := self._plain.made():
+            plain.close()
 
-    def submit(self, handler: str, payload: bytes | str = b"", **fields: Any) -> wire.Submitted:
-        """Submits a job. `fields` are those of `wire.NewJob`, such as `queue="mail"` or `delay_ms=5000`."""
-        job = wire.NewJob(handler=handler, payload=to_bytes(payload), **fields)
-        reply: wire.SubmitReply = self.call(wire.SubmitRequest(job=job))
+    def submit(self, handler: str, payload: Value = b"", **fields: Any) -> wire.Submitted:
+        """Submits a job. `fields` are those of `wire.NewJob`, such as `queue="mail"` or `delay_ms=5000`.
+
+        Without its ending `_ms`, a field takes a `timedelta` or a `datetime`. A payload such as a dict is JSON.
+        """
+        reply: wire.SubmitReply = self.call(wire.SubmitRequest(job=new_job(handler, payload, fields)))
         return reply.job
 
     def get(self, job_id: int, timeout: float = TIMEOUT) -> wire.Job:
@@ -158,7 +181,7 @@ class Client:
                 client = self._in_group[group] = copy.copy(self)
                 client._headers = [header for header in self._headers if not header[0].startswith("raftdeck-")]
                 client._headers += [("raftdeck-group", str(group))] if group else []
-                client._idle_sessions, client._count = [], 1
+                client._sessions, client._count = PerProcess(list), 1
             return self._in_group[group]
 
     def call(self, request: Message, timeout: float = TIMEOUT) -> Any:
@@ -227,9 +250,12 @@ class Client:
         method = METHODS[request.DESCRIPTOR.name]
         reply = getattr(wire, method.output_type.name)
         path = f"/{method.containing_service.full_name}/{method.name}"
+        limit = min(patience + getattr(getattr(request, "claim", request), "wait_ms", 0) / 1000, _left(deadline))
+        if not may_use_grpcio():
+            answer = self._plain.get().call(address, path, request.SerializeToString(), self._headers, limit)
+            return reply.FromString(answer)
         rpc = self._channel(address).unary_unary(path, type(request).SerializeToString, reply.FromString)
-        limit = patience + getattr(getattr(request, "claim", request), "wait_ms", 0) / 1000
-        return rpc(request, timeout=min(limit, _left(deadline)), metadata=tuple(self._headers))
+        return rpc(request, timeout=limit, metadata=tuple(self._headers))
 
     def _channel(self, address: str) -> grpc.Channel:
         with self._lock:
@@ -251,12 +277,6 @@ class Client:
             else:
                 others = sorted({*self._seeds, *self._members} - {address}) or [address]
                 self._leader = random.choice(others)
-
-
-def to_bytes(value: bytes | str | None) -> bytes:
-    if not isinstance(value, bytes | str | None):
-        raise TypeError(f"expected bytes, str or None, got {type(value).__name__}")
-    return value.encode() if isinstance(value, str) else value or b""
 
 
 def _status(error: Any) -> tuple[Code, str, dict[str, str]]:

@@ -7,27 +7,33 @@ Laws:
   Raft group has its own threads for claims and heartbeats.
 """
 
+import asyncio
+import inspect
+import json
 import logging
 import os
 import queue
 import re
-import signal
 import socket
 import threading
 import time
 import traceback
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from concurrent.futures import CancelledError, Future
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 from grpc import StatusCode as Code
 
 from . import groups
 from . import jobs_pb2 as wire
-from .client import Client, Error, Refused, to_bytes
+from .client import Client, Error, Refused
+from .forks import on_signals
+from .keeper import Keeper
+from .values import Value, to_bytes
 
 # All times are in seconds.
 REGISTER_EVERY = 30.0
@@ -35,6 +41,7 @@ AWAIT_MAX = 10.0  # for a job in one of several groups
 REPORT_EVERY = 1.0
 CLAIM_WAIT = 1.0  # A worker that stops waits for its last claim.
 STOP_TIMEOUT = 4.0  # of a call that may delay the stop of the worker
+STUCK_AFTER = 5.0  # since a handler was asked to stop
 
 # Limits of the cluster.
 LEASES_MAX = 1000
@@ -75,10 +82,19 @@ class Job:
         self._renewed_at = time.monotonic()
         self._steps = {step.name: step.value for step in claimed.steps}
         self._interrupted = threading.Event()
+        self._interrupted_at = float("inf")
+        self._task: Future[Value] | None = None  # of an async handler
         self._reason = ""
         self._progress = self._reported = (0, 0)
         self._lines: deque[str] = deque(maxlen=LOG_LINES_MAX)
         self._reporting = threading.Lock()  # keeps the reports in order
+
+    def json(self) -> Any:
+        """Returns the payload, read as JSON. If it is none, the job fails without further attempts."""
+        try:
+            return json.loads(self.payload)
+        except ValueError as error:
+            raise Discard(f"the payload is no JSON: {error}") from error
 
     def check(self) -> None:
         """Raises `Interrupted` if the handler is to stop."""
@@ -89,7 +105,7 @@ class Job:
         if self._interrupted.wait(seconds):
             raise Interrupted(self._reason)
 
-    def step(self, name: str, function: Callable[[], bytes | str | None]) -> bytes:
+    def step(self, name: str, function: Callable[[], Value]) -> bytes:
         """Returns the recorded result of a step, or else runs `function` and records its result."""
         self.check()
         if name not in self._steps:
@@ -108,8 +124,34 @@ class Job:
         self._lines.append(_cut(line, LOG_LINE_BYTES_MAX))
 
     def _interrupt(self, reason: str) -> None:
-        self._reason = self._reason or reason
+        if not self._reason:
+            self._reason, self._interrupted_at = reason, time.monotonic()
         self._interrupted.set()
+        if self._task:
+            self._task.cancel()
+
+    def _await(self, result: Awaitable[Value], loop: asyncio.AbstractEventLoop) -> Value:
+        """Runs an async handler to its end. If it is to stop, it is cancelled."""
+        ended: Future[Value] = Future()
+        stop = self._task = Future()
+
+        async def run() -> None:
+            task = asyncio.current_task()
+            assert task
+            stop.add_done_callback(lambda _: loop.call_soon_threadsafe(task.cancel))
+            try:
+                ended.set_result(await result)
+            except BaseException as error:  # In the loop, `SystemExit` would end all handlers.
+                ended.set_exception(error)
+
+        if self._interrupted.is_set():
+            stop.cancel()
+        asyncio.run_coroutine_threadsafe(run(), loop)
+        try:
+            return ended.result()
+        except (asyncio.CancelledError, CancelledError):
+            self.check()
+            raise
 
     def _flush(self) -> None:
         """Reports new progress and log lines. The lines of a report that fails are dropped."""
@@ -129,21 +171,23 @@ class Job:
             self._interrupt(str(error))
             self.check()
 
-    def _run(self, handler: "Handler") -> None:
+    def _run(self, handler: Callable[["Job"], Value]) -> None:
         outcome = self._outcome(handler)
         self._flush()
         with _logged(f"settle job {self.id}"):
             try:
                 reply = self._client.call(outcome)
-            except Refused as error:  # For example, the result is too large.
-                reply = self._client.call(self._failure(str(error)))
+            except Refused as error:
+                # The result is too large, and would be so again.
+                is_final = error.code == Code.INVALID_ARGUMENT and isinstance(outcome, wire.AckRequest)
+                reply = self._client.call(self._failure(str(error), non_retryable=is_final))
             if (refused := reply.settled[0].refused) and not self._interrupted.is_set():
                 logger.warning("cannot settle job %d: %s", self.id, refused)
 
-    def _outcome(self, handler: "Handler") -> Message:
+    def _outcome(self, handler: Callable[["Job"], Value]) -> Message:
         """Runs the handler, and returns the request that settles the job."""
         try:
-            return wire.AckRequest(acks=[wire.Ack(lease=self._lease, result=to_bytes(handler(self)))])
+            return wire.AckRequest(acks=[wire.Ack(lease=self._lease, result=_result(handler(self)))])
         except Interrupted:
             return wire.ReleaseRequest(leases=[self._lease])  # This cancels the job if a client has asked for that.
         except Snooze as snooze:
@@ -152,14 +196,17 @@ class Job:
             return self._failure(str(discard), non_retryable=True)
         except BaseException as error:
             logger.exception("attempt %d at job %d failed", self.attempt, self.id)
-            return self._failure(f"{type(error).__name__}: {error}\n{traceback.format_exc()}")
+            # The end of a traceback has the line that failed.
+            head = _cut(f"{type(error).__name__}: {error}", ERROR_BYTES_MAX // 2) + "\n"
+            tail = traceback.format_exc().encode(errors="replace")[len(head.encode()) - ERROR_BYTES_MAX :]
+            return self._failure(head + tail.decode(errors="ignore"))
 
     def _failure(self, text: str, non_retryable: bool = False) -> wire.FailRequest:
         failure = wire.Failure(lease=self._lease, error=_cut(text, ERROR_BYTES_MAX), non_retryable=non_retryable)
         return wire.FailRequest(failures=[failure])
 
 
-Handler = Callable[[Job], bytes | str | None]
+Handler = Callable[[Job], Value | Awaitable[Value]]
 H = TypeVar("H", bound=Handler)
 
 
@@ -200,6 +247,11 @@ class Worker:
         self._empty_at: dict[int, int] = {}  # the index of a group's last claim, if it got nothing
         # Requests to stop, each with its error if it has one. Unlike an event, this is safe in a signal handler.
         self._stops: queue.SimpleQueue[Exception | None] = queue.SimpleQueue()
+        self._keeper: Keeper | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None  # of all async handlers
+        self._looked_at = time.monotonic()  # for leases that have expired
+        self._stuck: set[Job] = set()
+        self._signals = 0
         self._stopping = threading.Event()
         self._stopped = threading.Event()
 
@@ -213,18 +265,23 @@ class Worker:
         return add
 
     def run(self) -> None:
-        """Runs jobs until `stop` is called or, in the main thread, until SIGTERM or SIGINT.
+        """Runs jobs until `stop` is called or, in the main thread, until SIGTERM or SIGINT. A second signal ends the grace.
 
         Waits for a cluster that is down. Raises `Refused` if the cluster does not accept the worker.
         """
         if self._stopping.is_set():
             raise RuntimeError("this worker has stopped; expected a new one")
-        with _on_signals(self.stop):
+        with on_signals(self._on_signal), ExitStack() as started:
             while not self._count:
                 if not self._stops.empty():
                     return
                 with _logged("register", raise_refusal=True):
                     self._count = self._client.group_count(STOP_TIMEOUT)
+            try:
+                self._keeper = Keeper(self._client, self._lease, self._count)
+                started.callback(self._keeper.close)
+            except OSError as cause:
+                logger.warning("a handler that holds the GIL for %g s will lose its lease: %s", self._lease, cause)
             own = groups.of_queues(self._queues, self._count)
             for group in own:
                 self._repeat(partial(self._claim, group, len(own) > 1), 0, until=self._stopping)
@@ -236,6 +293,10 @@ class Worker:
             self._repeat(self._expire, self._lease / 20, until=self._stopped)
             self._repeat(self._flush, REPORT_EVERY, until=self._stopped)
             try:
+                # A signal that another thread receives does not wake this one.
+                while self._stops.empty():
+                    with suppress(queue.Empty):
+                        self._stops.put(self._stops.get(timeout=0.2))
                 if error := self._stops.get():
                     raise error
             finally:
@@ -244,6 +305,10 @@ class Worker:
     def stop(self) -> None:
         """Asks `run` to finish or release its jobs and to return. Does not wait for that."""
         self._stops.put(None)
+
+    def _on_signal(self) -> None:
+        self._signals += 1
+        self.stop()
 
     def _repeat(self, action: Callable[[], None], pause: float, until: threading.Event) -> threading.Thread:
         """Repeats an action in a new thread. If it raises, the worker stops and `run` raises the error."""
@@ -325,13 +390,15 @@ class Worker:
                 self._changed.notify_all()
 
     def _execute(self, job: Job, claimed: wire.ClaimedJob) -> None:
-        def handler(job: Job) -> bytes | str | None:
+        def handler(job: Job) -> Value:
+            self._tell_keeper()
             with ExitStack() as held:
                 # A group counts only its own jobs against the capacity of a label.
                 for label in sorted(self._capacities.keys() & claimed.needs) if self._count > 1 else []:
                     held.enter_context(self._capacities[label])
                     job.check()
-                return self._handlers[claimed.handler](job)
+                result = self._handlers[claimed.handler](job)
+                return job._await(result, self._event_loop()) if inspect.isawaitable(result) else result
 
         try:
             job._run(handler)
@@ -339,6 +406,18 @@ class Worker:
             with self._changed:
                 self._running.remove(job)
                 self._changed.notify_all()
+
+    def _event_loop(self) -> asyncio.AbstractEventLoop:
+        with self._changed:
+            if not self._loop:
+                self._loop = asyncio.new_event_loop()
+                threading.Thread(target=self._loop.run_forever, name="raftdeck", daemon=True).start()
+            return self._loop
+
+    def _tell_keeper(self) -> None:
+        with self._changed:
+            if self._keeper:
+                self._keeper.tell([job._lease for job in self._running if not job._interrupted.is_set()])
 
     def _jobs(self, group: int | None = None) -> list[Job]:
         with self._changed:
@@ -357,9 +436,21 @@ class Worker:
 
     def _expire(self) -> None:
         """Interrupts the jobs that another worker may get, while this one cannot reach the leader."""
-        for job in self._jobs():
-            if time.monotonic() - job._renewed_at >= self._lease:
+        now, jobs = time.monotonic(), self._jobs()
+        was_held = now - self._looked_at > self._lease / 4 and self._keeper and self._keeper.runs()
+        self._looked_at = now
+        self._tell_keeper()
+        for job in jobs:
+            if was_held:  # The next renewal shows whether the keeper has kept the lease.
+                job._renewed_at = max(job._renewed_at, now - self._lease / 2)
+            if now - job._renewed_at >= self._lease:
                 job._interrupt("the lease was not renewed in time")
+        stuck = {job for job in jobs if now - job._interrupted_at >= STUCK_AFTER}
+        for job in stuck - self._stuck:
+            text = "the handler of job %d does not stop (%s); such handlers hold %d of %d slots"
+            level = logging.ERROR if len(stuck) == self._concurrency else logging.WARNING
+            logger.log(level, text, job.id, job._reason, len(stuck), self._concurrency)
+        self._stuck = stuck
 
     def _flush(self) -> None:
         for job in self._jobs():
@@ -375,7 +466,9 @@ class Worker:
             thread.join()
         with self._changed:
             self._changed.wait_for(lambda: not self._reserved, STOP_TIMEOUT)
-            self._changed.wait_for(lambda: not self._running, deadline - time.monotonic())
+            # The handler of a signal must take no lock, so it cannot notify.
+            while self._running and self._signals < 2 and (left := deadline - time.monotonic()) > 0:
+                self._changed.wait(min(left, 0.2))
             self._stopped.set()
         for jobs in filter(None, map(self._jobs, groups.of_queues([], self._count))):
             for job in jobs:
@@ -395,15 +488,12 @@ def _logged(action: str, raise_refusal: bool = False) -> Iterator[None]:
         logger.warning("cannot %s: %s", action, error)
 
 
-@contextmanager
-def _on_signals(action: Callable[[], None]) -> Iterator[None]:
-    numbers = [signal.SIGTERM, signal.SIGINT] if threading.current_thread() is threading.main_thread() else []
-    before = {number: signal.signal(number, lambda *_: action()) for number in numbers}
+def _result(value: Value) -> bytes:
+    """The handler has done its work, and another attempt would return the same kind of value."""
     try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+        return to_bytes(value)
+    except (TypeError, ValueError) as error:
+        raise Discard(f"the result cannot be stored: {error}") from error
 
 
 def _cut(text: str, bytes_max: int) -> str:
