@@ -2,18 +2,32 @@
 
 use std::time::Duration;
 
-/// The units with their microseconds.
-const UNITS: [(&str, u64); 6] =
-    [("us", 1), ("ms", 1_000), ("s", 1_000_000), ("m", 60_000_000), ("h", 3_600_000_000), ("d", 86_400_000_000)];
+/// The names of each unit, and its microseconds.
+const UNITS: [(&[&str], u64); 7] = [
+    (&["w", "week", "weeks"], 604_800_000_000),
+    (&["d", "day", "days"], 86_400_000_000),
+    (&["h", "hr", "hour", "hours"], 3_600_000_000),
+    (&["m", "min", "mins", "minute", "minutes"], 60_000_000),
+    (&["s", "sec", "secs", "second", "seconds"], 1_000_000),
+    (&["ms"], 1_000),
+    (&["us"], 1),
+];
 
 /// Above so many milliseconds, `f64` does not hold each of them.
 const MS_MAX: f64 = (1_u64 << 53) as f64;
 
-/// Parses a number with a unit: `500ms`, `1.5s`, `2m`, `1h`, `7d`, also `us`.
+/// Parses numbers with units, the largest first: `500ms`, `1.5s`, `90 s`, `5min`, `1h30m`, `7d`, also `us`.
 pub fn parse(text: &str) -> Option<Duration> {
-    let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic())?);
-    let us = decimal(number)? * UNITS.iter().find(|(name, _)| *name == unit)?.1 as f64;
-    (us / 1000.0 <= MS_MAX).then(|| Duration::from_micros(us.round() as u64))
+    let (mut rest, mut units, mut us) = (text.trim(), UNITS.iter(), 0.0);
+    loop {
+        let (number, after) = rest.split_at(rest.find(|c: char| c.is_ascii_alphabetic())?);
+        let (unit, after) = after.split_at(after.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(after.len()));
+        us += decimal(number.trim())? * units.find(|(names, _)| names.contains(&unit))?.1 as f64;
+        rest = after;
+        if rest.is_empty() {
+            return (us / 1000.0 <= MS_MAX).then(|| Duration::from_micros(us.round() as u64));
+        }
+    }
 }
 
 /// Parses digits with an optional fraction. `f64` alone would also take `1e3`, `.5`, `-1` and `inf`.

@@ -71,8 +71,8 @@ pub struct Add {
     handler: String,
     /// Input of each job; `-` reads stdin
     #[arg(allow_negative_numbers = true)]
-    payload: Option<String>,
-    /// When: minute, hour, day, month, weekday; with six fields, the second is first
+    payload: Option<std::ffi::OsString>,
+    /// When: minute, hour, day, month, weekday; with six fields, the second is first. Or @daily, @hourly, ..
     #[arg(long, value_name = "EXPRESSION")]
     cron: String,
     /// Time zone of the expression, such as Europe/Berlin
@@ -145,10 +145,15 @@ pub async fn run(target: &Target, schedule: &Schedule, out: Out) -> Result<(), F
 
 async fn add(client: &Client, args: &Add, out: Out) -> Result<(), Failure> {
     let job = wire::NewJob { payload: payload(args.payload.as_deref())?, ..args.job.job(&args.handler) };
+    let zoned = args.cron.trim_start().strip_prefix("CRON_TZ=").or(args.cron.trim_start().strip_prefix("TZ="));
+    let (time_zone, cron) = zoned.and_then(|rest| rest.split_once(' ')).unwrap_or((&args.time_zone, &args.cron));
+    if time_zone != args.time_zone && args.time_zone != "UTC" {
+        return Err(Failure::Usage(format!("the expression names {time_zone}, and --time-zone {}", args.time_zone)));
+    }
     let schedule = wire::Schedule {
         name: args.name.clone(),
-        cron: args.cron.clone(),
-        time_zone: args.time_zone.clone(),
+        cron: cron.to_owned(),
+        time_zone: time_zone.to_owned(),
         job: Some(job),
         overlap: args.overlap.as_str().into(),
         catch_up: args.catch_up.as_str().into(),
@@ -160,7 +165,9 @@ async fn add(client: &Client, args: &Add, out: Out) -> Result<(), Failure> {
     };
     let request = SetScheduleRequest { schedule: Some(schedule), replace: args.replace, session: None };
     let reply = client.call(request, CALL_WITHIN).await?;
-    done(&args.name, &reply, if reply.changed { "added" } else { "exists already" }, out)
+    let what = if reply.changed { "added" } else { "exists already" };
+    let is_over = args.end.is_some_and(|end_ms| end_ms < values::now_ms());
+    done(&args.name, &reply, &format!("{what}{}", if is_over { "; its end has passed" } else { "" }), out)
 }
 
 async fn change(client: &Client, name: &str, change: Change) -> Result<ScheduleReply, Failure> {

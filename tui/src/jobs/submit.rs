@@ -6,6 +6,7 @@
 //! - many files are sent in bulks, and a bulk is atomic; if a later bulk fails, the error says how many jobs were submitted.
 
 use std::{
+    ffi::{OsStr, OsString},
     fs,
     io::{self, Read},
     path::{Path, PathBuf},
@@ -44,11 +45,11 @@ pub struct Submit {
     handler: String,
     /// Input of the job; `-` reads stdin
     #[arg(conflicts_with_all = ["file", "bulk"], allow_negative_numbers = true)]
-    payload: Option<String>,
+    payload: Option<OsString>,
     /// Read the payload from a file; repeat for several jobs
     #[arg(long, value_name = "PATH")]
     file: Vec<PathBuf>,
-    /// Submit one job per file; a folder means all files in it
+    /// Submit one job per file; a folder means all files in it, except hidden ones
     #[arg(long, value_name = "PATH", num_args = 1..)]
     bulk: Vec<PathBuf>,
     #[command(flatten)]
@@ -187,9 +188,17 @@ pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure
         ..args.job.job(&args.handler)
     };
     let files = files(args)?;
-    if files.len() > 1 && args.idempotency_key.is_some() {
-        let count = files.len();
-        return Err(Failure::Usage(format!("--idempotency-key names one job, and {count} files are {count} jobs")));
+    for (option, key) in [("--idempotency-key", &args.idempotency_key), ("--unique", &args.unique)] {
+        if let (count @ 2.., Some(_)) = (files.len(), key) {
+            return Err(Failure::Usage(format!("{option} names one job, and {count} files are {count} jobs")));
+        }
+    }
+    let waits = args.delay.or(args.at.map(|at| Duration::from_millis(at.saturating_sub(values::now_ms()))));
+    if let Some(expires) = args.expires.filter(|expires| waits.is_some_and(|waits| waits > *expires)) {
+        let expires = values::format_duration(expires);
+        return Err(Failure::Usage(format!(
+            "the job could never run: --expires {expires} counts from now, and it is due later"
+        )));
     }
     let client = target.client_of_caller()?;
     let wait = args.wait.then_some(args.within);
@@ -217,10 +226,10 @@ pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure
     finish(&client, &waiting, wait, out).await
 }
 
-pub fn payload(given: Option<&str>) -> Result<Bytes, Failure> {
+pub fn payload(given: Option<&OsStr>) -> Result<Bytes, Failure> {
     let text = given.unwrap_or_default();
     if text != "-" {
-        return Ok(Bytes::copy_from_slice(text.as_bytes()));
+        return Ok(Bytes::copy_from_slice(text.as_encoded_bytes()));
     }
     read_limited(io::stdin().lock()).context("cannot read the payload from stdin")?.map_err(Into::into)
 }
@@ -257,7 +266,8 @@ fn files(args: &Submit) -> Result<Vec<PathBuf>, Failure> {
         }
         let entries = fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let entries = entries.with_context(|| format!("cannot read {}", path.display()))?;
-        let mut inside: Vec<PathBuf> = entries.iter().map(fs::DirEntry::path).filter(|path| path.is_file()).collect();
+        let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+        let mut inside: Vec<PathBuf> = visible.map(fs::DirEntry::path).filter(|path| path.is_file()).collect();
         if inside.is_empty() {
             return Err(format!("no file in {}", path.display()).into());
         }

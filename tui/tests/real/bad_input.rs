@@ -87,3 +87,33 @@ fn invalid_input_gives_one_line_and_loses_no_job() {
     assert_eq!((output.code, output.err.lines().count()), (1, 1), "{output:?}");
     assert!(output.err.contains("no leader was elected"), "{output:?}");
 }
+
+#[test]
+fn input_is_taken_as_typed_or_refused_with_its_cause() {
+    use std::{ffi::OsStr, os::unix::ffi::OsStrExt as _};
+
+    let cluster = Cluster::start(1, "");
+    let latin1 = cluster.command(&["submit", "echo"]).arg(OsStr::from_bytes(b"M\xfcller")).output().unwrap();
+    assert!(latin1.status.success() && cluster.run("job 1 --json").contains("TfxsbGVy"), "{latin1:?}");
+
+    let folder = cluster.path("in");
+    fs::create_dir(&folder).unwrap();
+    for name in ["a", "b", ".DS_Store"] {
+        fs::write(folder.join(name), name).unwrap();
+    }
+    let bulk = format!("submit echo --bulk {}", folder.display());
+    assert_eq!(cluster.run(&bulk).lines().count(), 2);
+    for (line, cause) in [
+        (format!("{bulk} --unique import"), "--unique names one job, and 2 files"),
+        ("submit echo --delay 1h --expires 10m".into(), "could never run"),
+        ("submit echo --at 1798761600".into(), "this is 1970-01-21"),
+    ] {
+        let output = cluster.call(&Vec::from_iter(line.split(' ')));
+        assert!(output.code == 2 && output.err.contains(cause), "{line}: {output:?}");
+    }
+
+    let added = cluster.call(&["schedule", "add", "s", "echo", "--cron", "CRON_TZ=Asia/Tokyo 0 9 * * sat-sun"]);
+    assert!(added.out.ends_with(" 00:00:00 UTC\n"), "{added:?}");
+    cluster.run("limit mail --rate 10/s");
+    assert!(cluster.run("limits --json").contains(r#""jobs":10,"period_ms":1000"#));
+}

@@ -145,7 +145,8 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
         let leader = |status: &Value| status["leader"].as_str().unwrap_or("n1").to_owned();
         let next = if leader(&json(&cluster, "status")) == "n1" { "n2" } else { "n1" };
         cluster.run(&format!("transfer {next}"));
-        format!("g1 {next} {}", json(&cluster, "status")["term"])
+        let term = &json(&cluster, "status")["term"];
+        if name == "one" { format!("leader {next} T{term}") } else { format!("g1 {next} {term}") }
     });
     assert_follows(&terminal, "nodes", "", |_| {
         cluster.run("kill n3");

@@ -25,7 +25,7 @@ pub struct Cron {
     either_day: bool,
 }
 
-/// The name of a field, its least and its greatest number, and words for its numbers.
+/// The name of a field, its least and its greatest number, and words for its numbers, of which three letters are enough.
 struct Field {
     what: &'static str,
     min: u32,
@@ -41,11 +41,28 @@ const MONTH: Field = Field {
     what: "month",
     min: 1,
     max: 12,
-    words: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
+    words: &[
+        "january",
+        "february",
+        "march",
+        "april",
+        "may",
+        "june",
+        "july",
+        "august",
+        "september",
+        "october",
+        "november",
+        "december",
+    ],
 };
 /// Sunday is 0 and 7.
-const WEEKDAY: Field =
-    Field { what: "day of the week", min: 0, max: 7, words: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] };
+const WEEKDAY: Field = Field {
+    what: "day of the week",
+    min: 0,
+    max: 7,
+    words: &["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"],
+};
 
 impl Cron {
     /// Parses six fields (second, minute, hour, day, month, weekday), five without the second, or a word such as `@daily`.
@@ -62,13 +79,27 @@ impl Cron {
             fields => fields,
         };
         let fields: Vec<&str> = whole.split_whitespace().collect();
+        let refuse =
+            |limit: &str| Invalid { what: "cron expression", value: format!("{expression:?}"), limit: limit.into() };
+        match fields[..] {
+            [zone, ..] if zone.contains("TZ=") => return Err(refuse("expected the time zone in its own field")),
+            ["@every", ..] => {
+                return Err(refuse("intervals are not supported; expected a step such as \"*/15 * * * *\""));
+            }
+            [_, _, _, _, _, command, ..] if command.starts_with(['/', '.', '~', '$']) => {
+                return Err(refuse("expected only the times of a crontab line; the handler is named apart"));
+            }
+            [_, _, _, _, "?", _] => {
+                return Err(refuse(
+                    "its fifth field is the month, because of six the first is the second; leave out the year",
+                ));
+            }
+            _ => {}
+        }
         let (second, [minute, hour, day, month, weekday]) = match fields[..] {
             [second, minute, hour, day, month, weekday] => (second, [minute, hour, day, month, weekday]),
             [minute, hour, day, month, weekday] => ("0", [minute, hour, day, month, weekday]),
-            _ => {
-                let limit = "expected 5 fields, or 6 with the second first, such as \"*/5 * * * *\"".into();
-                return Err(Invalid { what: "cron expression", value: format!("{expression:?}"), limit });
-            }
+            _ => return Err(refuse("expected 5 fields, or 6 with the second first, such as \"*/5 * * * *\"")),
         };
         let restricts = |field: &str| !field.starts_with(['*', '?']);
         let weekdays = WEEKDAY.parse(weekday)?;
@@ -140,20 +171,35 @@ impl Field {
         }
         let (range, step) = item.split_once('/').map_or((item, None), |(range, step)| (range, Some(step)));
         let (first, last) = match range.split_once('-') {
-            _ if range == "*" || range == "?" => (self.min, self.max),
-            Some((first, last)) => (self.number(first, item)?, self.number(last, item)?),
+            _ if range == "*" || range == "?" && [DAY.what, WEEKDAY.what].contains(&self.what) => (self.min, self.max),
+            Some((first, last)) => match (self.number(first, item)?, self.number(last, item)?) {
+                (first @ 1.., 0) if self.what == WEEKDAY.what => (first, WEEKDAY.max),
+                (from, to) if from > to => {
+                    let (min, max) = (self.min, self.max);
+                    return Err(
+                        self.refuse(item, format!("expected a range that rises: write {from}-{max},{min}-{to}"))
+                    );
+                }
+                range => range,
+            },
             None => {
                 let first = self.number(range, item)?;
                 (first, if step.is_some() { self.max } else { first })
             }
         };
-        let step = step.map_or(Some(1), |step| step.parse().ok().filter(|step| (1..=self.max).contains(step)));
-        let Some(step) = step.filter(|_| first <= last) else { return Err(self.invalid(item)) };
+        let step = step.map_or(Some(1), |step| step.parse().ok().filter(|step: &u32| *step > 0));
+        let step = step.ok_or_else(|| self.invalid(item))?;
+        if step > self.max {
+            let Field { min, max, .. } = self;
+            return Err(
+                self.refuse(item, format!("a step counts within its field, up to {max}; for once in it, write {min}"))
+            );
+        }
         Ok((first..=last).step_by(step as usize).fold(0, |set, number| set | 1 << number))
     }
 
     fn number(&self, text: &str, item: &str) -> Result<u32, Invalid> {
-        let word = self.words.iter().position(|word| word.eq_ignore_ascii_case(text));
+        let word = self.words.iter().position(|word| text.len() >= 3 && word.starts_with(&text.to_ascii_lowercase()));
         let number = match word {
             Some(place) => u32::try_from(place).ok().map(|place| place + self.min),
             None => text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit())),
@@ -162,7 +208,10 @@ impl Field {
     }
 
     fn invalid(&self, item: &str) -> Invalid {
-        let limit = format!("expected {} to {}, a range such as 1-5, or a step such as */5", self.min, self.max);
+        self.refuse(item, format!("expected {} to {}, a range such as 1-5, or a step such as */5", self.min, self.max))
+    }
+
+    fn refuse(&self, item: &str, limit: String) -> Invalid {
         Invalid { what: self.what, value: format!("{item:?}"), limit }
     }
 }
@@ -203,11 +252,23 @@ mod tests {
     }
 
     #[test]
+    fn days_have_full_names_and_sunday_ends_a_range() {
+        for (typed, numbers) in [("* sat-sun", "* 6,0"), ("* MON-SUN", "* 0-6"), ("March Monday-fri", "3 1-5")] {
+            let parse = |days| Cron::parse(&format!("0 6 * {days}")).unwrap();
+            assert_eq!(parse(typed), parse(numbers), "{typed}");
+        }
+    }
+
+    #[test]
     fn a_malformed_expression_names_the_field() {
         for (expression, expected) in [
             ("* * *", "cron expression is \"* * *\", expected 5 fields"),
             ("61 * * * *", "minute is \"61\", expected 0 to 59"),
-            ("* 5-3 * * *", "hour is \"5-3\", expected 0 to 23"),
+            ("* 5-3 * * *", "hour is \"5-3\", expected a range that rises: write 5-23,0-3"),
+            ("*/60 * * * *", "minute is \"*/60\", a step counts within its field, up to 59; for once in it, write 0"),
+            ("0 12 * * ? *", "cron expression is \"0 12 * * ? *\", its fifth field is the month"),
+            ("0 ? * * *", "hour is \"?\", expected 0 to 23"),
+            ("0 6 * * * /bin/backup", "cron expression is \"0 6 * * * /bin/backup\", expected only the times"),
             ("* * 0 * *", "day of the month is \"0\", expected 1 to 31"),
             ("* * * foo *", "month is \"foo\", expected 1 to 12"),
             ("* * * * 1,,2", "day of the week is \"\", expected 0 to 7"),

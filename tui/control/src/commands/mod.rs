@@ -344,7 +344,6 @@ mod tests {
             "purge --state completed --queue mail --older-than 1h",
             "limit mail --running 5 --rate 100/1m --running-per-key 2 --rate-per-key 1/10s --waiting 1000",
             "limit mail --none",
-            "limit --none -- --help",
             "retry --error=-1",
             "event ready",
             "restart n1",
@@ -374,6 +373,8 @@ mod tests {
             assert_eq!(command.words().join(" "), line);
             assert_eq!(command.line(&["--dir".into(), "/a b".into()]), format!("raftdeck {line} --dir '/a b'"));
         }
+        let dashed = Command::parse(["limit", "--none", "--", "--help"]).unwrap();
+        assert_eq!(dashed.line(&["--json".into()]), "raftdeck limit --none --json -- --help");
         assert_eq!(
             Command::parse(["link", "n1", "n2", "--flap"]).unwrap().words(),
             ["link", "n1", "n2", "--flap", "2s"]

@@ -12,7 +12,7 @@ pub use raftdeck_types::duration::millis as ms;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// `500ms`, `5s`, `2m`, `1h`, `7d`; fractions (`1.5s`) too. It is rounded to milliseconds.
+/// `500ms`, `5s`, `2m`, `1h`, `7d`; also `1.5s`, `90 s` and `1h30m`. It is rounded to milliseconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let duration = parse(text)
         .filter(|_| !text.ends_with("us"))
@@ -115,12 +115,20 @@ pub fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, ms)
 }
 
-/// A moment: RFC 3339 (`2026-01-31T12:00:00Z`, `..T12:00:00.5+02:00`) or unix milliseconds.
+/// A moment: RFC 3339 (`2026-01-31T12:00:00Z`, `..T12:00:00.5+02:00`), `2026-01-31 12:00:00 UTC`, or unix milliseconds.
 pub fn moment_ms(text: &str) -> Result<u64, String> {
     if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
-        return text.parse().map_err(|_| format!("{text} is too large for unix milliseconds"));
+        // Other numbers are more likely seconds, a date or a time of day.
+        return match text.parse().map_err(|_| format!("{text} is too large for unix milliseconds"))? {
+            ms @ (1..1_000_000_000_000 | 19_700_000_000_000..22_000_000_000_000) => Err(format!(
+                "as unix milliseconds this is {} UTC; expected milliseconds, or a time such as 2026-01-31T12:00:00Z",
+                date_time(ms)
+            )),
+            ms => Ok(ms),
+        };
     }
-    let moment = OffsetDateTime::parse(text, &Rfc3339).ok();
+    let text = text.strip_suffix(" UTC").map_or_else(|| text.to_owned(), |time| format!("{time}Z"));
+    let moment = OffsetDateTime::parse(&text, &Rfc3339).ok();
     let ms = moment.and_then(|moment| u64::try_from(moment.unix_timestamp_nanos().div_euclid(1_000_000)).ok());
     ms.ok_or_else(|| {
         "expected a time such as 2026-01-31T12:00:00Z or 2026-01-31T12:00:00+02:00, or unix milliseconds".to_owned()
@@ -165,9 +173,28 @@ mod tests {
         for (text, ms) in [("500ms", 500), ("5s", 5_000), ("1.5s", 1_500), ("2m", 120_000), ("1h", 3_600_000)] {
             assert_eq!(duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }
-        for text in ["", "5", "s", "5 s", "-5s", "5x", "1.s", ".5s", "1.2.3s", "99999999999999999999s", "5S", "1e3s"] {
+        for text in [
+            "",
+            "5",
+            "s",
+            "1h30",
+            "1m1h",
+            "1s1s",
+            "1 5s",
+            "-5s",
+            "5x",
+            "1.s",
+            ".5s",
+            "1.2.3s",
+            "99999999999999999999s",
+            "5S",
+            "1e3s",
+        ] {
             let error = duration(text).unwrap_err();
             assert_eq!(error, "expected a duration such as 500ms, 5s, 2m, 1h or 7d", "{text}");
+        }
+        for (text, seconds) in [("1h30m", 5_400), ("90 s", 90), ("5min", 300), ("1 day 2 hours", 93_600)] {
+            assert_eq!(duration(text), Ok(Duration::from_secs(seconds)), "{text}");
         }
         for text in ["500ms", "90s", "2m", "1h", "0ms"] {
             assert_eq!(format_duration(duration(text).unwrap()), text);
@@ -231,6 +258,33 @@ mod tests {
             "1970-01-01T00:00:00+01:00",
         ] {
             assert!(moment_ms(text).unwrap_err().starts_with("expected a time such as"), "{text}");
+        }
+    }
+
+    #[test]
+    fn seconds_and_dates_are_not_read_as_milliseconds() {
+        for text in ["1798761600", "20270101", "0900", "202701010900", "20270101090000"] {
+            assert!(moment_ms(text).unwrap_err().starts_with("as unix milliseconds this is "), "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            failure_persistence: None,
+            ..Default::default()
+        })]
+
+        #[test]
+        fn what_is_printed_parses_to_the_same_value(seconds in 0..253_402_300_800_u64, ms in 0..1_u64 << 40) {
+            assert_eq!(moment_ms(&format!("{} UTC", date_time(1000 * seconds))), Ok(1000 * seconds));
+            let time = Duration::from_millis(ms);
+            assert_eq!(duration(&format_duration(time)), Ok(time));
+        }
+
+        #[test]
+        fn no_text_causes_a_panic(text in "[0-9dhmsuTZ:. é+-]{0,24}") {
+            let _ = (duration(&text), moment_ms(&text), offset_ms(&text));
         }
     }
 

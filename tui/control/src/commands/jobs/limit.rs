@@ -56,7 +56,8 @@ impl Limit {
 }
 
 fn rate(text: &str) -> Result<Rate, String> {
-    let parts = text.split_once('/').and_then(|(jobs, period)| Some((jobs.parse().ok()?, duration(period).ok()?)));
+    let period = |text: &str| duration(text).or_else(|_| duration(&format!("1 {text}"))).ok();
+    let parts = text.split_once('/').and_then(|(jobs, per)| Some((jobs.trim().parse().ok()?, period(per)?)));
     let (jobs, period) = parts.ok_or("expected a number and a duration such as 100/1m")?;
     Ok(Rate { jobs, period_ms: ms(period) })
 }
