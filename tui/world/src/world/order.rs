@@ -10,7 +10,7 @@ const SEEN_MAX: usize = 11;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum By {
-    /// As in the cluster file, and by the sides of a partition. If there are more than [`SEEN_MAX`], those in trouble and the leader come first. With several
+    /// As in the cluster file, and by the sides of a partition. If there are more than `SEEN_MAX`, those in trouble and the leader come first. With several
     /// groups, the replicas of the selected one do.
     #[default]
     Listed,

@@ -1,7 +1,7 @@
 //! How many jobs end in a second, measured from what the nodes report.
 //!
 //! The number of ended jobs is replicated, so the highest that any node reports is the newest. If no node reports for
-//! [`WINDOW_MS`], the throughput is 0.
+//! `WINDOW_MS`, the throughput is 0.
 
 use std::collections::VecDeque;
 
