@@ -5,12 +5,14 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
-from raftdeck import Client, Worker, wire
+from raftdeck import AsyncClient, Client, Worker, wire
 from test_worker import WITHIN, cluster, events, until
 
 FORKS = """
@@ -157,6 +159,54 @@ class ProcessTest(unittest.TestCase):
             job = self.run_job(payload, retry_delay_ms=1)
             self.assertEqual((job.state, job.attempt), (wire.JOB_STATE_DISCARDED, 1))
             self.assertIn(error, job.error)
+
+    def test_the_command_replaces_a_process_whose_handler_does_not_stop(self):
+        folder = self.enterContext(tempfile.TemporaryDirectory())
+        program = WORKER.replace("worker.run()", "").replace("sys.argv[1]", repr(self.addresses))
+        program = program.replace("sys.argv[2]", repr(self.name)).replace("sys.argv[3]", "'hang'")
+        Path(folder, "app.py").write_text(program + "worker.handler('pid')(lambda job: __import__('os').getpid())")
+        command = [sys.executable, "-m", "raftdeck", "worker"]
+        wrong = subprocess.run([*command, "app:x"], cwd=folder, capture_output=True, text=True, timeout=WITHIN)
+        self.assertEqual((wrong.returncode, wrong.stderr), (2, "error: app has no Worker named x\n"))
+        command += ["app:worker", "--processes", "2"]
+        supervisor = self.enterContext(subprocess.Popen(command, cwd=folder, stderr=subprocess.DEVNULL))
+        self.addCleanup(supervisor.kill)
+        self.wait_for_handler()
+        # Each process has one slot.
+        for _ in range(2):
+            self.assertEqual(self.run_job(timeout_ms=300, max_attempts=1).state, wire.JOB_STATE_DISCARDED)
+        pid = int(self.client.wait(self.client.submit("pid").id, WITHIN).result)
+        supervisor.terminate()
+        self.assertEqual(supervisor.wait(WITHIN), 0)
+        self.assertRaises(ProcessLookupError, os.kill, pid, 0)
+
+    def test_the_async_client_manages_jobs_schedules_and_limits_of_all_groups(self):
+        async def manage():
+            async with AsyncClient(self.addresses) as client:
+                await client.pause("held")
+                jobs = await asyncio.gather(*(client.submit("echo", [n], queue="held") for n in range(1100)))
+                self.assertEqual(len(await client.jobs("available", queue="held", limit=2000)), 1100)
+                await client.cancel(jobs[0].id)
+                self.assertEqual([job.id for job in await client.jobs("cancelled", queue="held")], [jobs[0].id])
+                await client.retry(jobs[0].id)
+                with self.assertRaises(TimeoutError):
+                    await client.wait(jobs[0].id, 0.1)
+                waiting = await client.submit("echo", {"a": 1}, events="go")
+                self.assertEqual(await client.event("go"), 1)
+                self.assertEqual((await client.wait(waiting.id, WITHIN)).result, b'{"a":1}')
+
+                await client.set_limits("held", rate=(5, timedelta(minutes=1)))
+                await client.resume("held")
+                self.assertEqual([limit.rate.period_ms for limit in await client.limits()], [60_000])
+                await client.set_schedule("report", "@yearly", "echo", queue="reports")
+                await client.pause_schedule("report")
+                self.assertEqual([status.HasField("paused") for status in await client.schedules()], [True])
+                await client.resume_schedule("report")
+                self.assertEqual([status.HasField("paused") for status in await client.schedules()], [False])
+                await client.remove_schedule("report")
+                self.assertEqual(await client.schedules(), [])
+
+        asyncio.run(manage())
 
     def test_times_and_names_are_not_misread(self):
         job = self.client.submit("echo", run_at=datetime(2099, 1, 1, tzinfo=UTC), needs="gpu").id

@@ -11,6 +11,7 @@ import random
 import threading
 import time
 from collections.abc import Iterable
+from datetime import timedelta
 from pathlib import Path
 from typing import Any, Self
 
@@ -30,6 +31,8 @@ TIMEOUT = 10.0
 ATTEMPT_MAX = 2.0  # before another node is asked; it doubles for a node that has missed it
 PAUSE = 0.04  # between attempts
 PAUSE_FULL = 0.2  # between attempts at a cluster that is full
+
+PAGE_MAX = 1000  # jobs
 
 METHODS = {method.input_type.name: method for method in wire.DESCRIPTOR.services_by_name["Jobs"].methods}
 FINISHED = {wire.JOB_STATE_COMPLETED, wire.JOB_STATE_CANCELLED, wire.JOB_STATE_DISCARDED}
@@ -133,7 +136,7 @@ class Client:
         if plain := self._plain.made():
             plain.close()
 
-    def submit(self, handler: str, payload: Value = b"", **fields: Any) -> wire.Submitted:
+    def submit(self, /, handler: str, payload: Value = b"", **fields: Any) -> wire.Submitted:
         """Submits a job. `fields` are those of `wire.NewJob`, such as `queue="mail"` or `delay_ms=5000`.
 
         Without its ending `_ms`, a field takes a `timedelta` or a `datetime`. A payload such as a dict is JSON.
@@ -158,6 +161,95 @@ class Client:
             time.sleep(min(pause, _left(deadline)))
             pause = min(1.5 * pause, 1.0)
         raise TimeoutError(f"job {job_id} has not finished within {timeout:g} s") from cause
+
+    def cancel(self, job_id: int) -> wire.CancelReply:
+        """Cancels a job. One that runs is asked to stop."""
+        reply: wire.CancelReply = self.call(wire.CancelRequest(id=job_id))
+        return reply
+
+    def retry(self, job_id: int) -> wire.RetryReply:
+        """Lets a job that waits or has failed start now."""
+        reply: wire.RetryReply = self.call(wire.RetryRequest(id=job_id))
+        return reply
+
+    def jobs(self, *states: str, queue: str = "", handler: str = "", limit: int = 100) -> list[wire.Job]:
+        """Returns the newest jobs in any of these states, such as `"discarded"`, without payloads and results."""
+        wanted = [f"JOB_STATE_{state.upper()}" for state in states]
+        request = wire.ListRequest(states=wanted, queue=queue, handler=handler, allow_empty=True)
+        found: list[wire.Job] = []
+        while len(found) < limit:
+            request.limit = min(limit - len(found), PAGE_MAX)
+            page: wire.ListReply = self.call(request)
+            found += page.jobs
+            if not (page.more and page.next_before):
+                break
+            request.before_id = page.next_before
+        return found
+
+    def event(self, name: str) -> int:
+        """Says that an event has happened. Returns how many jobs have waited for it."""
+        return int(self.call(wire.EventRequest(name=name)).waiting)
+
+    def pause(self, queue: str) -> None:
+        """Lets no further job of a queue start."""
+        self.call(wire.PauseQueueRequest(queue=queue, paused=True))
+
+    def resume(self, queue: str) -> None:
+        self.call(wire.PauseQueueRequest(queue=queue, paused=False))
+
+    def workers(self) -> list[wire.Worker]:
+        return list(self.call(wire.WorkersRequest()).workers)
+
+    def set_schedule(
+        self,
+        /,
+        name: str,
+        cron: str,
+        handler: str,
+        payload: Value = b"",
+        *,
+        time_zone: str = "UTC",
+        overlap: str = "skip",
+        catch_up: str = "last",
+        **fields: Any,
+    ) -> wire.ScheduleReply:
+        """Adds a schedule, or replaces that of this name. `fields` are those of its jobs, as for `submit`."""
+        job = new_job(handler, payload, fields)
+        schedule = wire.Schedule(name=name, cron=cron, time_zone=time_zone, job=job, overlap=overlap, catch_up=catch_up)
+        reply: wire.ScheduleReply = self.call(wire.SetScheduleRequest(schedule=schedule, replace=True))
+        return reply
+
+    def schedules(self) -> list[wire.ScheduleStatus]:
+        return list(self.call(wire.SchedulesRequest()).schedules)
+
+    def pause_schedule(self, name: str, note: str = "") -> None:
+        self.call(wire.ChangeScheduleRequest(name=name, pause=note))
+
+    def resume_schedule(self, name: str) -> None:
+        self.call(wire.ChangeScheduleRequest(name=name, resume=True))
+
+    def remove_schedule(self, name: str) -> None:
+        self.call(wire.ChangeScheduleRequest(name=name, remove=True))
+
+    def set_limits(
+        self,
+        queue: str,
+        *,
+        running: int | None = None,
+        rate: tuple[int, timedelta] | None = None,
+        running_per_key: int | None = None,
+        rate_per_key: tuple[int, timedelta] | None = None,
+        waiting: int | None = None,
+    ) -> None:
+        """Gives a queue these limits and no others. A rate is so many jobs in a time."""
+        limits = wire.QueueLimits(queue=queue, running=running, running_per_key=running_per_key, waiting=waiting)
+        for given, field in ((rate, limits.rate), (rate_per_key, limits.rate_per_key)):
+            if given:
+                field.jobs, field.period_ms = given[0], round(given[1].total_seconds() * 1000)
+        self.call(wire.SetLimitsRequest(limits=limits))
+
+    def limits(self) -> list[wire.QueueLimits]:
+        return list(self.call(wire.LimitsRequest()).queues)
 
     def group_count(self, timeout: float = TIMEOUT) -> int:
         """Returns the number of Raft groups among which this client routes."""

@@ -251,6 +251,7 @@ class Worker:
         self._loop: asyncio.AbstractEventLoop | None = None  # of all async handlers
         self._looked_at = time.monotonic()  # for leases that have expired
         self._stuck: set[Job] = set()
+        self._stops_if_stuck = False  # because another process takes its place
         self._signals = 0
         self._stopping = threading.Event()
         self._stopped = threading.Event()
@@ -450,6 +451,8 @@ class Worker:
             text = "the handler of job %d does not stop (%s); such handlers hold %d of %d slots"
             level = logging.ERROR if len(stuck) == self._concurrency else logging.WARNING
             logger.log(level, text, job.id, job._reason, len(stuck), self._concurrency)
+            if self._stops_if_stuck:
+                self.stop()
         self._stuck = stuck
 
     def _flush(self) -> None:
@@ -467,7 +470,7 @@ class Worker:
         with self._changed:
             self._changed.wait_for(lambda: not self._reserved, STOP_TIMEOUT)
             # The handler of a signal must take no lock, so it cannot notify.
-            while self._running and self._signals < 2 and (left := deadline - time.monotonic()) > 0:
+            while self._running - self._stuck and self._signals < 2 and (left := deadline - time.monotonic()) > 0:
                 self._changed.wait(min(left, 0.2))
             self._stopped.set()
         for jobs in filter(None, map(self._jobs, groups.of_queues([], self._count))):
