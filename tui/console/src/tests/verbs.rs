@@ -20,7 +20,7 @@ const EXAMPLES: &str = "submit echo; job 1 --output; cancel 1; retry 1; terminat
     limit q --none; event e; purge 1; restart --rolling; add n6; remove n5; transfer n1; drain n1; move 1 n1 n2; snapshot n1; kill n1; \
     cut n1; link n1 n2 --loss 1%; disk n1 --full; freeze n1; clock n1 --offset 1s; timeout n1; backup f; record f; scenario f; \
     schedule add s echo --cron x; schedule history s; schedule pause s; schedule resume s; schedule remove s; \
-    schedule backfill s --from 1; cert client c --role viewer; user set u --role viewer; user disable u; user remove u; \
+    schedule backfill s --from 0; cert client c --role viewer; user set u --role viewer; user disable u; user remove u; \
     token create u; token revoke u 1; keys get k; keys put k v; keys delete k; keys revoke 1f; keys watch k; heal n1";
 
 #[test]
