@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import pickle
 import signal
 import subprocess
 import sys
@@ -12,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from raftdeck import AsyncClient, Client, Worker, wire
+from raftdeck import AsyncClient, Client, Refused, Worker, wire
 from test_worker import WITHIN, cluster, events, until
 
 FORKS = """
@@ -44,7 +45,7 @@ import ctypes, multiprocessing, sys, time
 import raftdeck.worker
 from raftdeck import Client, Worker
 raftdeck.worker.STUCK_AFTER = 0.1
-worker = Worker(Client(sys.argv[1]), concurrency=1, lease=3, grace=600)
+worker = Worker(Client(sys.argv[1]), concurrency=8 if "gil" in sys.argv else 1, lease=3, grace=600)
 
 def pool(job):
     with multiprocessing.get_context("fork").Pool(2) as processes:
@@ -52,10 +53,12 @@ def pool(job):
         return processes.apply(abs, (-7,))
 
 def gil(job):
-    ctypes.PyDLL(None).sleep(7)
+    ctypes.PyDLL(None).sleep(int(job.payload))
     job.sleep(1)
 
 def hang(job):
+    if job.payload:
+        gil(job)
     time.sleep(600)
 
 worker.handler(sys.argv[2])(globals()[sys.argv[3]])
@@ -112,7 +115,12 @@ class ProcessTest(unittest.TestCase):
 
     def test_a_handler_that_holds_the_gil_keeps_its_lease(self):
         self.spawn("gil")
-        self.assertEqual(events(self.run_job()), ["submitted", "claimed", "completed"])
+        # They come with one claim.
+        self.client.pause("gil")
+        jobs = [self.client.submit(self.name, seconds, queue="gil").id for seconds in ("7", "0", "0", "0")]
+        self.client.resume("gil")
+        for job in jobs:
+            self.assertEqual(events(self.client.wait(job, WITHIN)), ["submitted", "claimed", "completed"])
 
     def test_a_worker_that_is_suspended_or_killed_loses_its_lease(self):
         for number in (signal.SIGSTOP, signal.SIGKILL):
@@ -130,9 +138,10 @@ class ProcessTest(unittest.TestCase):
 
     def test_a_second_signal_ends_the_grace(self):
         worker, job = self.spawn("hang"), self.running_job()
+        # These two count as one.
         worker.send_signal(signal.SIGTERM)
-        listed = self.client.in_group(2)
-        until(lambda: all(w.stopping for w in listed.call(wire.WorkersRequest()).workers if self.name in w.handlers))
+        worker.send_signal(signal.SIGINT)
+        self.assertRaises(subprocess.TimeoutExpired, worker.wait, 2)
         worker.send_signal(signal.SIGINT)
         self.assertEqual(worker.wait(WITHIN), 0)
         self.assertEqual(self.client.get(job).state, wire.JOB_STATE_AVAILABLE)
@@ -140,8 +149,13 @@ class ProcessTest(unittest.TestCase):
     def test_an_async_handler_runs_and_is_cancelled(self):
         cancelled = []
 
+        async def exits():
+            sys.exit(3)
+
         async def handler(job):
             try:
+                if job.json().get("exits"):
+                    await asyncio.create_task(exits())
                 await asyncio.sleep(job.json()["seconds"])
             except asyncio.CancelledError:
                 cancelled.append(job.id)
@@ -149,6 +163,7 @@ class ProcessTest(unittest.TestCase):
             return {"slept": True}
 
         self.start(handler)
+        self.assertIn("SystemExit", self.run_job({"exits": True}, max_attempts=1).error)
         self.assertEqual(self.run_job({"seconds": 0}).result, b'{"slept":true}')
         job = self.run_job({"seconds": 600}, timeout_ms=300, max_attempts=1)
         until(lambda: cancelled == [job.id])
@@ -173,8 +188,8 @@ class ProcessTest(unittest.TestCase):
         self.addCleanup(supervisor.kill)
         self.wait_for_handler()
         # Each process has one slot.
-        for _ in range(2):
-            self.assertEqual(self.run_job(timeout_ms=300, max_attempts=1).state, wire.JOB_STATE_DISCARDED)
+        for gil in ("", "600", "600"):
+            self.assertEqual(self.run_job(gil, timeout_ms=300, max_attempts=1).state, wire.JOB_STATE_DISCARDED)
         pid = int(self.client.wait(self.client.submit("pid").id, WITHIN).result)
         supervisor.terminate()
         self.assertEqual(supervisor.wait(WITHIN), 0)
@@ -207,6 +222,12 @@ class ProcessTest(unittest.TestCase):
                 self.assertEqual(await client.schedules(), [])
 
         asyncio.run(manage())
+
+    def test_a_refusal_passes_between_processes(self):
+        with self.assertRaises(Refused) as refused:
+            self.client.submit("no such handler")
+        copy = pickle.loads(pickle.dumps(refused.exception))
+        self.assertEqual((copy.code, str(copy)), (refused.exception.code, str(refused.exception)))
 
     def test_times_and_names_are_not_misread(self):
         job = self.client.submit("echo", run_at=datetime(2099, 1, 1, tzinfo=UTC), needs="gpu").id

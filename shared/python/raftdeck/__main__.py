@@ -13,6 +13,7 @@ import subprocess
 import sys
 import threading
 import time
+from contextlib import suppress
 
 from .client import Error
 from .forks import on_signals
@@ -41,6 +42,8 @@ def load(path: str) -> Worker:
 
 def work(path: str, number: int) -> None:
     """Runs one of the processes. Its standard input ends when the supervisor does."""
+    supervisor = os.dup(0)
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     try:
         worker = load(path)
         worker.name += f"-{number}"
@@ -48,7 +51,7 @@ def work(path: str, number: int) -> None:
         logging.basicConfig(format=f"%(asctime)s {worker.name} %(levelname)s %(message)s")
 
         def stop_with_supervisor() -> None:
-            os.read(0, 1)
+            os.read(supervisor, 1)
             worker.stop()
 
         threading.Thread(target=stop_with_supervisor, daemon=True).start()
@@ -56,6 +59,16 @@ def work(path: str, number: int) -> None:
     except (ValueError, Error) as error:
         print(f"error: {error}", file=sys.stderr)
         sys.exit(MISTAKE)
+    if worker._jobs():  # An ordinary end would wait for the thread pools of their handlers.
+        sys.stdout.flush()
+        os._exit(0)
+
+
+def reap(process: subprocess.Popen[bytes]) -> None:
+    """Waits for a process, and ends what its handlers have left running."""
+    process.wait()
+    with suppress(ProcessLookupError, PermissionError):
+        os.killpg(process.pid, signal.SIGKILL)
 
 
 def supervise(path: str, count: int) -> int:
@@ -80,13 +93,14 @@ def supervise(path: str, count: int) -> int:
                     stops.append(MISTAKE)
                 elif process.returncode is not None and not stops:
                     logger.warning("process %d has ended with %d; it is started again", place + 1, process.returncode)
+                    reap(process)
                     time.sleep(RESTART_AFTER)
                     processes[place] = start(place + 1)
         for process in processes:
             assert process.stdin
             process.stdin.close()  # also for one that has started after the signal
         for process in processes:
-            process.wait()
+            reap(process)
     return stops[0]
 
 

@@ -67,6 +67,10 @@ class Refused(Error):
         super().__init__(message)
         self.code = code
 
+    def __reduce__(self) -> tuple[type[Self], tuple[Code, str]]:
+        """A process pool pickles the errors of its children."""
+        return type(self), (self.code, str(self))
+
 
 class Unknown(Error):
     """The request was sent and no reply came: it may have been done, or may be done later."""

@@ -39,7 +39,7 @@ def may_use_grpcio() -> bool:
 
 @contextmanager
 def on_signals(action: Callable[[], None]) -> Iterator[None]:
-    """In the main thread, calls `action` at SIGTERM and SIGINT. A child gets the earlier handlers back."""
+    """In the main thread, calls `action` at SIGTERM and SIGINT. A child can be ended with SIGTERM."""
     numbers = STOPS if threading.current_thread() is threading.main_thread() else ()
     _handlers_before.update({number: signal.signal(number, lambda *_: action()) for number in numbers})
     try:
@@ -68,7 +68,10 @@ def _after() -> None:
 def _in_child() -> None:
     global _depth
     _depth += 1
+    is_of_worker = bool(_handlers_before)
     _restore_handlers()
+    if is_of_worker:  # Ctrl-C reaches the children, too, and their job has the grace of the worker.
+        signal.signal(signal.SIGINT, lambda *_: None)
     _after()
 
 

@@ -1,12 +1,15 @@
 """Keeps the leases of a worker while a handler holds the GIL, which stops all its threads.
 
 The worker names its leases to a second process several times in each lease. That process renews them only while the
-worker is silent, alive and not suspended. It ends with the worker.
+worker is silent, alive and not suspended. It ends with the worker. If one of the jobs is to stop and the worker
+stays silent, it gives all of them up.
 """
 
 import json
+import math
 import os
 import select
+import signal
 import subprocess
 import sys
 import time
@@ -21,6 +24,9 @@ from .client import Client, Error
 # The worker is silent after this part of a lease.
 SILENT_AFTER = 0.25
 
+# The job, its token, and whether its handler has ended. Then its lease may end at any moment.
+Lease = tuple[int, int, bool]
+
 # It finds this package where the worker has found it.
 PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; import raftdeck.keeper; raftdeck.keeper.main()"
 
@@ -28,7 +34,8 @@ PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; import raftdeck.keeper; raftd
 class Keeper:
     """The worker's end. Raises `OSError` if the process cannot be started."""
 
-    def __init__(self, client: Client, lease: float, count: int) -> None:
+    def __init__(self, client: Client, lease: float, count: int, patience: float, kills: bool) -> None:
+        """`patience` is how long a job may take to stop. With `kills`, the worker is killed after that."""
         if not sys.executable or getattr(sys, "frozen", False) or os.name != "posix":
             raise OSError("there is no interpreter to start")
         # In a session of its own, it does not get the Ctrl-C of the worker.
@@ -36,13 +43,13 @@ class Keeper:
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0, start_new_session=True)
         assert self._process.stdin
         self._pipe = self._process.stdin
-        self._pipe.write(json.dumps([client._arguments, lease, count, os.getpid()]).encode() + b"\n")
+        self._pipe.write(json.dumps([client._arguments, lease, count, patience, kills, os.getpid()]).encode() + b"\n")
         os.set_blocking(self._pipe.fileno(), False)
 
-    def tell(self, leases: list[wire.LeaseRef]) -> None:
+    def tell(self, leases: list[Lease]) -> None:
         """Does not wait. If the pipe is full, the next message replaces this one."""
         with suppress(OSError, ValueError):
-            self._pipe.write(b"\n" + json.dumps([[lease.job, lease.token] for lease in leases]).encode() + b"\n")
+            self._pipe.write(b"\n" + json.dumps(leases).encode() + b"\n")
 
     def runs(self) -> bool:
         return self._process.poll() is None
@@ -54,11 +61,12 @@ class Keeper:
 
 
 def main() -> None:
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # A service manager sends it to all, and the worker has its grace.
     with open(0, "rb", buffering=0) as pipe:
-        arguments, lease, count, worker = json.loads(pipe.readline())
+        arguments, lease, count, patience, kills, worker = json.loads(pipe.readline())
         client, rest = Client(**arguments), b""
-        leases: list[list[int]] = []
-        renewed_at = 0.0
+        leases: list[Lease] = []
+        renewed_at, gives_up_at = 0.0, math.inf
         # A child of the worker may have the pipe open, too.
         while os.getppid() == worker:
             wait = max(renewed_at + SILENT_AFTER * lease - time.monotonic(), 0) if renewed_at else SILENT_AFTER * lease
@@ -68,20 +76,30 @@ def main() -> None:
                 *lines, rest = (rest + read).split(b"\n")
                 for line in lines:
                     with suppress(ValueError):
-                        leases, renewed_at = json.loads(line), 0.0
+                        leases, renewed_at, gives_up_at = json.loads(line), 0.0, math.inf
             else:
                 renewed_at = time.monotonic()
-                if os.getppid() == worker and not _is_suspended(worker):
-                    _renew(client, leases, lease, count)
+                if os.getppid() != worker or _is_suspended(worker):
+                    continue
+                if renewed_at < gives_up_at:
+                    if not _renew(client, leases, lease, count):
+                        gives_up_at = min(gives_up_at, renewed_at + patience)
+                elif kills:
+                    print("a handler holds the GIL and does not stop; its process is killed", file=sys.stderr)
+                    os.kill(worker, signal.SIGKILL)
 
 
-def _renew(client: Client, leases: list[list[int]], lease: float, count: int) -> None:
-    of_group = defaultdict(list)
-    for job, token in leases:
-        of_group[groups.of_job(job, count)].append(wire.LeaseRef(job=job, token=token))
+def _renew(client: Client, leases: list[Lease], lease: float, count: int) -> bool:
+    """Returns false if one of the jobs is to stop."""
+    of_group, may_go_on = defaultdict(list), True
+    for job, token, has_run in leases:
+        of_group[groups.of_job(job, count)].append((wire.LeaseRef(job=job, token=token), has_run))
     for own in of_group.values():
+        request = wire.HeartbeatLeasesRequest(leases=[held for held, _ in own], lease_ms=round(lease * 1000))
         with suppress(Error):
-            client.call(wire.HeartbeatLeasesRequest(leases=own, lease_ms=round(lease * 1000)), lease / 2)
+            for (_, has_run), renewal in zip(own, client.call(request, lease / 2).renewals, strict=True):
+                may_go_on &= has_run or not (renewal.refused or renewal.cancel_requested)
+    return may_go_on
 
 
 def _is_suspended(pid: int) -> bool:

@@ -20,7 +20,7 @@ import time
 import traceback
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from concurrent.futures import CancelledError, Future
+from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any, TypeVar
@@ -41,6 +41,7 @@ AWAIT_MAX = 10.0  # for a job in one of several groups
 REPORT_EVERY = 1.0
 CLAIM_WAIT = 1.0  # A worker that stops waits for its last claim.
 STOP_TIMEOUT = 4.0  # of a call that may delay the stop of the worker
+SECOND_SIGNAL_AFTER = 0.5
 STUCK_AFTER = 5.0  # since a handler was asked to stop
 
 # Limits of the cluster.
@@ -81,7 +82,10 @@ class Job:
         self._lease = wire.LeaseRef(job=claimed.id, token=claimed.token)
         self._renewed_at = time.monotonic()
         self._steps = {step.name: step.value for step in claimed.steps}
+        self._steps_running = 0
+        self._steps_changed = threading.Condition()
         self._interrupted = threading.Event()
+        self._has_run = threading.Event()
         self._interrupted_at = float("inf")
         self._task: Future[Value] | None = None  # of an async handler
         self._reason = ""
@@ -109,8 +113,12 @@ class Job:
         """Returns the recorded result of a step, or else runs `function` and records its result."""
         self.check()
         if name not in self._steps:
-            step = wire.Step(name=name, value=to_bytes(function()))
-            self._report(wire.Progress(steps=[step]))
+            self._count_steps(1)
+            try:
+                step = wire.Step(name=name, value=to_bytes(function()))
+                self._report(wire.Progress(steps=[step]))
+            finally:
+                self._count_steps(-1)
             self._steps[name] = step.value
         return self._steps[name]
 
@@ -122,6 +130,11 @@ class Job:
     def log(self, line: str) -> None:
         """Adds a line to the log of the job, which keeps the last 20. Does not wait for the cluster."""
         self._lines.append(_cut(line, LOG_LINE_BYTES_MAX))
+
+    def _count_steps(self, change: int) -> None:
+        with self._steps_changed:
+            self._steps_running += change
+            self._steps_changed.notify_all()
 
     def _interrupt(self, reason: str) -> None:
         if not self._reason:
@@ -147,11 +160,14 @@ class Job:
         if self._interrupted.is_set():
             stop.cancel()
         asyncio.run_coroutine_threadsafe(run(), loop)
-        try:
-            return ended.result()
-        except (asyncio.CancelledError, CancelledError):
+        error = ended.exception()
+        with self._steps_changed:  # A thread is not cancelled with the task that awaits it.
+            self._steps_changed.wait_for(lambda: not self._steps_running)
+        if isinstance(error, asyncio.CancelledError):
             self.check()
-            raise
+        if error is not None:
+            raise error
+        return ended.result()
 
     def _flush(self) -> None:
         """Reports new progress and log lines. The lines of a report that fails are dropped."""
@@ -252,7 +268,9 @@ class Worker:
         self._looked_at = time.monotonic()  # for leases that have expired
         self._stuck: set[Job] = set()
         self._stops_if_stuck = False  # because another process takes its place
-        self._signals = 0
+        self._is_patient = False  # It stops for that reason alone, so its other jobs may take their time.
+        self._signalled_at = float("inf")
+        self._is_hurried = False
         self._stopping = threading.Event()
         self._stopped = threading.Event()
 
@@ -279,7 +297,7 @@ class Worker:
                 with _logged("register", raise_refusal=True):
                     self._count = self._client.group_count(STOP_TIMEOUT)
             try:
-                self._keeper = Keeper(self._client, self._lease, self._count)
+                self._keeper = Keeper(self._client, self._lease, self._count, STUCK_AFTER, self._stops_if_stuck)
                 started.callback(self._keeper.close)
             except OSError as cause:
                 logger.warning("a handler that holds the GIL for %g s will lose its lease: %s", self._lease, cause)
@@ -305,10 +323,13 @@ class Worker:
 
     def stop(self) -> None:
         """Asks `run` to finish or release its jobs and to return. Does not wait for that."""
+        self._is_patient = False
         self._stops.put(None)
 
     def _on_signal(self) -> None:
-        self._signals += 1
+        # A wrapper may pass on a signal that this process has got, too.
+        self._signalled_at = min(self._signalled_at, time.monotonic())
+        self._is_hurried = time.monotonic() - self._signalled_at >= SECOND_SIGNAL_AFTER
         self.stop()
 
     def _repeat(self, action: Callable[[], None], pause: float, until: threading.Event) -> threading.Thread:
@@ -362,14 +383,20 @@ class Worker:
                 if self._stopping.is_set():
                     return
                 request.max_jobs = slots
+                sent_at = time.monotonic()
                 if not (reply := self._of(group).call(request)).jobs:
                     self._empty_at[group] = reply.index
-                for claimed in reply.jobs:
-                    job = Job(self._client, claimed)
-                    with self._changed:
-                        if self._stopped.is_set():
-                            return  # The reply came too late: the leases expire.
-                        self._running.add(job)
+                    return
+                jobs = [Job(self._client, claimed) for claimed in reply.jobs]
+                with self._changed:
+                    if self._stopped.is_set():
+                        return  # The reply came too late: the leases expire.
+                    self._running.update(jobs)
+                # The first handler may hold the GIL, and another may have held it since the reply was sent.
+                self._tell_keeper()
+                if time.monotonic() - sent_at > self._lease / 2 + request.wait_ms / 1000:
+                    self._renew(group)
+                for job, claimed in zip(jobs, reply.jobs):
                     threading.Thread(target=self._execute, args=(job, claimed), daemon=True).start()
 
     @contextmanager
@@ -392,8 +419,10 @@ class Worker:
 
     def _execute(self, job: Job, claimed: wire.ClaimedJob) -> None:
         def handler(job: Job) -> Value:
-            self._tell_keeper()
             with ExitStack() as held:
+                held.callback(self._tell_keeper)
+                held.callback(job._has_run.set)
+                job.check()
                 # A group counts only its own jobs against the capacity of a label.
                 for label in sorted(self._capacities.keys() & claimed.needs) if self._count > 1 else []:
                     held.enter_context(self._capacities[label])
@@ -412,13 +441,21 @@ class Worker:
         with self._changed:
             if not self._loop:
                 self._loop = asyncio.new_event_loop()
-                threading.Thread(target=self._loop.run_forever, name="raftdeck", daemon=True).start()
+                threading.Thread(target=self._run_loop, args=(self._loop,), name="raftdeck", daemon=True).start()
             return self._loop
+
+    def _run_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Runs until the worker has stopped and its last handler has ended."""
+        while not self._stopped.is_set() or self._jobs():
+            with suppress(SystemExit, KeyboardInterrupt):  # of a task that a handler has made
+                loop.run_until_complete(asyncio.sleep(1))
+        loop.close()
 
     def _tell_keeper(self) -> None:
         with self._changed:
             if self._keeper:
-                self._keeper.tell([job._lease for job in self._running if not job._interrupted.is_set()])
+                jobs = (job for job in self._running if not job._interrupted.is_set())
+                self._keeper.tell([(job.id, job.token, job._has_run.is_set()) for job in jobs])
 
     def _jobs(self, group: int | None = None) -> list[Job]:
         with self._changed:
@@ -438,7 +475,10 @@ class Worker:
     def _expire(self) -> None:
         """Interrupts the jobs that another worker may get, while this one cannot reach the leader."""
         now, jobs = time.monotonic(), self._jobs()
-        was_held = now - self._looked_at > self._lease / 4 and self._keeper and self._keeper.runs()
+        if self._keeper and not self._keeper.runs() and not self._stopping.is_set():
+            logger.warning("the keeper of leases has ended: a handler that holds the GIL may lose its lease")
+            self._keeper = None
+        was_held = now - self._looked_at > self._lease / 4 and self._keeper
         self._looked_at = now
         self._tell_keeper()
         for job in jobs:
@@ -451,8 +491,9 @@ class Worker:
             text = "the handler of job %d does not stop (%s); such handlers hold %d of %d slots"
             level = logging.ERROR if len(stuck) == self._concurrency else logging.WARNING
             logger.log(level, text, job.id, job._reason, len(stuck), self._concurrency)
-            if self._stops_if_stuck:
-                self.stop()
+            if self._stops_if_stuck and not self._stopping.is_set():
+                self._is_patient = True
+                self._stops.put(None)
         self._stuck = stuck
 
     def _flush(self) -> None:
@@ -470,7 +511,10 @@ class Worker:
         with self._changed:
             self._changed.wait_for(lambda: not self._reserved, STOP_TIMEOUT)
             # The handler of a signal must take no lock, so it cannot notify.
-            while self._running - self._stuck and self._signals < 2 and (left := deadline - time.monotonic()) > 0:
+            while self._running - self._stuck and not self._is_hurried:
+                deadline = time.monotonic() + self._grace + 0.2 if self._is_patient else deadline
+                if (left := deadline - time.monotonic()) <= 0:
+                    break
                 self._changed.wait(min(left, 0.2))
             self._stopped.set()
         for jobs in filter(None, map(self._jobs, groups.of_queues([], self._count))):
