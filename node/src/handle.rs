@@ -4,8 +4,12 @@
 //! queue is full and they are refused, but heartbeats are not delayed. The state that other tasks wait for, such as the
 //! applied index, is published as a [`ReplicaState`], so that they need not poll.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
+use bytes::Bytes;
 use raftdeck_access::Users;
 use raftdeck_jobs::{Op, SessionCall};
 use raftdeck_keys::Auth;
@@ -15,6 +19,8 @@ use raftdeck_replica::group::{self, Applied, Change, Outcome, Refused, Replica, 
 use raftdeck_shared::wire::DiskSpace;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::runtime::state_thread::StateThread;
 
 /// Most requests that wait for the replica; more are refused.
 const REQUESTS_MAX: usize = 4096;
@@ -32,7 +38,8 @@ pub type SharedTable = watch::Sender<Option<Table>>;
 pub(crate) enum Request {
     Do(Proposal<group::Op>, Waiter),
     Control(Control, oneshot::Sender<Result<Index, Refused>>),
-    Query(Query),
+    /// The replica first keeps these values of keys, by their places.
+    Query(Vec<(u64, Bytes)>, Query),
 }
 
 /// An operation as it is requested, by default one on jobs.
@@ -156,6 +163,8 @@ pub struct Handle {
     key_auth: watch::Receiver<Auth>,
     /// The queue of large operations on keys that wait for the one in flight.
     pub(crate) keys_turn: std::sync::Arc<tokio::sync::Mutex<()>>,
+    /// The driver sets it before it answers a request.
+    pub(crate) state_db: Arc<OnceLock<StateThread>>,
 }
 
 impl std::fmt::Debug for Request {
@@ -163,7 +172,7 @@ impl std::fmt::Debug for Request {
         match self {
             Request::Do(proposal, _) => f.debug_tuple("Do").field(proposal).finish(),
             Request::Control(control, _) => f.debug_tuple("Control").field(control).finish(),
-            Request::Query(_) => f.write_str("Look"),
+            Request::Query(..) => f.write_str("Look"),
         }
     }
 }
@@ -226,12 +235,26 @@ impl Handle {
         &self,
         query: impl FnOnce(&Replica, Index) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
+        self.query_with(Vec::new(), query).await
+    }
+
+    /// As [`Handle::query`]. The replica has these values of keys during the call.
+    pub(crate) async fn query_with<T: Send + 'static>(
+        &self,
+        values: Vec<(u64, Bytes)>,
+        query: impl FnOnce(&Replica, Index) -> T + Send + 'static,
+    ) -> Result<T, RequestError> {
         let (answer, answered) = oneshot::channel();
         let query: Query = Box::new(move |replica, persisted| {
             let _ = answer.send(query(replica, persisted)); // The caller may have given up.
         });
-        self.requests.send(Request::Query(query)).await.map_err(|_| RequestError::Stopping)?;
+        self.requests.send(Request::Query(values, query)).await.map_err(|_| RequestError::Stopping)?;
         answered.await.map_err(|_| RequestError::Stopping)
+    }
+
+    /// Offers the replica values of keys that may be read again soon.
+    pub(crate) fn offer(&self, values: Vec<(u64, Bytes)>) {
+        let _ = self.send(Request::Query(values, Box::new(|_, _| ()))); // A busy replica can do without.
     }
 
     /// Delivers a message of a peer, with the time that its clock showed. Waits while the queue is full.
@@ -299,6 +322,7 @@ pub struct Inbox {
     pub(crate) revision: watch::Sender<i64>,
     pub(crate) users: watch::Sender<Users>,
     pub(crate) key_auth: watch::Sender<Auth>,
+    pub(crate) state_db: Arc<OnceLock<StateThread>>,
 }
 
 /// A handle, and what the driver needs to serve it.
@@ -318,6 +342,8 @@ pub fn channel() -> (Handle, Inbox) {
         users: users_outbox,
         key_auth: key_auth_outbox,
         keys_turn: Default::default(),
+        state_db: Arc::default(),
     };
-    (handle, Inbox { requests: requests_inbox, peers: peers_inbox, replica_state, revision, users, key_auth })
+    let state_db = Arc::clone(&handle.state_db);
+    (handle, Inbox { requests: requests_inbox, peers: peers_inbox, replica_state, revision, users, key_auth, state_db })
 }

@@ -67,7 +67,7 @@ fn a_wrong_setting_is_reported_with_its_origin() {
     let by_option = error(&|command| {
         command.env("RAFTDECK_TIMING_TICK_MS", "0").args(["--timing-tick-ms", "soon"]);
     });
-    assert!(by_option.starts_with("error: --timing-tick-ms: invalid type: string \"soon\""), "{by_option}");
+    assert!(by_option.starts_with("error: --timing-tick-ms: invalid value: string \"soon\""), "{by_option}");
     let in_json = error(&|command| {
         command.env("RAFTDECK_METRICS", "0.0.0.0:1").args(["--log-format", "json"]);
     });

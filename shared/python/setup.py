@@ -1,18 +1,34 @@
-"""Generates `raftdeck/jobs_pb2.py` and its type hints before each build."""
+"""Generates the messages before each build in the repository. A copy of this folder alone uses those that it has."""
 
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from grpc_tools import protoc
 from setuptools import setup
 
 HERE = Path(__file__).resolve().parent
 PROTO = HERE.parent.parent / "proto"
+SOURCES = {"jobs": PROTO / "jobs.proto", "keys": PROTO / "etcd/rpc.proto"}
 
-if not (HERE / "PKG-INFO").exists():  # A source distribution has the generated files, and no `proto/`.
-    options = [f"-Iraftdeck={PROTO}", f"--python_out={HERE}", f"--pyi_out={HERE}"]
-    if protoc.main(["protoc", *options, "raftdeck/jobs.proto"]):
-        raise SystemExit(f"cannot generate the messages from {PROTO / 'jobs.proto'}")
-    hints = HERE / "raftdeck/jobs_pb2.pyi"  # protoc writes `Mapping` without arguments, which `mypy --strict` rejects.
-    hints.write_text('# mypy: disable-error-code="type-arg"\n' + hints.read_text())
+# protoc writes `Mapping` without arguments, which `mypy --strict` rejects.
+HEADS = {"py": "# ruff: noqa\n", "pyi": '# ruff: noqa\n# mypy: disable-error-code="type-arg"\n'}
+
+
+def generate(name: str, source: Path) -> None:
+    with TemporaryDirectory() as folder:
+        # A process can have each name only once, and the program may use a client of etcd, too.
+        text = source.read_text("utf-8").replace("package etcdserverpb;", "package raftdeck.keys;")
+        Path(folder, f"{name}.proto").write_text(text, "utf-8")
+        options = [f"-Iraftdeck={folder}", f"--python_out={HERE}", f"--pyi_out={HERE}"]
+        if protoc.main(["protoc", *options, f"raftdeck/{name}.proto"]):
+            raise SystemExit(f"cannot generate the messages from {source}")
+    for ending, head in HEADS.items():
+        file = HERE / f"raftdeck/{name}_pb2.{ending}"
+        file.write_text(head + file.read_text())
+
+
+if all(source.exists() for source in SOURCES.values()):
+    for name, source in SOURCES.items():
+        generate(name, source)
 
 setup()

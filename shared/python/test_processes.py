@@ -135,6 +135,7 @@ class ProcessTest(unittest.TestCase):
         line = self.enterContext(ThreadPoolExecutor()).submit(next, (text for text in worker.stderr if "slots" in text))
         self.addCleanup(worker.kill)
         self.assertRegex(line.result(WITHIN), f"job {job.id} does not stop .* 1 of 1 slots")
+        until(lambda: "stuck-1-of-1" in [label.name for each in self.client.workers() for label in each.labels])
 
     def test_a_second_signal_ends_the_grace(self):
         worker, job = self.spawn("hang"), self.running_job()

@@ -44,6 +44,20 @@ class Cluster:
     def addresses(self) -> str:
         return ",".join(node["api"] for node in self.status()["nodes"])
 
+    def kill_leader(self, turn: int) -> None:
+        """Kills the leader of a group, and starts it again. The groups take turns."""
+        status = self.status()
+        groups = status.get("groups") or [status]
+        self.run("kill", "--hard", groups[turn % len(groups)]["leader"])
+        time.sleep(1)
+        self.run("up", "--bg")
+        until(self.can_commit)
+
+    def can_commit(self) -> bool:
+        with suppress(subprocess.CalledProcessError):
+            return bool(self.status()["can_commit"])
+        return False
+
 
 @contextmanager
 def cluster(*options: str) -> Iterator[Cluster]:
@@ -56,11 +70,11 @@ def cluster(*options: str) -> Iterator[Cluster]:
             nodes.run("down")
 
 
-def until(holds: Callable[[], object]) -> None:
+def until(holds: Callable[[], object], within: float = WITHIN) -> None:
     """Waits for a state of the cluster, which has to be polled."""
-    deadline = time.monotonic() + WITHIN
+    deadline = time.monotonic() + within
     while not holds():
-        assert time.monotonic() < deadline, f"the condition did not hold within {WITHIN} s"
+        assert time.monotonic() < deadline, f"the condition did not hold within {within} s"
         time.sleep(0.02)
 
 
@@ -113,7 +127,7 @@ class WorkerTest(unittest.TestCase):
         return job.payload
 
     def test_the_readme_example_runs_and_stops_on_sigterm(self) -> None:
-        worker, client = re.findall(r"```python\n(.*?)```", (HERE / "README.md").read_text(), re.DOTALL)
+        worker, client = re.findall(r"```python\n(.*?)```", (HERE / "README.md").read_text(), re.DOTALL)[:2]
         env = {**os.environ, "RAFTDECK_CONNECT": self.cluster.addresses()}
         process = self.enterContext(subprocess.Popen([sys.executable, "-c", worker], env=env))
         self.addCleanup(process.kill)

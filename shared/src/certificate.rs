@@ -21,10 +21,7 @@ use std::{
 use rustls::{
     RootCertStore,
     crypto::{CryptoProvider, ring},
-    pki_types::{
-        CertificateDer, PrivateKeyDer, UnixTime,
-        pem::{self, PemObject},
-    },
+    pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject},
     sign::CertifiedKey,
 };
 use webpki::{EndEntityCert, KeyUsage};
@@ -181,9 +178,8 @@ pub fn verify(chain: &[CertificateDer<'_>], authorities: &RootCertStore, file: &
 /// Names the file, and what is wrong with it.
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-    let text = fs::read(path).map_err(|why| failed(&why))?;
-    let certificates: Result<Vec<_>, _> =
-        CertificateDer::pem_slice_iter(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text)).collect();
+    let text = read_pem(path).map_err(|why| failed(&why))?;
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
     let certificates = certificates.map_err(|why| failed(&why))?;
     if certificates.is_empty() { Err(failed(&"there is no certificate in PEM")) } else { Ok(certificates) }
 }
@@ -205,10 +201,14 @@ pub fn read_authorities(path: &Path) -> Result<Arc<RootCertStore>, String> {
 /// # Errors
 /// Names the file, and what is wrong with it.
 pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    PrivateKeyDer::from_pem_file(path).map_err(|why| match why {
-        pem::Error::Io(why) => format!("{}: {why}", path.display()),
-        _ => format!("{}: expected a private key in PEM, without a password", path.display()),
-    })
+    let text = read_pem(path).map_err(|why| format!("{}: {why}", path.display()))?;
+    let key = PrivateKeyDer::from_pem_slice(&text);
+    key.map_err(|_| format!("{}: expected a private key in PEM, without a password", path.display()))
+}
+
+/// The text around the blocks may have any encoding.
+fn read_pem(path: &Path) -> std::io::Result<Vec<u8>> {
+    crate::text_file::read(path).map(String::into_bytes).or_else(|_| fs::read(path))
 }
 
 /// The time when a certificate expires.

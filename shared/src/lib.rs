@@ -21,6 +21,7 @@ pub mod identity;
 pub mod ids;
 pub mod job_events;
 pub mod legacy;
+pub mod moment;
 pub mod operations;
 pub mod plain;
 pub mod states;
@@ -28,6 +29,7 @@ pub mod summary;
 
 #[doc(hidden)]
 pub mod system;
+pub mod text_file;
 pub mod version;
 pub mod wire;
 pub mod worker;

@@ -27,6 +27,8 @@ use hyper::{
 };
 use raftdeck_shared::{
     cluster::Handler,
+    moment::rfc3339,
+    wire::ParentJob,
     worker::{Job, JobError, Outcome},
 };
 use ring::hmac;
@@ -36,6 +38,9 @@ use crate::{http_client::HttpClient, output::Tail};
 
 /// Time limit of a request if its handler has none.
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
+
+/// Most bytes of parents' results in a request. Many servers take 8 KiB for a line of the head.
+const RESULTS_IN_HEADER_BYTES_MAX: usize = 4096;
 
 const USER_AGENT: &str = concat!("raftdeck/", env!("CARGO_PKG_VERSION"));
 
@@ -78,7 +83,9 @@ pub(super) async fn run(
         job.log(&format!("the body of the reply is incomplete: it has not ended after {bytes} bytes"));
     }
     let status = response.status();
-    let error = format!("HTTP {status}{}", body.last_line().map(|line| format!(": {line}")).unwrap_or_default());
+    // The last line of an error page is a closing tag.
+    let why = body.last_line().filter(|line| !(line.starts_with('<') && line.ends_with('>')));
+    let error = format!("HTTP {status}{}", why.map(|line| format!(": {line}")).unwrap_or_default());
     let wait = retry_after(response.headers(), SystemTime::now());
     match (status.as_u16(), wait.filter(|wait| *wait > Duration::from_millis(job.backoff_ms))) {
         (200..300, _) => Ok(body.into_bytes()),
@@ -107,6 +114,12 @@ fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Res
         .header("raftdeck-queue", &job.queue)
         .header("raftdeck-attempt", job.attempt)
         .header("raftdeck-fence-token", job.token);
+    if let Some(at_ms) = job.scheduled_at_ms {
+        request = request.header("raftdeck-schedule", &job.schedule).header("raftdeck-scheduled-at", rfc3339(at_ms));
+    }
+    if !job.parents.is_empty() {
+        request = request.header("raftdeck-parents", parents(&job.parents));
+    }
     if let Some(key) = key {
         request = request.header("webhook-signature", sign(&key, &id, timestamp, &job.payload));
     }
@@ -115,6 +128,19 @@ fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Res
         request.headers_mut().insert(name, value);
     }
     Ok(request)
+}
+
+/// `17=b2s=, 18`: each parent, with its result in base64 as long as the header stays small.
+fn parents(parents: &[ParentJob]) -> String {
+    let mut room = RESULTS_IN_HEADER_BYTES_MAX;
+    let described = parents.iter().map(|parent| match parent.result.as_ref().filter(|result| result.len() <= room) {
+        Some(result) => {
+            room -= result.len();
+            format!("{}={}", parent.id, BASE64_STANDARD.encode(result))
+        }
+        None => parent.id.to_string(),
+    });
+    Vec::from_iter(described).join(", ")
 }
 
 pub(super) fn own_headers(handler: &Handler) -> Result<Vec<(HeaderName, HeaderValue)>, String> {

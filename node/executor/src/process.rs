@@ -37,6 +37,7 @@ use futures_util::{
 };
 use raftdeck_shared::{
     cluster::{Handler, JOB_VARIABLES},
+    moment::rfc3339,
     system::{kill_first_for_memory, public_temp_dir},
     wire,
     worker::{Job, JobError, Outcome, Stop},
@@ -97,6 +98,19 @@ pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Outcome {
         command.uid(uid).gid(gid);
     }
     command.env_clear().env("HOME", &scratch.path).env("TMPDIR", &scratch.path);
+    if !job.parents.is_empty() {
+        let folder = scratch
+            .add_results(job, account)
+            .map_err(|error| format!("no room for the results of parents: {error}"))?;
+        let ids = Vec::from_iter(job.parents.iter().map(|parent| parent.id.to_string()));
+        command.env("PARENTS", ids.join(" ")).env("PARENT_RESULTS", folder);
+    }
+    if let Some(at_ms) = job.scheduled_at_ms {
+        command
+            .env("SCHEDULE", &job.schedule)
+            .env("SCHEDULED_AT", rfc3339(at_ms))
+            .env("SCHEDULED_AT_MS", at_ms.to_string());
+    }
     command.envs(handler_environment(handler)?).envs(job_environment(job));
     for step in &job.steps {
         command.env(format!("STEP_{}", step.name), String::from_utf8_lossy(&step.value).replace('\0', ""));
@@ -316,6 +330,19 @@ impl Scratch {
             chown(&scratch.path, Some(uid), Some(gid)).map_err(needs_root)?;
         }
         Ok(scratch)
+    }
+
+    /// Writes a file for each parent that has a result. Returns their folder.
+    fn add_results(&self, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<PathBuf> {
+        // Hidden, because a program may count on an empty directory.
+        let folder = self.path.join(".parents");
+        let give = |path: &Path| owner.map_or(Ok(()), |Account { uid, gid }| chown(path, Some(uid), Some(gid)));
+        fs::create_dir(&folder)?;
+        for (id, result) in job.parents.iter().filter_map(|parent| Some((parent.id, parent.result.as_ref()?))) {
+            let file = folder.join(id.to_string());
+            fs::write(&file, result).and_then(|()| give(&file))?;
+        }
+        give(&folder).map(|()| folder)
     }
 
     /// Removes the directory on a blocking thread: there may be many files in it.

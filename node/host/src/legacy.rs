@@ -22,8 +22,14 @@ pub fn name_variable(value: Option<&OsStr>) -> Option<&'static str> {
 /// Whether a caller knows `next_before`; otherwise it continues after the last job of a page. Searches and summaries came with
 /// `next_before`, and their callers of release 0.2.0 give up on a page after two seconds.
 pub fn takes_empty_page(request: &ListRequest) -> bool {
-    let ListRequest { allow_empty, summary, words, error, older_than_ms, newer_than_ms, .. } = request;
-    *allow_empty || *summary || !words.is_empty() || !error.is_empty() || *older_than_ms > 0 || *newer_than_ms > 0
+    let ListRequest { allow_empty, summary, words, error, older_than_ms, newer_than_ms, batch, .. } = request;
+    *allow_empty
+        || *summary
+        || !words.is_empty()
+        || !batch.is_empty()
+        || !error.is_empty()
+        || *older_than_ms > 0
+        || *newer_than_ms > 0
 }
 
 /// Applies the filter `kinds`, and adds the old fields unless the reader has declined them.

@@ -94,7 +94,7 @@ pub use self::{
     },
     ops::*,
     persist::{JobRecords, LiveSummary, Meta, RestoreError},
-    schedule::{CatchUp, ClockChange, Cron, Fire, Overlap, Schedule, ScheduleState, Zone},
+    schedule::{CatchUp, ClockChange, Cron, Extras, Fire, Overlap, Schedule, ScheduleState, Timing, Zone},
     state::{
         Jobs,
         batches::Batch,
@@ -102,6 +102,7 @@ pub use self::{
         lease::{Lease, LeaseRefusal, Settled, Standing},
         outbox::{Message, MessageKind},
         queue_limits::{QueueLimits, Rate},
+        results::{FinishedParent, Parents},
         statistics::HandlerStatistics,
         withdrawn::Withdrawn,
         workers::Worker,

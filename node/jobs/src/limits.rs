@@ -6,10 +6,18 @@
 pub use raftdeck_machine::{SESSION_BYTES_MAX, SESSION_TTL_MS, SESSIONS_MAX};
 pub use raftdeck_types::limits::*;
 
-/// Most live jobs, all of which are in memory; beyond them, submits are refused.
-pub const LIVE_JOBS_MAX: usize = 2_000_000;
+/// Most live jobs; beyond them, submits are refused. Memory or disk ends long before.
+pub const LIVE_JOBS_MAX: usize = 1_000_000_000;
+/// From so many live jobs on, a schedule fires only into a queue with less than [`SHORT_QUEUE_JOBS`]. Before the log has format 4, it does
+/// not fire at all, and submits are refused.
+pub const MANY_JOBS: usize = 2_000_000;
+pub const SHORT_QUEUE_JOBS: u64 = 1_000;
 /// Approximate memory of a live job, without its payload.
 pub const JOB_BYTES: u64 = 1000;
+/// The same for a cold one, without its packed record.
+pub const COLD_JOB_BYTES: u64 = 72;
+/// A tick ends when it has changed jobs with so many bytes of payloads.
+pub const TICK_BYTES_MAX: u64 = 16 << 20;
 /// Approximate memory of an idempotency key.
 pub const KEY_BYTES: u64 = 250;
 /// Most idempotency keys, all of which are in memory; beyond them, submits with new keys are refused.
@@ -52,6 +60,8 @@ pub const HISTORY_MAX: usize = 64;
 pub const NOTE_BYTES_MAX: usize = 256;
 /// A claim stops once the payloads it hands out reach this size; it always hands out one job if there is one.
 pub const CLAIM_BYTES_MAX: usize = BULK_BYTES_MAX;
+/// Most bytes of parents' results that one job gets, and that one log entry brings.
+pub const PARENT_RESULTS_BYTES_MAX: usize = 2 << 20;
 /// Most jobs one tick moves, and most keys it drops; what is left is still due, and the next tick moves it.
 pub const TICK_MOVES_MAX: u32 = 10_000;
 

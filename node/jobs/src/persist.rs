@@ -19,11 +19,18 @@ use crate::{
     },
 };
 
+/// Memory for the jobs that keep their payloads in a restore.
+const RESTORED_WARM_BYTES: u64 = 1 << 20;
+
 /// What changed in the tables of jobs.
 #[derive(Clone, Debug, Default)]
 pub struct JobRecords {
     /// To insert or replace.
     pub jobs: Vec<Arc<Job>>,
+    /// The digest of each.
+    pub digests: Vec<u64>,
+    /// Every member reads a state database in which long payloads have rows of their own.
+    pub keeps_payloads_apart: bool,
     /// Finished jobs to delete, after the others were written.
     pub deleted: Vec<FinishedJobs>,
     /// Finished records that are no longer true, to delete before the others are written.
@@ -105,6 +112,7 @@ impl Jobs {
             workers,
             outbox,
             locks,
+            results,
             ..
         } = self;
         vec![
@@ -129,6 +137,7 @@ impl Jobs {
             &mut outbox.watched,
             &mut outbox.events,
             locks,
+            &mut results.table,
         ]
     }
 
@@ -149,28 +158,37 @@ impl Jobs {
     /// Takes the changes since the last call, and adds the changed jobs to the sums of the digests. So a job that
     /// changes often between two calls is digested once.
     pub(crate) fn take_changed(&mut self) -> JobRecords {
+        self.pace.taken();
         let changed = std::mem::take(&mut self.changed);
-        for id in &changed {
-            match self.live.get_mut(id) {
-                Some(live) => {
-                    live.digest = live.job.digest();
-                    self.live_digest = self.live_digest.wrapping_add(live.digest);
-                }
-                None => {
-                    let job = &self.finished[id];
-                    self.finished_digest = self.finished_digest.wrapping_add(job.digest());
-                }
-            }
-        }
-        let jobs = changed.iter().filter_map(|id| self.shared(*id).cloned()).collect();
-        JobRecords { jobs, deleted: self.deleted.clone(), withdrawn: self.withdrawals.take() }
+        let take = |id: JobId| {
+            self.live.take_changed(id).unwrap_or_else(|| {
+                let job = &self.finished[&id];
+                let digest = job.digest();
+                self.finished_digest = self.finished_digest.wrapping_add(digest);
+                (Arc::clone(job), digest)
+            })
+        };
+        let (jobs, digests) = changed.into_iter().map(take).unzip();
+        let (deleted, withdrawn) = (self.deleted.clone(), self.withdrawals.take());
+        JobRecords { jobs, digests, keeps_payloads_apart: self.has_format_4, deleted, withdrawn }
     }
 
     /// The state database has these changes.
     pub(crate) fn persisted(&mut self, records: &JobRecords) {
+        self.pace.written();
         self.drop_finished(&records.jobs);
         self.deleted.retain(|which| !records.deleted.contains(which));
         self.withdrawals.persisted(&records.withdrawn);
+    }
+
+    /// Makes the newest of the jobs that were written cold, while the others take more than `warm_bytes`. Half of that is reserved for jobs
+    /// that can be claimed.
+    pub(crate) fn cool(&mut self, written: &JobRecords, warm_bytes: u64) {
+        for job in written.jobs.iter().rev().filter(|job| !job.state.is_final() && job.lease.is_none()) {
+            if self.live.warm_bytes() > warm_bytes / if job.state == JobState::Available { 1 } else { 2 } {
+                self.live.cool(job);
+            }
+        }
     }
 
     /// Finished jobs that were deleted, and that the state database may still have.
@@ -189,8 +207,8 @@ impl Jobs {
 
     /// See [`raftdeck_machine::Service::state_hash`].
     pub(crate) fn hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {
-        let changed = self.changed.iter().filter_map(|id| self.shared(*id)).map(|job| job.digest());
-        let jobs_digest = changed.fold(self.live_digest.wrapping_add(self.finished_digest), u64::wrapping_add);
+        let changed = self.changed.iter().filter_map(|id| self.job(*id)).map(|job| job.digest());
+        let jobs_digest = changed.fold(self.live.digest().wrapping_add(self.finished_digest), u64::wrapping_add);
         // One sum for all small tables: a table that is empty leaves the hash what it was before there was such a
         // table.
         let tables = [
@@ -209,13 +227,17 @@ impl Jobs {
             self.outbox.watched.digest(),
             self.outbox.events.digest(),
             self.locks.digest(),
+            self.results.table.digest(),
         ];
         let tables_digest = tables.into_iter().fold(sessions_digest, u64::wrapping_add);
         digest(&(jobs_digest, tables_digest, self.next_id, now_ms, self.finish_seq))
     }
 
-    /// Completes a service whose tables have been loaded.
-    pub(crate) fn complete(&mut self, meta: &Meta, live: Vec<Arc<Job>>) -> Result<(), RestoreError> {
+    /// Completes a service whose tables have been loaded. All but the first jobs are cold.
+    ///
+    /// # Errors
+    /// The tables do not match each other or the jobs.
+    pub fn complete(&mut self, meta: &Meta, live: impl Iterator<Item = Job>) -> Result<(), RestoreError> {
         self.take_meta(meta)?;
         self.keys.restore();
         self.schedules.restore();
@@ -223,6 +245,7 @@ impl Jobs {
         self.limited.restore();
         self.batches.restore();
         self.workers.restore();
+        self.results.restore();
         let mut found = LiveSummary::default();
         for job in live {
             if job.state.is_final() {
@@ -232,7 +255,12 @@ impl Jobs {
                 return Err(RestoreError::BeyondNext { job: job.id, last: self.next_id.0.saturating_sub(1) });
             }
             let digest = found.add(&job);
-            self.add_live(job, digest);
+            self.index(&job);
+            if self.live.warm_bytes() < RESTORED_WARM_BYTES {
+                self.live.insert(Arc::new(job), digest);
+            } else {
+                self.live.insert_cold(job, digest);
+            }
         }
         self.reopen_all();
         self.recount(&found.counts)
@@ -244,7 +272,7 @@ impl Jobs {
     /// The tables do not match each other or the jobs.
     pub fn check_stored(&mut self, meta: &Meta, live: &LiveSummary) -> Result<(), RestoreError> {
         self.take_meta(meta)?;
-        self.live_digest = live.digest;
+        self.live.set_digest(live.digest);
         self.recount(&live.counts)
     }
 

@@ -1,5 +1,7 @@
 //! The job service as the replicated log sees it. Everything that depends on the operation is in `ops`.
 
+use std::sync::Arc;
+
 use raftdeck_machine::{
     Admission, At, DecodeError, Persisted, Service, SessionRefusal, SessionReply, Skipped, decode, encode,
 };
@@ -32,6 +34,7 @@ impl Service for Jobs {
     type Waiting = WaitingClaims;
 
     fn apply(&mut self, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
+        self.pace.begin_operation();
         let reply = op.apply(self, at, events);
         if !self.blocked.signals.is_empty() && !matches!(op, Op::Tick) {
             self.spread_signals(self.bounds.tick_moves_max, at, events);
@@ -45,12 +48,12 @@ impl Service for Jobs {
         let others = [
             self.keys.due_ms(&self.bounds).map(|due_ms| self.skipped.to_log(due_ms)),
             self.schedules.due_ms(),
-            signals,
             self.limited.due_ms(),
             self.workers.due_ms().map(|due_ms| self.skipped.to_log(due_ms)),
         ];
         let job = self.due.first(self.skipped).map(|(due_ms, _)| due_ms);
-        others.into_iter().chain([job]).flatten().min()
+        let of_jobs = if self.pace.is_behind() { [None, None] } else { [job, signals] };
+        others.into_iter().chain(of_jobs).flatten().min()
     }
 
     fn keep_reply(reply: &Reply) -> Option<Vec<u8>> {
@@ -95,7 +98,9 @@ impl Service for Jobs {
     ) -> Vec<(u64, Op)> {
         // Jobs with options other than a key probably have to wait: their claims are proposed when they are available.
         let is_plain = |op: &&Op| match op {
-            Op::SubmitWith(submit) => submit.options().all(|option| matches!(option, JobOption::Key(_))),
+            Op::SubmitWith(submit) => {
+                submit.options().all(|option| matches!(option, JobOption::Key(_) | JobOption::UnknownHandler))
+            }
             op => matches!(op, Op::Submit(_)),
         };
         let submitted = proposed.filter(is_plain).flat_map(Op::new_jobs);
@@ -115,13 +120,17 @@ impl Service for Jobs {
         self.persisted(records);
     }
 
+    fn leave_to_disk(&mut self, records: &JobRecords, warm_bytes: u64) {
+        self.cool(records, warm_bytes);
+    }
+
     fn meta(&self, now_ms: u64, state_hash: u64) -> Meta {
         let Self { next_id, finish_seq, finished_digest, .. } = *self;
         Meta { next_id, now_ms, finish_seq, finished_digest, state_hash }
     }
 
     fn restore(&mut self, meta: &Meta, live: JobRecords) -> Result<(), RestoreError> {
-        self.complete(meta, live.jobs)
+        self.complete(meta, live.jobs.into_iter().map(Arc::unwrap_or_clone))
     }
 
     fn take_settings(&mut self, from: &Self) {
@@ -129,7 +138,7 @@ impl Service for Jobs {
     }
 
     fn set_skipped(&mut self, skipped: Skipped) {
-        self.skipped = skipped;
+        (self.skipped, self.has_format_4) = (skipped, true);
     }
 
     fn begin_new_cluster(&mut self, count: u64) {

@@ -39,6 +39,21 @@ pub struct Password {
     pub hash: [u8; 32],
 }
 
+/// Ends the hash of a password that bcrypt has made: 23 bytes, and its cost. Any other hash is from PBKDF2.
+const BCRYPT: [u8; 8] = *b"$bcrypt$";
+
+impl Password {
+    pub fn of_bcrypt(cost: u8, salt: [u8; 16], digest: &[u8; 23]) -> Password {
+        Password { salt, hash: [&digest[..], &[cost], &BCRYPT].concat().try_into().expect("23, 1 and 8 bytes") }
+    }
+
+    /// The cost and the digest, if bcrypt has made it.
+    pub fn bcrypt(&self) -> Option<(u8, &[u8])> {
+        let (cost, digest) = self.hash.strip_suffix(&BCRYPT)?.split_last()?;
+        Some((*cost, digest))
+    }
+}
+
 /// What a role may do with a range of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Access {
@@ -125,19 +140,25 @@ impl Auth {
         Ok(Rights::Ranges(ranges))
     }
 
+    /// Whether authentication is enabled, and nobody could change that.
+    pub fn lacks_root(&self) -> bool {
+        self.is_enabled && !self.users.get(ROOT).is_some_and(|root| root.roles.contains(ROOT))
+    }
+
     /// Returns the users and roles after a change.
     pub(crate) fn changed(&self, change: &AuthChange) -> Result<Auth, Refusal> {
         let mut next = Auth { revision: self.revision + 1, ..self.clone() };
         next.change(change.clone())?;
-        let root = next.users.get(ROOT);
-        if next.is_enabled && !root.is_some_and(|root| root.roles.contains(ROOT)) {
-            return Err(match root {
+        if next.lacks_root() {
+            return Err(match next.users.get(ROOT) {
                 _ if self.is_enabled => Refusal::RootIsNeeded,
                 None => Refusal::NoRootUser,
                 Some(_) => Refusal::NoRootRole,
             });
         }
-        require(encode(&(&next.users, &next.roles), 1024).len() <= AUTH_BYTES_MAX, Refusal::AuthTooLarge)?;
+        // Those of a snapshot of etcd may be beyond the limit.
+        let bytes = |auth: &Auth| encode(&(&auth.users, &auth.roles), 1024).len();
+        require(bytes(&next) <= AUTH_BYTES_MAX || bytes(&next) <= bytes(self), Refusal::AuthTooLarge)?;
         Ok(next)
     }
 

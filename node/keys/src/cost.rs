@@ -71,10 +71,10 @@ impl Visit {
         }
     }
 
-    fn add(&mut self, key: &[u8], value: &[u8]) {
+    fn add(&mut self, key: &[u8], value_bytes: usize) {
         /// The numbers that come with a key.
         const OVERHEAD: usize = 32;
-        let bytes = OVERHEAD + key.len() + if self.keys_only { 0 } else { value.len() };
+        let bytes = OVERHEAD + key.len() + if self.keys_only { 0 } else { value_bytes };
         (self.sum, self.largest) = (self.sum + bytes, self.largest.max(bytes));
     }
 }
@@ -117,14 +117,14 @@ impl Allowance {
         for found in history.scan(&piece, visit.revision) {
             take(&mut self.keys, 1)?;
             if let Some(found) = found {
-                take(&mut self.bytes, found.value.len().min(visit.compared))?;
-                visit.add(&found.key, &found.value);
+                take(&mut self.bytes, found.value_bytes().min(visit.compared))?;
+                visit.add(&found.key, found.value_bytes());
             }
         }
         let returns = visit.returned > 0;
         for put in puts.filter(|put| returns && piece.contains(&put.key)) {
             take(&mut self.keys, 1)?;
-            visit.add(&put.key, &put.value);
+            visit.add(&put.key, put.value.len());
         }
         match rest {
             Some(span) => Ok(Some(Visit { span, ..visit })),

@@ -27,6 +27,11 @@ impl Event {
 }
 
 impl Events {
+    /// The changes and the previous keys.
+    pub fn keys_mut(&mut self) -> impl Iterator<Item = &mut KeyValue> {
+        self.events.iter_mut().flat_map(|event| [&mut event.change].into_iter().chain(&mut event.previous))
+    }
+
     /// Collects the events of `span` from about `limit` changes. Each change comes with a function that makes its event, and `end`
     /// is the first revision after all changes.
     pub(crate) fn collect<'a>(

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Action, Delete, Done, KeyValue, Keys, Put, Range, Refusal, Txn,
+    absent::Needs,
     cost::{self, Allowance, Visit},
     gathered::Gathered,
     limits::CHANGE_WORK,
@@ -19,6 +20,11 @@ pub(crate) struct Execution {
     /// The revision before the action.
     pub(crate) before: i64,
     writes: bool,
+    is_txn: bool,
+    /// A read ends when it has reached its limit, and so counts only some keys.
+    pub(crate) counts_partly: bool,
+    /// Why the first read cannot be done. A put that cannot be done is named instead.
+    unreadable: Option<Refusal>,
     /// `None` for an action without limits of this kind.
     allowance: Option<Allowance>,
     /// The rest of the first pass, the next check last.
@@ -59,8 +65,22 @@ enum Step {
 
 impl Execution {
     pub(crate) fn new(action: &Action, before: i64) -> Execution {
-        let (allowance, checks) = (cost::allowance(action), vec![Check::Action(action.clone())]);
-        Execution { before, writes: !action.only_reads(), allowance, checks, steps: VecDeque::new(), done: Vec::new() }
+        Execution { allowance: cost::allowance(action), ..Execution::unlimited(action.clone(), before) }
+    }
+
+    /// For an action whose reply is small, or is in no log and no session.
+    pub(crate) fn unlimited(action: Action, before: i64) -> Execution {
+        Execution {
+            before,
+            writes: !action.only_reads(),
+            is_txn: matches!(action, Action::Txn(_)),
+            counts_partly: false,
+            unreadable: None,
+            allowance: None,
+            checks: vec![Check::Action(action)],
+            steps: VecDeque::new(),
+            done: Vec::new(),
+        }
     }
 
     /// Continues until the work that is `left` is used up, or the next step changes keys. Returns the result at the end.
@@ -71,6 +91,7 @@ impl Execution {
             self.check(check, keys, left)?;
         }
         while self.checks.is_empty() {
+            self.unreadable.map_or(Ok(()), Err)?;
             let done = match self.steps.front_mut() {
                 None => return Ok(self.done.pop()),
                 Some(Step::Close { succeeded, actions }) => {
@@ -82,10 +103,7 @@ impl Execution {
                     let revision = range.revision_or(self.before + i64::from(self.writes));
                     let (piece, rest) = keys.history.split(&range.span, revision, left);
                     gathered.add(range, piece, revision, &keys.history);
-                    if !self.writes {
-                        gathered.check_size(rest.is_none())?;
-                    }
-                    if let Some(rest) = rest {
+                    if let Some(rest) = rest.filter(|_| !(self.counts_partly && gathered.is_full())) {
                         range.span = rest;
                         continue;
                     }
@@ -132,6 +150,43 @@ impl Execution {
             };
             self.finish_step(done);
         }
+    }
+
+    /// Adds what the rest of it may need.
+    pub(crate) fn add_needs(&self, needs: &mut Needs) {
+        let mut steps = Vec::from_iter(&self.steps);
+        for check in &self.checks {
+            match check {
+                Check::Action(action) => needs.action(action),
+                Check::Decide { txn, .. } => needs.branches(&txn.compares, txn.actions()),
+                Check::Passed(step) => steps.push(step),
+                Check::Visit(_) => {}
+            }
+        }
+        for step in steps {
+            match step {
+                Step::Read(range, _) => needs.range(range),
+                Step::Put(put) => needs.put(put),
+                Step::Delete { delete, .. } => needs.delete(delete),
+                Step::Close { .. } => {}
+            }
+        }
+    }
+
+    /// Makes what it has found so far the same on all replicas.
+    pub(crate) fn leave_values(&mut self) {
+        match self.steps.front_mut() {
+            Some(Step::Read(_, gathered)) => gathered.leave_values(),
+            Some(Step::Delete { previous, .. }) => previous.iter_mut().for_each(KeyValue::leave_value),
+            Some(Step::Put(_) | Step::Close { .. }) | None => {}
+        }
+        self.done.iter_mut().for_each(|done| done.for_each_key(&mut KeyValue::leave_value));
+    }
+
+    /// The keys that its reads have found so far.
+    pub(crate) fn key_count(&self) -> usize {
+        let under_way = if let Some(Step::Read(_, gathered)) = self.steps.front() { gathered.len() } else { 0 };
+        under_way + self.done.iter().map(Done::key_count).sum::<usize>()
     }
 
     fn finish_step(&mut self, done: Done) {
@@ -181,13 +236,19 @@ impl Execution {
     fn plan(&mut self, action: Action, keys: &Keys) -> Result<(), Refusal> {
         let visits = Visit::all_of(&action, self.before);
         let then = match action {
-            Action::Range(range) if range.revision > self.before => return Err(Refusal::FutureRevision),
             Action::Range(range) => {
-                keys.is_readable(range.revision)?;
-                Check::Passed(Step::Read(range, Gathered::default()))
+                let is_future = range.revision > self.before;
+                match if is_future { Err(Refusal::FutureRevision) } else { keys.is_readable(range.revision) } {
+                    Ok(()) => Check::Passed(Step::Read(range, Gathered::default())),
+                    Err(refusal) if keys.history.has_format_4 => {
+                        self.unreadable.get_or_insert(refusal);
+                        return Ok(());
+                    }
+                    Err(refusal) => return Err(refusal),
+                }
             }
             Action::Put(put) => {
-                keys.check_put(&put)?;
+                keys.check_put(&put, self.is_txn)?;
                 Check::Passed(Step::Put(put))
             }
             Action::Delete(delete) => Check::Passed(Step::Delete { delete, count: 0, previous: Vec::new() }),

@@ -7,14 +7,10 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Found, KeyValue, Range, Refusal, SortBy, Span,
-    history::History,
-    limits::{RANGE_REPLY_BYTES_MAX, RANGE_REPLY_KEYS_MAX},
-};
+use crate::{Found, KeyValue, Range, SortBy, Span, history::History};
 
-/// The sort field, which is a number or the value, and then the key to break ties.
-type SortKey = (i64, Bytes, Bytes);
+/// The sort field, which is a number or the value, and then the key to break ties, in one of two directions.
+type SortKey = (i64, Bytes, Bytes, Reverse<Bytes>);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Gathered {
@@ -35,7 +31,9 @@ impl Gathered {
         if range.is_in_key_order() {
             self.found.keys.extend(keys.map(|kv| range.apply_keys_only(kv)));
         } else {
-            self.sorted.extend(keys.map(|kv| (Reverse(sort_key(range.sort_by, &kv)), range.apply_keys_only(kv))));
+            self.sorted.extend(
+                keys.map(|kv| (Reverse(sort_key(range, &kv, history.has_format_4)), range.apply_keys_only(kv))),
+            );
         }
         self.found.more |= piece.more || self.len() > range.keys_max();
         self.found.keys.truncate(range.keys_max());
@@ -44,16 +42,17 @@ impl Gathered {
         }
     }
 
-    fn len(&self) -> usize {
+    pub(crate) fn leave_values(&mut self) {
+        self.found.keys.iter_mut().chain(self.sorted.values_mut()).for_each(KeyValue::leave_value);
+    }
+
+    pub(crate) fn len(&self) -> usize {
         self.found.keys.len() + self.sorted.len()
     }
 
-    /// Checks the limits of a reply. A later piece may replace large keys by small ones, so bytes count only at the end.
-    pub(crate) fn check_size(&self, is_complete: bool) -> Result<(), Refusal> {
-        let keys = self.found.keys.iter().chain(self.sorted.values());
-        let is_large = self.len() > RANGE_REPLY_KEYS_MAX
-            || (is_complete && keys.map(|kv| kv.key.len() + kv.value.len()).sum::<usize>() > RANGE_REPLY_BYTES_MAX);
-        if is_large { Err(Refusal::ReplyTooLarge) } else { Ok(()) }
+    /// Whether there are more keys than the limit.
+    pub(crate) fn is_full(&self) -> bool {
+        self.found.more
     }
 
     pub(crate) fn finish(mut self, range: &Range) -> Found {
@@ -67,13 +66,16 @@ impl Gathered {
     }
 }
 
-fn sort_key(sort_by: SortBy, kv: &KeyValue) -> SortKey {
-    let (number, value) = match sort_by {
+fn sort_key(range: &Range, kv: &KeyValue, ties_ascend: bool) -> SortKey {
+    let (number, value) = match range.sort_by {
         SortBy::Key => (0, Bytes::new()),
         SortBy::Version => (kv.version, Bytes::new()),
         SortBy::Created => (kv.created, Bytes::new()),
         SortBy::Modified => (kv.modified, Bytes::new()),
-        SortBy::Value => (0, kv.value.clone()),
+        SortBy::Value => (0, kv.deciding_value().clone()),
     };
-    (number, value, kv.key.clone())
+    match range.descending && ties_ascend && range.sort_by != SortBy::Key {
+        true => (number, value, Bytes::new(), Reverse(kv.key.clone())),
+        false => (number, value, kv.key.clone(), Reverse::default()),
+    }
 }

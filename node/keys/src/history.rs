@@ -6,86 +6,52 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raftdeck_machine::{DecodeError, Key, Persisted, Schema, Table, TableChanges, Tracked};
 
-use crate::{Event, KeyValue, Span};
-
-#[derive(Clone, Debug)]
-pub(crate) struct ChangeTable;
-
-impl Table for ChangeTable {
-    const NAME: &'static str = "key_changes";
-    const IS_LARGE: bool = true;
-    type Key = u64;
-    type Value = KeyValue;
-}
+use crate::{
+    Event, KeyValue, Span,
+    changes::{Changes, Values},
+};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
-    pub(crate) changes: Tracked<ChangeTable>,
+    pub(crate) changes: Changes,
+    pub(crate) values: Values,
     /// The places of the changes of each key, the oldest first.
     places: BTreeMap<Bytes, VecDeque<u64>>,
     /// How many keys exist now.
     pub(crate) key_count: usize,
-    /// The memory that all changes take, roughly.
+    /// See [`KeyValue::bytes`].
     pub(crate) bytes: u64,
-    /// Rows that were taken from `changes` and wait for the state database; `None` deletes one.
-    encoded: BTreeMap<Key, Option<Vec<u8>>>,
-}
-
-impl Persisted for History {
-    fn schema(&self) -> Schema {
-        self.changes.schema()
-    }
-
-    fn take_changes(&mut self) -> TableChanges {
-        if !self.encoded.is_empty() {
-            self.encode_changes();
-        }
-        let mut changes = self.changes.take_changes();
-        for (key, record) in std::mem::take(&mut self.encoded) {
-            match record {
-                Some(record) => changes.put.push((key, record)),
-                None => changes.delete.push(key),
-            }
-        }
-        changes
-    }
-
-    fn load(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
-        self.changes.load(key, record)
-    }
-
-    fn check(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
-        self.changes.check(key, record)
-    }
+    /// Whether the log has an entry of format 4. From then on, ties in a sort are in the order of their keys, and of two faults the one
+    /// is named that etcd names. Entries before it get the replies that they got in the release that wrote them.
+    pub(crate) has_format_4: bool,
 }
 
 impl History {
     /// Completes a history whose table was loaded.
     pub(crate) fn restore(&mut self) {
-        let Self { changes, places, key_count, bytes, .. } = self;
-        for (place, change) in changes.iter() {
-            *bytes += change.bytes();
-            places.entry(change.key.clone()).or_default().push_back(*place);
+        for (place, change) in self.changes.after(0) {
+            self.bytes += change.bytes();
+            self.places.entry(change.key.clone()).or_insert_with(|| VecDeque::with_capacity(1)).push_back(place);
         }
-        let newest = places.values().filter_map(|places| changes.get(places.back()?));
-        *key_count = newest.filter(|change| !change.is_deleted()).count();
+        let newest = self.places.values().filter_map(|places| self.changes.get(*places.back()?));
+        self.key_count = newest.filter(|change| !change.is_deleted()).count();
     }
 
     /// Adds a change at a new place, behind all others.
     pub(crate) fn add(&mut self, place: u64, change: KeyValue) {
-        let places = self.places.entry(change.key.clone()).or_default();
-        let newest = places.back().and_then(|place| self.changes.get(place));
+        let places = self.places.entry(change.key.clone()).or_insert_with(|| VecDeque::with_capacity(1));
+        let newest = places.back().and_then(|place| self.changes.get(*place));
         self.key_count -= usize::from(newest.is_some_and(|newest| !newest.is_deleted()));
         self.key_count += usize::from(!change.is_deleted());
         self.bytes += change.bytes();
         places.push_back(place);
-        self.changes.insert(place, change);
+        // A member of an older release could not read a snapshot with heads.
+        self.changes.push(place, change, self.has_format_4.then_some(&mut self.values));
     }
 
     fn change(&self, place: u64) -> &KeyValue {
-        self.changes.get(&place).expect("the places are those of changes")
+        self.changes.get(place).expect("the places are those of changes")
     }
 
     /// A key as it is now.
@@ -116,6 +82,15 @@ impl History {
         self.keys_of(span).map(move |(key, places)| (key, self.existing(places, revision)))
     }
 
+    /// The deletions that a revision made in a range.
+    pub(crate) fn deleted_by<'a>(&'a self, span: &Span, revision: i64) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
+        let as_of = move |places: &'a VecDeque<u64>| {
+            places.iter().rev().map(|place| self.change(*place)).find(|change| change.modified <= revision)
+        };
+        let changes = self.keys_of(span).filter_map(move |(_, places)| as_of(places));
+        changes.filter(move |change| change.modified == revision && change.is_deleted())
+    }
+
     /// Splits a range into a piece and the rest, and takes the size of the piece from `left`, which must not be 0. See
     /// [`crate::Keys::split_span`].
     pub(crate) fn split(&self, span: &Span, revision: i64, left: &mut usize) -> (Span, Option<Span>) {
@@ -124,7 +99,7 @@ impl History {
                 let rest = Span { key: key.clone(), end: span.end.clone() };
                 return (Span { key: span.key.clone(), end: key.clone() }, Some(rest));
             }
-            let bytes = key.len() + self.existing(places, revision).map_or(0, |kv| kv.value.len());
+            let bytes = key.len() + self.existing(places, revision).map_or(0, KeyValue::value_bytes);
             *left = left.saturating_sub(1 + bytes / 1024);
         }
         (span.clone(), None)
@@ -162,28 +137,35 @@ impl History {
         (wanted.map(|(place, change)| self.event(place, change)).collect(), next)
     }
 
-    /// Encodes the new changes for the state database now. Otherwise those of many pieces would be encoded in one step.
-    pub(crate) fn encode_changes(&mut self) {
-        let TableChanges { put, delete, .. } = self.changes.take_changes();
-        self.encoded.extend(put.into_iter().map(|(key, record)| (key, Some(record))));
-        self.encoded.extend(delete.into_iter().map(|key| (key, None)));
-    }
-
     /// The key with these changes as of a revision, if it existed.
     fn existing(&self, places: &VecDeque<u64>, revision: i64) -> Option<&KeyValue> {
-        let newest = self.change(*places.back()?);
-        let change = if newest.modified <= revision {
-            newest
-        } else {
+        self.as_of(places, revision).map(|(_, change)| change).filter(|change| !change.is_deleted())
+    }
+
+    /// The last of these changes up to a revision.
+    fn as_of(&self, places: &VecDeque<u64>, revision: i64) -> Option<(u64, &KeyValue)> {
+        let at = |place: &u64| (*place, self.change(*place));
+        places.back().map(at).filter(|(_, newest)| newest.modified <= revision).or_else(|| {
             let count = places.partition_point(|place| self.change(*place).modified <= revision);
-            self.change(places[count.checked_sub(1)?])
-        };
-        (!change.is_deleted()).then_some(change)
+            Some(at(&places[count.checked_sub(1)?]))
+        })
+    }
+
+    /// The places of the absent values of a range as of a revision.
+    pub(crate) fn absent_in<'a>(&'a self, span: &Span, revision: i64) -> impl Iterator<Item = u64> + use<'a> {
+        let changes = self.keys_of(span).filter_map(move |(_, places)| self.as_of(places, revision));
+        changes.filter(|(_, change)| change.is_absent()).map(|(place, _)| place)
+    }
+
+    /// The change by which a revision put a key.
+    pub(crate) fn put_at(&self, key: &[u8], revision: i64) -> Option<(u64, &KeyValue)> {
+        let found = self.as_of(self.places.get(key)?, revision);
+        found.filter(|(_, change)| change.modified == revision && !change.is_deleted())
     }
 
     /// The changes after a place, with their places.
     pub(crate) fn after(&self, place: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
-        self.changes.after(&place).map(|(place, change)| (*place, change))
+        self.changes.after(place)
     }
 
     /// The place after which the changes from a revision on begin. `places` is the last place of all.
@@ -192,8 +174,8 @@ impl History {
         let (mut older, mut newer) = (0, places + 1);
         while older + 1 < newer {
             let middle = older + (newer - older) / 2;
-            match self.changes.after(&(middle - 1)).next() {
-                Some((place, change)) if change.modified < revision => older = *place,
+            match self.changes.after(middle - 1).next() {
+                Some((place, change)) if change.modified < revision => older = place,
                 _ => newer = middle,
             }
         }
@@ -210,18 +192,18 @@ impl History {
 
     /// Whether [`History::clean`] would look at a change.
     pub(crate) fn has_unclean(&self, after: u64, revision: i64) -> bool {
-        self.changes.after(&after).next().is_some_and(|(_, change)| change.modified < revision)
+        self.changes.after(after).next().is_some_and(|(_, change)| change.modified < revision)
     }
 
     /// Looks at the next changes after a place that are older than a revision, and removes what no one can read any more: the
     /// change before each, and deletions. Returns the place of the last one.
     pub(crate) fn clean(&mut self, after: u64, revision: i64, limit: usize) -> u64 {
-        let next = self.changes.after(&after).take(limit).take_while(|(_, change)| change.modified < revision);
-        let next: Vec<_> = next.map(|(place, change)| (*place, change.key.clone(), change.is_deleted())).collect();
+        let next = self.changes.after(after).take(limit).take_while(|(_, change)| change.modified < revision);
+        let next: Vec<_> = next.map(|(place, change)| (place, change.key.clone(), change.is_deleted())).collect();
         for (place, key, is_deleted) in &next {
             let Some(places) = self.places.get_mut(key) else { continue };
             while let Some(old) = places.pop_front_if(|old| *old < *place || (*old == *place && *is_deleted)) {
-                self.bytes -= self.changes.remove(&old).map_or(0, |change| change.bytes());
+                self.bytes -= self.changes.remove(old, &mut self.values).map_or(0, |change| change.bytes());
             }
             if places.is_empty() {
                 self.places.remove(key);

@@ -1,9 +1,11 @@
 //! Leases: keys that end when their client does.
 //!
-//! A lease ends when it was not renewed for its whole time. The time until a new leader has begun does not count: no client could
-//! renew anything meanwhile. So there is a time from which all leases count at least, instead of a change of every lease.
+//! A lease ends when it was not renewed for its whole time. The time without a leader does not count: no client could renew anything
+//! meanwhile. A new leader that knows that time says so first, and the clock of the leases stands still for as long. Otherwise, as
+//! after a restart of all nodes, there is a time from which all leases count at least. Neither changes every lease.
 //!
-//! The table is in steady time, so a step of the clocks ends no lease. Arguments named `now_ms` and results are in log time.
+//! The table is in steady time less these pauses, so a step of the clocks ends no lease. Arguments named `now_ms` and results are in log
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,9 +60,30 @@ impl Table for LeaseTable {
     type Value = Lease;
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Pauses {
+    /// For so long the clock has stood still.
+    sum_ms: u64,
+    /// The leaders that have begun since the last operation. Each knows only the outage before its own term.
+    new_leaders: u8,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PauseTable;
+
+impl Table for PauseTable {
+    const NAME: &'static str = "key_lease_pauses";
+    type Key = u64;
+    type Value = Pauses;
+}
+
+/// The only row of that table. It exists from the first operation of format 4 at which there is a lease.
+const ROW: u64 = 1;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leases {
     pub(crate) table: Tracked<LeaseTable>,
+    pub(crate) pauses: Tracked<PauseTable>,
     pub(crate) skipped: Skipped,
     keys: BTreeMap<LeaseId, BTreeSet<Bytes>>,
     /// By the time at which they end, were there no time from which all count.
@@ -74,6 +97,32 @@ impl Leases {
         keys.for_each(|(lease, key)| self.attach(lease, key));
     }
 
+    /// Converts between log time and that of the table.
+    pub(crate) fn clock(&self) -> Skipped {
+        Skipped(self.skipped.0.saturating_add(self.pauses.get(&ROW).map_or(0, |pauses| pauses.sum_ms)))
+    }
+
+    /// Begins to count new leaders anew, if there are leases.
+    pub(crate) fn count_leaders(&mut self) {
+        let known = self.pauses.get(&ROW).copied();
+        if known.map_or(!self.table.is_empty(), |pauses| pauses.new_leaders > 0) {
+            self.pauses.insert(ROW, Pauses { new_leaders: 0, ..known.unwrap_or_default() });
+        }
+    }
+
+    pub(crate) fn leader_changed(&mut self) {
+        if let Some(pauses) = self.pauses.get_mut(&ROW) {
+            pauses.new_leaders = pauses.new_leaders.saturating_add(1);
+        }
+    }
+
+    /// Lets the clock stand still for the outage before the last leader. Returns false if there was another one, of unknown length.
+    pub(crate) fn pause(&mut self, ms: u64) -> bool {
+        let Some(&Pauses { sum_ms, new_leaders: 1 }) = self.pauses.get(&ROW) else { return false };
+        self.pauses.insert(ROW, Pauses { sum_ms: sum_ms.saturating_add(ms), new_leaders: 0 });
+        true
+    }
+
     pub(crate) fn has(&self, id: LeaseId) -> bool {
         self.table.get(&id).is_some()
     }
@@ -82,7 +131,7 @@ impl Leases {
         if self.has(id) {
             return Err(Refusal::LeaseExists);
         }
-        self.set(id, Lease { ttl_s, renewed_ms: self.skipped.to_steady(now_ms) });
+        self.set(id, Lease { ttl_s, renewed_ms: self.clock().to_steady(now_ms) });
         Ok(())
     }
 
@@ -90,7 +139,7 @@ impl Leases {
     pub(crate) fn renew(&mut self, id: LeaseId, now_ms: u64) -> i64 {
         let Some(&lease) = self.table.get(&id) else { return 0 };
         self.due.remove(&(lease.ends_ms(0), id));
-        self.set(id, Lease { renewed_ms: self.skipped.to_steady(now_ms), ..lease });
+        self.set(id, Lease { renewed_ms: self.clock().to_steady(now_ms), ..lease });
         lease.ttl_s
     }
 
@@ -125,13 +174,13 @@ impl Leases {
 
     /// When the first lease may end.
     pub(crate) fn due_ms(&self) -> Option<u64> {
-        self.due.first().map(|(due_ms, _)| self.skipped.to_log(*due_ms))
+        self.due.first().map(|(due_ms, _)| self.clock().to_log(*due_ms))
     }
 
     /// The next lease that has ended, if all count from `from_ms` at least. Each one that turns out to last longer takes one
     /// from `left`, and at 0 the search ends.
     pub(crate) fn next_ended(&mut self, from_ms: u64, now_ms: u64, left: &mut usize) -> Option<LeaseId> {
-        let now_ms = self.skipped.to_steady(now_ms);
+        let now_ms = self.clock().to_steady(now_ms);
         while *left > 0
             && let Some((due_ms, id)) = self.due.first().copied().filter(|(due_ms, _)| *due_ms <= now_ms)
         {
@@ -149,7 +198,7 @@ impl Leases {
     pub(crate) fn all(&self, from_ms: u64) -> impl Iterator<Item = LeaseRef<'_>> {
         self.table.iter().map(move |(id, lease)| {
             let keys = self.keys(*id);
-            LeaseRef { id: *id, ttl_s: lease.ttl_s, ends_ms: self.skipped.to_log(lease.ends_ms(from_ms)), keys }
+            LeaseRef { id: *id, ttl_s: lease.ttl_s, ends_ms: self.clock().to_log(lease.ends_ms(from_ms)), keys }
         })
     }
 
@@ -159,7 +208,7 @@ impl Leases {
         Some(LeaseView {
             lease: id,
             ttl_s: lease.ttl_s,
-            ends_ms: self.skipped.to_log(lease.ends_ms(from_ms)),
+            ends_ms: self.clock().to_log(lease.ends_ms(from_ms)),
             keys: Vec::new(),
         })
     }

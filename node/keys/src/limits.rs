@@ -1,23 +1,11 @@
-//! Limits on requests, and on the store. The leader checks the public ones. The others must be the same on all replicas,
-//! because most of them are checked when an entry is applied.
+//! Limits that must be the same on all replicas, because most of them are checked when an entry is applied. Those that clients meet are
+//! settings, which the node checks. An action beyond these is done as [`Op::Large`](crate::Op::Large).
 
-/// Most bytes of a request.
-pub const REQUEST_BYTES_MAX: usize = 3 << 19;
-
-/// Most comparisons, or actions of a branch, in a transaction with those inside it.
-pub const TXN_ACTIONS_MAX: usize = 128;
-
-/// Most comparisons and actions in all branches of a transaction together.
-pub const TXN_PARTS_MAX: usize = 1024;
+/// Most comparisons and actions in all branches of a transaction that is done in one step.
+pub(crate) const TXN_PARTS_MAX: usize = 1024;
 
 /// Longest time of a lease, in seconds.
 pub const TTL_MAX_S: i64 = 9_000_000_000;
-
-/// Most leases.
-pub const LEASES_MAX: usize = 500_000;
-
-/// Most memory of all keys and their history, roughly.
-pub const BYTES_MAX: u64 = 1 << 30;
 
 /// Most changes that are cleaned up, and leases that end, in one log entry: the replica does nothing else meanwhile.
 pub(crate) const TICK_CHANGES_MAX: usize = 5_000;
@@ -44,9 +32,11 @@ pub(crate) const VISITED_KEYS_MAX: usize = 100_000;
 /// Most bytes that a transaction returns and compares, or a delete returns.
 pub(crate) const TXN_REPLY_BYTES_MAX: usize = 5 << 20;
 
-/// Most keys and bytes in the reply to a single read. The node encodes a reply in one step, and does nothing else meanwhile.
-pub(crate) const RANGE_REPLY_KEYS_MAX: usize = 100_000;
-pub(crate) const RANGE_REPLY_BYTES_MAX: usize = 64 << 20;
+/// From this size on, a compaction at the newest revision skips a revision.
+pub(crate) const ALMOST_FULL_BYTES: u64 = 3 << 28;
 
-/// From this size on, the history is compacted early.
-pub const ALMOST_FULL_BYTES: u64 = 3 << 28;
+/// A value of at most this size never leaves memory, and is in every reply.
+pub(crate) const KEPT_VALUE_BYTES_MAX: usize = 64;
+
+/// A value of at least this size has a row of its own in the state database.
+pub(crate) const APART_BYTES_MIN: usize = 512;

@@ -53,6 +53,16 @@ pub enum Op {
     LeaseTime {
         lease: LeaseId,
     },
+    /// An action of any size. Its reply has no keys: the node reads them from the history, see [`crate::Outline`].
+    Large(Action),
+    /// Renews many leases, if the sender may renew all of them.
+    RenewAll {
+        leases: Vec<LeaseId>,
+    },
+    /// The first operation of a new leader: there was none for at most this long.
+    Outage {
+        ms: u64,
+    },
 }
 
 /// An action, alone or in a transaction. New ones are added at the end, as above.
@@ -118,6 +128,11 @@ pub enum Outcome {
     Begun {
         index: u64,
     },
+    /// As `Renewed`, for each lease.
+    RenewedAll {
+        ttls_s: Vec<i64>,
+    },
+    OutageNoted,
 }
 
 /// What an action did.
@@ -139,14 +154,41 @@ pub enum Done {
 }
 
 impl Done {
+    /// Whether a key was put or deleted.
+    pub fn has_changed(&self) -> bool {
+        match self {
+            Self::Range(_) => false,
+            Self::Put { .. } => true,
+            Self::Deleted { count, .. } => *count > 0,
+            Self::Txn { done, .. } => done.iter().any(Self::has_changed),
+        }
+    }
+
+    /// The number of keys in it.
+    pub fn key_count(&self) -> usize {
+        match self {
+            Self::Range(Found { keys, .. }) | Self::Deleted { previous: keys, .. } => keys.len(),
+            Self::Put { previous } => previous.iter().len(),
+            Self::Txn { done, .. } => done.iter().map(Self::key_count).sum(),
+        }
+    }
+
+    pub fn for_each_key<'a>(&'a mut self, visit: &mut impl FnMut(&'a mut KeyValue)) {
+        match self {
+            Self::Range(Found { keys, .. }) | Self::Deleted { previous: keys, .. } => keys.iter_mut().for_each(visit),
+            Self::Put { previous } => previous.iter_mut().for_each(visit),
+            Self::Txn { done, .. } => done.iter_mut().for_each(|done| done.for_each_key(visit)),
+        }
+    }
+
     /// The bytes of the keys and values in it.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let keys = match self {
             Self::Range(Found { keys, .. }) | Self::Deleted { previous: keys, .. } => keys,
             Self::Put { previous } => previous.as_slice(),
             Self::Txn { done, .. } => return done.iter().map(Self::bytes).sum(),
         };
-        keys.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
+        keys.iter().map(|kv| kv.key.len() + kv.value_bytes()).sum()
     }
 }
 
@@ -162,7 +204,7 @@ impl Action {
         }
     }
 
-    pub(crate) fn only_reads(&self) -> bool {
+    pub fn only_reads(&self) -> bool {
         match self {
             Self::Range(_) => true,
             Self::Put(_) | Self::Delete(_) => false,
@@ -221,7 +263,11 @@ impl Op {
     /// The log format that a node must read to apply this operation.
     pub fn format(&self) -> u32 {
         match self {
-            Self::Pieces { .. } | Self::LeaseTime { .. } => 4,
+            Self::Pieces { .. }
+            | Self::LeaseTime { .. }
+            | Self::Large(_)
+            | Self::RenewAll { .. }
+            | Self::Outage { .. } => 4,
             Self::From { op, .. } => op.format().max(3),
             Self::Auth(_) | Self::Alarm { .. } => 3,
             _ => 1,
@@ -232,19 +278,28 @@ impl Op {
     pub fn may_be_large(&self) -> bool {
         match self.split().1 {
             Self::Do(action) => action.has_range(),
-            op => matches!(op, Self::Revoke { .. }),
+            op => matches!(op, Self::Revoke { .. } | Self::Large(_)),
         }
     }
 
     /// Whether its entry is refused while another operation is in flight. Leases must stay alive meanwhile.
     pub fn waits_for_others(&self) -> bool {
-        !matches!(self.split().1, Self::Grant { .. } | Self::Renew { .. } | Self::LeaseTime { .. } | Self::Leases)
+        !matches!(
+            self.split().1,
+            Self::Grant { .. }
+                | Self::Renew { .. }
+                | Self::RenewAll { .. }
+                | Self::Outage { .. }
+                | Self::LeaseTime { .. }
+                | Self::Leases
+        )
     }
 
     /// The bytes that the client sent, roughly.
     pub fn weight_bytes(&self) -> usize {
         match self.split().1 {
-            Self::Do(action) => action.weight_bytes(),
+            Self::Do(action) | Self::Large(action) => action.weight_bytes(),
+            Self::RenewAll { leases } => 32 * leases.len(),
             Self::Auth(change) => raftdeck_machine::encode(change, 128).len(),
             _ => 32,
         }
@@ -262,7 +317,7 @@ impl Op {
     /// Whether it may make the store larger.
     pub fn adds(&self) -> bool {
         match self.split().1 {
-            Self::Do(action) => action.puts(),
+            Self::Do(action) | Self::Large(action) => action.puts(),
             Self::Grant { .. } => true,
             _ => false,
         }
@@ -285,6 +340,9 @@ impl fmt::Display for Op {
             Self::Grant { lease, ttl_s } => write!(f, "grant lease {lease} for {ttl_s} s"),
             Self::Revoke { lease } => write!(f, "revoke lease {lease}"),
             Self::Renew { lease } => write!(f, "renew lease {lease}"),
+            Self::Large(_) => f.write_str("large operation on keys"),
+            Self::RenewAll { leases } => write!(f, "renew {} leases", leases.len()),
+            Self::Outage { ms } => write!(f, "extend all leases by {ms} ms without a leader"),
             Self::Pieces { .. } => f.write_str("do large operations on keys in pieces"),
             Self::Lease { lease } | Self::LeaseTime { lease } => write!(f, "read lease {lease}"),
             Self::Leases => f.write_str("read all leases"),

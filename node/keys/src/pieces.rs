@@ -90,6 +90,10 @@ impl Pieces {
         self.in_flight().map(|in_flight| in_flight.key_count)
     }
 
+    pub(crate) fn execution(&self) -> Option<&Execution> {
+        if let Task::Action(execution) = &self.in_flight()?.task { Some(execution) } else { None }
+    }
+
     pub(crate) fn is_ending(&self, lease: LeaseId) -> bool {
         matches!(self.in_flight(), Some(UnderWay { task: Task::EndLease(ending), .. }) if *ending == lease)
     }
@@ -160,7 +164,8 @@ impl Keys {
     pub(crate) fn resume(&mut self, work: usize) {
         let Some(in_flight) = self.pieces.table.get_mut(&ROW).and_then(|row| row.in_flight.take()) else { return };
         let index = in_flight.index;
-        let Some(outcome) = self.work_on(in_flight, work) else { return };
+        let Some(mut outcome) = self.work_on(in_flight, work) else { return };
+        self.leave_values(&mut outcome);
         let reply = Reply { revision: self.revision(), outcome };
         let replies = &mut self.pieces.replies;
         replies.insert(index, reply);
@@ -184,6 +189,9 @@ impl Keys {
             self.show_revision(in_flight.revision + i64::from(outcome.is_some()));
         }
         if outcome.is_none() {
+            if let (Task::Action(execution), true) = (&mut in_flight.task, self.history.has_format_4) {
+                execution.leave_values();
+            }
             self.pieces.table.get_mut(&ROW).expect("without pieces, every task ends").in_flight = Some(in_flight);
         }
         outcome

@@ -8,7 +8,7 @@ use crate::{KeyValue, Span, history::History};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Range {
     pub span: Span,
-    /// As of this revision; 0 for now.
+    /// As of this revision; 0 or less for now.
     pub revision: i64,
     /// At most this many keys, if it is above 0.
     pub limit: i64,
@@ -65,9 +65,15 @@ impl Range {
         self.sort_by == SortBy::Key && !self.descending
     }
 
+    /// Whether its reply is the first keys of the range, so that the next page can begin after them.
+    pub fn is_page(&self) -> bool {
+        let is_unfiltered = self.modified == Bounds::default() && self.created == Bounds::default();
+        self.is_in_key_order() && is_unfiltered && self.limit > 0 && !self.count_only
+    }
+
     /// The revision as of which it reads, if `now` is the current one.
-    pub(crate) fn revision_or(&self, now: i64) -> i64 {
-        if self.revision == 0 { now } else { self.revision }
+    pub fn revision_or(&self, now: i64) -> i64 {
+        if self.revision <= 0 { now } else { self.revision }
     }
 
     /// Most keys in the reply.
@@ -76,7 +82,11 @@ impl Range {
     }
 
     pub(crate) fn read(&self, history: &History) -> Found {
-        let all = history.read(&self.span, self.revision_or(i64::MAX));
+        self.select(history.read(&self.span, self.revision_or(i64::MAX)), history.has_format_4)
+    }
+
+    /// Makes the reply out of all keys of the range, in their order.
+    pub(crate) fn select<'a>(&self, all: impl Iterator<Item = &'a KeyValue>, ties_ascend: bool) -> Found {
         if self.count_only {
             return Found { count: length(all.count()), ..Found::default() };
         }
@@ -92,20 +102,23 @@ impl Range {
             }
         }
         if !is_sorted {
-            self.sort(&mut keys);
+            self.sort(&mut keys, ties_ascend);
         }
         let more = keys.len() > limit;
         keys.truncate(limit);
         Found { keys: keys.into_iter().map(|key| self.apply_keys_only(key.clone())).collect(), more, count }
     }
 
-    fn sort(&self, keys: &mut [&KeyValue]) {
+    fn sort(&self, keys: &mut [&KeyValue], ties_ascend: bool) {
+        if self.descending && ties_ascend && self.sort_by != SortBy::Key {
+            keys.reverse();
+        }
         match self.sort_by {
             SortBy::Key => {}
             SortBy::Version => keys.sort_by_key(|key| key.version),
             SortBy::Created => keys.sort_by_key(|key| key.created),
             SortBy::Modified => keys.sort_by_key(|key| key.modified),
-            SortBy::Value => keys.sort_by(|a, b| a.value.cmp(&b.value)),
+            SortBy::Value => keys.sort_by(|a, b| a.deciding_value().cmp(b.deciding_value())),
         }
         if self.descending {
             keys.reverse();
@@ -115,7 +128,7 @@ impl Range {
     /// Removes the value if the client asks only for keys.
     pub(crate) fn apply_keys_only(&self, mut key: KeyValue) -> KeyValue {
         if self.keys_only {
-            key.value.clear();
+            (key.value, key.absent_bytes) = Default::default();
         }
         key
     }

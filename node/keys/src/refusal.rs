@@ -2,9 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{
-    AUTH_BYTES_MAX, RANGE_REPLY_BYTES_MAX, RANGE_REPLY_KEYS_MAX, TXN_REPLY_BYTES_MAX, VISITED_KEYS_MAX,
-};
+use crate::limits::{AUTH_BYTES_MAX, TXN_REPLY_BYTES_MAX, VISITED_KEYS_MAX};
 
 /// Why an operation did nothing. Clients of etcd recognise these texts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -74,7 +72,8 @@ pub enum Refusal {
     AuthTooLarge,
     #[error("the request would visit more than {VISITED_KEYS_MAX} keys, or return and compare more than {} MB; split it", TXN_REPLY_BYTES_MAX >> 20)]
     TooCostly,
-    #[error("the reply would have more than {RANGE_REPLY_KEYS_MAX} keys or {} MB; set a limit and read in pages", RANGE_REPLY_BYTES_MAX >> 20)]
+    /// Never given: it keeps the numbers of the refusals below.
+    #[error("the reply is too large")]
     ReplyTooLarge,
     /// The operation may be sent again when the one in flight has ended.
     #[error("etcdserver: too many requests")]

@@ -52,10 +52,12 @@ impl Restrictions {
         self.table.get(&ROW).unwrap_or(&NONE)
     }
 
+    pub(crate) fn set_auth(&mut self, auth: Auth) {
+        self.table.insert(ROW, Row { auth, alarms: self.get().alarms.clone() });
+    }
+
     pub(crate) fn change_auth(&mut self, change: &AuthChange) -> Result<(), Refusal> {
-        let Row { auth, alarms } = self.get();
-        self.table.insert(ROW, Row { auth: auth.changed(change)?, alarms: alarms.clone() });
-        Ok(())
+        self.get().auth.changed(change).map(|auth| self.set_auth(auth))
     }
 
     /// Raises or clears an alarm. Returns whether that changed anything.
@@ -76,7 +78,10 @@ impl Restrictions {
         alarms.iter().try_for_each(|alarm| match alarm.kind {
             AlarmKind::NoSpace if op.adds() => Err(Refusal::NoSpace),
             AlarmKind::Corrupt
-                if matches!(op, Op::Do(_) | Op::Compact { .. } | Op::Grant { .. } | Op::Revoke { .. }) =>
+                if matches!(
+                    op,
+                    Op::Do(_) | Op::Large(_) | Op::Compact { .. } | Op::Grant { .. } | Op::Revoke { .. }
+                ) =>
             {
                 Err(Refusal::Corrupt)
             }
@@ -89,16 +94,21 @@ impl Restrictions {
 fn check_rights(rights: &Rights<'_>, op: &Op, leases: &Leases) -> Result<(), Refusal> {
     let check_lease = |lease, access| rights.check_keys(leases.keys(lease), access);
     match op {
-        Op::Do(action) => {
+        Op::Do(action) | Op::Large(action) => {
             rights.check_action(action)?;
             leases_of(action).into_iter().try_for_each(|lease| check_lease(lease, Access::Write))
         }
         Op::Revoke { lease } | Op::Renew { lease } => check_lease(*lease, Access::Write),
-        Op::Lease { lease } | Op::LeaseTime { lease } => check_lease(*lease, Access::Read),
-        Op::Grant { .. } => Ok(()),
-        Op::Leases | Op::Compact { .. } | Op::Auth(_) | Op::Alarm { .. } | Op::From { .. } | Op::Pieces { .. } => {
-            rights.check_root()
-        }
+        Op::Lease { lease } => check_lease(*lease, Access::Read),
+        Op::RenewAll { leases } => leases.iter().try_for_each(|lease| check_lease(*lease, Access::Write)),
+        Op::Grant { .. } | Op::LeaseTime { .. } => Ok(()),
+        Op::Leases
+        | Op::Compact { .. }
+        | Op::Auth(_)
+        | Op::Alarm { .. }
+        | Op::From { .. }
+        | Op::Pieces { .. }
+        | Op::Outage { .. } => rights.check_root(),
     }
 }
 

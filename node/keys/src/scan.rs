@@ -5,12 +5,13 @@
 
 use std::ops::ControlFlow;
 
-use crate::{Keys, LeaseView, Op, Outcome, Refusal, Reply, Span, execution::Execution};
+use crate::{Keys, LeaseView, Op, Outcome, Refusal, Reply, Span, absent::Needs, execution::Execution};
 
 /// An operation that only reads, and what it has found so far.
 #[derive(Debug)]
 pub struct Scan {
     op: Op,
+    counts_partly: bool,
     /// `None` before the first piece.
     progress: Option<Progress>,
 }
@@ -35,9 +36,13 @@ impl Progress {
     }
 
     /// Returns `None` if the operation needs no pieces.
-    fn begin(op: &Op, store: &Keys, piece_keys: usize) -> Option<Progress> {
+    fn begin(op: &Op, store: &Keys, piece_keys: usize, counts_partly: bool) -> Option<Progress> {
         match op {
-            Op::Do(action) if action.has_range() => Some(Self::Action(Execution::new(action, store.revision()))),
+            Op::Do(action) if action.has_range() || action.has_many_parts() => {
+                let mut execution = Execution::unlimited(action.clone(), store.revision());
+                execution.counts_partly = counts_partly;
+                Some(Self::Action(execution))
+            }
             Op::Lease { lease } if store.in_flight().is_some() || store.leases.keys(*lease).len() > piece_keys => {
                 Some(Self::Lease {
                     revision: store.revision(),
@@ -69,14 +74,36 @@ impl Progress {
 impl Scan {
     /// Starts a scan. [`Op::only_reads`] must hold.
     pub fn new(op: Op) -> Scan {
-        Scan { op, progress: None }
+        Scan { op, counts_partly: false, progress: None }
+    }
+
+    /// Starts the scan of a [page](crate::Range::is_page) whose count the caller knows. The count in the reply is too low.
+    pub fn of_page(op: Op) -> Scan {
+        Scan { counts_partly: true, ..Scan::new(op) }
+    }
+
+    /// The keys in the reply so far.
+    pub fn key_count(&self) -> usize {
+        if let Some(Progress::Action(execution)) = &self.progress { execution.key_count() } else { 0 }
+    }
+
+    /// The places of the values that must be here before the next [`Scan::step`].
+    pub fn absent(&self, store: &Keys, piece_keys: usize) -> Vec<u64> {
+        let so_far = self.progress.as_ref().filter(|progress| progress.revision() >= store.compacted());
+        let mut needs = Needs::default();
+        match (so_far, self.op.split().1) {
+            (Some(Progress::Action(execution)), _) => execution.add_needs(&mut needs),
+            (None, Op::Do(action)) => needs.action(action),
+            _ => {}
+        }
+        needs.absent(&store.history, &[so_far.map_or(store.revision(), Progress::revision)], Some(piece_keys))
     }
 
     /// Reads the next piece; see [`Keys::split_span`] for its size. Returns the reply, or the scan if keys are left.
     pub fn step(mut self, store: &Keys, piece_keys: usize) -> ControlFlow<Reply, Scan> {
         let (sender, op) = self.op.split();
         let so_far = self.progress.take().filter(|progress| progress.revision() >= store.compacted());
-        let Some(mut progress) = so_far.or_else(|| Progress::begin(op, store, piece_keys)) else {
+        let Some(mut progress) = so_far.or_else(|| Progress::begin(op, store, piece_keys, self.counts_partly)) else {
             return ControlFlow::Break(store.read(&self.op).expect("the operation only reads"));
         };
         let outcome = store.permits(sender, op).and_then(|()| progress.advance(store, piece_keys));

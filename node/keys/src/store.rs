@@ -1,6 +1,6 @@
 //! The store: applies operations to the history of the keys, and to the leases.
 
-use raftdeck_machine::{Admission, At, Persisted, Skipped, Table, Tracked, digest};
+use raftdeck_machine::{At, Persisted, Skipped, Table, Tracked};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     execution::{Execution, length},
     history::History,
     leases::{LeaseRef, Leases},
-    limits::{ALMOST_FULL_BYTES, AUTH_WORK, BYTES_MAX, CHANGE_WORK, LEASES_MAX, TICK_CHANGES_MAX, VISITED_KEYS_MAX},
+    limits::{ALMOST_FULL_BYTES, AUTH_WORK, CHANGE_WORK, TICK_CHANGES_MAX, VISITED_KEYS_MAX},
     locks::Fences,
     pieces::{Pieces, Task},
     restrictions::Restrictions,
@@ -73,15 +73,24 @@ impl Keys {
 
     /// Applies an operation.
     pub fn apply(&mut self, op: &Op, at: At) -> Reply {
+        let (sender, op) = op.split();
+        if let (Sender::Node, Op::Outage { ms }) = (sender, op)
+            && self.leases.pause(*ms)
+        {
+            self.change_numbers(|numbers| numbers.has_new_leader = false);
+        }
         self.begin_leases(at);
         self.pieces.begin_entry(at);
-        let (sender, op) = op.split();
-        let outcome = self.pieces.admit(op).and_then(|()| self.permits(sender, op)).and_then(|()| match op {
+        let mut outcome = self.pieces.admit(op).and_then(|()| self.permits(sender, op)).and_then(|()| match op {
             Op::Do(action) if self.pieces.are_on() && action.has_range() => {
                 self.begin(Task::Action(Execution::new(action, self.revision())), at)
             }
+            Op::Large(action) => {
+                self.begin(Task::Action(Execution::unlimited(action.without_returns(), self.revision())), at)
+            }
             Op::Do(action) => {
                 let (before, places) = (self.revision(), self.places());
+                cost::check(action, &self.history, before)?;
                 let done = self.check(action, before).map(|()| self.run(action, before))?;
                 let changes = usize::try_from(self.places() - places).unwrap_or(0);
                 self.pieces.spend(changes * CHANGE_WORK + (op.weight_bytes() + done.bytes()) / 1024);
@@ -93,8 +102,11 @@ impl Keys {
             }
             Op::Revoke { lease } if self.leases.has(*lease) => self.begin(Task::EndLease(*lease), at),
             Op::Revoke { .. } => Err(Refusal::NoLease),
-            Op::Renew { lease } if self.pieces.is_ending(*lease) => Ok(Outcome::Renewed { ttl_s: 0 }),
-            Op::Renew { lease } => Ok(Outcome::Renewed { ttl_s: self.leases.renew(*lease, at.now_ms) }),
+            Op::Renew { lease } => Ok(Outcome::Renewed { ttl_s: self.renew(*lease, at) }),
+            Op::RenewAll { leases } => {
+                Ok(Outcome::RenewedAll { ttls_s: leases.iter().map(|lease| self.renew(*lease, at)).collect() })
+            }
+            Op::Outage { .. } => Ok(Outcome::OutageNoted),
             Op::Lease { lease } => Ok(Outcome::Lease(self.lease(*lease))),
             Op::Leases => Ok(self.all_leases()),
             Op::Auth(change) => {
@@ -112,10 +124,26 @@ impl Keys {
             }
             Op::LeaseTime { lease } => Ok(Outcome::Lease(self.lease_time(*lease))),
         });
-        if self.pieces.are_on() {
-            self.history.encode_changes();
-        }
+        self.leave_values(&mut outcome);
+        self.end_entry();
         Reply { revision: self.revision(), outcome }
+    }
+
+    /// Makes the reply to a log entry the same on all replicas.
+    pub(crate) fn leave_values(&self, outcome: &mut Result<Outcome, Refusal>) {
+        if let (Ok(Outcome::Done(done)), true) = (outcome, self.history.has_format_4) {
+            done.for_each_key(&mut KeyValue::leave_value);
+        }
+    }
+
+    fn end_entry(&mut self) {
+        if self.history.has_format_4 {
+            self.leases.count_leaders();
+        }
+    }
+
+    fn renew(&mut self, lease: LeaseId, at: At) -> i64 {
+        if self.pieces.is_ending(lease) { 0 } else { self.leases.renew(lease, at.now_ms) }
     }
 
     /// Checks that the sender may execute an operation, and that no alarm forbids it.
@@ -133,9 +161,7 @@ impl Keys {
             self.end_leases(self.numbers().leases_from_ms, at);
             self.clean();
         }
-        if self.pieces.are_on() {
-            self.history.encode_changes();
-        }
+        self.end_entry();
     }
 
     fn clean(&mut self) {
@@ -159,34 +185,19 @@ impl Keys {
     pub fn leader_changed(&mut self) {
         if self.leases.due_ms().is_some() {
             self.change_numbers(|numbers| numbers.has_new_leader = true);
+            self.leases.leader_changed();
         }
     }
 
     /// See [`raftdeck_machine::Service::set_skipped`].
     pub fn set_skipped(&mut self, skipped: Skipped) {
-        self.leases.skipped = skipped;
+        (self.leases.skipped, self.history.has_format_4) = (skipped, true);
     }
 
     fn begin_leases(&mut self, at: At) {
         if self.numbers().has_new_leader {
-            let steady_ms = self.leases.skipped.to_steady(at.now_ms);
+            let steady_ms = self.leases.clock().to_steady(at.now_ms);
             self.change_numbers(|numbers| (numbers.has_new_leader, numbers.leases_from_ms) = (false, steady_ms));
-        }
-    }
-
-    /// What the leader does with an operation before it is in the log.
-    pub fn admit(&self, op: &Op) -> Admission {
-        let (bytes, leases) = (self.history.bytes, self.leases.table.len());
-        match op.split().1 {
-            Op::Grant { .. } if leases >= LEASES_MAX => {
-                Admission::Full(format!("there are {leases} leases, the limit is {LEASES_MAX}"))
-            }
-            op if op.adds() && bytes >= BYTES_MAX => {
-                let (has, limit) = (bytes >> 20, BYTES_MAX >> 20);
-                let how = "delete keys, then compact";
-                Admission::Full(format!("keys and their history take {has} MB, the limit is {limit} MB; {how}"))
-            }
-            _ => Admission::Propose,
         }
     }
 
@@ -201,38 +212,52 @@ impl Keys {
         if is_large { Err(Refusal::TooCostly) } else { Ok(()) }
     }
 
-    /// The limit that is reached, if there is one.
-    pub fn full(&self) -> Option<String> {
-        match self.admit(&Op::Grant { lease: LeaseId::NONE, ttl_s: 1 }) {
-            Admission::Full(why) => Some(why),
-            Admission::Propose | Admission::Nothing => None,
-        }
+    /// Why the store takes no more keys with this limit, if it does not.
+    pub fn full(&self, bytes_max: u64) -> Option<String> {
+        let [has, limit] = [self.bytes(), bytes_max].map(|bytes| bytes / 1_000_000);
+        (self.bytes() >= bytes_max && !self.awaits_next_revision()).then(|| {
+            format!(
+                "keys and their history take {has} MB, the limit is {limit} MB (store_mb); delete keys, then compact"
+            )
+        })
     }
 
-    /// Checks all that may be wrong with an action, before any part of it runs. `now` is the revision.
+    /// Checks what may be wrong with an action but its cost, before any part of it runs. `now` is the revision.
     fn check(&self, action: &Action, now: i64) -> Result<(), Refusal> {
-        cost::check(action, &self.history, now)?;
-        self.check_part(action, now)
+        let mut unreadable = Ok(());
+        self.check_part(action, now, matches!(action, Action::Txn(_)), &mut unreadable).and(unreadable)
     }
 
-    fn check_part(&self, action: &Action, now: i64) -> Result<(), Refusal> {
+    /// A put that cannot be done is named before a read that is `unreadable`.
+    fn check_part(
+        &self,
+        action: &Action,
+        now: i64,
+        is_txn: bool,
+        unreadable: &mut Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
         match action {
-            Action::Range(range) => self.is_readable(range.revision),
-            Action::Put(put) => self.check_put(put),
+            Action::Range(range) => {
+                *unreadable = unreadable.and(self.is_readable(range.revision));
+                if self.history.has_format_4 { Ok(()) } else { *unreadable }
+            }
+            Action::Put(put) => self.check_put(put, is_txn),
             Action::Delete(_) => Ok(()),
             Action::Txn(txn) => {
                 let succeeds = txn.succeeds(&self.history, now);
-                txn.branch(succeeds).iter().try_for_each(|action| self.check_part(action, now))
+                txn.branch(succeeds).iter().try_for_each(|action| self.check_part(action, now, is_txn, unreadable))
             }
         }
     }
 
-    pub(crate) fn check_put(&self, put: &Put) -> Result<(), Refusal> {
-        if put.lease != LeaseId::NONE && !self.leases.has(put.lease) {
-            return Err(Refusal::NoLease);
+    pub(crate) fn check_put(&self, put: &Put, is_in_txn: bool) -> Result<(), Refusal> {
+        let lacks_lease = put.lease != LeaseId::NONE && !self.leases.has(put.lease);
+        let lacks_key = (put.keeps_value || put.keeps_lease) && self.history.newest(&put.key).is_none();
+        match () {
+            () if lacks_key && (!lacks_lease || is_in_txn && self.history.has_format_4) => Err(Refusal::NoKey),
+            () if lacks_lease => Err(Refusal::NoLease),
+            () => Ok(()),
         }
-        let needs_key = put.keeps_value || put.keeps_lease;
-        if needs_key && self.history.newest(&put.key).is_none() { Err(Refusal::NoKey) } else { Ok(()) }
     }
 
     pub(crate) fn is_readable(&self, revision: i64) -> Result<(), Refusal> {
@@ -271,7 +296,8 @@ impl Keys {
         let kept = |keeps: bool| old.filter(|_| keeps);
         let change = KeyValue {
             key: put.key.clone(),
-            value: kept(put.keeps_value).map_or(&put.value, |old| &old.value).clone(),
+            value: kept(put.keeps_value).map_or(&put.value, KeyValue::deciding_value).clone(),
+            absent_bytes: 0,
             created: old.map_or(revision, |old| old.created),
             modified: revision,
             version: old.map_or(1, |old| old.version + 1),
@@ -308,6 +334,12 @@ impl Keys {
     /// Sets the newest revision that readers see.
     pub(crate) fn show_revision(&mut self, revision: i64) {
         self.change_numbers(|numbers| numbers.revision = revision);
+    }
+
+    /// Completes a store that has got the changes of another one.
+    pub(crate) fn begin_at(&mut self, revision: i64, compacted: i64, auth: Auth) {
+        self.change_numbers(|numbers| (numbers.revision, numbers.compacted) = (revision, compacted));
+        self.restrictions.set_auth(auth);
     }
 
     fn compact(&mut self, revision: i64) -> Result<Outcome, Refusal> {
@@ -412,6 +444,11 @@ impl Keys {
         Ok(self.history.read(span, revision).take(limit).cloned().collect())
     }
 
+    /// The deletions that a revision made in a range.
+    pub fn deleted_by(&self, span: &Span, revision: i64) -> Vec<KeyValue> {
+        self.history.deleted_by(span, revision).cloned().collect()
+    }
+
     pub fn auth(&self) -> &Auth {
         &self.restrictions.get().auth
     }
@@ -453,34 +490,34 @@ impl Keys {
     /// The revision of the change that has so many others after it, if there are as many.
     pub fn revision_before(&self, changes: u64) -> Option<i64> {
         let place = self.numbers().places.checked_sub(changes)?;
-        self.history.changes.after(&place).next().map(|(_, change)| change.modified)
+        self.history.changes.after(place).next().map(|(_, change)| change.modified)
     }
 
     /// Whether the history is compacted as far as it can be, and has deleted values that only the next revision frees.
     pub fn awaits_next_revision(&self) -> bool {
         let Numbers { revision, compacted, places, .. } = self.numbers();
-        compacted == revision && self.history.changes.get(&places).is_some_and(KeyValue::is_deleted)
+        compacted == revision && self.history.changes.get(places).is_some_and(KeyValue::is_deleted)
     }
 
-    /// [`Keys::bytes`] with the leases.
+    /// The memory that keys, their history and leases take, roughly.
     pub fn memory_bytes(&self) -> u64 {
         const LEASE_BYTES: u64 = 200;
-        self.bytes() + self.leases.table.len() as u64 * LEASE_BYTES
+        self.bytes() - self.absent_bytes() + self.leases.table.len() as u64 * LEASE_BYTES
     }
 
-    /// The memory that keys and their history take, roughly.
+    /// The same when all values are on disk that may be.
+    pub fn least_memory_bytes(&self) -> u64 {
+        self.memory_bytes() - self.history.changes.warm_bytes()
+    }
+
+    /// The part of [`Keys::bytes`] that is only on disk.
+    pub fn absent_bytes(&self) -> u64 {
+        self.history.changes.absent_bytes()
+    }
+
+    /// The size of the keys and their history: the same on all replicas.
     pub fn bytes(&self) -> u64 {
         self.history.bytes
-    }
-
-    /// A hash of a range as of a revision: the same on all replicas, whatever they have cleaned up. It is the wrapping sum of
-    /// the hashes of its parts.
-    ///
-    /// # Errors
-    /// The revision cannot be read.
-    pub fn content_hash(&self, span: &Span, revision: i64) -> Result<u64, Refusal> {
-        self.is_readable(revision)?;
-        Ok(self.history.read(span, revision).map(digest).fold(0, u64::wrapping_add))
     }
 
     /// A lease with its keys. An operation in flight may have changed some of them.
@@ -510,27 +547,37 @@ impl Keys {
     }
 
     /// Every table: schema, writing, snapshots and restoring follow from this list.
-    pub fn tables(&mut self) -> [&mut dyn Persisted; 6] {
+    pub fn tables(&mut self) -> [&mut dyn Persisted; 8] {
         let Self { history, leases, pieces, numbers, restrictions, .. } = self;
-        [history, &mut leases.table, numbers, &mut restrictions.table, &mut pieces.table, &mut pieces.replies]
+        [
+            &mut history.changes,
+            &mut leases.table,
+            numbers,
+            &mut restrictions.table,
+            &mut pieces.table,
+            &mut pieces.replies,
+            &mut leases.pauses,
+            &mut history.values,
+        ]
     }
 
     /// Completes a store whose tables have been loaded.
     pub fn restore(&mut self) {
         self.history.restore();
         let keys = self.history.read(&Span::prefix(""), i64::MAX);
-        self.leases.restore(keys.map(|key| (key.lease, key.key.clone())));
+        self.leases.restore(keys.filter(|key| key.lease != LeaseId::NONE).map(|key| (key.lease, key.key.clone())));
     }
 
     /// The share of the store in the state hash: 0 if it was never used.
     pub fn digest(&self) -> u64 {
         let tables = [
-            self.history.changes.digest(),
+            self.history.changes.digest(&self.history.values),
             self.leases.table.digest(),
             self.numbers.digest(),
             self.restrictions.table.digest(),
             self.pieces.table.digest(),
             self.pieces.replies.digest(),
+            self.leases.pauses.digest(),
         ];
         tables.into_iter().fold(0, u64::wrapping_add)
     }

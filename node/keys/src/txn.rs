@@ -45,6 +45,16 @@ pub enum Target {
 }
 
 impl Txn {
+    /// Those of its reads, at any depth.
+    pub fn revisions_below_0(&mut self) -> Vec<&mut i64> {
+        let actions = self.success.iter_mut().chain(&mut self.failure);
+        Vec::from_iter(actions.flat_map(|action| match action {
+            Action::Range(range) if range.revision < 0 => vec![&mut range.revision],
+            Action::Txn(txn) => txn.revisions_below_0(),
+            _ => Vec::new(),
+        }))
+    }
+
     /// Whether all comparisons hold as of a revision. Those of a transaction inside another one look at the keys before both.
     pub(crate) fn succeeds(&self, history: &History, revision: i64) -> bool {
         self.compares.iter().all(|compare| compare.holds(history, revision))
@@ -76,7 +86,7 @@ impl Compare {
             Target::Created(revision) => key.created.cmp(revision),
             Target::Modified(revision) => key.modified.cmp(revision),
             Target::Lease(lease) => key.lease.0.cmp(lease),
-            Target::Value(value) => key.value.cmp(value),
+            Target::Value(value) => key.deciding_value().cmp(value),
         };
         match self.relation {
             Relation::Equal => found == Ordering::Equal,

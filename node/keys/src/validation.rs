@@ -1,19 +1,18 @@
 //! Checks of requests that need no look at the keys.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use crate::{
     Action, Op, Put, Refusal, Span, Txn,
-    limits::{TTL_MAX_S, TXN_ACTIONS_MAX, TXN_PARTS_MAX},
+    limits::{TTL_MAX_S, TXN_PARTS_MAX},
 };
 
 impl Op {
-    /// Checks the request against the limits.
-    pub fn validate(&self) -> Result<(), Refusal> {
+    /// Checks the request against the limits. `actions_max` is for the comparisons, or a branch, of a transaction with those inside it.
+    pub fn validate(&self, actions_max: usize) -> Result<(), Refusal> {
         match self {
-            Self::Do(action) if action.parts() > TXN_PARTS_MAX => Err(Refusal::TooManyActions),
-            Self::Do(action) => {
-                action.validate(TXN_ACTIONS_MAX)?;
+            Self::Do(action) | Self::Large(action) => {
+                action.validate(actions_max)?;
                 if let Action::Txn(txn) = action { txn.touches_once() } else { Ok(()) }
             }
             Self::Grant { ttl_s, .. } if *ttl_s > TTL_MAX_S => Err(Refusal::LeaseTooLong),
@@ -23,6 +22,11 @@ impl Op {
 }
 
 impl Action {
+    /// Whether it is too much for one step, although it names only single keys.
+    pub fn has_many_parts(&self) -> bool {
+        self.parts() > TXN_PARTS_MAX
+    }
+
     fn parts(&self) -> usize {
         let Self::Txn(txn) = self else { return 1 };
         1 + txn.compares.len() + txn.actions().map(Self::parts).sum::<usize>()
@@ -62,7 +66,7 @@ impl Txn {
         self.actions().try_for_each(|action| action.validate(left))
     }
 
-    /// Checks that no key is put twice, or put and deleted.
+    /// Checks that no key is put twice, or put and deleted. A key may be put after a delete of all keys from some key on.
     fn touches_once(&self) -> Result<(), Refusal> {
         Touched::by(&self.success)?;
         Touched::by(&self.failure).map(drop)
@@ -72,7 +76,8 @@ impl Txn {
 /// What a list of actions may change.
 #[derive(Default)]
 struct Touched<'a> {
-    put: BTreeSet<&'a [u8]>,
+    /// Each with whether the key must exist.
+    put: BTreeMap<&'a [u8], bool>,
     deleted: Vec<&'a Span>,
 }
 
@@ -82,12 +87,18 @@ impl<'a> Touched<'a> {
         for action in actions {
             all.add(match action {
                 Action::Range(_) => Touched::default(),
-                Action::Put(put) => Touched { put: BTreeSet::from([&put.key[..]]), deleted: Vec::new() },
-                Action::Delete(delete) => Touched { put: BTreeSet::new(), deleted: vec![&delete.span] },
+                Action::Put(put) => Touched {
+                    put: BTreeMap::from([(&put.key[..], put.keeps_value || put.keeps_lease)]),
+                    deleted: Vec::new(),
+                },
+                Action::Delete(delete) => Touched { put: BTreeMap::new(), deleted: vec![&delete.span] },
                 Action::Txn(txn) => {
                     // Only one of the branches runs, so both may touch the same key.
                     let [mut success, failure] = [Touched::by(&txn.success)?, Touched::by(&txn.failure)?];
-                    success.put.extend(failure.put);
+                    failure
+                        .put
+                        .into_iter()
+                        .for_each(|(key, must_exist)| *success.put.entry(key).or_default() |= must_exist);
                     success.deleted.extend(failure.deleted);
                     success
                 }
@@ -96,10 +107,19 @@ impl<'a> Touched<'a> {
         Ok(all)
     }
 
+    fn put_in(&self, span: &Span) -> impl Iterator<Item = bool> {
+        span.bounds()
+            .map(|bounds| self.put.range::<[u8], _>(bounds))
+            .into_iter()
+            .flatten()
+            .map(|(_, must_exist)| *must_exist)
+    }
+
     fn add(&mut self, other: Touched<'a>) -> Result<(), Refusal> {
-        let is_deleted = |deleted: &[&Span], key: &[u8]| deleted.iter().any(|span| span.contains(key));
-        let is_twice = other.put.iter().any(|key| self.put.contains(key) || is_deleted(&self.deleted, key))
-            || self.put.iter().any(|key| is_deleted(&other.deleted, key));
+        let is_put_again = |span: &&Span| other.put_in(span).any(|must_exist| must_exist || span.end != b"\0"[..]);
+        let is_twice = other.put.keys().any(|key| self.put.contains_key(key))
+            || !other.put.is_empty() && self.deleted.iter().any(is_put_again)
+            || other.deleted.iter().any(|span| self.put_in(span).next().is_some());
         self.put.extend(other.put);
         self.deleted.extend(other.deleted);
         if is_twice { Err(Refusal::DuplicateKey) } else { Ok(()) }

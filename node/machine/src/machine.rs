@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use bytes::Bytes;
+
 use crate::{
     At, Call, Command, DecodeError, LastCall, Meta as _, Operation as _, Persisted, Service, SessionCall, SessionId,
     SessionLimits, SessionRefusal, SessionReply, Skipped, TableChanges, Tracked,
@@ -228,6 +230,21 @@ impl<S: Service> Machine<S> {
         self.service.records_persisted(&changes.records);
     }
 
+    /// See [`Service::leave_to_disk`]. The changes must be durable.
+    pub fn leave_to_disk(&mut self, changes: &Changes<S>, warm_bytes: u64) {
+        self.service.leave_to_disk(&changes.records, warm_bytes);
+    }
+
+    /// See [`Service::absent`].
+    pub fn absent(&self, command: &Command<S::Op>) -> Vec<u64> {
+        command.calls.iter().flat_map(|call| self.service.absent(&call.op)).collect()
+    }
+
+    /// See [`Service::take_back`].
+    pub fn take_back(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
+        self.service.take_back(values, warm_bytes);
+    }
+
     /// Every persisted table.
     pub fn tables(&mut self) -> Vec<&mut dyn Persisted> {
         let mut tables = self.service.tables();
@@ -239,15 +256,27 @@ impl<S: Service> Machine<S> {
     /// Completes a new machine whose [`Machine::tables`] have been loaded. It is then the machine that wrote them,
     /// after entry `applied`.
     pub fn restore(
-        mut self,
+        self,
         applied: u64,
         meta: &S::Meta,
         records: S::Records,
     ) -> Result<Self, RestoreError<S::RestoreError>> {
+        self.restore_with(applied, meta, |service| service.restore(meta, records))
+    }
+
+    /// As [`Machine::restore`], for records that do not fit into memory at once: `complete` gives them to the service.
+    pub fn restore_with(
+        mut self,
+        applied: u64,
+        meta: &S::Meta,
+        complete: impl FnOnce(&mut S) -> Result<(), S::RestoreError>,
+    ) -> Result<Self, RestoreError<S::RestoreError>> {
         self.applied = applied;
         self.now_ms = meta.now_ms();
-        self.service.set_skipped(self.skipped().unwrap_or_default());
-        self.service.restore(meta, records).map_err(RestoreError::Service)?;
+        if let Some(skipped) = self.skipped() {
+            self.service.set_skipped(skipped);
+        }
+        complete(&mut self.service).map_err(RestoreError::Service)?;
         self.sessions.restore();
         for (&session, entry) in self.sessions.table.iter() {
             if let Some(last) = &entry.last {

@@ -2,6 +2,7 @@
 
 use std::{error::Error, fmt};
 
+use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{DecodeError, Operation, Persisted, SessionId, SessionRefusal, Skipped};
@@ -87,6 +88,17 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
 
     /// Records that these records are durable. Those that are not needed in memory may be dropped.
     fn records_persisted(&mut self, records: &Self::Records);
+
+    /// Lets such records leave memory in part, although they are still in use, until the whole ones take at most `warm_bytes`.
+    fn leave_to_disk(&mut self, _records: &Self::Records, _warm_bytes: u64) {}
+
+    /// The numbers of the values that have left memory, and must be back before an entry with this operation is applied.
+    fn absent(&self, _op: &Self::Op) -> Vec<u64> {
+        Vec::new()
+    }
+
+    /// Takes back such values. Others first leave memory until they take at most `warm_bytes`.
+    fn take_back(&mut self, _values: &[(u64, Bytes)], _warm_bytes: u64) {}
 
     fn meta(&self, now_ms: u64, state_hash: u64) -> Self::Meta;
 

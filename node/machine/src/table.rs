@@ -84,6 +84,11 @@ pub trait Persisted {
     /// Takes the changes since the last call.
     fn take_changes(&mut self) -> TableChanges;
 
+    /// Whether a start reads it. If not, the service asks for single rows ([`Service::absent`](crate::Service::absent)).
+    fn is_loaded(&self) -> bool {
+        true
+    }
+
     /// Adds a row that was read.
     fn load(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError>;
 

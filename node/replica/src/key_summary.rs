@@ -25,6 +25,29 @@ const SEARCHED_BYTES_MAX: usize = 400;
 /// Most bytes of a key or a value that a row has unchanged.
 const WHOLE_BYTES_MAX: usize = 4096;
 
+/// Most bytes of values that are read from disk for one summary or search.
+const READ_BYTES_MAX: usize = 1 << 20;
+
+/// The places of the absent values that a search from a key on, or else a summary, would show.
+#[must_use]
+pub fn absent_values(keys: &Keys, search_from: Option<Bytes>) -> Vec<u64> {
+    if keys.absent_bytes() == 0 {
+        return Vec::new();
+    }
+    let of_locks = places(keys).unwrap_or_default();
+    let most = if search_from.is_some() { LOOKED_AT_MAX } else { ROWS_MAX + of_locks.len() };
+    let others = keys.all_from(search_from.unwrap_or_default()).take(LOOKED_AT_MAX).filter_map(|(_, key)| key);
+    let absent = others.take(most).chain(of_locks.iter().take(ROWS_MAX).map(|place| &place.key));
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for key in absent.filter(|key| key.is_absent()) {
+        if bytes < READ_BYTES_MAX {
+            bytes += key.value_bytes();
+            found.extend(keys.stored_as(key).map(|(place, _)| place));
+        }
+    }
+    found
+}
+
 /// Summarizes a store. Its node has so many `watchers`, and the first of them watch `watched`.
 #[must_use]
 pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u64) -> KeysSummary {
@@ -84,7 +107,9 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
     let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
     let mut looked_at = 0;
     for (name, key) in keys.all_from(request.from.clone()).take_while(|_| !request.without_keys) {
-        if looked_at >= LOOKED_AT_MAX || found.keys.len() == ROWS_MAX {
+        // The next call reads an absent value.
+        let is_unread = looked_at > 0 && key.is_some_and(KeyValue::is_absent);
+        if looked_at >= LOOKED_AT_MAX || found.keys.len() == ROWS_MAX || is_unread {
             found.next = name.clone();
             break;
         }
@@ -94,7 +119,8 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
         // A long key counts as several.
         looked_at += (texts[0].len() + texts[1].len()) / KEY_BYTES_MAX;
         if has_words(&[&texts[0], &texts[1]]) {
-            let (whole_key, whole_value) = (whole(name).unwrap_or_default(), whole(&key.value));
+            let (whole_key, whole_value) =
+                (whole(name).unwrap_or_default(), whole(&key.value).filter(|_| !key.is_absent()));
             found.keys.push(KeyRow { whole_key, whole_value, ..key_row(key) });
         }
     }
@@ -137,7 +163,7 @@ fn lock_row(Place { lock, key, lease }: &Place<'_>, ahead: usize, now_ms: u64) -
         lock: excerpt(lock, KEY_BYTES_MAX),
         holds: ahead < lock_limit(&key.value),
         token: key.created,
-        client: excerpt(&key.value, VALUE_BYTES_MAX),
+        client: value_text(key),
         lease: lease.id.0,
         left_s: left_s(*lease, now_ms),
         whole_key: Bytes::new(),
@@ -145,8 +171,12 @@ fn lock_row(Place { lock, key, lease }: &Place<'_>, ahead: usize, now_ms: u64) -
 }
 
 fn key_row(key: &KeyValue) -> KeyRow {
-    let (value, modified, lease) = (excerpt(&key.value, VALUE_BYTES_MAX), key.modified, key.lease.0);
+    let (value, modified, lease) = (value_text(key), key.modified, key.lease.0);
     KeyRow { key: excerpt(&key.key, KEY_BYTES_MAX), value, modified, lease, ..KeyRow::default() }
+}
+
+fn value_text(key: &KeyValue) -> String {
+    if key.is_absent() { format!("({} bytes)", key.absent_bytes) } else { excerpt(&key.value, VALUE_BYTES_MAX) }
 }
 
 fn lease_row(lease: LeaseRef<'_>, now_ms: u64) -> LeaseRow {

@@ -92,6 +92,8 @@ pub enum Violation {
     /// A job was released although its parent had not ended in a way that lets it run.
     #[error("job {child} was released at {index}, although job {parent} had not ended as it must")]
     RanEarly { child: JobId, parent: JobId, index: Index },
+    #[error("job {child} did not get the result of job {parent}")]
+    WrongResult { child: JobId, parent: JobId },
     /// A worker got a job of a paused queue.
     #[error("job {job} was claimed at {index}, although its queue was paused at {pause} and not resumed")]
     ClaimedPaused { job: JobId, index: Index, pause: Index },

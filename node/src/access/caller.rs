@@ -46,6 +46,8 @@ pub(crate) struct Caller {
     pub(crate) address: Option<SocketAddr>,
     /// What a client of etcd has got for its password. The keys of its group decide whether it is valid.
     pub(crate) login_token: Option<Arc<str>>,
+    /// Whether it came to the port for clients of etcd, with TLS.
+    pub(super) is_at_etcd_port: bool,
     /// `None` without TLS.
     checks: Option<Arc<Checks>>,
     proof: Proof,
@@ -96,6 +98,7 @@ impl Caller {
             principal,
             address,
             login_token: None,
+            is_at_etcd_port: false,
             checks,
             proof: Proof::Connection,
             quota: None,
@@ -151,8 +154,30 @@ impl Caller {
         Ok(Entered { _call: caller.take(Resource::Calls, 1)?, _connection: caller.take_connection()?, caller })
     }
 
+    /// Whether nothing but etcd's authentication lets this caller in. Each service of etcd must then find it among the users.
+    pub(crate) fn must_be_etcd_user(&self) -> bool {
+        matches!(self.principal, Principal::Unknown | Principal::OfEtcd { is_trusted: false, .. })
+    }
+
+    /// Whether a caller without a role may make a call, because the services of etcd check it.
+    fn is_left_to_etcd(&self, path: &str) -> bool {
+        let Some(checks) = self.checks.as_ref().filter(|_| self.is_at_etcd_port) else { return false };
+        let is_checked = || permissions::is_of_etcd(path) && checks.handle.key_auth().is_enabled;
+        match self.principal {
+            Principal::OfEtcd { is_trusted: true, .. } => permissions::is_of_etcd(path) || path == "/metrics",
+            Principal::OfEtcd { .. } => is_checked(),
+            Principal::Unknown => {
+                (self.login_token.is_some() || path == "/etcdserverpb.Auth/Authenticate") && is_checked()
+            }
+            _ => false,
+        }
+    }
+
     /// Checks that the caller may make a call.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
+        if self.is_left_to_etcd(path) {
+            return Ok(());
+        }
         self.logged(self.principal.check(path))?;
         if let Some(checks) = self.checks.as_ref().filter(|_| self.principal.user().is_some())
             && checks.handle.replica_state().borrow().applied == 0
@@ -221,7 +246,7 @@ impl Caller {
         let Some(checks) = &self.checks else { return Ok(caller) };
         let (name, proof) = match (&self.principal, headers.get(http::header::AUTHORIZATION)) {
             (Principal::Client { name, .. }, _) => (&**name, Proof::Certificate),
-            (Principal::Unknown, Some(header)) => {
+            (Principal::Unknown, Some(header)) if !(self.is_at_etcd_port && caller.login_token.is_some()) => {
                 let token = header.to_str().ok().and_then(token::parse);
                 let (name, hash) =
                     token.ok_or_else(|| Status::unauthenticated("expected a token of the form USER.SECRET"))?;

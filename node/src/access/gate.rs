@@ -18,17 +18,24 @@ pub(crate) struct Gate {
     tls: Option<(Arc<Tls>, Arc<Checks>)>,
     /// Only nodes may connect.
     is_for_nodes: bool,
+    /// Users of etcd may connect, too.
+    is_for_etcd: bool,
 }
 
 impl Gate {
     /// The gate of the api listener.
     pub(crate) fn for_clients(tls: Option<Arc<Tls>>, handles: &[Handle]) -> Gate {
-        Gate { tls: tls.map(|tls| (tls, Arc::new(Checks::new(handles)))), is_for_nodes: false }
+        Gate { tls: tls.map(|tls| (tls, Arc::new(Checks::new(handles)))), ..Gate::default() }
     }
 
     /// The gate of the peer listener.
     pub(crate) fn for_nodes(tls: Option<Arc<Tls>>, handles: &[Handle]) -> Gate {
         Gate { is_for_nodes: true, ..Gate::for_clients(tls, handles) }
+    }
+
+    /// The gate of the port for clients of etcd. Users have the same quotas at both.
+    pub(crate) fn for_etcd(&self) -> Gate {
+        Gate { is_for_etcd: true, ..self.clone() }
     }
 
     pub(crate) fn has_tls(&self) -> bool {
@@ -42,8 +49,8 @@ impl Gate {
             return Some((Stream::Plain(stream), Caller::new(Principal::Anybody, address, None)));
         };
         let admitted = async {
-            let stream = tls.accept(stream).await.map_err(|error| reason(&error))?;
-            let principal = tls.principal(&stream)?;
+            let (stream, principal) = tls.accept(stream, self.is_for_etcd).await.map_err(|error| reason(&error))?;
+            let principal = principal?;
             match principal {
                 Principal::Node(_) => {}
                 _ if self.is_for_nodes => return Err(format!("{principal} is not a node")),
@@ -53,7 +60,9 @@ impl Gate {
         };
         match admitted.await {
             Ok((stream, principal)) => {
-                Some((Stream::Tls(Box::new(stream)), Caller::new(principal, address, Some(Arc::clone(checks)))))
+                let mut caller = Caller::new(principal, address, Some(Arc::clone(checks)));
+                caller.is_at_etcd_port = self.is_for_etcd;
+                Some((Stream::Tls(Box::new(stream)), caller))
             }
             Err(why) => {
                 checks.refusals.log(address, &why);

@@ -84,13 +84,21 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/metrics" => READERS,
         // They say little, and the gateway checks the call that a request becomes.
         "/version" | "/health" | "/readyz" | "/livez" => return Some(Callers::All),
-        path if path.starts_with("/v3/") => return Some(Callers::All),
+        "/openapi.json" => return Some(Callers::All),
+        path if path.starts_with("/v3/") || path.starts_with("/v3beta/") || path.starts_with("/v1/") => {
+            return Some(Callers::All);
+        }
 
         "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo" => &Role::ALL,
         // It says only whether the node knows a leader, and probes have no certificates.
         "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => return Some(Callers::All),
         _ => return None,
     }))
+}
+
+pub(super) fn is_of_etcd(path: &str) -> bool {
+    ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."].iter().any(|service| path.starts_with(service))
+        && callers(path).is_some()
 }
 
 fn operation(path: &str) -> Option<Permission> {

@@ -16,6 +16,12 @@ pub(crate) enum Principal {
     /// A caller with TLS and without a certificate or token.
     Unknown,
     Node(NodeId),
+    /// At the port for clients of etcd, a certificate without a role. `name` is its common name.
+    OfEtcd {
+        name: Arc<str>,
+        /// Its authority may use all keys while etcd's authentication is off.
+        is_trusted: bool,
+    },
     Client {
         name: Arc<str>,
         role: Role,
@@ -29,7 +35,7 @@ impl Principal {
     fn role(&self) -> Option<Role> {
         match self {
             Principal::Anybody => Some(Role::Admin),
-            Principal::Unknown => None,
+            Principal::Unknown | Principal::OfEtcd { .. } => None,
             Principal::Node(_) => Some(Role::Worker),
             Principal::Client { role, .. } => Some(*role),
         }
@@ -41,7 +47,9 @@ impl Principal {
     /// The call is unknown, the caller is not authenticated, or its role or queues do not permit the call.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
         let Some(callers) = permissions::callers(path) else {
-            return Err(Status::unimplemented("this node does not know the call"));
+            let changes_members = path.starts_with("/etcdserverpb.Cluster/Member");
+            let advice = if changes_members { "; `raftdeck add` and `raftdeck remove` change the members" } else { "" };
+            return Err(Status::unimplemented(format!("this node does not know the call{advice}")));
         };
         let is_allowed = match callers {
             Callers::All => true,
@@ -54,6 +62,9 @@ impl Principal {
             _ if is_allowed && is_within_queues => Ok(()),
             _ if is_allowed => Err(self.beyond_queues(&format!("call {}", call()))),
             Principal::Unknown => Err(Status::unauthenticated("expected a client certificate or a token")),
+            Principal::OfEtcd { .. } => Err(Status::permission_denied(format!(
+                "{self} has no role: enable etcd's authentication, or name its authority in tls.etcd_authorities"
+            ))),
             _ => Err(Status::permission_denied(format!("{self} may not call {}: that needs {callers}", call()))),
         }
     }
@@ -61,6 +72,11 @@ impl Principal {
     /// The user name of a client, which owns the client's leases, sessions and idempotency keys.
     pub(crate) fn user(&self) -> Option<&Arc<str>> {
         if let Principal::Client { name, .. } = self { Some(name) } else { None }
+    }
+
+    /// The user of etcd as which it counts without a password.
+    pub(crate) fn certified_name(&self) -> Option<&str> {
+        if let Principal::Client { name, .. } | Principal::OfEtcd { name, .. } = self { Some(name) } else { None }
     }
 
     /// The queues that the principal is limited to, if it is.
@@ -86,6 +102,7 @@ impl Principal {
         match self {
             Principal::Anybody | Principal::Unknown => String::new(),
             Principal::Node(node) => node.to_string(),
+            Principal::OfEtcd { name, .. } => name.escape_debug().to_string(),
             Principal::Client { name, .. } => name.to_string(),
         }
     }
@@ -97,6 +114,7 @@ impl fmt::Display for Principal {
             Principal::Anybody => f.write_str("anybody"),
             Principal::Unknown => f.write_str("a caller without a certificate"),
             Principal::Node(node) => write!(f, "{node}"),
+            Principal::OfEtcd { name, .. } => write!(f, "the certificate of {name:?}"),
             Principal::Client { name, role, .. } => write!(f, "{name} ({role})"),
         }
     }

@@ -6,22 +6,24 @@
 use std::{
     fs, io,
     os::unix::fs::MetadataExt as _,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, RwLock},
     time::{Duration, SystemTime},
 };
 
+use raftdeck_etcd::certificates::{ClientCertificates, common_name};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     certificate::{Certificate, Files, provider},
     client::{ALPN, Credentials},
+    cluster::TlsSettings,
     identity::{Identity, Owner},
 };
 use rustls::{
     ServerConfig,
-    server::{NoServerSessionStorage, WebPkiClientVerifier},
+    server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::SingleCertAndKey,
-    version::TLS13,
+    version::{TLS12, TLS13},
 };
 use tokio::{net::TcpStream, task::spawn_blocking, time::interval};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
@@ -42,26 +44,44 @@ pub struct Tls {
     cluster: String,
     node: NodeId,
     files: Files,
-    server: RwLock<Arc<ServerConfig>>,
+    /// See [`TlsSettings::etcd_authorities`].
+    etcd_authorities: Option<PathBuf>,
+    etcd_allows_1_2: bool,
+    servers: RwLock<Servers>,
     credentials: Credentials,
     expires: RwLock<SystemTime>,
 }
 
+#[derive(Clone, Debug)]
+struct Servers {
+    own: Arc<ServerConfig>,
+    etcd: Arc<ServerConfig>,
+    etcd_clients: Arc<ClientCertificates>,
+}
+
 /// Changes whenever a file does.
-type Version = [Option<(u64, i64, i64)>; 3];
+type Version = [Option<(u64, i64, i64)>; 4];
 
 impl Tls {
     /// Reads the certificate of a node.
     ///
     /// # Errors
     /// Names the file, and what is wrong with it.
-    pub fn load(folder: &Path, cluster: &str, node: NodeId, name: &str) -> Result<Arc<Tls>, String> {
-        let files = Files::of_running_node(folder, name);
+    pub fn load(settings: &TlsSettings, cluster: &str, node: NodeId, name: &str) -> Result<Arc<Tls>, String> {
+        let files = Files::of_running_node(&settings.certificates, name);
+        let etcd_authorities = settings.etcd_authorities.as_ref().map(|file| settings.certificates.join(file));
         let certificate = Certificate::load_node(&files, cluster, node)?;
         Ok(Arc::new(Tls {
             cluster: cluster.to_owned(),
             node,
-            server: RwLock::new(server_config(&certificate)?),
+            servers: RwLock::new(Servers::new(
+                &certificate,
+                &files,
+                etcd_authorities.as_deref(),
+                settings.etcd_allow_1_2,
+            )?),
+            etcd_authorities,
+            etcd_allows_1_2: settings.etcd_allow_1_2,
             credentials: Credentials::new(&certificate),
             expires: RwLock::new(certificate.expires),
             files,
@@ -79,15 +99,29 @@ impl Tls {
         *self.expires.read().expect("no holder panics")
     }
 
-    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        let config = Arc::clone(&self.server.read().expect("no holder panics"));
-        TlsAcceptor::from(config).accept(stream).await
+    /// Makes the handshake, and returns the owner of the certificate that the caller has shown, or why it has none.
+    pub(super) async fn accept(
+        &self,
+        stream: TcpStream,
+        is_for_etcd: bool,
+    ) -> io::Result<(TlsStream<TcpStream>, Result<Principal, String>)> {
+        let Servers { own, etcd, etcd_clients } = self.servers.read().expect("no holder panics").clone();
+        let stream = TlsAcceptor::from(if is_for_etcd { etcd } else { own }).accept(stream).await?;
+        let principal = match stream.get_ref().1.peer_certificates() {
+            Some(chain @ [shown, ..]) if is_for_etcd => match Identity::of(shown) {
+                // Only the cluster's authorities can give a role.
+                Ok(identity) if etcd_clients.is_own(chain) => self.principal(identity),
+                _ => {
+                    Ok(Principal::OfEtcd { name: common_name(shown).into(), is_trusted: etcd_clients.is_named(chain) })
+                }
+            },
+            Some([shown, ..]) => Identity::of(shown).and_then(|identity| self.principal(identity)),
+            _ => Ok(Principal::Unknown),
+        };
+        Ok((stream, principal))
     }
 
-    /// The owner of the certificate that a caller has shown.
-    pub(super) fn principal(&self, stream: &TlsStream<TcpStream>) -> Result<Principal, String> {
-        let Some([shown, ..]) = stream.get_ref().1.peer_certificates() else { return Ok(Principal::Unknown) };
-        let identity = Identity::of(shown)?;
+    fn principal(&self, identity: Identity) -> Result<Principal, String> {
         if identity.cluster != self.cluster {
             return Err(format!("its certificate is for {identity}, and this is cluster {}", self.cluster));
         }
@@ -131,26 +165,45 @@ impl Tls {
 
     fn version(&self) -> Version {
         let Files { certificate, key, authorities } = &self.files;
-        [certificate, key, authorities].map(|path| {
-            let file = fs::metadata(path).ok()?;
+        [Some(certificate), Some(key), Some(authorities), self.etcd_authorities.as_ref()].map(|path| {
+            let file = fs::metadata(path?).ok()?;
             Some((file.ino(), file.mtime(), file.mtime_nsec()))
         })
     }
 
     fn read_again(&self) -> Result<(), String> {
         let certificate = Certificate::load_node(&self.files, &self.cluster, self.node)?;
-        *self.server.write().expect("no holder panics") = server_config(&certificate)?;
+        let servers = Servers::new(&certificate, &self.files, self.etcd_authorities.as_deref(), self.etcd_allows_1_2)?;
+        *self.servers.write().expect("no holder panics") = servers;
         self.credentials.replace(&certificate);
         *self.expires.write().expect("no holder panics") = certificate.expires;
         Ok(())
     }
 }
 
-fn server_config(certificate: &Certificate) -> Result<Arc<ServerConfig>, String> {
-    // A caller without a certificate may have a token, or ask for the health of the node.
-    let clients = WebPkiClientVerifier::builder_with_provider(certificate.authorities(), provider());
-    let clients = clients.allow_unauthenticated().build().map_err(|error| error.to_string())?;
-    let config = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]);
+impl Servers {
+    fn new(
+        certificate: &Certificate,
+        files: &Files,
+        etcd_authorities: Option<&Path>,
+        etcd_allows_1_2: bool,
+    ) -> Result<Servers, String> {
+        // A caller without a certificate may have a token, or ask for the health of the node.
+        let clients = WebPkiClientVerifier::builder_with_provider(certificate.authorities(), provider());
+        let clients = clients.allow_unauthenticated().build().map_err(|error| error.to_string())?;
+        let etcd_clients = Arc::new(ClientCertificates::read(&files.authorities, etcd_authorities)?);
+        let etcd = server_config(certificate, etcd_clients.clone(), etcd_allows_1_2)?;
+        Ok(Servers { own: server_config(certificate, clients, false)?, etcd, etcd_clients })
+    }
+}
+
+fn server_config(
+    certificate: &Certificate,
+    clients: Arc<dyn ClientCertVerifier>,
+    allows_1_2: bool,
+) -> Result<Arc<ServerConfig>, String> {
+    let versions = if allows_1_2 { &[&TLS13, &TLS12][..] } else { &[&TLS13][..] };
+    let config = ServerConfig::builder_with_provider(provider()).with_protocol_versions(versions);
     let config = config.map_err(|error| error.to_string())?.with_client_cert_verifier(clients);
     let mut config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.key())));
     config.alpn_protocols = vec![ALPN.to_vec(), b"http/1.1".to_vec()];

@@ -36,9 +36,10 @@ use crate::{
 pub(crate) use self::jobs::service::GroupParts;
 pub use self::state_db::StateDb;
 
-/// Serves the api listener. When `stop` is true, it accepts no more calls, and ends with the last one.
+/// Serves the api listener, and that for HTTP. When `stop` is true, it accepts no more calls, and ends with the last one.
 pub(crate) async fn serve(
     listener: TcpListener,
+    http: Option<TcpListener>,
     groups: Arc<[GroupParts]>,
     client: Client,
     gate: Gate,
@@ -52,6 +53,9 @@ pub(crate) async fn serve(
     let service = |group| first.in_group(group).expect("the group exists");
     for group in GroupId::all(groups.len()).skip(1) {
         tokio::spawn(service(group).send_forever());
+    }
+    if let Some(http) = http {
+        tokio::spawn(jobs::http::serve(http, first.clone(), gate.clone(), stop.clone()));
     }
     if groups.len() > 2 {
         tokio::spawn(first.clone().trim_forever());

@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use raftdeck_replica::storage::{Files, StateStore};
-use tokio_rusqlite::Connection;
+
+use super::jobs::payloads::ReadAhead;
+use crate::runtime::state_thread::StateThread;
 
 /// The state database, for reads.
 #[derive(Clone, Debug)]
 pub struct StateDb {
     /// The thread that has it open.
-    pub thread: Connection,
+    pub thread: StateThread,
     /// Its queries.
     pub store: StateStore,
     /// The directory that it is in.
     pub files: Arc<dyn Files>,
+    pub(crate) ahead: Arc<ReadAhead>,
 }

@@ -27,6 +27,7 @@ pub(crate) struct Ports {
     pub(crate) peer: TcpListener,
     pub(crate) metrics: Option<TcpListener>,
     pub(crate) etcd: Option<TcpListener>,
+    pub(crate) http: Option<TcpListener>,
 }
 
 impl Ports {
@@ -41,13 +42,14 @@ impl Ports {
             None => Ok(None),
         };
         // Side by side, because each lookup may be slow.
-        let (api, peer, metrics, etcd) = tokio::join!(
+        let (api, peer, metrics, etcd, http) = tokio::join!(
             bind("api", &node.api, node.listen_api),
             bind("peer", &node.peer, node.listen_peer),
             bind_if("metrics", node.metrics.map(Address::from), None),
             bind_if("etcd", node.etcd.clone(), node.listen_etcd),
+            bind_if("http", node.http.clone(), node.listen_http),
         );
-        Ok(Ports { api: api?, peer: peer?, metrics: metrics?, etcd: etcd? })
+        Ok(Ports { api: api?, peer: peer?, metrics: metrics?, etcd: etcd?, http: http? })
     }
 
     /// The name by which a port is to be reached, and the loopback address that it was bound to instead.
@@ -67,6 +69,7 @@ impl fmt::Display for Ports {
             ("api", Some(&self.api)),
             ("peer", Some(&self.peer)),
             ("etcd", self.etcd.as_ref()),
+            ("http", self.http.as_ref()),
             ("metrics", self.metrics.as_ref()),
         ];
         let bound = ports.into_iter().filter_map(|(what, port)| Some(format!("{what} {}", port?.local_addr().ok()?)));

@@ -22,6 +22,7 @@ use raftdeck_shared::{
     system,
 };
 use tokio::{
+    runtime::Builder,
     signal::unix::{SignalKind, signal},
     sync::watch,
 };
@@ -146,8 +147,7 @@ impl Which {
     }
 }
 
-/// Runs the replica and all network traffic on one thread, because passing each message to another thread would cost a
-/// wake-up. The log and the state database have a thread each.
+/// Runs a command of `raftdeck-node`, and ends the process.
 #[tokio::main(flavor = "current_thread")]
 pub async fn main() {
     let matches = parser().get_matches();
@@ -220,7 +220,15 @@ async fn start(run: Run, given: &[Given]) -> anyhow::Result<()> {
     raftdeck_host::telemetry::traces::start(&node.name)?;
     let (stop, stops) = watch::channel(false);
     tokio::spawn(wait_for_signal(stop)?);
-    Ok(node::run(Options { cluster, node, data: run.data }, stops).await?)
+    let threads = cluster.cpu.threads();
+    let running = node::run(Options { cluster, node, data: run.data }, stops);
+    if threads == 1 {
+        // No message then costs the wake-up of another thread.
+        return Ok(running.await?);
+    }
+    // Each group and each connection is a task, which any of the threads runs. They end with the process.
+    let runtime = Builder::new_multi_thread().worker_threads(threads).thread_name("worker").enable_all().build()?;
+    Ok(Box::leak(Box::new(runtime)).spawn(running).await??)
 }
 
 /// Logs to stderr, and to `file` if given. `RUST_LOG` sets the level, also for each target: `info,raftdeck=debug`.

@@ -23,7 +23,7 @@ use raftdeck_host::{
     faults::Faults,
     resources::{
         free_space::{self, FreeSpace},
-        memory::Budget,
+        memory::{Budget, Taken},
     },
     telemetry::observer::Observer,
 };
@@ -53,7 +53,7 @@ use crate::{
         ports::{BindError, Ports},
         transport::{self, Links, Me, Outbox, Receiver, UnknownStreams},
     },
-    runtime::{controller, disk::Disk, driver::Driver, log_writer::LogWriter, setup::Setup},
+    runtime::{controller, disk::Disk, driver::Driver, log_writer::LogWriter, setup::Setup, state_thread::StateThread},
     status::{
         metrics::{self, Source},
         problems,
@@ -120,8 +120,8 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     // The ports come first: if one is in use, the disk is not touched.
     let ports = Ports::open(&cluster, &node).await?;
     let (bound, loopback_name) = (ports.to_string(), ports.loopback_name(&node));
-    let Ports { api: api_listener, peer: peer_listener, metrics: metrics_listener, etcd: etcd_listener } = ports;
-    let tls = cluster.tls.as_ref().map(|tls| Tls::load(&tls.certificates, &cluster.cluster_id, node.id, &node.name));
+    let Ports { api: api_listener, peer: peer_listener, metrics: metrics_listener, etcd: etcd_listener, http } = ports;
+    let tls = cluster.tls.as_ref().map(|tls| Tls::load(tls, &cluster.cluster_id, node.id, &node.name));
     let tls = tls.transpose().map_err(NodeError::Certificate)?;
     let credentials = tls.as_ref().map(|tls| tls.credentials().forwarded_by("")).unwrap_or_default();
     let own_api = api_listener.local_addr().map_or_else(|_| node.api.to_string(), |address| address.to_string());
@@ -222,9 +222,9 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let (stop_api, api_stops) = watch::channel(false);
     let gate = Gate::for_clients(tls.clone(), &handles);
     if let Some(listener) = etcd_listener {
-        tokio::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate.clone(), api_stops.clone()));
+        tokio::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate.for_etcd(), api_stops.clone()));
     }
-    let mut api_service = tokio::spawn(api::serve(api_listener, groups.into(), client, gate, api_stops));
+    let mut api_service = tokio::spawn(api::serve(api_listener, http, groups.into(), client, gate, api_stops));
     let mut executor = tokio::spawn(raftdeck_executor::run(
         node.clone(),
         Arc::new(own_client(&cluster, node.id, own_api, credentials)?),
@@ -299,8 +299,8 @@ fn assemble_groups(
     let (count, joins) = (groups.len(), joins || groups[0].found.joins);
     let storage = membership::storage_id(&context.storage_id).expect("the storage makes its own ids");
     let (node, started, standing) = (context.node, context.started.into(), context.standing.clone());
-    let setup =
-        Arc::new(Setup { cluster: Arc::clone(cluster), node, storage, started, budget: context.budget, standing });
+    let (budget, taken) = (context.budget, Taken::new(count));
+    let setup = Arc::new(Setup { cluster: Arc::clone(cluster), node, storage, started, budget, taken, standing });
     let directory: Arc<dyn Files> = Arc::new(directory.clone());
     let stored = groups[0].machine.service().placement.clone();
     let first_table = match stored.table() {
@@ -327,14 +327,18 @@ fn assemble_groups(
             group,
             log: Arc::clone(log),
             directory: Arc::clone(&directory),
-            state: state.into(),
+            state: StateThread::new(state),
             state_store,
             files: Arc::new(GroupFiles { files: Arc::clone(&directory), group }),
             free_space: Arc::clone(&context.free_space),
             latencies: Arc::clone(latencies),
         };
-        let state_db =
-            StateDb { thread: disk.state.clone(), store: disk.state_store.clone(), files: Arc::clone(&disk.files) };
+        let state_db = StateDb {
+            thread: disk.state.clone(),
+            store: disk.state_store.clone(),
+            files: Arc::clone(&disk.files),
+            ahead: Arc::default(),
+        };
         let watched = (Arc::clone(&context.observer), Arc::clone(faults));
         let driver =
             Driver::new(replica, inbox, disk, outbox.clone(), watched, Arc::clone(&setup), context.table.clone());

@@ -18,6 +18,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use raftdeck_host::{
     clock::wall_ms,
     faults::Faults,
@@ -27,7 +28,7 @@ use raftdeck_placement::{Epoch, Steward, Table};
 use raftdeck_raft::{GroupId, Index, NodeId, RoleKind, Term, Write};
 use raftdeck_replica::{
     group::{Effects, Guard, Input, Op, Refused, Replica, Ticket, founding::Standing, recovery::Order},
-    storage::StorageError,
+    storage::{StateStore, StorageError},
 };
 use raftdeck_shared::wire::{ClockCompared, observation::What};
 use tokio::{
@@ -38,13 +39,13 @@ use tokio::{
 use tracing::{error, info, warn};
 
 use super::{
-    disk::{Disk, Persisting, Writing},
+    disk::{Disk, Fetched, Persisting, Writing},
     setup::Setup,
     snapshots::Snapshots,
     ticks::Ticks,
 };
 use crate::{
-    handle::{Control, FromPeer, Inbox, Proposal, ReplicaState, Request, SharedTable, Waiter},
+    handle::{Control, FromPeer, Inbox, Proposal, Query, ReplicaState, Request, SharedTable, Waiter},
     net::transport::Outbox,
 };
 
@@ -118,8 +119,8 @@ pub struct Driver {
     known_second_copy: bool,
     /// The memory that each node has for the jobs and keys of all its replicas.
     state_bytes: BTreeMap<NodeId, u64>,
-    /// That of the table by which it was last divided.
-    shared_in: Option<Epoch>,
+    /// The table by which it was last divided, and what the other groups took then.
+    shared_in: (Option<Epoch>, u64),
 }
 
 impl Driver {
@@ -136,12 +137,13 @@ impl Driver {
         let (cluster, persisted) = (Arc::clone(&setup.cluster), Index(replica.machine().applied()));
         let [tick, sleep] = [cluster.timing.tick_ms, cluster.timing.election_min_ms].map(Duration::from_millis);
         let snapshots = Snapshots::new(&disk);
+        inbox.state_db.get_or_init(|| disk.state.clone());
         inbox.users.send_replace(replica.machine().service().users.clone());
         inbox.key_auth.send_replace(replica.machine().service().keys.auth().clone());
         Driver {
             steward: setup.steward(disk.group),
             state_bytes: [(setup.node, setup.budget.state_bytes)].into(),
-            shared_in: None,
+            shared_in: (None, 0),
             placed_at: Instant::now(),
             setup,
             table,
@@ -157,7 +159,7 @@ impl Driver {
             callers: HashMap::new(),
             control_callers: HashMap::new(),
             last_ticket: 0,
-            guard: Guard::new(cluster.handlers.keys().cloned()),
+            guard: Guard::new(cluster.handlers.keys().cloned(), &cluster.keys),
             deferred: Vec::new(),
             leaderless_since: None,
             collected: Vec::new(),
@@ -183,7 +185,7 @@ impl Driver {
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) -> Result<(), StorageError> {
         let mut ticks = Ticks::new(self.setup.started, self.setup.cluster.timing.tick_ms);
         let (mut writing, mut persisting): (Option<Writing>, Option<Persisting>) = (None, None);
-        let mut snapshotting = None;
+        let (mut snapshotting, mut fetching) = (None, None);
         let mut inputs = Vec::with_capacity(ROUND_MAX);
         inputs.push(Input::StatePersisted(self.persisted));
         let mut stops = stop.clone();
@@ -210,9 +212,13 @@ impl Driver {
                     let done = self.snapshots.done(done?);
                     if let Some(Input::SnapshotInstalled(meta, _)) = &done {
                         self.persisted = meta.start.index;
+                        // No query may see the old state beside the new database.
+                        self.round(inputs.drain(..).chain(done));
+                    } else {
+                        inputs.extend(done);
                     }
-                    inputs.extend(done);
                 }
+                fetched = finished(&mut fetching) => self.take_fetched(fetched).await?,
                 () = ticks.wait(sleep_ticks) => {}
                 Some(message) = self.inbox.peers.recv() => self.hear(message, &mut inputs),
                 Some(request) = self.inbox.requests.recv() => self.take(request, &mut inputs),
@@ -252,6 +258,12 @@ impl Driver {
                 }
                 snapshotting = self.snapshots.begin(persisting.is_some(), &self.replica);
             }
+            // What is read for a state that is about to be replaced says nothing about the next one.
+            if self.replica.awaited().is_empty() || self.snapshots.is_installing() {
+                fetching = None;
+            } else if fetching.is_none() {
+                fetching = Some(self.disk.fetch(self.replica.awaited().to_vec()));
+            }
             let may_persist = persisting.is_none() && !self.snapshots.is_installing();
             let pause = if self.is_idle() { IDLE_PERSIST_EVERY } else { PERSIST_EVERY };
             if may_persist && self.persisted_at.elapsed() >= pause {
@@ -267,6 +279,24 @@ impl Driver {
             complete(snapshotting).await
         };
         timeout(STATE_WRITTEN_WITHIN, rest).await.unwrap_or(Ok(()))
+    }
+
+    /// Gives the replica the values that its next entry waits for.
+    async fn take_fetched(&mut self, (places, found): Fetched) -> Result<(), StorageError> {
+        let values = found.map(|found| Vec::from_iter(found.into_iter().map(|(place, change)| (place, change.value))));
+        if values.as_ref().is_ok_and(|values| self.replica.take_awaited(&places, values)) {
+            self.round([]); // At once, because a query could push the values out again.
+            return Ok(());
+        }
+        let files = Arc::clone(&self.disk.files);
+        self.disk.state.call(move |conn| StateStore::lacks_value(conn, &*files, values.err())).await
+    }
+
+    fn answer(&mut self, values: &[(u64, Bytes)], query: Query) {
+        if !values.is_empty() {
+            self.replica.keep_values(values);
+        }
+        query(&self.replica, self.persisted);
     }
 
     fn now_ms(&self) -> u64 {
@@ -311,7 +341,7 @@ impl Driver {
                 _ = stop.wait_for(|stop| *stop) => return,
                 _ = changed.changed() => {}
                 Some(request) = self.inbox.requests.recv() => match request {
-                    Request::Query(query) => query(&self.replica, self.persisted),
+                    Request::Query(values, query) => self.answer(&values, query),
                     later => self.defer(later),
                 },
             }
@@ -338,7 +368,7 @@ impl Driver {
         match request {
             Request::Do(_, caller) => caller.answer(Err(refused())),
             Request::Control(_, answer) => drop(answer.send(Err(refused()))), // The caller may have given up.
-            Request::Query(query) => query(&self.replica, self.persisted),
+            Request::Query(values, query) => self.answer(&values, query),
         }
     }
 
@@ -398,7 +428,7 @@ impl Driver {
         }
         while inputs.len() < ROUND_MAX {
             let Ok(request) = self.inbox.requests.try_recv() else { break };
-            let looked = matches!(request, Request::Query(_));
+            let looked = matches!(request, Request::Query(..));
             self.take(request, inputs);
             if looked {
                 break;
@@ -436,7 +466,7 @@ impl Driver {
                 });
                 self.control_callers.insert(ticket, answer);
             }
-            Request::Query(query) => query(&self.replica, self.persisted),
+            Request::Query(values, query) => self.answer(&values, query),
         }
     }
 
@@ -502,17 +532,6 @@ impl Driver {
         }
         self.snapshots.extend(snapshots);
         self.outbox.send(self.disk.group, send);
-        for (ticket, reply) in replies {
-            self.observer.counts.ended(&reply);
-            if let Some(caller) = self.callers.remove(&ticket) {
-                caller.answer(reply);
-            }
-        }
-        for (ticket, answer) in answers {
-            if let Some(caller) = self.control_callers.remove(&ticket) {
-                let _ = caller.send(answer); // The caller may have given up.
-            }
-        }
         self.observer.record_events(self.replica.group(), self.tick, events);
         let raft = self.replica.raft();
         let role = raft.role();
@@ -551,12 +570,24 @@ impl Driver {
         };
         self.inbox.replica_state.send_if_modified(|known| {
             if replica_state.leader.is_some() && known.leader != replica_state.leader {
-                self.observer.counts.leader_changed();
+                self.observer.counts.leader_changed(self.disk.group);
             }
             std::mem::replace(known, replica_state) != replica_state
         });
         let revision = self.replica.machine().service().keys.revision();
         self.inbox.revision.send_if_modified(|known| std::mem::replace(known, revision) != revision);
+        // Last, because a caller on another thread may read the state at once.
+        for (ticket, reply) in replies {
+            self.observer.counts.ended(&reply);
+            if let Some(caller) = self.callers.remove(&ticket) {
+                caller.answer(reply);
+            }
+        }
+        for (ticket, answer) in answers {
+            if let Some(caller) = self.control_callers.remove(&ticket) {
+                let _ = caller.send(answer); // The caller may have given up.
+            }
+        }
     }
 }
 

@@ -6,4 +6,5 @@ pub mod driver;
 pub(crate) mod log_writer;
 pub(crate) mod setup;
 pub(crate) mod snapshots;
+pub(crate) mod state_thread;
 pub(crate) mod ticks;

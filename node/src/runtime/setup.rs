@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use raftdeck_host::{clock::wall_ms, resources::memory::Budget};
+use raftdeck_host::{
+    clock::wall_ms,
+    resources::memory::{Budget, Taken},
+};
 use raftdeck_placement::Steward;
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, StorageId};
 use raftdeck_replica::group::{Machine, Replica, Retention, founding::Standing};
@@ -16,6 +19,7 @@ pub(crate) struct Setup {
     pub(crate) storage: StorageId,
     pub(crate) started: Instant,
     pub(crate) budget: Budget,
+    pub(crate) taken: Taken,
     /// The driver of group 1 publishes it.
     pub(crate) standing: watch::Sender<Standing>,
 }

@@ -15,10 +15,9 @@ use raftdeck_replica::{
     },
 };
 use raftdeck_shared::wire::MB;
-use tokio_rusqlite::Connection;
 use tracing::{info, warn};
 
-use super::disk::Disk;
+use super::{disk::Disk, state_thread::StateThread};
 
 /// Most tasks that wait. Beyond it, requests to read a chunk are dropped: the follower asks again.
 const WAITING_MAX: usize = 64;
@@ -42,7 +41,7 @@ pub(crate) enum Done {
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     files: Arc<dyn Files>,
-    state: Connection,
+    state: StateThread,
     store: StateStore,
     free_space: Arc<FreeSpace>,
     waiting: VecDeque<SnapshotTask>,
@@ -150,7 +149,7 @@ impl Snapshots {
     }
 }
 
-async fn take(files: Arc<dyn Files>, state: Connection, free_space: Arc<FreeSpace>) -> Result<Done, StorageError> {
+async fn take(files: Arc<dyn Files>, state: StateThread, free_space: Arc<FreeSpace>) -> Result<Done, StorageError> {
     let bytes = files.size(STATE).ok().flatten().unwrap_or_default();
     if !free_space.has_room_for(bytes) {
         warn!("no disk space for a snapshot of {} MB: {}", bytes / MB, free_space.now());
@@ -159,7 +158,7 @@ async fn take(files: Arc<dyn Files>, state: Connection, free_space: Arc<FreeSpac
     }
     let started = tokio::time::Instant::now();
     let copied = Arc::clone(&files);
-    let made = match state.call(move |conn| snapshot::copy(conn, &*copied)).await.map_err(StorageError::from) {
+    let made = match state.copy(move |conn, between| snapshot::copy(conn, &*copied, between)).await {
         Ok(()) => blocking(move || snapshot::seal(&*files, snapshot::CHUNK_BYTES)).await,
         Err(error) => Err(error),
     };
@@ -204,7 +203,7 @@ async fn receive(files: Arc<dyn Files>, free_space: Arc<FreeSpace>, meta: Snapsh
 
 async fn install(
     files: Arc<dyn Files>,
-    state: Connection,
+    state: StateThread,
     store: StateStore,
     meta: SnapshotMeta,
 ) -> Result<Done, StorageError> {

@@ -135,6 +135,13 @@ impl Cluster {
         cluster.created_with(&options)
     }
 
+    /// Starts nodes that serve jobs over HTTP, with these further options of `up`.
+    pub fn with_http(options: &str) -> Cluster {
+        let cluster = Cluster::empty();
+        let options = format!("{options} --http-port {}", cluster.ports.http());
+        cluster.created_with(&options)
+    }
+
     fn created_with(mut self, options: &str) -> Cluster {
         self.run(&format!("up --bg --base-port {} {options}", self.ports.base()));
         self.reload();

@@ -19,6 +19,7 @@ const RUN: u16 = 50;
 
 /// Where the ports of each kind start in a block. `--base-port` puts the peer ports 100 above, and `--etcd-port` takes steps of 10.
 const ETCD: u16 = 10;
+const HTTP: u16 = 135;
 const PEER: u16 = 100;
 const METRICS: u16 = 120;
 
@@ -60,6 +61,12 @@ impl Ports {
     #[must_use]
     pub fn etcd(&self) -> u16 {
         self.base + ETCD
+    }
+
+    /// The value for `--http-port`.
+    #[must_use]
+    pub fn http(&self) -> u16 {
+        self.base + HTTP
     }
 
     /// The API address of a node. Ids start at 1.

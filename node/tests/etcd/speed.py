@@ -5,15 +5,14 @@ import argparse
 import json
 import os
 import subprocess
-import tempfile
 from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
-from http.client import HTTPConnection
+from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
-from local import started, wait
+import reference
+from local import healthy, started, wait
 
 PORT = 12379
 ADDRESSES = [f"127.0.0.1:{PORT + 10 * index}" for index in range(3)]
@@ -42,26 +41,8 @@ def raftdeck(binaries: Path) -> Iterator[list[int]]:
 @contextmanager
 def etcd() -> Iterator[list[int]]:
     """Runs an empty cluster, and yields its process ids."""
-    peers = {f"n{index + 1}": f"http://127.0.0.1:{PORT + 10 * index + 1}" for index in range(3)}
-    with tempfile.TemporaryDirectory(prefix="etcd-") as folder, ExitStack() as stack:
-        pids = []
-        for (name, peer), address in zip(peers.items(), ADDRESSES):
-            command = ["etcd", "--name", name, "--initial-cluster", ",".join(map("=".join, peers.items()))]
-            command += ["--listen-client-urls", f"http://{address}", "--advertise-client-urls", f"http://{address}"]
-            command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
-            node = stack.enter_context(subprocess.Popen(command, cwd=folder, stderr=subprocess.DEVNULL))
-            stack.callback(node.kill)
-            pids.append(node.pid)
-        yield pids
-
-
-def healthy(address: str) -> bool:
-    try:
-        connection = HTTPConnection(address, timeout=5)
-        connection.request("GET", "/health")
-        return connection.getresponse().status == 200
-    except OSError:
-        return False
+    with reference.started(PORT) as cluster:
+        yield [member.pid for member in cluster.members.values()]
 
 
 def build() -> Path:

@@ -7,9 +7,7 @@ What really happened is taken from a read at every revision, which must agree wi
 import argparse
 import asyncio
 import itertools
-import os
 import sys
-import tempfile
 import time
 from collections import Counter
 from contextlib import suppress
@@ -17,25 +15,11 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-os.environ["GRPC_VERBOSITY"] = "NONE"  # Broken connections are expected.
-os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
-
-import grpc
-from grpc_tools import protoc
-
 from laws import Event, Response, Value, Watch, violations
 from local import Cluster, started
+from stubs import grpc, pb, services
 
-PROTO = Path(__file__).resolve().parents[3] / "proto/etcd"
-
-with tempfile.TemporaryDirectory(prefix="raftdeck-stubs-") as _folder:
-    if protoc.main(["protoc", f"-I{PROTO}", f"--python_out={_folder}", f"--grpc_python_out={_folder}", "rpc.proto"]):
-        sys.exit(f"cannot make stubs from {PROTO}")
-    sys.path.insert(0, _folder)
-    import rpc_pb2 as pb
-    from rpc_pb2_grpc import KVStub, WatchStub
-
-    sys.path.remove(_folder)
+KVStub, WatchStub = services.KVStub, services.WatchStub
 
 KEYS = [f"{prefix}/{number}".encode() for prefix in "abc" for number in range(4)]
 SPANS = [(b"a", b"d"), (b"a/", b"a0"), (b"b/1", b"c/2"), (b"c/3", b"")]

@@ -76,9 +76,9 @@ class Cluster:
             new = [jobs.NewJob(handler="bench", queue=f"q{n % queues}", payload=b"%200d" % n) for n in numbers]
             await self.call(jobs.SubmitBulkRequest(jobs=new))
 
-    async def complete(self) -> int:
+    async def complete(self, most: int = BULK) -> int:
         """Claims and completes one bulk of jobs. Returns how many there were."""
-        claim = jobs.ClaimRequest(worker="scale", handlers=["bench"], max_jobs=BULK, lease_ms=60_000)
+        claim = jobs.ClaimRequest(worker="scale", handlers=["bench"], max_jobs=most, lease_ms=60_000)
         acks = [{"lease": {"job": job.id, "token": job.token}} for job in (await self.call(claim)).jobs]
         if acks:
             await self.call(jobs.AckRequest(acks=acks))
@@ -140,7 +140,7 @@ async def waiting(cluster: Cluster) -> None:
 
     async def print_memory() -> None:
         nodes = (await cluster.run("status"))["nodes"]
-        print("bytes per job, without the payload:", [(resident(node) - empty) // count - len(PAYLOAD) for node in nodes])
+        print("bytes per job:", [(resident(node) - empty) // count for node in nodes])
 
     await cluster.up("--nodes", 3)
     count, empty = 1_000_000, resident(await cluster.leader())
@@ -152,6 +152,83 @@ async def waiting(cluster: Cluster) -> None:
     await cluster.run("down")
     await timed("start of three nodes", "up", "--bg")
     await print_memory()
+
+
+async def backlog(cluster: Cluster, count: int, size: int) -> None:
+    """Fills a backlog under a budget of 2 GB, refills a node that has lost its disk, and drains it. No election may happen."""
+    each = min(BULK, (2 << 20) // size)
+    waits: list[float] = []
+    # Payloads that do not compress.
+    bulk = jobs.SubmitBulkRequest(jobs=[jobs.NewJob(handler="bench", payload=os.urandom(size)) for _ in range(each)])
+
+    async def rate(what: str, total: int, step: Callable[[], Awaitable[int]]) -> float:
+        left, begun = total, time.monotonic()
+
+        async def repeat() -> None:
+            nonlocal left
+            while left > 0:
+                left -= each
+                missing = each - await step()
+                left += missing
+
+        await asyncio.gather(*(repeat() for _ in range(4)))
+        seconds, nodes = time.monotonic() - begun, (await cluster.run("status"))["nodes"]
+        memory = [resident(node) // 10**6 for node in nodes]
+        print(f"{what}: {total} jobs in {seconds:.0f} s, {total / seconds:.0f} a second; {memory} MB", flush=True)
+        return total / seconds
+
+    async def submit() -> int:
+        """Tries again as the libraries do: a node refuses jobs while its state database is far behind."""
+        begun = time.monotonic()
+        while True:
+            try:
+                reply = await cluster.call(bulk)
+                waits.append(time.monotonic() - begun)
+                return len(reply.jobs)
+            except Failed as failed:
+                if time.monotonic() > begun + 180:
+                    raise
+                cluster.failures[failed.code] += 1
+                await asyncio.sleep(0.2)
+
+    async def live() -> int:
+        await submit()
+        return await cluster.complete(each)
+
+    async def is_refilled() -> bool:
+        with contextlib.suppress(subprocess.CalledProcessError):  # `status` fails while a node is missing.
+            return all((node.get("applied") or 0) >= applied for node in (await cluster.run("status"))["nodes"])
+        return False
+
+    os.environ["RAFTDECK_MEMORY_BUDGET_MB"] = "2000"
+    await cluster.up("--nodes", 3)
+    leader = await cluster.leader()
+    life = await rate("life in an empty queue", count // 25, live)
+    await rate("filled", count, submit)
+    terms = (await cluster.leader())["term"] - leader["term"]
+    print(f"the longest submit took {max(waits):.1f} s; {terms} new terms", flush=True)
+    lost = next(node for node in (await cluster.run("status"))["nodes"] if node["name"] != leader["name"])
+    os.kill(lost["pid"], signal.SIGKILL)
+    await asyncio.sleep(2)
+    shutil.rmtree(cluster.folder / lost["name"])
+    begun, applied = time.monotonic(), (await cluster.leader())["applied"]
+    await cluster.run("up", "--bg")
+    while not await is_refilled():
+        assert time.monotonic() - begun < 1200, "the node is not refilled"
+        await asyncio.sleep(2)
+    print(f"refilled in {time.monotonic() - begun:.0f} s", flush=True)
+    drained = await rate("drained", count, lambda: cluster.complete(each))
+    elections = (await cluster.leader())["term"] - leader["term"]
+    print(f"draining is {drained / life:.2f} of job life; {elections} elections; failures: {dict(cluster.failures)}")
+    assert elections == 0, "the leader was disturbed"
+
+
+async def many(cluster: Cluster) -> None:
+    await backlog(cluster, 10_000_000, 200)
+
+
+async def large(cluster: Cluster) -> None:
+    await backlog(cluster, 500_000, 16 << 10)
 
 
 async def stops(cluster: Cluster) -> None:
@@ -284,7 +361,7 @@ async def backup(cluster: Cluster) -> None:
 
 
 async def memory(cluster: Cluster) -> None:
-    """Fills nodes that have 1 GB of address space. They must refuse jobs before they run out of it."""
+    """Fills nodes that have 1 GB of address space. They must take jobs of that size, or refuse them, and stay up."""
     up = [cluster.program, "--dir", cluster.folder, "up", "--bg", "--nodes", "3"]
     subprocess.run(["prlimit", "--as=1000000000", *up], capture_output=True, check=True)
     await cluster.up()
@@ -297,7 +374,8 @@ async def memory(cluster: Cluster) -> None:
 
 
 def main() -> None:
-    runs = {run.__name__: run for run in (retention, waiting, stops, lists, observers, crowd, backup, memory)}
+    known = (retention, waiting, many, large, stops, lists, observers, crowd, backup, memory)
+    runs = {run.__name__: run for run in known}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("run", choices=runs)
     parser.add_argument("--bin", type=Path, default=Path("target/release"), help="the folder with raftdeck")

@@ -24,7 +24,7 @@ fn open(home: &Home, cluster_id: &str, node: u64) -> Result<Opened, StorageError
 /// The bytes of a backup file, as a node sends them and a client writes them.
 fn backup_of(home: &Home, opened: &Opened) -> (BackupHeader, Vec<u8>) {
     let files = Directory::open(&home.data()).unwrap();
-    backup::copy(&opened.state, &files).unwrap();
+    backup::copy(&opened.state, &files, &|| ()).unwrap();
     let (sealed, header) = backup::seal(&files).unwrap();
     let mut file = backup::preface(&header);
     let mut at = 0;
@@ -52,8 +52,11 @@ fn a_backup_that_is_foreign_truncated_or_damaged_is_refused() {
     of_format_1[15] = 1;
     assert_eq!(backup::read(&of_format_1[..], |_, _, _| Ok(())).unwrap(), std::slice::from_ref(&header));
 
-    assert_eq!(error_of(b""), "it is not a backup of Raftdeck");
-    assert_eq!(error_of(&fs::read(home.data().join("state.db")).unwrap()), "it is not a backup of Raftdeck");
+    assert_eq!(error_of(b""), "it is not a backup of Raftdeck, nor a snapshot of etcd");
+    assert_eq!(
+        error_of(&fs::read(home.data().join("state.db")).unwrap()),
+        "it is not a backup of Raftdeck, nor a snapshot of etcd"
+    );
     let (start, bytes) = (file.len() - header.bytes as usize, header.bytes);
     assert_eq!(error_of(&file[..20]), "it is truncated: its header is incomplete");
     assert_eq!(error_of(&file[..start - 1]), "it is truncated: its header is incomplete");

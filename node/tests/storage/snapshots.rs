@@ -30,7 +30,7 @@ pub(crate) fn taken(until: u64) -> (Home, Opened, Source, SnapshotMeta) {
     opened.state.execute("create table ballast (bytes blob)", []).unwrap();
     opened.state.execute("insert into ballast values (randomblob(3000000))", []).unwrap();
     let files = Directory::open(&home.data()).unwrap();
-    snapshot::copy(&opened.state, &files).unwrap();
+    snapshot::copy(&opened.state, &files, &|| ()).unwrap();
     persist(&mut opened, until + 5, 9);
     let sealed = snapshot::seal(&files, snapshot::CHUNK_BYTES).unwrap();
     assert_eq!(sealed.id.index.0, until, "the snapshot has the index at which the copy started");
@@ -148,7 +148,7 @@ fn a_copy_with_a_corrupt_record_is_not_sent() {
     // A finished job, which the state machine does not keep in memory.
     opened.state.execute("insert into finished values (1000, 5, 'default', 'echo', x'00', 1)", []).unwrap();
     let files = Directory::open(&home.data()).unwrap();
-    snapshot::copy(&opened.state, &files).unwrap();
+    snapshot::copy(&opened.state, &files, &|| ()).unwrap();
     assert!(snapshot::seal(&files, snapshot::CHUNK_BYTES).is_err());
 }
 
@@ -163,10 +163,10 @@ fn a_copy_that_lacks_a_finished_job_is_not_sent() {
         let (home, mut opened) = with_entries(0);
         finish_jobs(&mut opened, 3);
         let files = Directory::open(&home.data()).unwrap();
-        snapshot::copy(&opened.state, &files).unwrap();
+        snapshot::copy(&opened.state, &files, &|| ()).unwrap();
         snapshot::seal(&files, snapshot::CHUNK_BYTES).unwrap();
         assert_eq!(opened.state.execute(lost, []).unwrap(), 1);
-        snapshot::copy(&opened.state, &files).unwrap();
+        snapshot::copy(&opened.state, &files, &|| ()).unwrap();
         assert!(snapshot::seal(&files, snapshot::CHUNK_BYTES).is_err(), "{lost}");
     }
 }
@@ -197,7 +197,7 @@ fn a_snapshot_without_paused_queues_is_installed() {
     persist(&mut opened, 40, 9);
     opened.state.execute("drop table paused", []).unwrap();
     let files = Directory::open(&home.data()).unwrap();
-    snapshot::copy(&opened.state, &files).unwrap();
+    snapshot::copy(&opened.state, &files, &|| ()).unwrap();
     let sealed = snapshot::seal(&files, snapshot::CHUNK_BYTES).unwrap();
     let meta = SnapshotMeta { start: start(40, 9), bytes: sealed.bytes, checksum: sealed.id.checksum };
     let source = Source { files, sealed };

@@ -3,9 +3,10 @@
 from . import jobs_pb2 as wire
 from .async_client import AsyncClient
 from .client import Client, Error, NotDone, Refused, Unknown
-from .worker import Discard, Interrupted, Job, Snooze, Worker
+from .lock import Lock, LockLost
+from .worker import Discard, Interrupted, Job, Parent, Snooze, Worker
 
 __all__ = [
-    "AsyncClient", "Client", "Discard", "Error", "Interrupted", "Job", "NotDone", "Refused", "Snooze", "Unknown",
-    "Worker", "wire",
+    "AsyncClient", "Client", "Discard", "Error", "Interrupted", "Job", "Lock", "LockLost", "NotDone", "Parent",
+    "Refused", "Snooze", "Unknown", "Worker", "wire",
 ]  # fmt: skip

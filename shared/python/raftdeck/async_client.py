@@ -40,8 +40,10 @@ class AsyncClient:
         cert: str | Path | None = None,
         key: str | Path | None = None,
         token: str | None = None,
+        token_file: str | Path | None = None,
     ) -> None:
-        self.client = Client(addresses, ca=ca, cert=cert, key=key, token=token)
+        self.client = Client(addresses, ca=ca, cert=cert, key=key, token=token, token_file=token_file)
+        self.lock = self.client.lock  # for `async with`
         self._threads = PerProcess(lambda: ThreadPoolExecutor(CALLS_MAX, "raftdeck"))
 
     async def __aenter__(self) -> Self:
@@ -66,18 +68,29 @@ class AsyncClient:
     call = _awaitable(Client.call)
     close = _awaitable(Client.close)
     submit = _awaitable(Client.submit)
+    submit_bulk = _awaitable(Client.submit_bulk)
     get = _awaitable(Client.get)
     cancel = _awaitable(Client.cancel)
+    terminate = _awaitable(Client.terminate)
+    suspend = _awaitable(Client.suspend)
+    unsuspend = _awaitable(Client.unsuspend)
     retry = _awaitable(Client.retry)
     jobs = _awaitable(Client.jobs)
+    count = _awaitable(Client.count)
+    purge = _awaitable(Client.purge)
+    delete = _awaitable(Client.delete)
     event = _awaitable(Client.event)
     pause = _awaitable(Client.pause)
     resume = _awaitable(Client.resume)
     workers = _awaitable(Client.workers)
+    quiet = _awaitable(Client.quiet)
     set_schedule = _awaitable(Client.set_schedule)
     schedules = _awaitable(Client.schedules)
+    schedule = _awaitable(Client.schedule)
+    backfill = _awaitable(Client.backfill)
     pause_schedule = _awaitable(Client.pause_schedule)
     resume_schedule = _awaitable(Client.resume_schedule)
     remove_schedule = _awaitable(Client.remove_schedule)
     set_limits = _awaitable(Client.set_limits)
     limits = _awaitable(Client.limits)
+    waits = _awaitable(Client.waits)

@@ -1,144 +1,37 @@
-"""The client of a cluster: it finds the leader and follows it.
+"""The client: a method for each thing that can be done to jobs, queues, workers, schedules and locks."""
 
-Laws:
-- each call ends by its deadline;
-- an operation is never done twice: all attempts at it are the same call of one session, and no two processes share one;
-- an operation that may have been done raises `Unknown`, never `NotDone` or `Refused`.
-"""
-
-import copy
-import random
-import threading
 import time
-from collections.abc import Iterable
-from datetime import timedelta
-from pathlib import Path
-from typing import Any, Self
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime, timedelta
+from itertools import islice
+from typing import Any
 
-import grpc
-from google.protobuf.message import Message
 from grpc import StatusCode as Code
 
-from . import groups
 from . import jobs_pb2 as wire
-from .forks import PerProcess, may_use_grpcio
-from .plain_grpc import Connections
-from .values import Value, new_job
+from .caller import PAUSE as PAUSE
+from .caller import TIMEOUT as TIMEOUT
+from .caller import Caller, _left
+from .caller import Error as Error
+from .caller import NotDone as NotDone
+from .caller import Refused as Refused
+from .caller import Unknown as Unknown
+from .lock import Lock
+from .values import Value, duration_ms, job_state, new_job, time_ms
 from .values import to_bytes as to_bytes
-
-# All times are in seconds.
-TIMEOUT = 10.0
-ATTEMPT_MAX = 2.0  # before another node is asked; it doubles for a node that has missed it
-PAUSE = 0.04  # between attempts
-PAUSE_FULL = 0.2  # between attempts at a cluster that is full
 
 PAGE_MAX = 1000  # jobs
 
-METHODS = {method.input_type.name: method for method in wire.DESCRIPTOR.services_by_name["Jobs"].methods}
 FINISHED = {wire.JOB_STATE_COMPLETED, wire.JOB_STATE_CANCELLED, wire.JOB_STATE_DISCARDED}
 
-# The attempt may have been done.
-UNDECIDED = {Code.UNAVAILABLE, Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.CANCELLED, Code.INTERNAL}
-# The node refused without a look at the session, so an earlier attempt may still have been done.
-NOT_ADMITTED = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED}
-# gRPC says only in words that it had no connection. If these change, `NotDone` becomes `Unknown`, which is safe.
-NEVER_SENT = ("failed to connect to all addresses", "errors resolving", "DNS resolution failed")
 
-OPTIONS = [
-    ("grpc.enable_retries", 0),  # The client must know of every attempt.
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.max_reconnect_backoff_ms", 1000),
-    ("grpc.max_receive_message_length", -1),
-]
-
-
-class Error(Exception):
-    """A request has failed."""
-
-
-class NotDone(Error):
-    """Nothing was done: the request reached no node that could decide it."""
-
-
-class Refused(Error):
-    """Nothing was done: a node decided against the request."""
-
-    def __init__(self, code: Code, message: str) -> None:
-        super().__init__(message)
-        self.code = code
-
-    def __reduce__(self) -> tuple[type[Self], tuple[Code, str]]:
-        """A process pool pickles the errors of its children."""
-        return type(self), (self.code, str(self))
-
-
-class Unknown(Error):
-    """The request was sent and no reply came: it may have been done, or may be done later."""
-
-
-class Client:
+class Client(Caller):
     """Submits and manages jobs. Threads may share a client, and so may the children of `fork()`.
 
     `addresses` are the api addresses of some nodes: a list, or `"HOST:PORT,HOST:PORT"`. A cluster with TLS needs the
-    file `ca`, and either the files `cert` and `key` or a `token`.
+    file `ca`, and either the files `cert` and `key` or a `token`, which may be in a `token_file`.
     """
-
-    def __init__(
-        self,
-        addresses: str | Iterable[str],
-        *,
-        ca: str | Path | None = None,
-        cert: str | Path | None = None,
-        key: str | Path | None = None,
-        token: str | None = None,
-    ) -> None:
-        self._seeds = _split(addresses) if isinstance(addresses, str) else list(addresses)
-        if not self._seeds:
-            raise ValueError("expected the address of at least one node")
-        if bool(cert) != bool(key):
-            raise ValueError("expected both cert and key, or neither")
-        if (cert or token) and not ca:
-            raise ValueError("expected ca: a certificate or a token needs TLS")
-        pems = [Path(file).read_bytes() if file else None for file in (ca, key, cert)]
-        self._tls = grpc.ssl_channel_credentials(*pems) if ca else None
-        self._headers = [("authorization", f"Bearer {token.strip()}")] if token else []
-        self._headers.append(("raftdeck-routes", "1"))
-        files = {name: str(Path(file).resolve()) for name, file in {"ca": ca, "cert": cert, "key": key}.items() if file}
-        self._arguments = {"addresses": self._seeds, "token": token, **files}
-        self._locks = PerProcess(threading.Lock)
-        self._members: list[str] = []
-        self._leader = self._seeds[0]
-        self._connections: PerProcess[dict[str, grpc.Channel]] = PerProcess(dict)
-        self._plain = PerProcess(lambda: Connections(files))
-        self._sessions: PerProcess[list[wire.SessionCall]] = PerProcess(list)
-        self._count = 0  # of the groups among which this client routes; 0 until a node has shown it
-        self._in_group: dict[int, Client] = {}
-
-    @property
-    def _lock(self) -> threading.Lock:
-        return self._locks.get()
-
-    @property
-    def _channels(self) -> dict[str, grpc.Channel]:
-        return self._connections.get()
-
-    @property
-    def _idle_sessions(self) -> list[wire.SessionCall]:
-        return self._sessions.get()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """Closes the connections. A later call opens new ones."""
-        with self._lock:
-            while self._channels:
-                self._channels.popitem()[1].close()
-        if plain := self._plain.made():
-            plain.close()
 
     def submit(self, /, handler: str, payload: Value = b"", **fields: Any) -> wire.Submitted:
         """Submits a job. `fields` are those of `wire.NewJob`, such as `queue="mail"` or `delay_ms=5000`.
@@ -147,6 +40,13 @@ class Client:
         """
         reply: wire.SubmitReply = self.call(wire.SubmitRequest(job=new_job(handler, payload, fields)))
         return reply.job
+
+    def submit_bulk(self, /, handler: str, payloads: Iterable[Value], **fields: Any) -> list[wire.Submitted]:
+        """Submits a job for each payload, all or none: at most 1000. `fields` are those of `submit`."""
+        if isinstance(payloads, str | bytes | dict):
+            raise TypeError(f"expected a list of payloads, got {type(payloads).__name__}")
+        jobs = [new_job(handler, payload, fields) for payload in payloads]
+        return list(self.call(wire.SubmitBulkRequest(jobs=jobs)).jobs) if jobs else []
 
     def get(self, job_id: int, timeout: float = TIMEOUT) -> wire.Job:
         """Reads a job with its result and its history."""
@@ -171,24 +71,97 @@ class Client:
         reply: wire.CancelReply = self.call(wire.CancelRequest(id=job_id))
         return reply
 
-    def retry(self, job_id: int) -> wire.RetryReply:
-        """Lets a job that waits or has failed start now."""
-        reply: wire.RetryReply = self.call(wire.RetryRequest(id=job_id))
+    def terminate(self, job_id: int) -> wire.ChangeJobReply:
+        """Cancels a job at once, without waiting for its worker."""
+        return self._change(job_id, "terminate")
+
+    def suspend(self, job_id: int) -> wire.ChangeJobReply:
+        """Keeps a job that waits from starting."""
+        return self._change(job_id, "suspend")
+
+    def unsuspend(self, job_id: int) -> wire.ChangeJobReply:
+        return self._change(job_id, "unsuspend")
+
+    def _change(self, job_id: int, change: str) -> wire.ChangeJobReply:
+        reply: wire.ChangeJobReply = self.call(wire.ChangeJobRequest(id=job_id, change=change))
         return reply
 
-    def jobs(self, *states: str, queue: str = "", handler: str = "", limit: int = 100) -> list[wire.Job]:
-        """Returns the newest jobs in any of these states, such as `"discarded"`, without payloads and results."""
-        wanted = [f"JOB_STATE_{state.upper()}" for state in states]
-        request = wire.ListRequest(states=wanted, queue=queue, handler=handler, allow_empty=True)
-        found: list[wire.Job] = []
-        while len(found) < limit:
-            request.limit = min(limit - len(found), PAGE_MAX)
-            page: wire.ListReply = self.call(request)
-            found += page.jobs
+    def retry(self, job_id: int, *, force: bool = False, dependents: bool = False) -> wire.RetryReply:
+        """Lets a job that waits or has failed start again. The reply says in `refused` if that is not possible.
+
+        With `force`, it runs whatever it depends on. With `dependents`, the jobs that its end has cancelled wait again.
+        """
+        reply: wire.RetryReply = self.call(wire.RetryRequest(id=job_id, force=force, keep_waiting=dependents))
+        if dependents and not reply.refused:
+            self._revive_dependents(self.get(job_id))
+        return reply
+
+    def _revive_dependents(self, first: wire.Job) -> None:
+        children = defaultdict(list)
+        for job in reversed([job for job in self._listed(_selection(["cancelled"])) if job.cancelled_by]):
+            for parent in job.waits_for:
+                children[parent].append(job)
+        revived, parents = {first.id}, deque([first])
+        while parents:
+            job = parents.popleft()
+            for child in children[f"job {job.id}"] + children[f"batch {job.batch} of queue {job.queue}"]:
+                try:
+                    # One that is refused comes again with its next parent.
+                    retry = wire.RetryRequest(id=child.id, keep_waiting=True)
+                    if child.id not in revived and not self.call(retry).refused:
+                        revived.add(child.id)
+                        parents.append(child)
+                except Refused as refusal:
+                    if refusal.code != Code.NOT_FOUND:
+                        raise
+
+    def jobs(
+        self,
+        *states: str,
+        queue: str = "",
+        handler: str = "",
+        batch: str = "",
+        error: str = "",
+        older_than: timedelta = timedelta(0),
+        newer_than: timedelta = timedelta(0),
+        before: int = 0,
+        limit: int | None = 100,
+    ) -> list[wire.Job]:
+        """Returns the newest jobs in any of these states, such as `"discarded"`, without payloads and results.
+
+        `error` is a part of their error, and `before` the last id of the previous page. With `limit=None`, returns all.
+        """
+        request = _selection(states, queue=queue, handler=handler, batch=batch, error=error, before_id=before)
+        request.older_than_ms = duration_ms("older_than", older_than)
+        request.newer_than_ms = duration_ms("newer_than", newer_than)
+        most = None if limit is None else max(limit, 0)
+        request.limit = min(most or PAGE_MAX, PAGE_MAX)
+        return list(islice(self._listed(request), most))
+
+    def count(self, *states: str, queue: str = "", handler: str = "", batch: str = "", error: str = "") -> int:
+        """Counts the jobs that `jobs` would list."""
+        request = _selection(states, queue=queue, handler=handler, batch=batch, error=error, summary=True)
+        return sum(page.summary.jobs for page in self._pages(request))
+
+    def _listed(self, request: wire.ListRequest) -> Iterator[wire.Job]:
+        return (job for page in self._pages(request) for job in page.jobs)
+
+    def _pages(self, request: wire.ListRequest) -> Iterator[wire.ListReply]:
+        while True:
+            yield (page := self.call(request))
             if not (page.more and page.next_before):
-                break
+                return
             request.before_id = page.next_before
-        return found
+
+    def purge(self, *, queue: str = "", state: str = "", older_than: timedelta = timedelta(0)) -> None:
+        """Deletes the finished jobs of a queue, or of all queues."""
+        age = duration_ms("older_than", older_than)
+        self.call(wire.PurgeRequest(queue=queue, state=job_state(state) if state else None, older_than_ms=age))
+
+    def delete(self, *job_ids: int) -> list[int]:
+        """Deletes finished jobs. Returns those that have not finished, which stay."""
+        parts = (job_ids[start : start + PAGE_MAX] for start in range(0, len(job_ids), PAGE_MAX))
+        return [job_id for part in parts for job_id in self.call(wire.DeleteRequest(ids=part)).unfinished]
 
     def event(self, name: str) -> int:
         """Says that an event has happened. Returns how many jobs have waited for it."""
@@ -204,6 +177,10 @@ class Client:
     def workers(self) -> list[wire.Worker]:
         return list(self.call(wire.WorkersRequest()).workers)
 
+    def quiet(self, worker: str, quiet: bool = True) -> None:
+        """Gives a worker no new jobs, or gives it jobs again."""
+        self.call(wire.QuietRequest(worker=worker, quiet=quiet))
+
     def set_schedule(
         self,
         /,
@@ -215,16 +192,43 @@ class Client:
         time_zone: str = "UTC",
         overlap: str = "skip",
         catch_up: str = "last",
+        catch_up_within: timedelta | None = None,
+        clock_change: str = "",
+        jitter: timedelta | None = None,
+        start: datetime | None = None,
+        end: datetime | None = None,
+        replace: bool = True,
         **fields: Any,
     ) -> wire.ScheduleReply:
         """Adds a schedule, or replaces that of this name. `fields` are those of its jobs, as for `submit`."""
         job = new_job(handler, payload, fields)
         schedule = wire.Schedule(name=name, cron=cron, time_zone=time_zone, job=job, overlap=overlap, catch_up=catch_up)
-        reply: wire.ScheduleReply = self.call(wire.SetScheduleRequest(schedule=schedule, replace=True))
+        schedule.clock_change = clock_change
+        if catch_up_within is not None:
+            schedule.catch_up_ms = duration_ms("catch_up_within", catch_up_within)
+        if jitter is not None:
+            schedule.jitter_ms = duration_ms("jitter", jitter)
+        if start is not None:
+            schedule.start_ms = time_ms("start", start)
+        if end is not None:
+            schedule.end_ms = time_ms("end", end)
+        reply: wire.ScheduleReply = self.call(wire.SetScheduleRequest(schedule=schedule, replace=replace))
         return reply
 
     def schedules(self) -> list[wire.ScheduleStatus]:
         return list(self.call(wire.SchedulesRequest()).schedules)
+
+    def schedule(self, name: str) -> wire.ScheduleStatus:
+        """Reads a schedule with its `history` and its `upcoming_ms`."""
+        reply: wire.SchedulesReply = self.call(wire.SchedulesRequest(name=name))
+        if not (name and reply.schedules):
+            raise Refused(Code.NOT_FOUND, f"there is no schedule {name!r}")
+        return reply.schedules[0]
+
+    def backfill(self, name: str, start: datetime, end: datetime | None = None) -> int:
+        """Submits a job for each past time of a schedule that has none, at most 1000. Returns their number."""
+        times = wire.TimeRange(from_ms=time_ms("start", start), until_ms=time_ms("end", end or datetime.now(UTC)))
+        return int(self.call(wire.ChangeScheduleRequest(name=name, backfill=times)).submitted)
 
     def pause_schedule(self, name: str, note: str = "") -> None:
         self.call(wire.ChangeScheduleRequest(name=name, pause=note))
@@ -255,133 +259,17 @@ class Client:
     def limits(self) -> list[wire.QueueLimits]:
         return list(self.call(wire.LimitsRequest()).queues)
 
-    def group_count(self, timeout: float = TIMEOUT) -> int:
-        """Returns the number of Raft groups among which this client routes."""
-        if not self._count:
-            try:
-                session = self._attempts(wire.OpenSessionRequest(), None, time.monotonic() + timeout).session
-                self._idle_sessions.append(wire.SessionCall(id=session))
-                self._count = 1  # With more, a session needs a group.
-            except Refused:
-                if not self._count:
-                    raise
-        return self._count
+    def waits(self) -> list[wire.Wait]:
+        """Returns the queues and keys whose jobs a limit holds back."""
+        return list(self.call(wire.LimitsRequest()).waits)
 
-    def in_group(self, group: int) -> "Client":
-        """Returns a client that sends all its calls to one Raft group, over the connections of this one.
+    def lock(self, name: str, *, ttl: int = 10, limit: int = 1, timeout: float | None = None) -> Lock:
+        """Returns a lock for `with`, which waits for it and raises `TimeoutError` after `timeout` seconds.
 
-        With group 0 it names none, and a node passes each call to the groups that it concerns.
+        `limit` clients may hold it at a time. If this process fails, the lock is free after `ttl` seconds.
         """
-        with self._lock:
-            if group not in self._in_group:
-                client = self._in_group[group] = copy.copy(self)
-                client._headers = [header for header in self._headers if not header[0].startswith("raftdeck-")]
-                client._headers += [("raftdeck-group", str(group))] if group else []
-                client._sessions, client._count = PerProcess(list), 1
-            return self._in_group[group]
-
-    def call(self, request: Message, timeout: float = TIMEOUT) -> Any:
-        """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
-        deadline = time.monotonic() + timeout
-        if (self.group_count(timeout) if hasattr(request, "session") else self._count) > 1:
-            own = groups.of_request(request, self._count)
-            return self.in_group(own.pop() if len(own) == 1 else 0).call(request, _left(deadline))
-        if not hasattr(request, "session"):
-            routes = self._count
-            try:
-                return self._attempts(request, None, deadline)
-            except Refused as refusal:
-                if refusal.code != Code.INVALID_ARGUMENT or routes or self._count <= 1:
-                    raise
-            return self.call(request, _left(deadline))  # The refusal has named the number of groups.
-        with self._lock:
-            session = self._idle_sessions.pop() if self._idle_sessions else wire.SessionCall()
-        session.seq += 1
-        try:
-            return self._attempts(copy.deepcopy(request), session, deadline)
-        finally:
-            with self._lock:
-                self._idle_sessions.append(session)
-
-    def _attempts(self, request: Any, session: wire.SessionCall | None, deadline: float) -> Any:
-        """Asks one node after the other, until one decides the request or the time is up."""
-        maybe_done = False
-        patience: dict[str, float] = {}
-        failure: Error = NotDone("no time to ask a node")
-        while _left(deadline):
-            if session is not None:
-                session.id = session.id or self._attempts(wire.OpenSessionRequest(), None, deadline).session
-                request.session.CopyFrom(session)
-            address, pause = self._leader, PAUSE
-            try:
-                return self._send(address, request, deadline, patience.setdefault(address, ATTEMPT_MAX))
-            except grpc.RpcError as error:
-                code, text, headers = _status(error)
-            if code == Code.DEADLINE_EXCEEDED:
-                patience[address] *= 2
-            self._count = self._count or int(headers.get("raftdeck-groups", 0))
-            failure = NotDone(f"no leader replied in time; last attempt at {address}: {text}")
-            if session is not None and headers.get("raftdeck-session") == "expired" and not maybe_done:
-                session.id = 0
-            elif "raftdeck-session" in headers or code in NOT_ADMITTED:
-                failure = Refused(code, text)
-                break
-            elif code == Code.FAILED_PRECONDITION:
-                self._leave(address, headers)
-            elif code in UNDECIDED:
-                maybe_done |= session is not None and not text.startswith(NEVER_SENT)
-                self._leave(address, headers)
-            elif code == Code.RESOURCE_EXHAUSTED:
-                failure, pause = Refused(code, text), PAUSE_FULL
-                if session is not None and not maybe_done:
-                    session.seq += 1  # The session may have recorded the refusal.
-            elif code != Code.ABORTED:  # ABORTED: another leader replaced the entry, so try again.
-                raise Refused(code, text)
-            if _left(deadline) < 2 * pause:
-                break  # An attempt without time for its reply would only make the outcome unknown.
-            time.sleep(pause)
-        raise Unknown(f"the outcome is unknown: {failure}") if maybe_done else failure
-
-    def _send(self, address: str, request: Message, deadline: float, patience: float) -> Any:
-        method = METHODS[request.DESCRIPTOR.name]
-        reply = getattr(wire, method.output_type.name)
-        path = f"/{method.containing_service.full_name}/{method.name}"
-        limit = min(patience + getattr(getattr(request, "claim", request), "wait_ms", 0) / 1000, _left(deadline))
-        if not may_use_grpcio():
-            answer = self._plain.get().call(address, path, request.SerializeToString(), self._headers, limit)
-            return reply.FromString(answer)
-        rpc = self._channel(address).unary_unary(path, type(request).SerializeToString, reply.FromString)
-        return rpc(request, timeout=limit, metadata=tuple(self._headers))
-
-    def _channel(self, address: str) -> grpc.Channel:
-        with self._lock:
-            if address not in self._channels:
-                if self._tls:
-                    self._channels[address] = grpc.secure_channel(address, self._tls, OPTIONS)
-                else:
-                    self._channels[address] = grpc.insecure_channel(address, OPTIONS)
-            return self._channels[address]
-
-    def _leave(self, address: str, headers: dict[str, str]) -> None:
-        """Turns to the leader that a node has named, or else to any other node."""
-        with self._lock:
-            self._members = _split(headers.get("raftdeck-members", "")) or self._members
-            if self._leader != address:
-                return  # Another thread has left this node already.
-            if leader := headers.get("raftdeck-leader"):
-                self._leader = leader
-            else:
-                others = sorted({*self._seeds, *self._members} - {address}) or [address]
-                self._leader = random.choice(others)
+        return Lock(self, name, ttl, limit, timeout)
 
 
-def _status(error: Any) -> tuple[Code, str, dict[str, str]]:
-    return error.code(), error.details() or "", dict(error.trailing_metadata() or ())
-
-
-def _split(addresses: str) -> list[str]:
-    return addresses.replace(",", " ").split()
-
-
-def _left(deadline: float) -> float:
-    return max(deadline - time.monotonic(), 0.0)
+def _selection(states: Iterable[str], **fields: Any) -> wire.ListRequest:
+    return wire.ListRequest(states=map(job_state, states), limit=PAGE_MAX, allow_empty=True, **fields)

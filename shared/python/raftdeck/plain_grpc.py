@@ -1,6 +1,7 @@
 """Calls with one request and one reply, over sockets and without threads.
 
-It is for a child of `fork()` whose parent has used grpcio, which sometimes hangs there for good.
+It is for a child of `fork()` whose parent has used grpcio, which sometimes hangs there for good. `stream` uses the same
+connections in every process.
 """
 
 import re
@@ -44,18 +45,12 @@ class Failed(grpc.RpcError):
 
 
 class Connections:
-    """The connections of one process. `files` has `ca`, `cert` and `key`, as far as there are any."""
+    """The connections of one process."""
 
-    def __init__(self, files: dict[str, str]) -> None:
-        self._tls = None
-        if "ca" in files:
-            self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            self._tls.load_verify_locations(files["ca"])
-            self._tls.set_alpn_protocols(["h2"])
-            if "cert" in files:
-                self._tls.load_cert_chain(files["cert"], files["key"])
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self._tls = tls
         self._lock = threading.Lock()
-        self._idle: dict[str, list[_Connection]] = defaultdict(list)
+        self._idle: dict[str, list[Connection]] = defaultdict(list)
         self._places: dict[str, threading.Semaphore] = defaultdict(lambda: threading.Semaphore(CALLS_MAX))
 
     def call(self, address: str, path: str, request: bytes, headers: Headers, timeout: float) -> bytes:
@@ -81,7 +76,7 @@ class Connections:
         code = CODES.get(status.get("grpc-status", ""), Code.UNKNOWN)
         if code != Code.OK:
             raise Failed(code, unquote(status.get("grpc-message", "")), status)
-        if reply[:5] != _prefix(reply[5:]):
+        if reply[:5] != prefix(reply[5:]):
             raise Failed(Code.INTERNAL, "the reply is incomplete")
         return reply[5:]
 
@@ -91,20 +86,20 @@ class Connections:
                 while idle:
                     idle.pop().socket.close()
 
-    def _take(self, address: str, deadline: float) -> "_Connection":
+    def _take(self, address: str, deadline: float) -> "Connection":
         with self._lock:
             while idle := self._idle[address]:
                 if (connection := idle.pop()).is_open():
                     return connection
                 connection.socket.close()
         try:
-            return _Connection(address, self._tls, deadline)
+            return Connection(address, self._tls, deadline)
         except (OSError, ValueError) as error:
             # The client knows by these words that nothing was sent.
             raise Failed(Code.UNAVAILABLE, f"failed to connect to all addresses: {error}") from None
 
 
-class _Connection:
+class Connection:
     def __init__(self, address: str, tls: ssl.SSLContext | None, deadline: float) -> None:
         self._authority = re.sub(r"^dns:/*", "", address)
         host, _, port = self._authority.rpartition(":")
@@ -113,8 +108,8 @@ class _Connection:
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_hostname=host.strip("[]"))
         self._scheme = "https" if tls else "http"
-        self._h2 = H2Connection(H2Configuration(header_encoding="utf-8"))
-        self._h2.initiate_connection()
+        self.h2 = H2Connection(H2Configuration(header_encoding="utf-8"))
+        self.h2.initiate_connection()
         self._is_ending = False
 
     def is_open(self) -> bool:
@@ -123,23 +118,32 @@ class _Connection:
         poll.register(self.socket, select.POLLIN)
         try:
             while poll.poll(0):
-                self._exchange(time.monotonic() + 0.1)
+                self.exchange(time.monotonic() + 0.1)
         except (OSError, H2Error):
             return False
         return not self._is_ending
 
+    def begin(self, path: str, headers: Headers) -> int:
+        """Begins a call, and returns the number of its stream."""
+        stream = self.h2.get_next_available_stream_id()
+        own = [(":method", "POST"), (":scheme", self._scheme), (":authority", self._authority), (":path", path)]
+        self.h2.send_headers(stream, [*own, ("content-type", "application/grpc"), ("te", "trailers"), *headers])
+        return stream
+
+    def shut_down(self) -> None:
+        """Ends the connection, also if a child of this process has the socket."""
+        socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
+
     def call(self, path: str, request: bytes, headers: Headers, deadline: float) -> tuple[bytes, dict[str, str]]:
         """Returns the body of the reply, and its headers and trailers."""
-        h2, stream = self._h2, self._h2.get_next_available_stream_id()
-        own = [(":method", "POST"), (":scheme", self._scheme), (":authority", self._authority), (":path", path)]
-        own += [("content-type", "application/grpc"), ("te", "trailers")]
-        h2.send_headers(stream, [*own, ("grpc-timeout", f"{min(round(_left(deadline) * 1000), 10**8 - 1)}m"), *headers])
-        unsent, reply, status = memoryview(_prefix(request) + request), bytearray(), dict[str, str]()
+        timeout = ("grpc-timeout", f"{min(round(_left(deadline) * 1000), 10**8 - 1)}m")
+        h2, stream = self.h2, self.begin(path, [timeout, *headers])
+        unsent, reply, status = memoryview(prefix(request) + request), bytearray(), dict[str, str]()
         while True:
             while size := min(len(unsent), h2.local_flow_control_window(stream), h2.max_outbound_frame_size):
                 h2.send_data(stream, bytes(unsent[:size]), end_stream=size == len(unsent))
                 unsent = unsent[size:]
-            for event in self._exchange(deadline):
+            for event in self.exchange(deadline):
                 if getattr(event, "stream_id", None) != stream:
                     continue
                 if isinstance(event, events.ResponseReceived | events.TrailersReceived):
@@ -153,17 +157,17 @@ class _Connection:
                 elif isinstance(event, events.StreamReset):
                     raise ConnectionError("the node has ended the call")
 
-    def _exchange(self, deadline: float) -> list[events.Event]:
+    def exchange(self, deadline: float) -> list[events.Event]:
         self.socket.settimeout(_left(deadline))
-        self.socket.sendall(self._h2.data_to_send())
+        self.socket.sendall(self.h2.data_to_send())
         if not (received := self.socket.recv(1 << 16)):
             raise ConnectionError("the node has closed the connection")
-        news = self._h2.receive_data(received)
+        news = self.h2.receive_data(received)
         self._is_ending |= any(isinstance(event, events.ConnectionTerminated) for event in news)
         return news
 
 
-def _prefix(message: bytes) -> bytes:
+def prefix(message: bytes) -> bytes:
     return b"\0" + len(message).to_bytes(4)
 
 

@@ -2,7 +2,8 @@
 
 Laws:
 - a job is completed only if its handler has returned;
-- a job takes a slot until its handler has ended, also if its lease is lost;
+- a job takes a slot until its handler has ended, also if its lease is lost. Its outcome then travels with the next
+  claim;
 - claims, heartbeats and reports have a thread each, so that a slow one of them does not delay the others. Each
   Raft group has its own threads for claims and heartbeats.
 """
@@ -13,8 +14,6 @@ import json
 import logging
 import os
 import queue
-import re
-import socket
 import threading
 import time
 import traceback
@@ -22,6 +21,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager, suppress
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any, TypeVar
 
@@ -30,13 +30,15 @@ from grpc import StatusCode as Code
 
 from . import groups
 from . import jobs_pb2 as wire
+from .caller import with_next_call
 from .client import Client, Error, Refused
 from .forks import on_signals
 from .keeper import Keeper
-from .values import Value, to_bytes
+from .values import Value, process_name, to_bytes
 
 # All times are in seconds.
 REGISTER_EVERY = 30.0
+LABELS_EVERY = 1.0  # It registers sooner if they have changed.
 AWAIT_MAX = 10.0  # for a job in one of several groups
 REPORT_EVERY = 1.0
 CLAIM_WAIT = 1.0  # A worker that stops waits for its last claim.
@@ -46,6 +48,7 @@ STUCK_AFTER = 5.0  # since a handler was asked to stop
 
 # Limits of the cluster.
 LEASES_MAX = 1000
+LABELS_MAX = 16
 ERROR_BYTES_MAX = 4096
 LOG_LINES_MAX = 20
 LOG_LINE_BYTES_MAX = 256
@@ -69,6 +72,27 @@ class Interrupted(BaseException):
     """The job is cancelled, its lease is lost, or its worker stops. `except Exception` does not catch this."""
 
 
+class Parent:
+    """A job after which another one runs. `state` is how it has ended, such as `wire.JOB_STATE_COMPLETED`."""
+
+    def __init__(self, client: Client, parent: wire.ParentJob) -> None:
+        self.id = parent.id
+        self.state = parent.state
+        self._client = client
+        self._result = parent.result if parent.HasField("result") else None
+
+    @property
+    def result(self) -> bytes | None:
+        """`None` unless it has completed. A result that did not fit into the claim is read from the cluster."""
+        if self._result is None and self.state == wire.JOB_STATE_COMPLETED:
+            self._result = self._client.get(self.id).result
+        return self._result
+
+    def json(self) -> Any:
+        """Returns the result, read as JSON; `None` if it is absent or empty."""
+        return _json(self.result, f"the result of job {self.id}") if self.result else None
+
+
 class Job:
     """An attempt at a job, as its handler gets it."""
 
@@ -78,6 +102,11 @@ class Job:
         self.payload = claimed.payload
         self.attempt = claimed.attempt  # from 1
         self.token = claimed.token  # fencing token: greater with each claim
+        self.schedule = claimed.schedule or None  # the name of the schedule that has submitted it
+        self.scheduled_at: datetime | None = None  # the time of that schedule for which it runs
+        if claimed.HasField("scheduled_at_ms"):
+            self.scheduled_at = datetime.fromtimestamp(claimed.scheduled_at_ms / 1000, UTC)
+        self.parents = [Parent(client, parent) for parent in claimed.parents]  # in the order of its `after`
         self._client = client
         self._lease = wire.LeaseRef(job=claimed.id, token=claimed.token)
         self._renewed_at = time.monotonic()
@@ -95,10 +124,7 @@ class Job:
 
     def json(self) -> Any:
         """Returns the payload, read as JSON. If it is none, the job fails without further attempts."""
-        try:
-            return json.loads(self.payload)
-        except ValueError as error:
-            raise Discard(f"the payload is no JSON: {error}") from error
+        return _json(self.payload, "the payload")
 
     def check(self) -> None:
         """Raises `Interrupted` if the handler is to stop."""
@@ -187,12 +213,14 @@ class Job:
             self._interrupt(str(error))
             self.check()
 
-    def _run(self, handler: Callable[["Job"], Value]) -> None:
+    def _run(self, handler: Callable[["Job"], Value], free_slot: Callable[[], bool]) -> None:
+        """`free_slot` returns whether a claim follows."""
         outcome = self._outcome(handler)
         self._flush()
         with _logged(f"settle job {self.id}"):
             try:
-                reply = self._client.call(outcome)
+                with with_next_call(free_slot()):
+                    reply = self._client.call(outcome)
             except Refused as error:
                 # The result is too large, and would be so again.
                 is_final = error.code == Code.INVALID_ARGUMENT and isinstance(outcome, wire.AckRequest)
@@ -246,7 +274,7 @@ class Worker:
     ) -> None:
         if not 1 <= concurrency <= LEASES_MAX:
             raise ValueError(f"expected a concurrency from 1 to {LEASES_MAX}, got {concurrency}")
-        self.name = name or re.sub(r"[^A-Za-z0-9._-]", "-", f"{socket.gethostname()[:100]}-{os.getpid()}")
+        self.name = name or process_name(os.getpid())
         self._client = client
         self._queues = [queues] if isinstance(queues, str) else list(queues)
         self._concurrency = concurrency
@@ -255,7 +283,8 @@ class Worker:
         self._grace = grace
         self._handlers: dict[str, Handler] = {}
         self._running: set[Job] = set()
-        self._changed = threading.Condition()  # guards `_running` and `_reserved`
+        self._settling: set[Job] = set()  # those of them that need no slot any more
+        self._changed = threading.Condition()  # guards these two and `_reserved`
         self._reserved = 0  # slots of pending claims
         self._turn = threading.Lock()  # lets the groups take slots in turn
         self._capacities = {label.name: threading.Semaphore(label.capacity) for label in self._labels if label.capacity}
@@ -353,14 +382,20 @@ class Worker:
         request = wire.RegisterRequest(
             worker=self.name, handlers=list(self._handlers), labels=self._labels, stopping=stopping
         )
+        if self._stuck and len(self._labels) < LABELS_MAX:
+            request.labels.add(name=f"stuck-{len(self._stuck)}-of-{self._concurrency}")
         with _logged("register", raise_refusal=not stopping):
             self._of(group).call(request, STOP_TIMEOUT)
             return True
         return False
 
     def _stay_registered(self, group: int) -> None:
-        while not self._stopping.wait(REGISTER_EVERY if self._register(group) else 0):
-            pass
+        shown, due = 0, 0.0
+        while not self._stopping.is_set():
+            if (stuck := len(self._stuck)) == shown and time.monotonic() < due:
+                self._stopping.wait(LABELS_EVERY)
+            elif self._register(group):
+                shown, due = stuck, time.monotonic() + REGISTER_EVERY
         self._register(group, stopping=True)
 
     def _claim(self, group: int, shares_slots: bool) -> None:
@@ -404,7 +439,7 @@ class Worker:
         """Waits for free slots, and holds them for a claim."""
 
         def free() -> int:
-            return max(self._concurrency - len(self._running) - self._reserved, 0)
+            return max(self._concurrency - len(self._running) + len(self._settling) - self._reserved, 0)
 
         with self._turn, self._changed:
             self._changed.wait_for(lambda: free() or self._stopping.is_set())
@@ -430,10 +465,20 @@ class Worker:
                 result = self._handlers[claimed.handler](job)
                 return job._await(result, self._event_loop()) if inspect.isawaitable(result) else result
 
+        def free_slot() -> bool:
+            with self._changed:
+                # While the cluster does not answer, outcomes must not pile up. One heartbeat renews all leases.
+                if len(self._settling) >= min(self._concurrency, LEASES_MAX - self._concurrency):
+                    return False
+                self._settling.add(job)
+                self._changed.notify_all()
+                return not self._reserved and not self._stopping.is_set()
+
         try:
-            job._run(handler)
+            job._run(handler, free_slot)
         finally:
             with self._changed:
+                self._settling.discard(job)
                 self._running.remove(job)
                 self._changed.notify_all()
 
@@ -533,6 +578,13 @@ def _logged(action: str, raise_refusal: bool = False) -> Iterator[None]:
         if raise_refusal and isinstance(error, Refused) and error.code != Code.RESOURCE_EXHAUSTED:
             raise
         logger.warning("cannot %s: %s", action, error)
+
+
+def _json(text: bytes, what: str) -> Any:
+    try:
+        return json.loads(text)
+    except ValueError as error:
+        raise Discard(f"{what} is no JSON: {error}") from error
 
 
 def _result(value: Value) -> bytes:

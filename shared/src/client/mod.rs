@@ -48,6 +48,7 @@ mod not_connected;
 mod operator;
 mod pages;
 pub mod parts;
+mod pipelines;
 mod reads;
 mod routes;
 mod sessions;
@@ -64,6 +65,7 @@ pub use self::{
     keys::{KeyRange, Keys},
     lock::{Lock, LockError, Lost},
     not_connected::NotConnected,
+    pipelines::Revived,
     token::Channel,
 };
 
@@ -222,12 +224,12 @@ impl Client {
         self.call(wire::CancelRequest { id: id.0, session: None }, within).await
     }
 
-    /// Makes a job available now that waits for its time.
+    /// Makes a job that waits available now, or puts one that has failed back into its queue.
     ///
     /// # Errors
     /// See [`ClientError`]; a job that is running or finished is part of the reply.
     pub async fn retry(&self, id: JobId, within: Duration) -> Result<wire::RetryReply, ClientError> {
-        self.call(wire::RetryRequest { id: id.0, session: None }, within).await
+        self.call(wire::RetryRequest { id: id.0, ..Default::default() }, within).await
     }
 
     /// Pauses a queue: workers get none of its jobs until it is resumed.

@@ -15,7 +15,7 @@ pub struct Bearer(Option<AsciiMetadataValue>);
 
 impl Bearer {
     pub(super) fn new(token: &str) -> Result<Bearer, String> {
-        let value = format!("Bearer {}", token.trim()).parse();
+        let value = format!("Bearer {}", token.trim_start_matches('\u{feff}').trim()).parse();
         let mut value: AsciiMetadataValue =
             value.map_err(|_| "expected a token of printable characters in one line")?;
         value.set_sensitive(true);

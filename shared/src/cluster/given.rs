@@ -14,10 +14,11 @@ use toml::{Table, Value};
 use super::ClusterFile;
 
 /// Each setting: its option on the command line, what its value is, and what it does. A switch needs no value.
-pub const SETTINGS: [(&str, &str, &str); 24] = [
+pub const SETTINGS: [(&str, &str, &str); 28] = [
     ("listen-api", "IP:PORT", "Listen for clients here, if that is not the address of the cluster file"),
     ("listen-peer", "IP:PORT", "Listen for other nodes here, if that is not the address of the cluster file"),
     ("listen-etcd", "IP:PORT", "Listen for clients of etcd here, if that is not the address of the cluster file"),
+    ("listen-http", "IP:PORT", "Listen for jobs over HTTP here, if that is not the address of the cluster file"),
     ("metrics", "IP:PORT", "Serve metrics and health over HTTP"),
     ("tls-certificates", "DIR", "Encrypt all connections, with the certificates in this folder"),
     ("allow-remote", SWITCH, "Without TLS, allow addresses that other machines can reach"),
@@ -28,10 +29,13 @@ pub const SETTINGS: [(&str, &str, &str); 24] = [
     ("executor-drain-ms", "MS", "When the node stops, let running jobs finish for this long"),
     ("executor-output-bytes-max", "BYTES", "Keep at most this much of a program's output"),
     ("disk-free-min-mb", "MB", "Report low disk space when less is free"),
+    ("cpu-threads", "N", "Run groups and connections on this many threads"),
     ("memory-budget-mb", "MB", "Use at most this much memory for jobs, keys, logs and caches"),
     ("jobs-keep-finished", "N", "Keep at most this many finished jobs"),
     ("jobs-keep-finished-days", "DAYS", "Keep finished jobs for this long"),
     ("keys-keep-changes", "N", "Keep older versions of keys for this many changes"),
+    ("keys-keep-for-s", "SECONDS", "Keep older versions of keys for this long instead"),
+    ("keys-store-mb", "MB", "Refuse new keys when they take this much with their history"),
     ("log-keep-entries", "N", "Send a snapshot to a node that lags by more entries"),
     ("log-keep-bytes", "BYTES", "Send a snapshot to a node that lags by more bytes"),
     ("timing-tick-ms", "MS", "Set the resolution of the intervals below"),
@@ -45,10 +49,10 @@ pub const SETTINGS: [(&str, &str, &str); 24] = [
 pub const SWITCH: &str = "true|false";
 
 /// The tables of the cluster file with settings.
-const TABLES: [&str; 8] = ["tls", "timing", "log", "disk", "memory", "jobs", "keys", "executor"];
+const TABLES: [&str; 9] = ["tls", "timing", "log", "disk", "memory", "cpu", "jobs", "keys", "executor"];
 
 /// The settings in the entry of a node.
-const OF_NODE: [&str; 4] = ["listen-api", "listen-peer", "listen-etcd", "metrics"];
+const OF_NODE: [&str; 5] = ["listen-api", "listen-peer", "listen-etcd", "listen-http", "metrics"];
 
 /// A setting that is given outside of the cluster file.
 #[derive(Clone, Debug, PartialEq, Eq)]

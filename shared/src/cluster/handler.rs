@@ -1,6 +1,6 @@
 //! A handler of the cluster file: a program, a URL, or the name of what other workers run.
 
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
 use tonic::codegen::http::{HeaderName, HeaderValue, Uri};
@@ -34,6 +34,7 @@ pub struct Handler {
     pub external: bool,
     /// Time limit of one execution; a job may set a shorter one.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "super::units::ms")]
     pub timeout_ms: Option<u64>,
     /// The user that runs the program: a name of `/etc/passwd`, or `UID:GID`. By default, the user of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,8 +68,8 @@ impl Text {
     pub fn read(&self) -> Result<String, String> {
         match self {
             Text::Given(text) => Ok(text.clone()),
-            Text::InFile { file } => match fs::read_to_string(file) {
-                Ok(text) => Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned()),
+            Text::InFile { file } => match crate::text_file::read(file) {
+                Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
                 Err(error) => Err(format!("{}: {error}", file.display())),
             },
         }

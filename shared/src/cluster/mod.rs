@@ -54,7 +54,7 @@
 
 use std::{
     collections::BTreeMap,
-    fmt, fs,
+    fmt,
     net::SocketAddr,
     path::{Path, PathBuf},
 };
@@ -68,14 +68,15 @@ mod given;
 mod handler;
 mod mistakes;
 mod settings;
+mod units;
 
 pub use self::{
     address::{Address, check_address},
     given::{Given, SETTINGS, SWITCH},
     handler::{Handler, JOB_VARIABLES, Text},
     settings::{
-        DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings, LogSettings,
-        MemorySettings, QueueSettings, Timing, TlsSettings,
+        CpuSettings, DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings,
+        LogSettings, MemorySettings, QueueSettings, Timing, TlsSettings,
     },
 };
 
@@ -128,6 +129,8 @@ pub struct ClusterFile {
     pub disk: DiskSettings,
     #[serde(default, skip_serializing_if = "is_default")]
     pub memory: MemorySettings,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cpu: CpuSettings,
     #[serde(default)]
     pub jobs: JobSettings,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -157,6 +160,9 @@ pub struct NodeEntry {
     /// Where clients of etcd reach it, if they may.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd: Option<Address>,
+    /// Where programs reach its jobs over HTTP, if they may.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub http: Option<Address>,
     /// Where it listens, if that is not `api`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listen_api: Option<SocketAddr>,
@@ -166,6 +172,9 @@ pub struct NodeEntry {
     /// Where it listens, if that is not `etcd`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listen_etcd: Option<SocketAddr>,
+    /// Where it listens, if that is not `http`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub listen_http: Option<SocketAddr>,
     /// Where it serves metrics and health over HTTP, without TLS; nowhere by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
@@ -188,9 +197,11 @@ struct RawNode {
     api: Address,
     peer: Address,
     etcd: Option<Address>,
+    http: Option<Address>,
     listen_api: Option<SocketAddr>,
     listen_peer: Option<SocketAddr>,
     listen_etcd: Option<SocketAddr>,
+    listen_http: Option<SocketAddr>,
     metrics: Option<SocketAddr>,
     #[serde(default)]
     labels: BTreeMap<String, u32>,
@@ -205,7 +216,7 @@ impl NodeEntry {
     #[must_use]
     pub fn new(id: u64, api: impl Into<Address>, peer: impl Into<Address>) -> NodeEntry {
         let (name, api, peer) = (format!("n{id}"), api.into(), peer.into());
-        let (etcd, listen_api, listen_peer, listen_etcd, metrics, labels, zone) = Default::default();
+        let (etcd, http, listen_api, listen_peer, listen_etcd, listen_http, metrics, labels, zone) = Default::default();
         let id = NodeId(id);
         NodeEntry {
             id,
@@ -213,9 +224,11 @@ impl NodeEntry {
             api,
             peer,
             etcd,
+            http,
             listen_api,
             listen_peer,
             listen_etcd,
+            listen_http,
             metrics,
             labels,
             zone,
@@ -225,7 +238,7 @@ impl NodeEntry {
 
     /// Where it is reached.
     pub fn addresses(&self) -> impl Iterator<Item = &Address> {
-        [&self.api, &self.peer].into_iter().chain(&self.etcd)
+        [&self.api, &self.peer].into_iter().chain(&self.etcd).chain(&self.http)
     }
 }
 
@@ -236,13 +249,40 @@ impl TryFrom<RawNode> for NodeEntry {
         if raw.id == 0 {
             return Err("node id 0: ids start at 1".into());
         }
-        let RawNode { id, name, api, peer, etcd, listen_api, listen_peer, listen_etcd, metrics, labels, zone, joins } =
-            raw;
+        let RawNode {
+            id,
+            name,
+            api,
+            peer,
+            etcd,
+            http,
+            listen_api,
+            listen_peer,
+            listen_etcd,
+            listen_http,
+            metrics,
+            labels,
+            zone,
+            joins,
+        } = raw;
         let node = NodeEntry::new(id, api, peer);
         let name = name.unwrap_or_else(|| node.name.clone());
         check_name("node name", &name)?;
         labels.keys().try_for_each(|label| check_name("label", label))?;
-        Ok(NodeEntry { name, etcd, listen_api, listen_peer, listen_etcd, metrics, labels, zone, joins, ..node })
+        Ok(NodeEntry {
+            name,
+            etcd,
+            http,
+            listen_api,
+            listen_peer,
+            listen_etcd,
+            listen_http,
+            metrics,
+            labels,
+            zone,
+            joins,
+            ..node
+        })
     }
 }
 
@@ -293,6 +333,12 @@ struct HandlersFile {
 }
 
 impl ClusterFile {
+    /// The names and IP addresses by which its nodes are reached.
+    #[must_use]
+    pub fn hosts(&self) -> Vec<String> {
+        self.nodes.iter().flat_map(NodeEntry::addresses).map(|address| address.host().to_owned()).collect()
+    }
+
     /// Reads and checks a cluster file.
     ///
     /// # Errors
@@ -407,7 +453,7 @@ impl ClusterFile {
                     at(&address.to_string(), format!("address {address} is used twice"));
                 }
             }
-            let listens = [node.listen_api, node.listen_peer, node.listen_etcd, node.metrics];
+            let listens = [node.listen_api, node.listen_peer, node.listen_etcd, node.listen_http, node.metrics];
             let mut listens = listens.into_iter().flatten().collect::<Vec<_>>();
             let all = node.addresses().filter_map(Address::socket).chain(listens.clone());
             for remote in all.filter(|address| !self.is_remote_allowed() && !address.ip().is_loopback()) {
@@ -415,6 +461,7 @@ impl ClusterFile {
             }
             let own = [(&node.api, node.listen_api), (&node.peer, node.listen_peer)].into_iter();
             let own = own.chain(node.etcd.iter().map(|etcd| (etcd, node.listen_etcd)));
+            let own = own.chain(node.http.iter().map(|http| (http, node.listen_http)));
             let mut bound = own.filter(|(_, listen)| listen.is_none()).filter_map(|(address, _)| address.socket());
             if let Some(address) = bound.find(|address| listens.contains(address)) {
                 at(&address.to_string(), format!("address {address} is used twice"));
@@ -471,6 +518,11 @@ impl ClusterFile {
                 at(name, format!("groups: expected {name} from 1 to {most}, got {value}"));
             }
         }
+        for (name, value, least, most) in self.keys.ranges() {
+            if !(least..=most).contains(&value) {
+                at(name, format!("keys: expected {name} from {least} to {most}, got {value}"));
+            }
+        }
         if self.keys.token_ttl_s == 0 {
             at("token_ttl_s", "expected token_ttl_s of 1 or more, got 0".into());
         }
@@ -497,7 +549,11 @@ impl ClusterFile {
 }
 
 fn read(path: &Path) -> Result<String, ClusterFileError> {
-    fs::read_to_string(path).map_err(|e| ClusterFileError { path: path.to_owned(), line: None, message: e.to_string() })
+    crate::text_file::read(path).map_err(|e| ClusterFileError {
+        path: path.to_owned(),
+        line: None,
+        message: e.to_string(),
+    })
 }
 
 fn parse<T: serde::de::DeserializeOwned>(path: &Path, text: &str) -> Result<T, ClusterFileError> {

@@ -14,12 +14,16 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields, default)]
 pub struct Timing {
     /// Resolution of the other intervals.
+    #[serde(deserialize_with = "super::units::ms")]
     pub tick_ms: u64,
     /// Interval of the leader's heartbeats.
+    #[serde(deserialize_with = "super::units::ms")]
     pub heartbeat_ms: u64,
     /// Shortest election timeout: a follower that hears no leader for a random time between this ...
+    #[serde(deserialize_with = "super::units::ms")]
     pub election_min_ms: u64,
     /// ... and this becomes a candidate.
+    #[serde(deserialize_with = "super::units::ms")]
     pub election_max_ms: u64,
     /// Followers wait for their election timeout even if the leader's process has ended. Otherwise they ask for votes soon.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -63,6 +67,7 @@ pub struct LogSettings {
     /// This many entries ...
     pub keep_entries: u64,
     /// ... or bytes, whichever is less.
+    #[serde(deserialize_with = "super::units::bytes")]
     pub keep_bytes: usize,
 }
 
@@ -78,6 +83,7 @@ impl Default for LogSettings {
 pub struct DiskSettings {
     /// A node with less free space is low on disk space, in megabytes. `None`: 2 % of the disk, but 200 to 1000 MB.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "super::units::mb")]
     pub free_min_mb: Option<u64>,
 }
 
@@ -87,7 +93,26 @@ pub struct DiskSettings {
 pub struct MemorySettings {
     /// For jobs, keys, logs and caches together, in megabytes. `None`: the limit of its control group, or the memory of the machine.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "super::units::mb")]
     pub budget_mb: Option<u64>,
+}
+
+/// How many cores a node uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct CpuSettings {
+    /// For groups and connections. `None`: half of the cores, at most 16. The others are for the threads that write to the disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub threads: Option<std::num::NonZeroU8>,
+}
+
+impl CpuSettings {
+    /// The setting, or its default on this machine.
+    #[must_use]
+    pub fn threads(&self) -> usize {
+        let usual = || std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).clamp(1, 16));
+        self.threads.map_or_else(usual, |threads| threads.get().into())
+    }
 }
 
 /// How long finished jobs are kept. It must be the same in the file of each node, or some answer for longer than others.
@@ -97,6 +122,7 @@ pub struct JobSettings {
     /// If there are more finished jobs, those that finished first are deleted.
     pub keep_finished: u64,
     /// A finished job is deleted after this time.
+    #[serde(deserialize_with = "super::units::days")]
     pub keep_finished_days: u32,
     /// Queues whose finished jobs are counted and kept apart from all others.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -108,6 +134,7 @@ pub struct JobSettings {
 #[serde(deny_unknown_fields)]
 pub struct QueueSettings {
     pub keep_finished: Option<u64>,
+    #[serde(default, deserialize_with = "super::units::days")]
     pub keep_finished_days: Option<u32>,
 }
 
@@ -125,6 +152,7 @@ pub struct GroupSettings {
     /// The voters of each group, if there are several groups. A single group has all nodes as voters.
     pub replicas: usize,
     /// The replicas of a node that is silent for so long move to other nodes.
+    #[serde(deserialize_with = "super::units::seconds")]
     pub replace_after_s: u32,
 }
 
@@ -141,12 +169,80 @@ pub struct KeySettings {
     /// So many changes can still be read and watched; when there are twice as many, the older ones are compacted.
     pub keep_changes: u64,
     /// A token of etcd's Auth service expires when it was not used for so long.
+    #[serde(deserialize_with = "super::units::seconds")]
     pub token_ttl_s: u32,
+    /// Instead of `keep_changes`: changes can be read and watched for this long. 0 is off.
+    #[serde(deserialize_with = "super::units::seconds")]
+    pub keep_for_s: u32,
+    /// With so many keys and changes, new ones are refused. The memory budget may allow less.
+    #[serde(deserialize_with = "super::units::mb")]
+    pub store_mb: u64,
+    #[serde(deserialize_with = "super::units::bytes")]
+    pub request_bytes_max: usize,
+    #[serde(deserialize_with = "super::units::bytes")]
+    pub reply_bytes_max: usize,
+    /// Most comparisons, or operations of a branch, in a transaction.
+    pub txn_operations_max: usize,
+    /// Most open calls of a connection to the port for clients of etcd.
+    pub streams_max: u32,
+    /// Most connections to that port that have calls. The limit of open files may allow less.
+    pub connections_max: usize,
+    /// A silent connection to that port gets a ping after this time ...
+    #[serde(deserialize_with = "super::units::seconds")]
+    pub ping_every_s: u32,
+    /// ... and is closed unless it answers within this one.
+    #[serde(deserialize_with = "super::units::seconds")]
+    pub ping_within_s: u32,
+    /// A watch that asks for it gets a progress notification at this interval.
+    #[serde(deserialize_with = "super::units::seconds")]
+    pub progress_every_s: u32,
+    /// A login takes two to the power of this many rounds.
+    pub bcrypt_cost: u32,
 }
 
+/// The limits are etcd's.
 impl Default for KeySettings {
     fn default() -> Self {
-        KeySettings { keep_changes: 100_000, token_ttl_s: 300 }
+        KeySettings {
+            keep_changes: 100_000,
+            token_ttl_s: 300,
+            keep_for_s: 0,
+            store_mb: 2_147,
+            request_bytes_max: 3 << 19,
+            reply_bytes_max: (1 << 31) - 1,
+            txn_operations_max: 128,
+            streams_max: u32::MAX,
+            connections_max: 100_000,
+            ping_every_s: 7_200,
+            ping_within_s: 20,
+            progress_every_s: 600,
+            bcrypt_cost: 10,
+        }
+    }
+}
+
+impl KeySettings {
+    #[must_use]
+    pub fn store_bytes(&self) -> u64 {
+        self.store_mb.saturating_mul(1_000_000)
+    }
+
+    /// Each setting with a range: its name, its value, and the least and the greatest one.
+    pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 10] {
+        let most = u64::from(u32::MAX);
+        [
+            ("store_mb", self.store_mb, 1, most),
+            // A request must fit into a message between nodes.
+            ("request_bytes_max", self.request_bytes_max as u64, 1 << 10, 5 << 20),
+            ("reply_bytes_max", self.reply_bytes_max as u64, self.request_bytes_max as u64, most),
+            ("txn_operations_max", self.txn_operations_max as u64, 1, 100_000),
+            ("streams_max", self.streams_max.into(), 1, most),
+            ("connections_max", self.connections_max as u64, 4, most),
+            ("ping_every_s", self.ping_every_s.into(), 1, most),
+            ("ping_within_s", self.ping_within_s.into(), 1, most),
+            ("progress_every_s", self.progress_every_s.into(), 1, most),
+            ("bcrypt_cost", self.bcrypt_cost.into(), 4, 31),
+        ]
     }
 }
 
@@ -157,10 +253,13 @@ pub struct ExecutorSettings {
     /// Most jobs that one node runs at the same time; 0 runs none.
     pub concurrency: u32,
     /// Length of the node's leases: the jobs of a node that fails return after this time.
+    #[serde(deserialize_with = "super::units::ms")]
     pub lease_ms: u64,
     /// When the node stops, running jobs have this time to finish. The others are given back.
+    #[serde(deserialize_with = "super::units::ms")]
     pub drain_ms: u64,
     /// Most bytes of a program's output that become the job's result: the last ones.
+    #[serde(deserialize_with = "super::units::bytes")]
     pub output_bytes_max: usize,
 }
 
@@ -175,9 +274,12 @@ impl Default for ExecutorSettings {
 #[serde(deny_unknown_fields)]
 pub struct HandlerLimits {
     /// Address space.
+    #[serde(default, deserialize_with = "super::units::mb")]
     pub memory_mb: Option<NonZeroU32>,
+    #[serde(default, deserialize_with = "super::units::seconds")]
     pub cpu_seconds: Option<NonZeroU32>,
     /// Size of each file that it writes.
+    #[serde(default, deserialize_with = "super::units::mb")]
     pub file_mb: Option<NonZeroU32>,
     pub open_files: Option<NonZeroU32>,
     /// Processes and threads of its user, together with all others of that user.
@@ -185,11 +287,17 @@ pub struct HandlerLimits {
 }
 
 /// Where the certificates are. The names of the files are in [`crate::certificate`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsSettings {
     /// Their folder, relative to that of the cluster file.
     pub certificates: PathBuf,
+    /// A file in that folder, with authorities whose certificates may use all keys at the port for clients of etcd.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub etcd_authorities: Option<PathBuf>,
+    /// Whether that port also speaks TLS 1.2.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub etcd_allow_1_2: bool,
 }
 
 impl TlsSettings {

@@ -1,5 +1,7 @@
 //! Reading valid and invalid cluster files.
 
+use std::fs;
+
 use super::*;
 
 const GOOD: &str = r#"
@@ -79,7 +81,7 @@ fn each_error_names_the_file_and_the_line() {
         (
             "name = \"two\"",
             "nmae = \"two\"",
-            "DIR/cluster.toml:11: unknown field `nmae`, expected one of `id`, `name`, `api`, `peer`, `etcd`, `listen_api`, `listen_peer`, `listen_etcd`, `metrics`, `labels`, `zone`, `joins`",
+            "DIR/cluster.toml:11: unknown field `nmae`, expected one of `id`, `name`, `api`, `peer`, `etcd`, `http`, `listen_api`, `listen_peer`, `listen_etcd`, `listen_http`, `metrics`, `labels`, `zone`, `joins`",
         ),
         ("name = \"two\"", "joins = \"yes\"", "DIR/cluster.toml:11: invalid type: string \"yes\", expected a boolean"),
         ("127.0.0.1:7102", "n2:x", "DIR/cluster.toml:12: \"n2:x\" is not HOST:PORT"),
@@ -182,7 +184,11 @@ fn settings_that_are_given_elsewhere_have_the_names_of_the_file() {
     let file = load("metrics", "127.0.0.1:9").unwrap();
     assert_eq!(file.nodes.iter().map(|node| node.metrics).collect::<Vec<_>>(), [None, "127.0.0.1:9".parse().ok()]);
     for (option, value, error) in [
-        ("timing-tick-ms", "soon", "--timing-tick-ms: invalid type: string \"soon\", expected u64"),
+        (
+            "timing-tick-ms",
+            "soon",
+            "--timing-tick-ms: invalid value: string \"soon\", expected a whole number of milliseconds, or a duration such as \"1h30m\"",
+        ),
         ("timing-tick-ms", "0", "--timing-tick-ms: timing: tick 0 ms must be 1 ms to heartbeat_ms (50)"),
         ("metrics", "0.0.0.0:9", &*format!("--metrics: address 0.0.0.0:9 is not loopback; {ALLOWS_REMOTE}")),
     ] {
@@ -190,7 +196,7 @@ fn settings_that_are_given_elsewhere_have_the_names_of_the_file() {
     }
     // Every setting of the file has an option, but for those that all nodes must share.
     let all = ClusterFile {
-        tls: Some(TlsSettings { certificates: "c".into() }),
+        tls: Some(TlsSettings { certificates: "c".into(), ..TlsSettings::default() }),
         disk: DiskSettings { free_min_mb: Some(1) },
         timing: Timing::slow(),
         allow_plaintext: true,

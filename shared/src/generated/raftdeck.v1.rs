@@ -1779,6 +1779,9 @@ pub struct NewJob {
     pub suspended: bool,
     #[prost(message, optional, boxed, tag = "20")]
     pub fence: ::core::option::Option<::prost::alloc::boxed::Box<Fence>>,
+    /// is accepted although neither the cluster file nor a worker has its handler yet
+    #[prost(bool, tag = "21")]
+    pub allow_unknown_handler: bool,
 }
 /// The submit gets OUT_OF_RANGE unless this fencing token still holds the lock, or leads the election.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1861,7 +1864,7 @@ pub struct ClaimRequest {
     /// empty: every queue
     #[prost(string, repeated, tag = "2")]
     pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// what this worker can run
+    /// what this worker can run; "*" alone: every handler, in the queues that it names
     #[prost(string, repeated, tag = "3")]
     pub handlers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint32, tag = "4")]
@@ -1930,6 +1933,27 @@ pub struct ClaimedJob {
     /// the wait after this attempt, if it fails without `retry_after_ms`; 0 from releases before 0.3.0
     #[prost(uint64, tag = "13")]
     pub backoff_ms: u64,
+    /// that submitted it, if one did
+    #[prost(string, tag = "14")]
+    pub schedule: ::prost::alloc::string::String,
+    /// the time of that schedule for which it runs, without jitter and delay
+    #[prost(uint64, optional, tag = "15")]
+    pub scheduled_at_ms: ::core::option::Option<u64>,
+    /// the jobs of its `after`, in that order
+    #[prost(message, repeated, tag = "16")]
+    pub parents: ::prost::alloc::vec::Vec<ParentJob>,
+}
+/// A job after which another one runs. Its result is kept until that one has finished, even if the parent is deleted.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ParentJob {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// how it ended; unspecified if it was deleted before that could be read
+    #[prost(enumeration = "JobState", tag = "2")]
+    pub state: i32,
+    /// absent unless it completed. Also absent beyond 2 MiB of results for one job: use `Get`
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub result: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRef {
@@ -2192,10 +2216,16 @@ pub struct RetryRequest {
     pub id: u64,
     #[prost(message, optional, tag = "2")]
     pub session: ::core::option::Option<SessionCall>,
+    /// a finished job runs now, whatever it depends on, and even if another job has its unique key
+    #[prost(bool, tag = "3")]
+    pub force: bool,
+    /// a blocked job stays so, instead of running now
+    #[prost(bool, tag = "4")]
+    pub keep_waiting: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryReply {
-    /// of the job after this
+    /// of the job after this; unspecified if a parent, a batch or its unique key keeps it finished
     #[prost(enumeration = "JobState", tag = "1")]
     pub state: i32,
     #[prost(uint64, tag = "2")]
@@ -2203,9 +2233,12 @@ pub struct RetryReply {
     /// it was not available until now
     #[prost(bool, tag = "3")]
     pub changed: bool,
-    /// it is running or completed, in words; empty when it is available
+    /// in words: it is running or completed, a parent has failed, or its unique key is taken. Else empty
     #[prost(string, tag = "4")]
     pub refused: ::prost::alloc::string::String,
+    /// it no longer waits for something that has not happened
+    #[prost(bool, tag = "5")]
+    pub overrode: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseQueueRequest {
@@ -2253,19 +2286,19 @@ pub struct PurgeReply {
 pub struct Schedule {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// 5 fields, or 6 with the second first: "*/5 * * * *"
+    /// 5 fields, or 6 with the second first: "*/5 * * * *"; or an interval: "@every 90m"
     #[prost(string, tag = "2")]
     pub cron: ::prost::alloc::string::String,
     /// such as Europe/Berlin; UTC when empty
     #[prost(string, tag = "3")]
     pub time_zone: ::prost::alloc::string::String,
-    /// without times and without an idempotency key
+    /// without `run_at_ms`, an idempotency key, a fence, or single jobs to wait for
     #[prost(message, optional, tag = "4")]
     pub job: ::core::option::Option<NewJob>,
     /// while the last job has not finished: skip (default), allow, cancel
     #[prost(string, tag = "5")]
     pub overlap: ::prost::alloc::string::String,
-    /// times that were missed by over 10 s: last (default), none, all
+    /// times that were missed by over 10 s: last (default), none, all: in turn, unless they may overlap
     #[prost(string, tag = "6")]
     pub catch_up: ::prost::alloc::string::String,
     /// not those that are longer ago; 1 h by default
@@ -2377,6 +2410,17 @@ pub struct ScheduleStatus {
     /// the last 1000 times, the earliest first
     #[prost(message, repeated, tag = "5")]
     pub history: ::prost::alloc::vec::Vec<ScheduleFire>,
+    /// of the last job; unspecified if there is none, or it was deleted
+    #[prost(enumeration = "JobState", tag = "6")]
+    pub last_state: i32,
+    /// of its last attempt: the first line, at most 200 characters
+    #[prost(string, tag = "7")]
+    pub last_error: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "8")]
+    pub last_attempt: u32,
+    /// its next three times; only if it was asked for by name
+    #[prost(uint64, repeated, tag = "9")]
+    pub upcoming_ms: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScheduleFire {
@@ -2384,7 +2428,7 @@ pub struct ScheduleFire {
     pub scheduled_at_ms: u64,
     #[prost(uint64, optional, tag = "2")]
     pub job: ::core::option::Option<u64>,
-    /// why there is no job: overlapped, missed, full
+    /// why there is no job: overlapped, missed, full, duplicate: its unique key was taken, refused: its batch to wait for is unknown
     #[prost(string, tag = "3")]
     pub skipped: ::prost::alloc::string::String,
 }
@@ -2547,6 +2591,9 @@ pub struct ListRequest {
     /// the caller continues at `next_before`, so the node need not search until it has a job
     #[prost(bool, tag = "12")]
     pub allow_empty: bool,
+    /// empty: all
+    #[prost(string, tag = "13")]
+    pub batch: ::prost::alloc::string::String,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -2561,7 +2608,7 @@ pub struct ListReply {
     #[prost(bool, tag = "3")]
     pub more: bool,
     /// `before_id` of the next page; the id of the last job works too. A node looks through millions of jobs in parts, so a page
-    /// with `more` may have fewer jobs than the limit. It has at least one, unless the request has one of the fields 7 to 12.
+    /// with `more` may have fewer jobs than the limit. It has at least one, unless the request has one of the fields 7 to 13.
     #[prost(uint64, tag = "4")]
     pub next_before: u64,
     /// jobs that failed for good and were not deleted, of all queues; at most 100000 are counted
@@ -2691,6 +2738,15 @@ pub struct Job {
     /// the jobs that wait for it; at most 50. Not in a list
     #[prost(uint64, repeated, tag = "39")]
     pub dependents: ::prost::alloc::vec::Vec<u64>,
+    /// that submitted it, if one did
+    #[prost(string, tag = "40")]
+    pub schedule: ::prost::alloc::string::String,
+    /// the time of that schedule for which it runs
+    #[prost(uint64, optional, tag = "41")]
+    pub scheduled_at_ms: ::core::option::Option<u64>,
+    /// the one of `waits_for` whose end cancelled it, if that is why it is cancelled
+    #[prost(string, tag = "42")]
+    pub cancelled_by: ::prost::alloc::string::String,
 }
 /// A job, a batch or an event that a job waits for.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -3283,7 +3339,8 @@ pub mod jobs_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Cancel"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes a job available now that waits for its time, or that was cancelled or discarded. It keeps its id and its history.
+        /// Makes a job that waits available now, or puts one that was cancelled or discarded back into its queue. It keeps its id and its
+        /// history. A job that had finished waits again for its parents, batches and events.
         pub async fn retry(
             &mut self,
             request: impl tonic::IntoRequest<super::RetryRequest>,
@@ -3528,6 +3585,8 @@ pub mod jobs_client {
         /// Carries many of the calls above on one stream. Each has a number of the caller's choice and is answered when it is
         /// done, in any order. Much cheaper than a request for each call, because calls that wait at the same time share a frame.
         /// At most 1024 calls may be pending; more are not read until some are answered.
+        /// A fast worker sends its Ack and its next Claim in one frame, in that order, and reads the answer to the Ack when it comes: both then
+        /// take one round of the log. All workers of a process should share one stream.
         pub async fn calls(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::CallFrame>,
@@ -3642,7 +3701,8 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::CancelRequest>,
         ) -> std::result::Result<tonic::Response<super::CancelReply>, tonic::Status>;
-        /// Makes a job available now that waits for its time, or that was cancelled or discarded. It keeps its id and its history.
+        /// Makes a job that waits available now, or puts one that was cancelled or discarded back into its queue. It keeps its id and its
+        /// history. A job that had finished waits again for its parents, batches and events.
         async fn retry(
             &self,
             request: tonic::Request<super::RetryRequest>,
@@ -3707,6 +3767,8 @@ pub mod jobs_server {
         /// Carries many of the calls above on one stream. Each has a number of the caller's choice and is answered when it is
         /// done, in any order. Much cheaper than a request for each call, because calls that wait at the same time share a frame.
         /// At most 1024 calls may be pending; more are not read until some are answered.
+        /// A fast worker sends its Ack and its next Claim in one frame, in that order, and reads the answer to the Ack when it comes: both then
+        /// take one round of the log. All workers of a process should share one stream.
         async fn calls(
             &self,
             request: tonic::Request<tonic::Streaming<super::CallFrame>>,
@@ -7400,6 +7462,8 @@ pub enum BackupSource {
     Replica = 1,
     /// no replica was found: the database is empty
     None = 2,
+    /// made from a snapshot of etcd, for group 1 of a cluster with any number of groups
+    Etcd = 3,
 }
 impl BackupSource {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -7411,6 +7475,7 @@ impl BackupSource {
             Self::Quorum => "BACKUP_SOURCE_QUORUM",
             Self::Replica => "BACKUP_SOURCE_REPLICA",
             Self::None => "BACKUP_SOURCE_NONE",
+            Self::Etcd => "BACKUP_SOURCE_ETCD",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -7419,6 +7484,7 @@ impl BackupSource {
             "BACKUP_SOURCE_QUORUM" => Some(Self::Quorum),
             "BACKUP_SOURCE_REPLICA" => Some(Self::Replica),
             "BACKUP_SOURCE_NONE" => Some(Self::None),
+            "BACKUP_SOURCE_ETCD" => Some(Self::Etcd),
             _ => None,
         }
     }

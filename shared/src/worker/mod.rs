@@ -14,8 +14,7 @@
 //!
 //! # Laws
 //!
-//! - At most `concurrency` jobs are held, counted from before their claim until they are settled (but see
-//!   `Slot::free_after`).
+//! - At most `concurrency` jobs are held, counted from before their claim until their handler has ended (see `Slot::free_after`).
 //! - A handler runs only while the cluster cannot have leased its job to another worker (`lease`).
 //! - A job whose lease was lost is never settled. Other jobs are settled (acked, failed or released) with their token,
 //!   with retries until the lease ends.

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
+use futures_util::future::join;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit},
     time::timeout,
@@ -17,6 +18,8 @@ pub(super) struct Slots {
     /// Whether jobs come from several groups.
     pub(super) are_shared: bool,
     free: Arc<Semaphore>,
+    /// Room for as many jobs again that have ended, and wait for the answer to that.
+    settling: Arc<Semaphore>,
     claim_max: usize,
     /// The capacities of labels. A group counts only its own jobs against them.
     labels: BTreeMap<String, Arc<Semaphore>>,
@@ -26,6 +29,7 @@ pub(super) struct Slots {
 pub(super) struct Slot {
     is_shared: bool,
     _permit: OwnedSemaphorePermit,
+    settling: Arc<Semaphore>,
     /// By name, so that no two jobs wait for each other.
     labels: Vec<Arc<Semaphore>>,
 }
@@ -37,6 +41,7 @@ impl Slots {
         Slots {
             are_shared,
             free: room(options.concurrency),
+            settling: room(options.concurrency),
             // A claim in a group that has just lost its quorum holds its slots for seconds.
             claim_max: options.concurrency.div_ceil(if are_shared { 2 } else { 1 }) as usize,
             labels: limited.map(|(name, capacity)| (name.clone(), room(*capacity))).collect(),
@@ -57,7 +62,12 @@ impl Slots {
     /// Gives a job one of the slots of its claim.
     pub(super) fn assign(&self, taken: &mut OwnedSemaphorePermit, job: &ClaimedJob) -> Option<Slot> {
         let labels = self.labels.iter().filter(|(name, _)| job.needs.contains(name)).map(|(_, room)| Arc::clone(room));
-        Some(Slot { is_shared: self.are_shared, _permit: taken.split(1)?, labels: labels.collect() })
+        Some(Slot {
+            is_shared: self.are_shared,
+            _permit: taken.split(1)?,
+            settling: Arc::clone(&self.settling),
+            labels: labels.collect(),
+        })
     }
 }
 
@@ -71,10 +81,13 @@ impl Slot {
         permits
     }
 
-    /// Frees the slot when the job is settled, or earlier if that takes long and other groups may need it.
+    /// Frees the slot as soon as the job begins to settle, so that the next claim shares its round. If too many ends have no answer yet, it
+    /// waits for this one's, unless that takes long and other groups may need the slot.
     pub(super) async fn free_after(self, settling: impl Future<Output = ()>) {
         let mut settling = pin!(settling);
-        if !self.is_shared {
+        if let Ok(_room) = Arc::clone(&self.settling).try_acquire_owned() {
+            join(settling, async { drop(self) }).await;
+        } else if !self.is_shared {
             settling.await;
         } else if timeout(SETTLING_MAX, &mut settling).await.is_err() {
             drop(self);

@@ -13,6 +13,7 @@ mod queue_name;
 mod raft_ids;
 pub mod random;
 mod role;
+pub mod size;
 pub mod validation;
 
 pub use self::{

@@ -251,8 +251,10 @@ async fn work(client: Arc<Client>, job: NewJob, lives: Arc<Lives>) {
 }
 
 async fn take_and_complete(client: &Client, taken: Taken) -> Result<Bytes, ClientError> {
-    complete(client, &taken.job).await?;
-    Ok(taken.job.payload)
+    // The room is free for the next claim, which travels with this ack.
+    let job = taken.into_job();
+    complete(client, &job).await?;
+    Ok(job.payload)
 }
 
 async fn complete(client: &Client, job: &ClaimedJob) -> Result<(), ClientError> {

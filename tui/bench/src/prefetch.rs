@@ -22,8 +22,14 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Taken {
     /// The job, leased.
-    pub(crate) job: wire::ClaimedJob,
+    job: wire::ClaimedJob,
     _room: OwnedSemaphorePermit,
+}
+
+impl Taken {
+    pub(crate) fn into_job(self) -> wire::ClaimedJob {
+        self.job
+    }
 }
 
 /// The jobs of one worker. When this is dropped, jobs that were claimed and not taken return when their leases end.

@@ -16,6 +16,7 @@ pub mod launch;
 pub mod legacy;
 pub mod load;
 pub mod node_names;
+pub mod progress;
 pub mod scenario;
 pub mod signals;
 pub mod text;

@@ -50,6 +50,9 @@ pub struct Init {
     /// Port for etcd clients
     #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..=64_000))]
     etcd_port: Option<u16>,
+    /// Port for jobs over HTTP
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..=64_000))]
+    http_port: Option<u16>,
     /// Number of Raft groups; queues are spread over them
     #[arg(long, value_name = "G", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
     groups: u8,
@@ -124,7 +127,7 @@ impl Init {
         let (groups, executor) = (GroupSettings::default(), ExecutorSettings::default());
         Ok(ClusterFile {
             cluster_id,
-            tls: Some(TlsSettings { certificates: cert::FOLDER.into() }),
+            tls: Some(TlsSettings { certificates: cert::FOLDER.into(), ..TlsSettings::default() }),
             timing: Timing { heartbeat_ms, election_min_ms, election_max_ms: 2 * election_min_ms, ..default },
             groups: match self.groups {
                 1 => groups,
@@ -143,6 +146,7 @@ impl Init {
         // Nodes on the same machine get ports of their own.
         let earlier = self.hosts[..place].iter().filter(|other| *other == host).count() as u16;
         let (api, etcd) = (self.base_port + earlier, self.etcd_port.map(|port| port + 10 * earlier));
+        let http = self.http_port.map(|port| port + earlier);
         let address = |port| {
             Address::try_from(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
         };
@@ -152,6 +156,8 @@ impl Init {
         let local = host.parse().ok().filter(IpAddr::is_loopback).unwrap_or(Ipv4Addr::LOCALHOST.into());
         Ok(NodeEntry {
             etcd: etcd.map(address).transpose()?,
+            http: http.map(address).transpose()?,
+            listen_http: http.and_then(listen),
             listen_api: listen(api),
             listen_peer: listen(api + PEER_OFFSET),
             listen_etcd: etcd.and_then(listen),
@@ -189,7 +195,7 @@ fn steps(path: &Path, file: &ClusterFile) -> String {
     });
     let (peer, api) = (
         ports(&|node| vec![node.peer.port()]),
-        ports(&|node| node.etcd.iter().chain([&node.api]).map(Address::port).collect()),
+        ports(&|node| node.etcd.iter().chain(&node.http).chain([&node.api]).map(Address::port).collect()),
     );
     let (nodes, cluster, keys) = (count(file.nodes.len(), "node"), shell_path(path), path.with_file_name(cert::FOLDER));
     let warning = if file.nodes.len() < 3 { " With fewer than three, none may fail." } else { "" };

@@ -89,6 +89,9 @@ pub struct NewCluster {
     /// Port for etcd clients on the first node; each further node adds 10
     #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..))]
     etcd_port: Option<u16>,
+    /// Port for jobs over HTTP on the first node; each further node adds 1
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..))]
+    http_port: Option<u16>,
 }
 
 fn whole_seconds(text: &str) -> Result<u32, String> {
@@ -176,9 +179,7 @@ impl NewCluster {
             file.timing = Timing::slow();
         }
         file.tls = self.tls_settings();
-        if let Some(port) = self.etcd_port {
-            ports::add_etcd(&mut file.nodes, port)?;
-        }
+        self.extra_ports().try_for_each(|(extra, port)| extra.add(&mut file.nodes, port))?;
         if let Some(path) = &self.handlers {
             file.handlers = ClusterFile::load_handlers(path)?;
         }
@@ -209,8 +210,14 @@ impl NewCluster {
         Err(Failure::Usage(format!("{option} needs --groups of 2 or more: a single group has a replica on every node")))
     }
 
+    fn extra_ports(&self) -> impl Iterator<Item = (ports::Extra, u16)> {
+        [(ports::ETCD, self.etcd_port), (ports::HTTP, self.http_port)]
+            .into_iter()
+            .filter_map(|(extra, port)| Some((extra, port?)))
+    }
+
     fn tls_settings(&self) -> Option<TlsSettings> {
-        self.tls.then(|| TlsSettings { certificates: cert::FOLDER.into() })
+        self.tls.then(|| TlsSettings { certificates: cert::FOLDER.into(), ..TlsSettings::default() })
     }
 }
 
@@ -261,17 +268,20 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<Folder, 
     {
         return edit("has other handlers; to change them, edit");
     }
-    let etcd_port = first.and_then(|node| node.etcd.as_ref()).map(Address::port);
-    if let (Some(wanted), Some(port)) = (args.etcd_port, etcd_port)
-        && wanted != port
-    {
-        return edit(&format!("serves clients of etcd from port {port} on; to change that, edit"));
+    let mut added = Vec::new();
+    for (extra, wanted) in args.extra_ports() {
+        match first.and_then(extra.of).map(Address::port) {
+            Some(port) if port != wanted => {
+                return edit(&format!("serves {} from port {port} on; to change that, edit", extra.serves));
+            }
+            Some(_) => {}
+            None => added.push((extra, wanted)),
+        }
     }
     let missing = match () {
-        () if args.enable_faults && !file.enable_faults => Some(("fault injection", "--enable-faults")),
-        () if args.tls && file.tls.is_none() => Some(("TLS", "--tls")),
-        () if args.etcd_port.is_some() && etcd_port.is_none() => Some(("a port for clients of etcd", "--etcd-port P")),
-        () => None,
+        () if args.enable_faults && !file.enable_faults => Some(("fault injection".into(), "--enable-faults".into())),
+        () if args.tls && file.tls.is_none() => Some(("TLS".into(), "--tls".into())),
+        () => added.first().map(|(extra, _)| (format!("a port for {}", extra.serves), format!("{} P", extra.option))),
     };
     let Some((what, option)) = missing else { return Ok(folder) };
     if file.nodes.iter().any(|node| folder.process(node).is_some()) {
@@ -279,14 +289,12 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<Folder, 
         return Err(format!("the nodes run without {what}; {how}").into());
     }
     let mut nodes = file.nodes.clone();
-    if let Some(port) = args.etcd_port.filter(|_| etcd_port.is_none()) {
-        ports::add_etcd(&mut nodes, port)?;
-    }
+    added.iter().try_for_each(|(extra, port)| extra.add(&mut nodes, *port))?;
     let change = |file: &mut ClusterFile| {
         file.enable_faults |= args.enable_faults;
         file.tls = file.tls.take().or(args.tls_settings());
         for (node, with_port) in file.nodes.iter_mut().zip(nodes) {
-            node.etcd = with_port.etcd;
+            (node.etcd, node.http) = (with_port.etcd, with_port.http);
         }
     };
     let mut planned = file.clone();

@@ -19,8 +19,9 @@ use std::{
 use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target, View, groups::State, members::name, one_node, view::log_end},
+    cluster::{CALL_WITHIN, Caller, Target, View, groups::State, members::name, one_node, view::log_end},
     failure::{Failure, print_to_stderr},
+    progress::Progress,
     signals::Signals,
     text::{ms, now_ms},
 };
@@ -89,7 +90,7 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
         let (node, index) = (plain(&header.node), header.index);
         let group = if headers.len() > 1 { format!("group {id}") } else { "the cluster".to_owned() };
         match header.source() {
-            BackupSource::Quorum => {}
+            BackupSource::Quorum | BackupSource::Etcd => {}
             BackupSource::Replica => {
                 json.push(json!({ "group": id, "left_out": false, "node": node, "index": index }));
                 lines += &format!(
@@ -248,18 +249,29 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File) -> anyhow:
     if source.request.with_log {
         header.set_source(BackupSource::Replica); // A node of release 0.2.0 does not say so.
     }
+    let (progress, mut done, total) = (Progress::new(target.caller), 0, header.bytes);
+    let group = target.group.map(|group| format!(" of group {}", group.0)).unwrap_or_default();
+    let what = format!("copying MB{group} from {}", source.name);
     file.write_all(&preface(target, header))?;
     while let Some(part) = parts.message().await? {
         if let Some(Part::Data(bytes)) = part.part {
             file.write_all(&bytes)?;
+            done += bytes.len() as u64;
+            progress.count(&what, done / 1_000_000, Some(total.div_ceil(1_000_000)));
         }
     }
     Ok(())
 }
 
-/// Waits for `work`, and says so if it takes long.
+/// Waits for `work`, and says so if it takes long: on a terminal, with the time so far.
 pub async fn patiently<T>(what: &str, work: impl Future<Output = T>) -> T {
-    let mut work = std::pin::pin!(work);
+    let (mut work, progress, start) = (std::pin::pin!(work), Progress::new(Caller::CommandLine), Instant::now());
+    while progress.has_terminal() {
+        match tokio::time::timeout(SILENT_MAX, &mut work).await {
+            Ok(done) => return done,
+            Err(_) => progress.show(|| format!("waiting, {what}: {}s", start.elapsed().as_secs())),
+        }
+    }
     match tokio::time::timeout(SILENT_MAX, &mut work).await {
         Ok(done) => done,
         Err(_) => {

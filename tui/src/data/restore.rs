@@ -1,4 +1,4 @@
-//! `restore`: prepares the data directories of a new cluster with the state of a backup.
+//! `restore`: prepares the data directories of a new cluster with the state of a backup, or of a snapshot of etcd.
 //!
 //! Without `--data`, it prepares all nodes of a folder, as `up` creates it; `up` then starts them. With `--data` it prepares
 //! one node of any cluster file, so that it can be called on each machine.
@@ -6,6 +6,7 @@
 //! Laws: nothing is written over existing data, and the new cluster never has the id of the one that was backed up. It
 //! keeps the settings that protect data, unless the operator drops them (`settings`).
 
+mod etcd;
 mod settings;
 
 use std::{
@@ -41,7 +42,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// File written by `backup`
+    /// File written by `backup`, or by `etcdctl snapshot save`
     file: PathBuf,
     #[command(flatten)]
     new: NewCluster,
@@ -67,6 +68,10 @@ struct Plan {
 pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result<(), Failure> {
     let start = Instant::now();
     let path = args.file.clone();
+    let convert = move || etcd::convert(&path).map_err(|error| format!("{}: {error}", path.display()));
+    let of_etcd = blocking("the snapshot is read", convert).await?;
+    let backup = of_etcd.as_ref().map_or(&*args.file, |converted| converted.backup.path()).to_owned();
+    let path = backup.clone();
     let headers = blocking("the backup is checked", move || check(&path)).await?;
     let header = &headers[0];
     let old = settings::of(header).or_else(|why| if args.drop_settings { Ok(None) } else { Err(why) })?;
@@ -75,32 +80,34 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result
         _ => Plan::for_folder(cluster_args, args, header, old.as_ref().filter(|_| !args.drop_settings))?,
     };
     let (has, wanted) = (header.groups.max(1) as usize, plan.file.groups.count);
-    if has != wanted {
+    if has != wanted && of_etcd.is_none() {
         return Err(format!(
             "the backup has {}, the new cluster has {wanted}; they must be equal",
             count(has, "group")
         )
         .into());
     }
-    if !args.drop_settings {
+    if !args.drop_settings && of_etcd.is_none() {
         check_settings(args, old.as_ref(), &plan).await?;
     }
-    let notes = settings::describe(old.as_ref(), &plan.file);
+    let notes = of_etcd
+        .as_ref()
+        .map_or_else(|| settings::describe(old.as_ref(), &plan.file), |converted| converted.notes(&plan.file));
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let (cluster, folder) = (plan.file.cluster_id.clone(), plan.folder.clone());
-    let path = args.file.clone();
-    blocking("the state is written for each node", move || plan.execute(&path)).await?;
+    blocking("the state is written for each node", move || plan.execute(&backup)).await?;
     let (index, jobs) = (header.index, headers.iter().map(|header| header.jobs).sum::<u64>());
     let (gaps, mut lines) = gaps(&headers);
     lines.extend(notes.iter().map(|note| format!("\n{note}")));
     let took_ms = ms(start.elapsed());
     let json = json!({
         "cluster": cluster, "nodes": names, "index": index, "jobs": jobs, "took_ms": took_ms,
-        "complete": gaps.is_empty(), "incomplete_groups": gaps, "settings": notes,
+        "complete": gaps.is_empty(), "incomplete_groups": gaps, "settings": notes, "etcd": of_etcd.as_ref().map(etcd::Converted::json),
     });
     out.print(&json, || {
         let nodes = count(names.len(), "node");
-        let done = format!("{nodes} of cluster {cluster} prepared with {jobs} jobs in {took_ms} ms");
+        let what = of_etcd.as_ref().map_or_else(|| format!("{jobs} jobs"), etcd::Converted::describe);
+        let done = format!("{nodes} of cluster {cluster} prepared with {what} in {took_ms} ms");
         match folder {
             Some(folder) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&folder)),
             None => done + &lines,
@@ -191,8 +198,10 @@ impl Plan {
             existing(&dir, &args.new, true)?.file
         } else {
             let nodes = u8::try_from(header.voters.max(header.nodes).max(header.replicas)).unwrap_or(u8::MAX);
-            let (count, replicas) = (header.groups as usize, header.replicas as usize);
-            let groups = GroupSettings { count, replicas, ..old.map(|old| old.groups).unwrap_or_default() };
+            let usual = old.map(|old| old.groups).unwrap_or_default();
+            // A backup of one group names no number of replicas.
+            let replicas = if header.replicas == 0 { usual.replicas } else { header.replicas as usize };
+            let groups = GroupSettings { count: header.groups as usize, replicas, ..usual };
             let mut file = args.new.file(nodes.clamp(1, NODES_MAX as u8), groups)?;
             if let Some(old) = old {
                 settings::take_over(old, &mut file, args.new.handlers.is_none());

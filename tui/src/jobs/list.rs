@@ -95,7 +95,13 @@ fn whole(job: &wire::Job, applied: u64) -> Value {
     add_bytes(&mut json, "result", job_output(job));
     add_bytes(&mut json, "payload", Some(&job.payload));
     json["completed_token"] = job.completed_token.into();
-    for (name, key) in [("unique_key", &job.unique_key), ("key", &job.key), ("batch", &job.batch)] {
+    for (name, key) in [
+        ("unique_key", &job.unique_key),
+        ("key", &job.key),
+        ("batch", &job.batch),
+        ("schedule", &job.schedule),
+        ("cancelled_by", &job.cancelled_by),
+    ] {
         if !key.is_empty() {
             json[name] = key.as_str().into();
         }
@@ -103,6 +109,7 @@ fn whole(job: &wire::Job, applied: u64) -> Value {
     if !job.waits_for.is_empty() {
         json["waits_for"] = job.waits_for.clone().into();
     }
+    json["scheduled_at_ms"] = job.scheduled_at_ms.into();
     json["weight"] = job.weight.into();
     json["expires_at_ms"] = job.expires_at_ms.into();
     json["needs"] = job.needs.clone().into();
@@ -234,7 +241,7 @@ mod tests {
                 r#"{"id":17,"state":"completed","index":42,"queue":"default","handler":"echo","priority":5,"#,
                 r#""attempt":1,"max_attempts":25,"submitted_at_ms":1,"run_at_ms":0,"started_at_ms":2,"ended_at_ms":5,"finished_at_ms":5,"#,
                 r#""error":null,"result":"hi","payload":null,"payload_base64":"aP9p","#,
-                r#""completed_token":43,"weight":null,"expires_at_ms":null,"needs":[],"dependents":[],"#,
+                r#""completed_token":43,"scheduled_at_ms":null,"weight":null,"expires_at_ms":null,"needs":[],"dependents":[],"#,
                 r#""history":[{"at_ms":5,"index":6,"attempt":1,"what":"completed","note":"by n1"}],"applied":50}"#,
             )
         );

@@ -3,6 +3,7 @@
 pub mod limits;
 pub mod list;
 pub mod load;
+mod options;
 pub mod queues;
 pub mod schedule;
 pub mod submit;

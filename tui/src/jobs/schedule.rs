@@ -18,7 +18,7 @@ use raftdeck_shared::{
 };
 use serde_json::{Value, json};
 
-use super::submit::{JobArgs, payload};
+use super::{options::JobArgs, submit::payload};
 use crate::Out;
 
 #[derive(Debug, Subcommand)]
@@ -72,16 +72,16 @@ pub struct Add {
     /// Input of each job; `-` reads stdin
     #[arg(allow_negative_numbers = true)]
     payload: Option<std::ffi::OsString>,
-    /// When: minute, hour, day, month, weekday; with six fields, the second is first. Or @daily, @hourly, ..
+    /// When: minute, hour, day, month, weekday; with six fields, the second is first. Or @daily, @hourly, @every 90m, ..
     #[arg(long, value_name = "EXPRESSION")]
     cron: String,
-    /// Time zone of the expression, such as Europe/Berlin
-    #[arg(long, visible_alias = "tz", value_name = "ZONE", default_value = "UTC")]
-    time_zone: String,
+    /// Time zone of the expression, such as Europe/Berlin [default: UTC]
+    #[arg(long, visible_alias = "tz", value_name = "ZONE")]
+    time_zone: Option<String>,
     /// While the last job has not finished: skip, allow, or cancel it
     #[arg(long, value_name = "POLICY", default_value = "skip")]
     overlap: Overlap,
-    /// Times missed while the cluster was down: run the last, none, or all
+    /// Times missed while the cluster was down: run the last, none, or all (in turn, unless they may overlap)
     #[arg(long, value_name = "POLICY", default_value = "last")]
     catch_up: CatchUp,
     /// Leave out times that were missed longer ago
@@ -144,16 +144,11 @@ pub async fn run(target: &Target, schedule: &Schedule, out: Out) -> Result<(), F
 }
 
 async fn add(client: &Client, args: &Add, out: Out) -> Result<(), Failure> {
-    let job = wire::NewJob { payload: payload(args.payload.as_deref())?, ..args.job.job(&args.handler) };
-    let zoned = args.cron.trim_start().strip_prefix("CRON_TZ=").or(args.cron.trim_start().strip_prefix("TZ="));
-    let (time_zone, cron) = zoned.and_then(|rest| rest.split_once(' ')).unwrap_or((&args.time_zone, &args.cron));
-    if time_zone != args.time_zone && args.time_zone != "UTC" {
-        return Err(Failure::Usage(format!("the expression names {time_zone}, and --time-zone {}", args.time_zone)));
-    }
+    let job = wire::NewJob { payload: payload(args.payload.as_deref())?, ..args.job.job(&args.handler, None)? };
     let schedule = wire::Schedule {
         name: args.name.clone(),
-        cron: cron.to_owned(),
-        time_zone: time_zone.to_owned(),
+        cron: args.cron.clone(),
+        time_zone: args.time_zone.clone().unwrap_or_default(),
         job: Some(job),
         overlap: args.overlap.as_str().into(),
         catch_up: args.catch_up.as_str().into(),
@@ -167,7 +162,11 @@ async fn add(client: &Client, args: &Add, out: Out) -> Result<(), Failure> {
     let reply = client.call(request, CALL_WITHIN).await?;
     let what = if reply.changed { "added" } else { "exists already" };
     let is_over = args.end.is_some_and(|end_ms| end_ms < values::now_ms());
-    done(&args.name, &reply, &format!("{what}{}", if is_over { "; its end has passed" } else { "" }), out)
+    let what = format!("{what}{}", if is_over { "; its end has passed" } else { "" });
+    // The schedule is there, whether this read succeeds or not.
+    let read = client.schedules(&args.name, CALL_WITHIN).await.map(|reply| reply.schedules).unwrap_or_default();
+    let upcoming = read.into_iter().next().map(|status| status.upcoming_ms).filter(|times| !times.is_empty());
+    print(&args.name, &reply, &what, &upcoming.unwrap_or_else(|| Vec::from_iter(reply.next_ms)), out)
 }
 
 async fn change(client: &Client, name: &str, change: Change) -> Result<ScheduleReply, Failure> {
@@ -176,10 +175,17 @@ async fn change(client: &Client, name: &str, change: Change) -> Result<ScheduleR
 }
 
 fn done(name: &str, reply: &ScheduleReply, what: &str, out: Out) -> Result<(), Failure> {
+    print(name, reply, what, reply.next_ms.as_slice(), out)
+}
+
+fn print(name: &str, reply: &ScheduleReply, what: &str, upcoming_ms: &[u64], out: Out) -> Result<(), Failure> {
     let ScheduleReply { changed, next_ms, submitted, index } = reply;
-    let json = json!({ "name": name, "changed": changed, "next_ms": next_ms, "submitted": submitted, "index": index });
-    let next = next_ms.map(|next_ms| format!("; next at {} UTC", values::date_time(next_ms)));
-    out.print(&json, || format!("schedule {}: {what}{}", plain(name), next.unwrap_or_default()))
+    let json = json!({
+        "name": name, "changed": changed, "next_ms": next_ms, "upcoming_ms": upcoming_ms, "submitted": submitted, "index": index,
+    });
+    let times = ["; next at", ", then", " and"].into_iter().zip(upcoming_ms);
+    let times = String::from_iter(times.map(|(word, at_ms)| format!("{word} {} UTC", values::date_time(*at_ms))));
+    out.print(&json, || format!("schedule {}: {what}{times}", plain(name)))
 }
 
 async fn history(client: &Client, name: &str, out: Out) -> Result<(), Failure> {

@@ -22,24 +22,25 @@ use raftdeck_control::{
         poll::{self, Seen},
     },
     failure::Failure,
-    text::{add_bytes, excerpt, job_output, job_state, ms, values},
+    progress::Progress,
+    text::{add_bytes, excerpt, job_output, job_state, values},
 };
-use raftdeck_jobs::{IfExists, IfFailed, JobState, limits};
+use raftdeck_jobs::{JobState, limits};
 use raftdeck_shared::{
     client::{Client, ClientError},
     ids::JobId,
     plain::plain,
-    wire::{After, Fence, Job, NewJob, Submitted, Unique},
+    wire::{Fence, Job, NewJob, Submitted},
 };
 use serde_json::{Value, json};
 
+use super::options::JobArgs;
 use crate::Out;
 
 /// If a payload is too large, this much more is read to say how large it is.
 const COUNTED_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("parents").multiple(true))]
 pub struct Submit {
     /// Handler that runs the job: echo, sleep, fail, or one of the cluster file
     handler: String,
@@ -54,57 +55,12 @@ pub struct Submit {
     bulk: Vec<PathBuf>,
     #[command(flatten)]
     job: JobArgs,
-    /// Start no sooner than this from now
-    #[arg(long, value_name = "DURATION", value_parser = values::duration, conflicts_with = "at")]
-    delay: Option<Duration>,
     /// Start no sooner than this time: RFC 3339 or unix milliseconds
-    #[arg(long, value_name = "TIME", value_parser = values::moment_ms)]
+    #[arg(long, value_name = "TIME", value_parser = values::moment_ms, conflicts_with = "delay")]
     at: Option<u64>,
     /// Submit at most once per key (remembered for 24h)
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     idempotency_key: Option<String>,
-    /// Unique key: create no new job while another job of the queue holds it
-    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
-    unique: Option<String>,
-    /// Hold the unique key until the job has finished, or started
-    #[arg(long, value_name = "STATE", default_value = "finished", value_parser = ["finished", "started"], requires = "unique")]
-    unique_until: String,
-    /// Hold the unique key for this long instead, at most 1d
-    #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "unique", conflicts_with = "unique_until")]
-    unique_for: Option<Duration>,
-    /// If a job holds the unique key: return it, reject this one, replace its work, or debounce (replace its time, too)
-    #[arg(long, value_name = "POLICY", default_value = "return", requires = "unique")]
-    if_exists: IfExists,
-    /// Start after these jobs have finished
-    #[arg(long, value_name = "ID", value_delimiter = ',', group = "parents")]
-    after: Vec<u64>,
-    /// Start after all jobs of these batches of the queue have finished
-    #[arg(long, value_name = "NAME", value_delimiter = ',', group = "parents", value_parser = NonEmptyStringValueParser::new())]
-    after_batch: Vec<String>,
-    /// If one of them does not complete: cancel this job, run it, or run it only then (cancel, run, only)
-    #[arg(long, value_name = "POLICY", default_value = "cancel", requires = "parents")]
-    if_failed: IfFailed,
-    /// Start after these events, see `event`
-    #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    after_event: Vec<String>,
-    /// Run the jobs of the queue with this key one at a time, in their order
-    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
-    key: Option<String>,
-    /// Let the key take turns with the other keys of the queue, in this proportion (1 to 1000)
-    #[arg(long, value_name = "N", requires = "key")]
-    weight: Option<u32>,
-    /// Add the job to this batch of the queue, see --after-batch
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
-    batch: Option<String>,
-    /// Run only on a worker with these labels
-    #[arg(long, value_name = "LABEL", value_delimiter = ',')]
-    needs: Vec<String>,
-    /// Discard the job unless it starts within this time
-    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
-    expires: Option<Duration>,
-    /// Do not start before `unsuspend`
-    #[arg(long, conflicts_with_all = ["parents", "after_event"])]
-    suspended: bool,
     /// Submit only while this token holds the lock, e.g. `--fence nightly:$FENCE_TOKEN` under `lock nightly`
     #[arg(long, value_name = "LOCK:TOKEN", value_parser = fence)]
     fence: Option<Fence>,
@@ -122,83 +78,17 @@ fn fence(text: &str) -> Result<Fence, &'static str> {
     fence.ok_or("expected a lock and a token such as nightly:17")
 }
 
-impl Submit {
-    fn after(&self) -> Vec<After> {
-        let after = After { if_failed: self.if_failed.as_str().into(), ..After::default() };
-        let batches = self.after_batch.iter().map(|batch| After { batch: batch.clone(), ..after.clone() });
-        self.after.iter().map(|job| After { job: *job, ..after.clone() }).chain(batches).collect()
-    }
-
-    fn unique(&self) -> Option<Unique> {
-        let key = self.unique.clone()?;
-        let until = if self.unique_for.is_some() { String::new() } else { self.unique_until.clone() };
-        Some(Unique { key, until, period_ms: self.unique_for.map_or(0, ms), if_exists: self.if_exists.as_str().into() })
-    }
-}
-
-/// How a job runs.
-#[derive(Debug, Args)]
-pub struct JobArgs {
-    /// Queue of the job
-    #[arg(long, default_value = "default")]
-    queue: String,
-    /// Priority: 0 runs first, 9 last
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(0..=i64::from(limits::PRIORITY_MAX)))]
-    priority: u8,
-    /// Discard the job after this many failed attempts
-    #[arg(long, value_name = "N", default_value_t = 25)]
-    max_attempts: u32,
-    /// Fixed delay between attempts [default: longer after each]
-    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
-    retry_delay: Option<Duration>,
-    /// Time limit of one attempt
-    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
-    timeout: Option<Duration>,
-}
-
-impl JobArgs {
-    pub fn job(&self, handler: &str) -> NewJob {
-        NewJob {
-            handler: handler.to_owned(),
-            queue: self.queue.clone(),
-            priority: Some(self.priority.into()),
-            max_attempts: Some(self.max_attempts),
-            timeout_ms: self.timeout.map(ms),
-            retry_delay_ms: self.retry_delay.map(ms),
-            ..NewJob::default()
-        }
-    }
-}
-
 pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure> {
     let template = NewJob {
-        run_at_ms: args.at,
-        delay_ms: args.delay.map_or(0, ms),
         idempotency_key: args.idempotency_key.clone().unwrap_or_default(),
-        unique: args.unique(),
-        after: args.after(),
-        weight: args.weight,
-        batch: args.batch.clone().unwrap_or_default(),
-        needs: args.needs.clone(),
-        expires_ms: args.expires.map(ms),
-        suspended: args.suspended,
         fence: args.fence.clone().map(Box::new),
-        events: args.after_event.clone(),
-        key: args.key.clone().unwrap_or_default(),
-        ..args.job.job(&args.handler)
+        ..args.job.job(&args.handler, args.at)?
     };
     let files = files(args)?;
-    for (option, key) in [("--idempotency-key", &args.idempotency_key), ("--unique", &args.unique)] {
+    for (option, key) in [("--idempotency-key", &args.idempotency_key), ("--unique", &args.job.unique)] {
         if let (count @ 2.., Some(_)) = (files.len(), key) {
             return Err(Failure::Usage(format!("{option} names one job, and {count} files are {count} jobs")));
         }
-    }
-    let waits = args.delay.or(args.at.map(|at| Duration::from_millis(at.saturating_sub(values::now_ms()))));
-    if let Some(expires) = args.expires.filter(|expires| waits.is_some_and(|waits| waits > *expires)) {
-        let expires = values::format_duration(expires);
-        return Err(Failure::Usage(format!(
-            "the job could never run: --expires {expires} counts from now, and it is due later"
-        )));
     }
     let client = target.client_of_caller()?;
     let wait = args.wait.then_some(args.within);
@@ -208,8 +98,9 @@ pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure
     }
     let is_single = args.bulk.is_empty() && files.len() == 1;
     let mut waiting = Vec::new();
-    let mut done = 0;
+    let (mut done, progress) = (0, Progress::new(target.caller));
     for bulk in bulks(&files)? {
+        progress.count("submitting jobs", done as u64, Some(files.len() as u64));
         let jobs = bulk.iter().map(|path| Ok(NewJob { payload: read(path)?, ..template.clone() }));
         let submitted = client.submit_bulk(jobs.collect::<Result<_, Failure>>()?, CALL_WITHIN).await;
         let submitted = submitted.map_err(|error| match done {
@@ -217,6 +108,7 @@ pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure
             _ => format!("{error}; {done} of {} jobs were submitted", files.len()),
         })?;
         done += submitted.len();
+        progress.clear();
         let files = bulk.into_iter().map(|path| (!is_single).then_some(path));
         waiting.extend(submitted.into_iter().zip(files));
         if wait.is_none() {

@@ -169,6 +169,10 @@ async fn watch(keys: &Keys, range: &Range, mut from: i64, out: Out) -> Result<()
     loop {
         let mut changes = keys.watch(range.keys().watch(from)).await?;
         while let Ok(Some(response)) = changes.message().await {
+            if response.compact_revision != 0 {
+                let oldest = response.compact_revision;
+                return Err(format!("revision {from} has been compacted; the oldest is {oldest}").into());
+            }
             if response.canceled {
                 return Err(response.cancel_reason.into());
             }

@@ -30,7 +30,10 @@ fn what_is_no_backup_or_no_data_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (file, new) = (dir.path().join("b").display().to_string(), dir.path().join("new").display().to_string());
     fs::write(&file, "hello").unwrap();
-    assert_eq!(call(&["restore", &file, "--dir", &new]), error(1, &format!("{file}: it is not a backup of Raftdeck")));
+    assert_eq!(
+        call(&["restore", &file, "--dir", &new]),
+        error(1, &format!("{file}: it is not a backup of Raftdeck, nor a snapshot of etcd"))
+    );
     let no_file = "--data needs --cluster with the new cluster's file";
     assert_eq!(call(&["recover", "n1", "--data", &new]), error(2, no_file));
     assert!(!dir.path().join("new").exists());

@@ -5,7 +5,7 @@ use raftdeck_shared::wire::{HandlerFigures, Job, JobState, ListReply, QueueStatu
 use super::{call_at, error, fake::fake_leader, ok};
 
 fn retried(state: JobState, changed: bool, refused: &str) -> RetryReply {
-    RetryReply { state: state.into(), index: 60, changed, refused: refused.into() }
+    RetryReply { state: state.into(), index: 60, changed, refused: refused.into(), overrode: false }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -13,7 +13,7 @@ async fn a_retry_makes_a_waiting_job_available_and_is_refused_for_other_states()
     let fake = fake_leader(|script| script.retried = retried(JobState::Available, true, ""));
     let set_reply = |reply| fake.script.lock().unwrap().retried = reply;
     assert_eq!(call_at(&fake, &["retry", "7"]).await, ok("job 7 is available now"));
-    let json = r#"{"id":7,"state":"available","index":60,"retry_of":null}"#;
+    let json = r#"{"id":7,"state":"available","index":60,"retry_of":null,"overrode":false,"dependents":[]}"#;
     assert_eq!(call_at(&fake, &["retry", "7", "--json"]).await, ok(json));
     set_reply(retried(JobState::Available, false, ""));
     assert_eq!(call_at(&fake, &["retry", "7"]).await, ok("job 7 was available already"));
@@ -39,7 +39,7 @@ async fn a_retry_by_filter_goes_through_all_pages() {
         // After the first page, the jobs are counted. The middle of a long list has no match.
         script.pages = vec![page(&[9, 8], 8), page(&[], 0), page(&[], 5), page(&[3], 0)];
     });
-    let json = r#"{"retried":3,"skipped":0}"#;
+    let json = r#"{"retried":3,"skipped":0,"dependents":[]}"#;
     assert_eq!(call_at(&fake, &["retry", "--handler", "mail", "--rate", "1000", "--json"]).await, ok(json));
     let mut requests = fake.script.lock().unwrap().requests.clone();
     requests.sort();

@@ -33,23 +33,23 @@ use tonic::{Code, Streaming};
 
 const WITHIN: Duration = Duration::from_secs(20);
 
-fn address(cluster: &Cluster, node: usize) -> String {
+pub(super) fn address(cluster: &Cluster, node: usize) -> String {
     cluster.file.nodes[node].etcd.as_ref().unwrap().to_string()
 }
 
-fn connect(cluster: &Cluster, node: usize) -> Channel {
+pub(super) fn connect(cluster: &Cluster, node: usize) -> Channel {
     channel(&address(cluster, node)).unwrap()
 }
 
-fn put(key: &str, value: &str) -> PutRequest {
+pub(super) fn put(key: &str, value: &str) -> PutRequest {
     PutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..PutRequest::default() }
 }
 
-fn read(key: &str) -> RangeRequest {
+pub(super) fn read(key: &str) -> RangeRequest {
     RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() }
 }
 
-async fn watch(channel: Channel, request: WatchCreateRequest) -> Streaming<WatchResponse> {
+pub(super) async fn watch(channel: Channel, request: WatchCreateRequest) -> Streaming<WatchResponse> {
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(request)) };
     let mut responses = WatchClient::new(channel).watch(tokio_stream::iter([request])).await.unwrap().into_inner();
     assert!(responses.message().await.unwrap().unwrap().created, "a watch says first that it has begun");
@@ -169,7 +169,7 @@ async fn a_large_range_is_read_in_pieces_and_pages() {
 }
 
 /// Makes a request of HTTP/1.0, so that the reply has no chunks. Returns the status line and the body.
-async fn http(cluster: &Cluster, node: usize, request: &str, body: &str) -> (String, String) {
+pub(super) async fn http(cluster: &Cluster, node: usize, request: &str, body: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address(cluster, node)).await.unwrap();
     let length = body.len();
     let text = format!("{request} HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{body}");
@@ -203,7 +203,9 @@ async fn the_gateway_speaks_json() {
     assert!(status.contains("404"), "{status}");
     let text = "etcdserver: requested lease not found";
     assert_eq!(error, json!({ "error": text, "message": text, "code": 5 }));
-    assert!(http(&cluster, 0, "POST /v3/lease/keepalive", &"{}".repeat(1000)).await.1.contains("at most 32 messages"));
+    assert!(
+        http(&cluster, 0, "POST /v3/lease/keepalive", &"{}".repeat(10_001)).await.1.contains("at most 10000 messages")
+    );
     let (_, kept) = json(0, "POST /v3/lease/keepalive", json!({ "ID": "7" })).await;
     assert_eq!(kept["result"]["ID"], "7", "{kept}");
 }
@@ -280,7 +282,7 @@ fn with_token<T>(token: &str, message: T) -> tonic::Request<T> {
     request
 }
 
-fn etcdctl(cluster: &Cluster, arguments: &[&str]) -> CallOutput {
+pub(super) fn etcdctl(cluster: &Cluster, arguments: &[&str]) -> CallOutput {
     let endpoints: Vec<String> = (0..cluster.file.nodes.len()).map(|node| address(cluster, node)).collect();
     let mut command = Command::new("etcdctl");
     command.env("ETCDCTL_API", "3").args(["--endpoints", &endpoints.join(",")]).args(arguments).stdin(Stdio::null());

@@ -4,8 +4,10 @@ use std::{fs, time::Duration};
 
 use raftdeck_shared::{
     client::{Client, ClientError, channel},
-    etcd::etcdserverpb::{DeleteRangeRequest, PutRequest, kv_client::KvClient},
-    wire::NewJob,
+    etcd::etcdserverpb::{
+        DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, kv_client::KvClient, request_op::Request,
+    },
+    wire::{CancelRequest, NewJob},
 };
 use raftdeck_test_support::{cluster::Cluster, wait::wait_for};
 use tonic::Code;
@@ -29,13 +31,21 @@ async fn with_budgets(budgets: &[u32]) -> (Cluster, KvClient<raftdeck_shared::cl
     (cluster, keys)
 }
 
+/// A value that stays in memory, as that of a lock for several holders does. Others would be left to the disk.
 fn put(key: impl std::fmt::Display, bytes: usize) -> PutRequest {
-    PutRequest { key: key.to_string().into(), value: vec![7; bytes].into(), ..PutRequest::default() }
+    let value = "v".repeat(bytes.saturating_sub(8)) + " limit=2";
+    PutRequest { key: key.to_string().into(), value: value.into(), ..PutRequest::default() }
 }
 
-async fn submit(client: &Client, within: Duration) -> Result<u64, ClientError> {
-    let job = NewJob { handler: "bench".into(), payload: vec![7; 1_000_000].into(), ..NewJob::default() };
-    client.submit(job, within).await.map(|job| job.id)
+/// Submits jobs that take 1 MB. Payloads would be left to the disk; the names of events are not.
+async fn submit_to(queue: &str, client: &Client, within: Duration) -> Result<Vec<u64>, ClientError> {
+    let events = (0..100).map(|number| format!("{number:0128}")).collect();
+    let job = NewJob { handler: "bench".into(), queue: queue.into(), events, ..NewJob::default() };
+    Ok(client.submit_bulk(vec![job; 50], within).await?.iter().map(|job| job.id).collect())
+}
+
+async fn submit(client: &Client, within: Duration) -> Result<Vec<u64>, ClientError> {
+    submit_to("default", client, within).await
 }
 
 #[tokio::test]
@@ -58,24 +68,56 @@ async fn jobs_and_keys_share_the_budget_of_the_smallest_member() {
     assert!(matches!(refusal, ClientError::Refused { code: Code::ResourceExhausted, .. }), "{refusal:?}");
     assert!(refusal.to_string().ends_with("the limit by the memory budget of n3 is 17.5 MB"), "{refusal}");
     assert_eq!(keys.put(put("more", 1)).await.unwrap_err().code(), Code::ResourceExhausted);
-    cluster.until("status", "n3: jobs and keys take 18.0 MB of memory").await;
-    cluster.run(&format!("cancel {}", accepted[0]));
+    cluster.until("status", "n3: jobs and keys take 18.").await;
+    for id in &accepted[0] {
+        client.call(CancelRequest { id: *id, session: None }, WITHIN).await.unwrap();
+    }
     submit(&client, WITHIN).await.unwrap();
 }
 
 #[tokio::test]
-async fn submits_in_flight_count_towards_the_limit() {
-    let (cluster, _) = with_budgets(&[64, 64, 64]).await;
-    let client = &cluster.client(None);
-    let submits = (0..40).map(async |number| {
+async fn requests_in_flight_count_towards_the_limit() {
+    let (_cluster, keys) = with_budgets(&[64, 64, 64]).await;
+    let puts = (0..40).map(async |number| {
         tokio::time::sleep(Duration::from_millis(10 * number)).await;
-        submit(client, Duration::from_secs(8)).await
+        keys.clone().put(put(number, 1_000_000)).await.map(drop).map_err(|refusal| refusal.code())
     });
     let (accepted, refused): (Vec<_>, Vec<_>) =
-        futures_util::future::join_all(submits).await.into_iter().partition(Result::is_ok);
-    assert!((17..=18).contains(&accepted.len()), "{} MB were accepted", accepted.len());
-    let is_full = |error: &_| matches!(error, Err(ClientError::Refused { code: Code::ResourceExhausted, .. }));
-    assert!(refused.iter().any(is_full), "{refused:?}");
+        futures_util::future::join_all(puts).await.into_iter().partition(Result::is_ok);
+    assert!((1..=18).contains(&accepted.len()), "{} MB were accepted", accepted.len());
+    assert!(refused.contains(&Err(Code::ResourceExhausted)), "{refused:?}");
+    for number in accepted.len()..17 {
+        let again = async || Ok(keys.clone().put(put(40 + number, 1_000_000)).await?);
+        wait_for("the rest of the memory is used", WITHIN, again).await;
+    }
+}
+
+#[tokio::test]
+async fn a_queue_gets_the_memory_that_other_groups_leave() {
+    let cluster = Cluster::start(1, "[memory]\nbudget_mb = 64\n[groups]\ncount = 8\nreplicas = 1\n");
+    let (client, mut accepted) = (cluster.client(None), 0);
+    while accepted < 20 && submit_to("full", &client, Duration::from_secs(3)).await.is_ok() {
+        accepted += 1;
+    }
+    // Seven groups share 13.1 MB, and each keeps a quarter of its 1.9 MB.
+    assert_eq!(accepted, 11);
+    cluster.run("submit bench x --queue a"); // It is in another group.
+}
+
+#[tokio::test]
+async fn a_transaction_that_reads_keys_many_times_stays_within_the_budget() {
+    let (_cluster, mut keys) = with_budgets(&[64]).await;
+    let txn = |requests: Vec<Request>| TxnRequest {
+        success: requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect(),
+        ..TxnRequest::default()
+    };
+    for first in (0..1_000).step_by(100) {
+        keys.txn(txn((first..first + 100).map(|key| Request::RequestPut(put(key, 1))).collect())).await.unwrap();
+    }
+    let all = Request::RequestRange(RangeRequest { key: "0".into(), range_end: "a".into(), ..RangeRequest::default() });
+    assert_eq!(keys.txn(txn(vec![all.clone(); 10])).await.unwrap().into_inner().responses.len(), 10);
+    let refusal = keys.txn(txn(vec![all; 128])).await.unwrap_err();
+    assert_eq!(refusal.message(), "the reply has more than 87500 keys, the limit by the memory budget");
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Tests that need real processes: SIGKILL, sockets, files, and the programs that jobs run.
 
 mod as_one;
+mod backlog;
 mod backup;
 mod bad_input;
 mod bad_requests;
@@ -14,10 +15,14 @@ mod disk_space;
 mod doctor;
 mod elastic;
 mod etcd;
+mod etcd_defaults;
+mod etcd_moving;
+mod etcd_on_disk;
 mod faults;
 mod founding;
 mod groups;
 mod handlers;
+mod http;
 pub(crate) mod json;
 mod key_client;
 mod large_keys;
@@ -29,7 +34,9 @@ mod metrics;
 mod names;
 mod operator;
 mod outages;
+mod pipelines;
 mod routing;
+mod schedules;
 mod security;
 mod stopping;
 mod tab;

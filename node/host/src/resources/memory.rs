@@ -10,6 +10,8 @@
 //! Jobs and keys get less than half of the rest because a replica holds two states while it installs a snapshot, and because a
 //! full group may pass its limit by a sixteenth. `group::memory` enforces the limit.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use raftdeck_raft::GroupId;
 use raftdeck_replica::storage::STATE_CACHE_BYTES_MAX;
 use raftdeck_shared::{cluster::ClusterFile, system, wire::MB};
@@ -29,6 +31,8 @@ pub struct Budget {
     pub state_bytes: u64,
     /// What all logs keep.
     log_bytes: u64,
+    /// The most that the store of keys may take.
+    store_bytes: u64,
     groups: u64,
     /// The replicas that a node has when they are spread evenly.
     replicas: u64,
@@ -41,12 +45,13 @@ impl Budget {
         Budget::new(set.into_iter().chain(system::memory_limit_bytes()).min().unwrap_or(DEFAULT_BYTES), cluster)
     }
 
-    fn new(bytes: u64, ClusterFile { groups, nodes, log, .. }: &ClusterFile) -> Budget {
+    fn new(bytes: u64, ClusterFile { groups, nodes, log, keys, .. }: &ClusterFile) -> Budget {
         let rest = bytes - PROGRAM_BYTES.min(bytes / 4) - bytes / 8;
         Budget {
             bytes,
             state_bytes: rest / 16 * 7,
             log_bytes: (log.keep_bytes as u64).min(bytes / 32),
+            store_bytes: keys.store_bytes(),
             groups: groups.count as u64,
             replicas: (groups.count * groups.replicas).div_ceil(nodes.len()).clamp(1, groups.count) as u64,
         }
@@ -55,7 +60,7 @@ impl Budget {
     /// The part of a group in the `state_bytes` of any node. Every node has group 1 with the keys, beside its share of the others,
     /// or the `held` ones if those are more.
     pub fn share(&self, group: GroupId, state_bytes: u64, held: usize) -> u64 {
-        let keys = (state_bytes / 4).min(raftdeck_keys::limits::BYTES_MAX * 2);
+        let keys = (state_bytes / 4).min(self.store_bytes + self.store_bytes / 4);
         match self.groups {
             1 => state_bytes,
             _ if group == GroupId::FIRST => keys,
@@ -75,6 +80,38 @@ impl Budget {
     pub fn cache_bytes(&self) -> u64 {
         (self.bytes / 32 / self.replicas).min(STATE_CACHE_BYTES_MAX)
     }
+}
+
+/// What the replicas of this node take.
+#[derive(Debug)]
+pub struct Taken(Vec<AtomicU64>);
+
+impl Taken {
+    pub fn new(groups: usize) -> Taken {
+        Taken((0..groups).map(|_| AtomicU64::new(0)).collect())
+    }
+
+    pub fn set(&self, group: GroupId, bytes: u64) {
+        self.0[group.position()].store(bytes, Relaxed);
+    }
+
+    /// The groups with queues other than this one.
+    pub fn beside(&self, own: GroupId) -> impl Iterator<Item = (GroupId, u64)> {
+        let others = GroupId::all(self.0.len()).skip(1).filter(move |group| *group != own);
+        others.map(|group| (group, self.0[group.position()].load(Relaxed)))
+    }
+}
+
+/// The limit of a group with queues: its share, and what the others leave of theirs. Each keeps a quarter for itself.
+///
+/// `others` has what each takes, and whether it lends. Only groups with the same members do, because then every leader sees all that is
+/// borrowed.
+pub fn with_loans(share: u64, others: impl Iterator<Item = (u64, bool)>) -> u64 {
+    let kept = share / 4;
+    let (shares, taken) = others.fold((share, 0), |(shares, taken), (bytes, lends)| {
+        (shares + share, taken + bytes.max(if lends { kept } else { share }))
+    });
+    shares.saturating_sub(taken).max(kept)
 }
 
 #[cfg(test)]
@@ -100,6 +137,14 @@ mod tests {
                 assert!(2 * (states + states / 16) + others + PROGRAM_BYTES.min(bytes / 4) <= bytes, "{budget:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_group_gets_what_others_leave() {
+        assert_eq!(with_loans(100, [(0, true), (40, true)].into_iter()), 235);
+        assert_eq!(with_loans(100, [(235, true), (40, true)].into_iter()), 25, "a full neighbour stops no queue");
+        assert_eq!(with_loans(100, [(0, false), (0, true)].into_iter()), 175);
+        assert_eq!(with_loans(100, [(150, false), (0, true)].into_iter()), 125, "one that is moving keeps its loan");
     }
 
     #[test]

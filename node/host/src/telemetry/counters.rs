@@ -6,23 +6,29 @@ use raftdeck_jobs::{
     LeaseRefusal,
     Reply::{Acked, Failed, Heartbeats, Released},
 };
+use raftdeck_raft::GroupId;
 use raftdeck_replica::group::{Outcome, Refused, Reply};
 
 /// How often something has happened since the start of the process.
 #[derive(Debug, Default)]
 pub struct Counts {
     leader_changes: AtomicU64,
+    first_leader_changes: AtomicU64,
     failed_proposals: AtomicU64,
     stale_leases: AtomicU64,
-    /// Calls of etcd's `Authenticate` with a right password, and with a wrong one.
-    pub logins: AtomicU64,
-    pub failed_logins: AtomicU64,
+    pub calls: super::calls::Calls,
 }
 
 impl Counts {
     /// Another node leads.
-    pub fn leader_changed(&self) {
+    pub fn leader_changed(&self, group: GroupId) {
         self.leader_changes.fetch_add(1, Ordering::Relaxed);
+        self.first_leader_changes.fetch_add((group == GroupId::FIRST).into(), Ordering::Relaxed);
+    }
+
+    /// Those of group 1 alone.
+    pub fn first_leader_changes(&self) -> u64 {
+        self.first_leader_changes.load(Ordering::Relaxed)
     }
 
     /// A request has ended.

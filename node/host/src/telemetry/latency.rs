@@ -28,6 +28,8 @@ pub struct Latencies {
     pub commit: Latency,
     /// Of a write of the log, with its fsync.
     pub fsync: Latency,
+    /// Of a write of the state database.
+    pub state_write: Latency,
 }
 
 /// The times of one kind.

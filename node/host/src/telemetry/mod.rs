@@ -1,5 +1,6 @@
 //! What a node records about itself as it runs: observations, counters, latencies, problems and traces.
 
+pub mod calls;
 pub(crate) mod counters;
 pub mod latency;
 pub mod observer;

@@ -16,8 +16,9 @@ use raftdeck_types::{JobId, Name};
 
 use crate::job::Job;
 
-/// A job's place in the order.
+/// A job's place in the order. Packed, because it is a good part of the memory of a waiting job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(C, packed)]
 pub(crate) struct Place {
     pub(crate) priority: u8,
     pub(crate) turn: u64,

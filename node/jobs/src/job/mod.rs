@@ -21,6 +21,7 @@ use self::{
     end::LazyEnd,
     options::{Condition, JobOption, JobOptions},
 };
+use crate::limits::NOTE_BYTES_MAX;
 
 /// The record of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,8 +31,11 @@ pub struct Job {
     pub handler: Name,
     /// 0 runs first, 9 last.
     pub priority: u8,
-    /// The input of the handler.
+    /// The input of the handler, unless it is absent.
     pub payload: Bytes,
+    /// The size of a payload that only the state database has; else 0. See `state/live.rs`.
+    #[serde(skip)]
+    pub absent_bytes: u32,
     /// Computed once, so that a change of state need not read the payload again.
     pub payload_digest: u64,
     pub state: JobState,
@@ -205,6 +209,18 @@ impl Job {
         self.options.iter().filter_map(|option| Some(option.condition(&self.queue)?.0))
     }
 
+    /// The job or the batch whose end has cancelled this job.
+    pub fn cancelled_by(&self) -> Option<Condition> {
+        let last = self.history.last().filter(|last| last.what == HistoryKind::Cancelled)?;
+        let (cause, _) = last.note.split_once(" is ").unwrap_or((&last.note, ""));
+        // A long note is cut, perhaps within the name.
+        let is_cut = last.note.len() == NOTE_BYTES_MAX;
+        self.conditions().find(|condition| {
+            let name = condition.to_string();
+            name == cause || is_cut && (name + " is ").starts_with(&*last.note)
+        })
+    }
+
     /// When the job is discarded unless it has started.
     pub fn expires_at_ms(&self) -> Option<u64> {
         self.options.iter().find_map(|option| match option {
@@ -225,7 +241,54 @@ impl Job {
         }
     }
 
+    /// The size of the payload, also of an absent one.
+    pub fn payload_bytes(&self) -> usize {
+        self.payload.len() + self.absent_bytes as usize
+    }
+
+    pub(crate) fn leave_payload(&mut self) {
+        self.absent_bytes = u32::try_from(self.payload_bytes()).expect("a payload fits into a log entry");
+        self.payload = Bytes::new();
+    }
+
+    /// The job with its absent payload, from a record of it in the state database. `None` if that has another payload.
+    #[must_use]
+    pub fn with_payload_of(&self, stored: &Job) -> Option<Job> {
+        let is_same = stored.payload_digest == self.payload_digest;
+        is_same.then(|| Job { payload: stored.payload.clone(), absent_bytes: 0, ..self.clone() })
+    }
+
+    /// The record without the payload, for a job that has a row for that.
+    pub fn encode_head(&self) -> Vec<u8> {
+        let mut head = self.clone();
+        head.leave_payload();
+        head.pack()
+    }
+
+    /// Reads what [`Job::encode_head`] wrote.
+    pub fn decode_head(record: &[u8]) -> Result<Job, DecodeError> {
+        decode(record).map(|(absent_bytes, job)| Job { absent_bytes, ..job })
+    }
+
+    /// The job with its absent payload. `None` if this is another one.
+    #[must_use]
+    pub fn with_payload(&self, payload: Bytes) -> Option<Job> {
+        (xxh3_64(&payload) == self.payload_digest).then(|| Job { payload, absent_bytes: 0, ..self.clone() })
+    }
+
+    /// The record of a job whose payload is absent.
+    pub(crate) fn pack(&self) -> Vec<u8> {
+        encode(&(self.absent_bytes, self), 128)
+    }
+
+    pub(crate) fn unpack(record: &[u8]) -> Job {
+        Job::decode_head(record).expect("this process has packed it")
+    }
+
+    /// # Panics
+    /// The payload is absent.
     pub fn encode(&self) -> Vec<u8> {
+        assert_eq!(self.absent_bytes, 0, "job {} would lose its payload", self.id);
         encode(self, 512 + self.payload.len() + self.end.result.len())
     }
 
@@ -248,6 +311,7 @@ impl Job {
             handler,
             priority,
             payload: _,
+            absent_bytes: _,
             payload_digest,
             state,
             attempt,

@@ -56,6 +56,26 @@ pub enum JobOption {
     },
     /// Only in a record: what workers have reported.
     Progress(Box<Progress>),
+    /// Only in a record: an [`After`](Self::After) whose job has finished. `state` is `None` if nothing says how.
+    Parent {
+        job: JobId,
+        if_failed: IfFailed,
+        state: Option<JobState>,
+    },
+    /// Only in a record: an [`AfterBatch`](Self::AfterBatch) whose batch has finished.
+    BatchEnded {
+        batch: Name,
+        if_failed: IfFailed,
+    },
+    /// Only in a record: the schedule that submitted the job, and for which of its times.
+    Scheduled {
+        schedule: Name,
+        at_ms: u64,
+    },
+    /// Only in a request: the leader accepts the job although it knows no such handler.
+    UnknownHandler,
+    /// Set by the leader: whoever submitted the job may not read this parent, so the job does not get its result.
+    WithoutResult(JobId),
 }
 
 choice! {
@@ -76,7 +96,7 @@ impl IfFailed {
     }
 }
 
-/// The options of a job. Those that waited for something are removed when it has happened.
+/// The options of a job. Those that wait for something change when it has happened, see `JobOption::met`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::box_collection, reason = "every job has this field, which takes 8 bytes instead of 24")]
 pub struct JobOptions(Option<Box<Vec<JobOption>>>);
@@ -101,6 +121,26 @@ impl JobOption {
         }
     }
 
+    /// What a record keeps of a condition that has come true, for a retry and for the results of parents.
+    pub(crate) fn met(&self, state: Option<JobState>) -> Option<Self> {
+        match self {
+            &Self::After { job, if_failed } => Some(Self::Parent { job, if_failed, state }),
+            Self::AfterBatch { batch, if_failed } => {
+                Some(Self::BatchEnded { batch: batch.clone(), if_failed: *if_failed })
+            }
+            _ => None,
+        }
+    }
+
+    /// The condition that this was before it was [met](Self::met).
+    pub(crate) fn unmet(&self) -> Self {
+        match self {
+            &Self::Parent { job, if_failed, .. } => Self::After { job, if_failed },
+            Self::BatchEnded { batch, if_failed } => Self::AfterBatch { batch: batch.clone(), if_failed: *if_failed },
+            other => other.clone(),
+        }
+    }
+
     pub(crate) fn is_condition(&self) -> bool {
         matches!(self, Self::After { .. } | Self::AfterBatch { .. } | Self::Event(_))
     }
@@ -110,6 +150,7 @@ impl JobOption {
         match self {
             Self::After { if_failed: IfFailed::Only, .. } => 2,
             Self::Unique(_) | Self::After { .. } | Self::Event(_) | Self::Key(_) => 1,
+            Self::UnknownHandler | Self::WithoutResult(_) => 4,
             _ => 2,
         }
     }
@@ -122,8 +163,16 @@ impl JobOption {
             | Self::Needs(name)
             | Self::Batch(name)
             | Self::AfterBatch { batch: name, .. }
+            | Self::BatchEnded { batch: name, .. }
+            | Self::Scheduled { schedule: name, .. }
             | Self::Fence { lock: name, .. } => 16 + name.len(),
-            Self::After { .. } | Self::Expires { .. } | Self::Weight { .. } | Self::Suspended => 16,
+            Self::After { .. }
+            | Self::Parent { .. }
+            | Self::Expires { .. }
+            | Self::Weight { .. }
+            | Self::Suspended
+            | Self::WithoutResult(_)
+            | Self::UnknownHandler => 16,
             Self::Progress(progress) => progress.bytes(),
         }
     }
@@ -156,7 +205,13 @@ pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
         JobOption::Batch(batch) | JobOption::AfterBatch { batch, .. } => name("batch name", batch),
         JobOption::Suspended => at_most("number of conditions of a suspended job", conditions, 0, ""),
         JobOption::Fence { lock, .. } => between("lock name", lock.len(), 1, KEY_BYTES_MAX, " bytes"),
-        JobOption::After { .. } | JobOption::Progress(_) => Ok(()),
+        JobOption::After { .. }
+        | JobOption::Progress(_)
+        | JobOption::Parent { .. }
+        | JobOption::BatchEnded { .. }
+        | JobOption::Scheduled { .. }
+        | JobOption::WithoutResult(_)
+        | JobOption::UnknownHandler => Ok(()),
     })
 }
 
@@ -200,6 +255,30 @@ impl JobOptions {
 
     pub fn progress(&self) -> Option<&Progress> {
         self.iter().find_map(|option| if let JobOption::Progress(progress) = option { Some(&**progress) } else { None })
+    }
+
+    /// The schedule that submitted the job, and for which of its times.
+    pub fn scheduled(&self) -> Option<(&Name, u64)> {
+        self.iter().find_map(|option| match option {
+            JobOption::Scheduled { schedule, at_ms } => Some((schedule, *at_ms)),
+            _ => None,
+        })
+    }
+
+    /// The jobs for which it waits, or has waited.
+    pub fn parents(&self) -> impl Iterator<Item = JobId> {
+        self.iter().filter_map(|option| match option {
+            JobOption::After { job, .. } | JobOption::Parent { job, .. } => Some(*job),
+            _ => None,
+        })
+    }
+
+    /// The jobs for which it has waited, and how they ended.
+    pub(crate) fn finished_parents(&self) -> impl Iterator<Item = (JobId, Option<JobState>)> {
+        self.iter().filter_map(|option| match option {
+            JobOption::Parent { job, state, .. } => Some((*job, *state)),
+            _ => None,
+        })
     }
 
     /// Adds an option, or replaces the one of its kind.
@@ -264,4 +343,11 @@ pub enum Parent {
     Deleted,
     /// No job ever had this id.
     Unknown,
+}
+
+impl Parent {
+    /// How it has finished, if that is known.
+    pub(crate) fn state(self) -> Option<JobState> {
+        if let Self::Finished(state) = self { Some(state) } else { None }
+    }
 }

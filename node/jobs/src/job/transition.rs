@@ -27,13 +27,16 @@ impl Job {
             true => JobState::Scheduled,
             false => JobState::Available,
         };
-        options.remove(|option| matches!(option, JobOption::Suspended | JobOption::Fence { .. }));
+        options.remove(|option| {
+            matches!(option, JobOption::Suspended | JobOption::Fence { .. } | JobOption::UnknownHandler)
+        });
         let mut job = Self {
             id,
             queue: new.queue.clone(),
             handler: new.handler.clone(),
             priority: new.priority,
             payload: new.payload.clone(),
+            absent_bytes: 0,
             payload_digest: xxh3_64(&new.payload),
             state,
             attempt: 0,
@@ -56,8 +59,8 @@ impl Job {
 
     /// blocked -> blocked | scheduled | available | cancelled
     ///
-    /// `state` is that of the job for which it waited; `None` for an event.
-    pub(crate) fn meet(&mut self, condition: &Condition, state: Option<JobState>, at: At) {
+    /// `state` is that of the job for which it waited; `None` for an event. With `remembers`, the record keeps what it has waited for.
+    pub(crate) fn meet(&mut self, condition: &Condition, state: Option<JobState>, remembers: bool, at: At) {
         let if_failed = |option: &JobOption| Some(option.condition(&self.queue).filter(|(own, _)| own == condition)?.1);
         let forbids = |state: &JobState| self.options.iter().filter_map(if_failed).any(|policy| !policy.allows(*state));
         if let Some(state) = state.filter(forbids) {
@@ -72,7 +75,11 @@ impl Job {
             self.note(at, HistoryKind::Cancelled, &format!("there is no {condition}"));
             return;
         }
-        self.options.remove(|option| if_failed(option).is_some());
+        let left = self.options.iter().filter_map(|option| match if_failed(option) {
+            Some(_) => option.met(state).filter(|_| remembers),
+            None => Some(option.clone()),
+        });
+        self.options = JobOptions::new(left.collect());
         if self.conditions().next().is_none() {
             self.enqueue(self.run_at_ms, at);
             self.note(at, HistoryKind::Unblocked, &condition.to_string());
@@ -108,7 +115,7 @@ impl Job {
         let other = Self::submit(self.id, new, JobOptions::default(), at);
         let Self { handler, priority, payload, payload_digest, max_attempts, timeout_ms, backoff, .. } = other;
         (self.handler, self.priority, self.payload, self.payload_digest) = (handler, priority, payload, payload_digest);
-        (self.max_attempts, self.timeout_ms, self.backoff) = (max_attempts, timeout_ms, backoff);
+        (self.absent_bytes, self.max_attempts, self.timeout_ms, self.backoff) = (0, max_attempts, timeout_ms, backoff);
         if restart {
             self.run_at_ms = other.run_at_ms;
             if !matches!(self.state, JobState::Blocked | JobState::Suspended) {
@@ -236,11 +243,17 @@ impl Job {
         }
     }
 
-    /// cancelled | discarded -> available
-    pub(crate) fn requeue(&mut self, at: At) {
-        self.options.remove(|option| option.is_condition() || matches!(option, JobOption::Expires { .. }));
-        self.state = JobState::Available;
-        self.run_at_ms = at.now_ms;
+    /// cancelled | discarded -> available | blocked
+    ///
+    /// `options` replace those of the record, and say what it waits for.
+    pub(crate) fn requeue(&mut self, options: Vec<JobOption>, at: At) {
+        self.options = JobOptions::new(options);
+        self.options.remove(|option| matches!(option, JobOption::Expires { .. }));
+        if self.conditions().next().is_some() {
+            self.state = JobState::Blocked;
+        } else {
+            (self.state, self.run_at_ms) = (JobState::Available, at.now_ms);
+        }
         (self.end.finished_at_ms, self.end.finish_seq) = (None, None);
         self.max_attempts = self.max_attempts.max(self.attempt.saturating_add(1));
         self.note(at, HistoryKind::Retried, "");

@@ -5,16 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use raftdeck_types::JobId;
 use serde::{Deserialize, Serialize};
 
 use super::lookup::Lookup;
 use crate::{
     job::options::Parent,
-    ops::{Deliver, Delivered, MESSAGES_MAX, Op, Relay},
+    limits::PARENT_RESULTS_BYTES_MAX,
+    ops::{Deliver, DeliverResults, Delivered, MESSAGES_MAX, Op, Relay},
     state::{
         Jobs,
         outbox::{LateEvent, Message, MessageKind},
+        results::Parents,
     },
 };
 
@@ -29,6 +32,8 @@ pub enum Parcel {
     /// Watches that were delivered before. A group that was recovered from a loss may no longer have them.
     Reminders(Vec<Message>),
     Events(Vec<LateEvent>),
+    /// From the outbox, with the results of completed parents.
+    Results(Vec<Message>, BTreeMap<JobId, Bytes>),
 }
 
 impl Parcel {
@@ -36,7 +41,7 @@ impl Parcel {
     pub fn to(&self, groups: u64) -> Option<u64> {
         let has_queues = |group: u64| (2..=groups).contains(&group);
         let receivers: Vec<Option<u64>> = match self {
-            Parcel::Commands(messages) | Parcel::Reminders(messages) => {
+            Parcel::Commands(messages) | Parcel::Reminders(messages) | Parcel::Results(messages, _) => {
                 let is_valid =
                     |message: &Message| has_queues(message.parent.group()) && has_queues(message.child.group());
                 messages.iter().map(|message| is_valid(message).then(|| message.to())).collect()
@@ -50,7 +55,7 @@ impl Parcel {
     /// The operation that removes it from the outbox.
     pub fn receipt(self) -> Option<Op> {
         match self {
-            Parcel::Commands(messages) => Some(Op::Delivered(Delivered(messages))),
+            Parcel::Commands(messages) | Parcel::Results(messages, _) => Some(Op::Delivered(Delivered(messages))),
             Parcel::Reminders(_) => None,
             Parcel::Events(events) => Some(Op::Relay(Relay::Confirm(events))),
         }
@@ -97,8 +102,22 @@ impl Courier {
         if !events.is_empty() {
             return Some(Parcel::Events(events));
         }
-        let messages = Vec::from_iter(jobs.outbox(to).take(MESSAGES_MAX));
-        (!messages.is_empty()).then_some(Parcel::Commands(messages))
+        let (mut messages, mut results, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
+        for message in jobs.outbox(to).take(MESSAGES_MAX) {
+            if let Some(result) = jobs.results.get(message.parent).filter(|_| message.kind == MessageKind::Finished) {
+                bytes += result.len();
+                if bytes > PARENT_RESULTS_BYTES_MAX {
+                    break;
+                }
+                results.insert(message.parent, result.clone());
+            }
+            messages.push(message);
+        }
+        match (messages.is_empty(), results.is_empty()) {
+            (true, _) => None,
+            (false, true) => Some(Parcel::Commands(messages)),
+            (false, false) => Some(Parcel::Results(messages, results)),
+        }
     }
 }
 
@@ -108,13 +127,14 @@ pub struct Arrival {
     parcel: Parcel,
     /// The parents that it asks for. The leader completes these.
     pub lookups: Vec<Lookup>,
+    has_format_4: bool,
 }
 
 impl Jobs {
     /// Begins to receive a parcel. The leader must have applied all that was committed before the parcel came.
     pub fn arrival(&self, mut parcel: Parcel, applied: u64) -> Arrival {
         let mut lookups = Vec::new();
-        if let Parcel::Commands(messages) | Parcel::Reminders(messages) = &mut parcel {
+        if let Parcel::Commands(messages) | Parcel::Reminders(messages) | Parcel::Results(messages, _) = &mut parcel {
             messages.retain(|message| !self.outbox.has_watch(message));
             for watch in messages.iter_mut().filter(|message| message.kind == MessageKind::Watch) {
                 // The answer may replace one that was not sent yet, and must not know less.
@@ -122,23 +142,42 @@ impl Jobs {
                 lookups.push(self.look_up_parent(watch.parent, applied));
             }
         }
-        Arrival { parcel, lookups }
+        Arrival { parcel, lookups, has_format_4: self.has_format_4 }
     }
 }
 
 impl Arrival {
-    /// The operation to propose; `None` if the parcel has nothing new.
-    pub fn op(self) -> Option<Op> {
-        let mut messages = match self.parcel {
-            Parcel::Events(events) => return Some(Op::Relay(Relay::Receive(events))),
-            Parcel::Commands(messages) | Parcel::Reminders(messages) => messages,
+    /// Returns the operation to propose, unless the parcel has nothing new, and the watches to receive once more after that. Those are
+    /// the ones whose parent may complete before the operation is applied, and those whose result does not fit into it.
+    pub fn op(self) -> (Option<Op>, Option<Parcel>) {
+        let (sent, mut results) = match self.parcel {
+            Parcel::Events(events) => return (Some(Op::Relay(Relay::Receive(events))), None),
+            Parcel::Commands(messages) | Parcel::Reminders(messages) => (messages, BTreeMap::new()),
+            Parcel::Results(messages, results) => (messages, results),
         };
-        let watches = messages.iter_mut().filter(|message| message.kind == MessageKind::Watch);
-        for (watch, lookup) in watches.zip(&self.lookups) {
-            if let Parent::Finished(state) = lookup.parent() {
-                watch.state = Some(state);
-            }
+        if self.has_format_4 {
+            results.extend(Parents::from_iter(&self.lookups).results);
         }
-        (!messages.is_empty()).then_some(Op::Deliver(Deliver(messages)))
+        let (mut lookups, mut messages, mut again) = (self.lookups.iter(), Vec::new(), Vec::new());
+        for mut message in sent {
+            if let Some(lookup) = (message.kind == MessageKind::Watch).then(|| lookups.next()).flatten() {
+                match lookup.parent() {
+                    _ if self.has_format_4 && lookup.result().is_some() && !results.contains_key(&message.parent) => {
+                        again.push(message);
+                        continue;
+                    }
+                    Parent::Finished(state) => message.state = Some(state),
+                    Parent::Live if self.has_format_4 => again.push(message),
+                    _ => {}
+                }
+            }
+            messages.push(message);
+        }
+        let op = match (messages.is_empty(), results.is_empty()) {
+            (true, _) => None,
+            (false, true) => Some(Op::Deliver(Deliver(messages))),
+            (false, false) => Some(Op::DeliverResults(DeliverResults(Deliver(messages), results))),
+        };
+        (op, (!again.is_empty()).then_some(Parcel::Reminders(again)))
     }
 }

@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raftdeck_types::{JobId, JobState};
 
 use crate::{
     Retry,
     job::{FinishedJobs, Job, options::Parent},
     ops::{Op, ReadAt, Requeue},
-    state::Jobs,
+    state::{Jobs, results::Parents},
 };
 
 /// One job, as of one entry of the log.
@@ -19,13 +20,14 @@ use crate::{
 pub struct Lookup {
     id: JobId,
     record: Option<Arc<Job>>,
-    /// Whether the state database may have the record.
+    /// Whether the state database may have the record, or has its payload.
     is_stored: bool,
-    /// Whether only its state is wanted.
+    /// Whether only its state and its result are wanted.
     is_parent: bool,
     deleted: Vec<FinishedJobs>,
     /// How it ended, if it is among the last finished jobs.
     remembered: Option<JobState>,
+    result: Option<Bytes>,
     was_made: bool,
     read: ReadAt,
 }
@@ -33,24 +35,26 @@ pub struct Lookup {
 impl Jobs {
     /// Begins to look up a job. `applied` is the last entry that was applied.
     pub fn look_up(&self, id: JobId, applied: u64) -> Lookup {
-        let shown = |job: &Arc<Job>| if job.lease.is_some() { Arc::new(self.shown(job)) } else { Arc::clone(job) };
-        let (record, was_made) = (self.shared(id).map(shown), self.was_made(id));
+        let shown = |job: Arc<Job>| if job.lease.is_some() { Arc::new(self.shown(&job)) } else { job };
+        let (record, was_made) = (self.job(id).map(shown), self.was_made(id));
         Lookup {
             id,
-            is_stored: was_made && record.is_none() && !self.withdrawn().contains(&id),
+            is_stored: record.as_ref().map_or(was_made && !self.withdrawn().contains(&id), |job| job.absent_bytes > 0),
             record,
             is_parent: false,
             deleted: self.deleted.clone(),
             remembered: self.recents.get(id).map(|recent| recent.state),
+            result: self.results.get(id).cloned(),
             was_made,
             read: self.read_at(applied),
         }
     }
 
-    /// As [`Jobs::look_up`], if only [`Lookup::parent`] is wanted. That seldom needs the state database.
+    /// As [`Jobs::look_up`], if the job is wanted only as one of [`Parents`]. That needs the state database less often.
     pub fn look_up_parent(&self, id: JobId, applied: u64) -> Lookup {
         let lookup = self.look_up(id, applied);
-        Lookup { is_stored: lookup.is_stored && lookup.remembered.is_none(), is_parent: true, ..lookup }
+        let is_known = lookup.remembered.is_some_and(|state| state != JobState::Completed || lookup.result.is_some());
+        Lookup { is_stored: lookup.is_stored && lookup.record.is_none() && !is_known, is_parent: true, ..lookup }
     }
 }
 
@@ -59,8 +63,15 @@ impl Lookup {
     pub fn complete<E>(&mut self, read: impl FnOnce(JobId) -> Result<Option<Job>, E>) -> Result<(), E> {
         if std::mem::take(&mut self.is_stored) {
             match read(self.id)? {
-                Some(job) if self.is_parent => self.remembered = Some(job.state),
-                job => self.record = job.map(Arc::new),
+                Some(job) if self.is_parent => {
+                    (self.remembered, self.result) = (Some(job.state), Some(job.end.result.clone()));
+                }
+                // A record with another payload is newer.
+                Some(job) => {
+                    self.record =
+                        Some(Arc::new(self.record.as_ref().and_then(|own| own.with_payload_of(&job)).unwrap_or(job)));
+                }
+                None => self.record = None,
             }
         }
         Ok(())
@@ -84,12 +95,26 @@ impl Lookup {
         self.record.as_deref().filter(|job| !self.deleted.iter().any(|deleted| deleted.contains(job)))
     }
 
-    /// The operation that retries the job.
+    /// The operation that retries the job. The leader makes a [`Resume`](crate::ops::Resume) of a requeue, if all members know that.
     pub fn retry(&self) -> Op {
         match self.job().filter(|job| matches!(job.state, JobState::Cancelled | JobState::Discarded)) {
             Some(job) => Op::Requeue(Requeue { job: Box::new(job.clone()), read: self.read }),
             None => Op::Retry(Retry { job: self.id }),
         }
+    }
+
+    /// As [`Lookup::retry`], but a blocked job goes on waiting: a [`Resume`](crate::ops::Resume) leaves it as it is.
+    pub fn retry_unless_blocked(&self) -> Op {
+        match self.job().filter(|job| job.state == JobState::Blocked) {
+            Some(job) => Op::Requeue(Requeue { job: Box::new(job.clone()), read: self.read }),
+            None => self.retry(),
+        }
+    }
+
+    /// The result, if the job has completed and was not deleted.
+    pub(super) fn result(&self) -> Option<&Bytes> {
+        let result = self.record.as_ref().map(|job| &job.end.result).or(self.result.as_ref());
+        result.filter(|_| self.parent() == Parent::Finished(JobState::Completed))
     }
 
     pub fn parent(&self) -> Parent {
@@ -99,5 +124,17 @@ impl Lookup {
             None if self.was_made => Parent::Deleted,
             None => Parent::Unknown,
         }
+    }
+}
+
+impl<'a> FromIterator<&'a Lookup> for Parents {
+    fn from_iter<I: IntoIterator<Item = &'a Lookup>>(lookups: I) -> Self {
+        let read = |lookup: &Lookup| Parents {
+            states: [(lookup.id, lookup.parent())].into(),
+            results: lookup.result().map(|result| (lookup.id, result.clone())).into_iter().collect(),
+        };
+        let mut parents = Parents::default();
+        parents.extend(lookups.into_iter().map(read));
+        parents
     }
 }

@@ -92,7 +92,8 @@ impl WaitingClaims {
 
 fn names(claim: &Claim, handler: &str, queue: &str) -> bool {
     let has = |names: &[Name], wanted| names.iter().any(|name| name == wanted);
-    has(&claim.handlers, handler) && (claim.queues.is_empty() || has(&claim.queues, queue))
+    (has(&claim.handlers, handler) || claim.takes_any_handler())
+        && (claim.queues.is_empty() || has(&claim.queues, queue))
 }
 
 /// Claimable jobs that the claims in flight leave.

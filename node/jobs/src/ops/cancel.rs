@@ -50,8 +50,8 @@ impl JobOp for Cancel {
 
 impl Jobs {
     fn cancel(&mut self, id: JobId, at: At) -> Result<CancelOutcome, CancelRefusal> {
-        if let Some(live) = self.live.get(&id) {
-            if live.job.cancel_requested {
+        if let Some(is_requested) = self.live.get(&id).map(|job| job.cancel_requested) {
+            if is_requested {
                 return Ok(CancelOutcome::Requested);
             }
             let state = self.change(id, at, |job| job.cancel(at)).state;

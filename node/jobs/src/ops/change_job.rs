@@ -51,7 +51,7 @@ impl JobOp for ChangeJob {
         use JobState::{Available, Retryable, Scheduled, Suspended};
         let Self { job, change } = *self;
         let missing = if jobs.was_made(job) { ChangeRefusal::Finished(job) } else { ChangeRefusal::Unknown(job) };
-        let (transition, event): (fn(&mut Job, At), _) = match (change, jobs.live.get(&job).ok_or(missing)?.job.state) {
+        let (transition, event): (fn(&mut Job, At), _) = match (change, jobs.live.get(&job).ok_or(missing)?.state) {
             (JobChange::Suspend, Scheduled | Available | Retryable) => (Job::suspend, JobEvent::Suspended { job }),
             (JobChange::Unsuspend, Suspended) => (Job::unsuspend, JobEvent::Unsuspended { job }),
             (JobChange::Terminate, _) => (Job::terminate, JobEvent::Cancelled { job }),

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raftdeck_machine::{Admission, At, Skipped};
+use raftdeck_machine::{Admission, At};
 use raftdeck_types::{
     JobId, LeaseToken, Name, Progress, queue_name,
     validation::{Invalid, at_least_one, at_most, between, lease, name},
@@ -20,8 +20,11 @@ use crate::{
         event::{JobEvent, JobSpan},
     },
     limits::{CLAIM_JOBS_MAX, NAMES_MAX},
-    state::Jobs,
+    state::{Jobs, results::FinishedParent},
 };
+
+/// Claims the jobs of every handler. No handler has this name.
+pub const ANY_HANDLER: &str = "*";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
@@ -29,6 +32,7 @@ pub struct Claim {
     /// Queues to take jobs from; empty for every queue.
     pub queues: Vec<Name>,
     /// Handlers that the worker has. It never gets a job that it has no handler for, so an empty list gets nothing.
+    /// [`ANY_HANDLER`] alone stands for all.
     pub handlers: Vec<Name>,
     pub max_jobs: u32,
     /// The lease of each job lasts this long, and longer with heartbeats.
@@ -51,12 +55,26 @@ pub struct ClaimedJob {
     pub queue: Name,
     pub handler: Name,
     pub payload: Bytes,
+    /// The digest of a payload that only the state database has. The node [takes it from there](ClaimedJob::take_payload).
+    pub absent: Option<u64>,
     /// The steps that earlier attempts have finished.
     pub steps: BTreeMap<Name, Bytes>,
     /// The labels that it needs.
     pub needs: Vec<Name>,
     /// The wait after this attempt, if it fails and names no other.
     pub backoff_ms: u64,
+    /// The schedule that submitted it, and for which of its times.
+    pub scheduled: Option<(Name, u64)>,
+    pub parents: Vec<FinishedParent>,
+}
+
+impl ClaimedJob {
+    /// Takes the absent payload from a stored record. If that has another one, the lease has ended meanwhile.
+    pub fn take_payload(&mut self, stored: &Job) {
+        if self.absent.take_if(|digest| *digest == stored.payload_digest).is_some() {
+            self.payload = stored.payload.clone();
+        }
+    }
 }
 
 impl JobOp for Claim {
@@ -71,7 +89,11 @@ impl JobOp for Claim {
         at_least_one("list of handlers", self.handlers.len())?;
         at_most("list of handlers", self.handlers.len(), NAMES_MAX, " names")?;
         at_most("list of queues", self.queues.len(), NAMES_MAX, " names")?;
-        self.handlers.iter().try_for_each(|handler| name("handler name", handler))?;
+        if self.takes_any_handler() {
+            at_least_one("list of queues of a claim for every handler", self.queues.len())?;
+        } else {
+            self.handlers.iter().try_for_each(|handler| name("handler name", handler))?;
+        }
         self.queues.iter().try_for_each(|queue| queue_name("queue name", queue))?;
         between("number of jobs to claim", self.max_jobs, 1, CLAIM_JOBS_MAX, "")?;
         lease(self.lease_ms)
@@ -90,6 +112,10 @@ impl JobOp for Claim {
 }
 
 impl Claim {
+    pub(crate) fn takes_any_handler(&self) -> bool {
+        self.handlers == [ANY_HANDLER]
+    }
+
     /// A claim that would get nothing needs no log entry. That also holds if claims of the same kind that are in flight
     /// may take every available job: every idle worker of the cluster asks when a single job arrives.
     pub(super) fn admit<'a>(&self, jobs: &Jobs, in_flight: impl Iterator<Item = &'a Claim>) -> Admission {
@@ -107,13 +133,21 @@ impl Jobs {
         loop {
             let (ids, fills_label) = self.choose(claim, claim.max_jobs as usize - claimed.len());
             for id in ids {
-                let job = &self.live[&id].job;
+                let job = self.live.of(id);
                 if job.has_expired(at.now_ms) {
                     // A tick is due, for example because the cluster was down. It discards the others that have expired.
                     self.change(id, at, |job| job.come_due(at));
                     return claimed;
                 }
-                bytes += job.payload.len() + job.options.progress().map_or(0, Progress::step_bytes);
+                bytes += job.payload_bytes() + job.options.progress().map_or(0, Progress::step_bytes);
+                bytes += self
+                    .results
+                    .parents_of(&job)
+                    .iter()
+                    .flat_map(|parent| &parent.result)
+                    .map(Bytes::len)
+                    .sum::<usize>();
+                drop(job); // Or its change would copy it.
                 if bytes > self.bounds.claim_bytes_max && !claimed.is_empty() {
                     return claimed;
                 }
@@ -131,8 +165,8 @@ impl Jobs {
         let (mut chosen, mut free) = (Vec::new(), BTreeMap::new());
         for id in self.in_claim_order(claim).take(most) {
             chosen.push(id);
-            for label in self.live[&id].job.options.needs() {
-                let free = free.entry(label).or_insert_with(|| self.workers.free(&claim.worker, label));
+            for label in self.live.of(id).options.needs() {
+                let free = free.entry(label.clone()).or_insert_with(|| self.workers.free(&claim.worker, label));
                 *free -= 1;
                 if *free == 0 {
                     return (chosen, true);
@@ -146,31 +180,42 @@ impl Jobs {
         self.count_start(id, at.now_ms);
         let steady_ms = self.skipped.to_steady(at.now_ms);
         let job = self.change(id, at, |job| job.claim(&claim.worker, claim.lease_ms, steady_ms, at));
-        claimed(&job, LeaseToken(at.index), self.skipped).expect("leased above")
+        claimed(self, &job, LeaseToken(at.index)).expect("leased above")
     }
 
     /// The jobs of an earlier claim that are still leased under its token.
     pub(crate) fn claimed_before(&self, ids: &[JobId], token: LeaseToken) -> Vec<ClaimedJob> {
-        ids.iter().filter_map(|id| claimed(&self.live.get(id)?.job, token, self.skipped)).collect()
+        ids.iter().filter_map(|id| claimed(self, self.live.unpacked(*id)?, token)).collect()
+    }
+
+    /// The next jobs like this one whose payloads are absent, with the sizes of those. Looks at `most` jobs.
+    pub fn next_absent(&self, like: &ClaimedJob, most: usize) -> impl Iterator<Item = (JobId, usize)> {
+        let route = like.needs.iter().fold(like.handler.clone(), |route, label| route + " " + label);
+        let lane = self.ready.lanes.get(&route).and_then(|lanes| lanes.get(&like.queue));
+        let jobs = lane.into_iter().flatten().take(most).map(|place| self.live.of(place.id));
+        jobs.filter(|job| job.absent_bytes > 0).map(|job| (job.id, job.payload_bytes()))
     }
 }
 
 /// The job as its worker gets it, if it is leased under this token.
-fn claimed(job: &Job, token: LeaseToken, skipped: Skipped) -> Option<ClaimedJob> {
+fn claimed(jobs: &Jobs, job: &Job, token: LeaseToken) -> Option<ClaimedJob> {
     let lease = job.lease.as_ref().filter(|lease| lease.token == token)?;
     Some(ClaimedJob {
         id: job.id,
         token,
         attempt: job.attempt,
         max_attempts: job.max_attempts,
-        deadline_ms: skipped.to_log(lease.deadline_ms),
+        deadline_ms: jobs.skipped.to_log(lease.deadline_ms),
         timeout_ms: job.timeout_ms,
         queue: job.queue.clone(),
         handler: job.handler.clone(),
         payload: job.payload.clone(),
+        absent: (job.absent_bytes > 0).then_some(job.payload_digest),
         steps: job.options.progress().map(|progress| progress.steps.clone()).unwrap_or_default(),
         needs: job.options.needs().cloned().collect(),
         backoff_ms: crate::job::backoff::delay_ms(job.backoff, job.id, job.attempt),
+        scheduled: job.options.scheduled().map(|(schedule, at_ms)| (schedule.clone(), at_ms)),
+        parents: jobs.results.parents_of(job),
     })
 }
 
@@ -210,6 +255,8 @@ mod tests {
         log.submit(NewJob { payload: Bytes::from_static(b"in"), timeout_ms: Some(9), max_attempts: 3, ..job() });
         let claimed = log.claim_from(&[], &["h"], 1).remove(0);
         let expected = ClaimedJob {
+            scheduled: None,
+            parents: Vec::new(),
             id: JobId(1),
             token: LeaseToken(2),
             steps: [].into(),
@@ -222,6 +269,7 @@ mod tests {
             queue: "default".into(),
             handler: "h".into(),
             payload: Bytes::from_static(b"in"),
+            absent: None,
         };
         assert_eq!(claimed, expected);
         assert_eq!(log.claim_from(&[], &["h"], 1), []);

@@ -44,6 +44,7 @@ impl Jobs {
             let routes = self.ready.lanes.range::<Name, _>(handler..).take(if has_labels { usize::MAX } else { 1 });
             routes.take_while(move |(route, _)| route.split(' ').next() == Some(handler))
         });
+        let routes = routes.chain(claim.takes_any_handler().then_some(&self.ready.lanes).into_iter().flatten());
         let routes = routes.filter(|(route, _)| self.workers.can_run(&claim.worker, route.split(' ').skip(1)));
         let lanes = routes.flat_map(|(_, by_queue)| {
             let all = claim.queues.is_empty().then_some(by_queue).into_iter().flatten();

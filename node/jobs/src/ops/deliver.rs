@@ -1,7 +1,13 @@
 //! Deliver: a group executes commands of another one. Delivered: that one removes them from its outbox (`outbox.rs`).
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use raftdeck_machine::At;
-use raftdeck_types::validation::{Invalid, at_most};
+use raftdeck_types::{
+    JobId,
+    validation::{Invalid, at_most},
+};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
@@ -18,6 +24,31 @@ pub struct Deliver(pub Vec<Message>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered(pub Vec<Message>);
+
+/// Commands with the results of their parents.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeliverResults(pub Deliver, pub BTreeMap<JobId, Bytes>);
+
+impl JobOp for DeliverResults {
+    type Reply = ();
+
+    fn describe(&self) -> String {
+        self.0.describe()
+    }
+
+    fn validate(&self) -> Result<(), Invalid> {
+        self.0.validate()
+    }
+
+    fn weight_bytes(&self) -> usize {
+        self.0.weight_bytes() + self.1.values().map(Bytes::len).sum::<usize>()
+    }
+
+    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) {
+        self.0.apply(jobs, at, events);
+        self.1.iter().for_each(|(parent, result)| jobs.keep_result(*parent, result));
+    }
+}
 
 impl JobOp for Deliver {
     type Reply = ();
@@ -55,7 +86,10 @@ impl JobOp for Delivered {
     }
 
     fn apply(&self, jobs: &mut Jobs, _: At, _: &mut Vec<JobEvent>) {
-        self.0.iter().for_each(|message| jobs.outbox.delivered(message));
+        for message in &self.0 {
+            jobs.outbox.delivered(message);
+            jobs.release_result(message.parent);
+        }
     }
 }
 

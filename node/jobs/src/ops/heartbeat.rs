@@ -54,7 +54,7 @@ impl Heartbeat {
     /// Whether the worker that holds these leases is to take no new jobs.
     pub(super) fn is_quiet(&self, jobs: &Jobs) -> bool {
         let worker = |lease: &Lease| {
-            let live = jobs.live.get(&lease.job)?.job.lease.as_ref().filter(|live| live.token == lease.token)?;
+            let live = jobs.live.unpacked(lease.job)?.lease.as_ref().filter(|live| live.token == lease.token)?;
             jobs.workers.table.get(&live.worker)
         };
         self.leases.iter().filter_map(worker).any(|worker| worker.quiet)

@@ -23,6 +23,7 @@ mod relay;
 mod release;
 mod report;
 mod requeue;
+mod resume;
 mod retry;
 mod set_limits;
 mod set_schedule;
@@ -34,8 +35,8 @@ mod trim;
 
 pub use self::{
     ack::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, event::*, fail::*,
-    heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*, requeue::*, retry::*,
-    set_limits::*, set_schedule::*, submit::*, submit_checked::*, submit_with::*, trim::*,
+    heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*, requeue::*, resume::*,
+    retry::*, set_limits::*, set_schedule::*, submit::*, submit_checked::*, submit_with::*, trim::*,
 };
 
 use std::fmt;
@@ -49,6 +50,7 @@ use crate::{
     job::{
         event::JobEvent,
         new_job::{NewJob, Submitted},
+        options::JobOption,
     },
     state::{
         Jobs,
@@ -75,7 +77,7 @@ pub enum Op {
     Release(Release),
     SetSchedule(SetSchedule),
     ChangeSchedule(ChangeSchedule),
-    /// A retry of a finished job. The leader makes it out of the client's [`Retry`].
+    /// Instead of a [`Resume`] while a member is older. The job waits for nothing.
     Requeue(Requeue),
     Delete(Delete),
     SubmitWith(SubmitWith),
@@ -96,6 +98,11 @@ pub enum Op {
     JoinSession(SessionId),
     Relay(Relay),
     Trim(Trim),
+    /// A retry of a finished job. The leader makes it out of the client's [`Retry`].
+    Resume(Resume),
+    DeliverResults(DeliverResults),
+    /// For a schedule that has [`Extras`](crate::schedule::Extras).
+    SetScheduleWith(#[serde(with = "set_schedule::with_extras")] SetSchedule),
 }
 
 /// The reply to an operation. New replies are added at the end: the place of a reply is its number in the sessions.
@@ -209,7 +216,7 @@ macro_rules! for_request {
             Op::PauseQueue($request) => $do,
             Op::Purge($request) => $do,
             Op::Release($request) => $do,
-            Op::SetSchedule($request) => $do,
+            Op::SetSchedule($request) | Op::SetScheduleWith($request) => $do,
             Op::ChangeSchedule($request) => $do,
             Op::Requeue($request) => $do,
             Op::Delete($request) => $do,
@@ -226,6 +233,8 @@ macro_rules! for_request {
             Op::SubmitChecked($request) => $do,
             Op::Relay($request) => $do,
             Op::Trim($request) => $do,
+            Op::Resume($request) => $do,
+            Op::DeliverResults($request) => $do,
         }
     };
 }
@@ -243,7 +252,7 @@ impl Op {
             Op::SubmitWith(submit) | Op::SubmitChecked(SubmitChecked { submit, .. }) => submit.admit(jobs),
             Op::Relay(relay) => relay.admit(jobs),
             Op::Claim(claim) => claim.admit(jobs, in_flight.filter_map(Op::as_claim)),
-            Op::Requeue(_) => Requeue::admit(jobs),
+            Op::Requeue(_) | Op::Resume(_) => Requeue::admit(jobs),
             _ => Admission::Propose,
         }
     }
@@ -252,26 +261,42 @@ impl Op {
     pub fn format(&self) -> u32 {
         use Op::*;
         match self {
+            Claim(claim) if claim.takes_any_handler() => 4,
             Submit(_) | Claim(_) | Heartbeat(_) | Ack(_) | Fail(_) | Cancel(_) | Tick | OpenSession | Retry(_)
             | PauseQueue(_) => 0,
             Purge(_) | Release(_) | SetSchedule(_) | ChangeSchedule(_) | Requeue(_) | Delete(_) | SendEvent(_)
             | SetLimits(_) | OpenSessionFor(_) => 1,
-            SubmitWith(submit) => submit.options().map(crate::job::options::JobOption::format).max().unwrap_or(1),
+            SubmitWith(submit) => submit.options().map(JobOption::format).max().unwrap_or(1),
             ChangeJob(_) | Snooze(_) | Report(_) | Register(_) | Quiet(_) => 2,
             Deliver(_) | Delivered(_) => 3,
-            SubmitChecked(_) | JoinSession(_) | Relay(_) | Trim(_) => 4,
+            SubmitChecked(_) | JoinSession(_) | Relay(_) | Trim(_) | Resume(_) | DeliverResults(_)
+            | SetScheduleWith(_) => 4,
         }
     }
 
     /// The jobs that this submits, now or on a schedule.
     pub fn new_jobs(&self) -> impl Iterator<Item = &NewJob> {
-        let (plain, with_options) = match self {
-            Op::Submit(submit) => (&submit.jobs[..], &[][..]),
-            Op::SubmitWith(submit) | Op::SubmitChecked(SubmitChecked { submit, .. }) => (&[][..], &submit.jobs[..]),
-            Op::SetSchedule(set) => (std::slice::from_ref(&set.schedule.job), &[][..]),
+        self.jobs_with_options().map(|(job, _)| job)
+    }
+
+    /// The handlers of its new jobs that the leader must know.
+    pub fn required_handlers(&self) -> impl Iterator<Item = &str> {
+        let strict = self.jobs_with_options().filter(|(_, options)| !options.contains(&JobOption::UnknownHandler));
+        strict.map(|(job, _)| job.handler.as_str())
+    }
+
+    fn jobs_with_options(&self) -> impl Iterator<Item = (&NewJob, &[JobOption])> {
+        let (plain, with_options, scheduled) = match self {
+            Op::Submit(submit) => (&submit.jobs[..], &[][..], None),
+            Op::SubmitWith(submit) | Op::SubmitChecked(SubmitChecked { submit, .. }) => {
+                (&[][..], &submit.jobs[..], None)
+            }
+            Op::SetSchedule(set) | Op::SetScheduleWith(set) => (&[][..], &[][..], Some(&set.schedule)),
             _ => Default::default(),
         };
-        plain.iter().chain(with_options.iter().map(|(job, _)| job))
+        let with_options = with_options.iter().map(|(job, options)| (job, &options[..]));
+        let scheduled = scheduled.map(|schedule| (&schedule.job, &schedule.extras.options[..]));
+        plain.iter().map(|job| (job, &[][..])).chain(with_options).chain(scheduled)
     }
 
     pub(crate) fn as_claim(&self) -> Option<&Claim> {
@@ -294,9 +319,16 @@ impl Op {
             Op::PauseQueue(request) => Reply::QueuePaused(request.apply(jobs, at, events)),
             Op::Purge(request) => Reply::Purged { before_ms: request.apply(jobs, at, events) },
             Op::Release(request) => Reply::Released(request.apply(jobs, at, events)),
-            Op::SetSchedule(request) => Reply::Scheduled(request.apply(jobs, at, events)),
+            Op::SetSchedule(request) | Op::SetScheduleWith(request) => {
+                Reply::Scheduled(request.apply(jobs, at, events))
+            }
             Op::ChangeSchedule(request) => Reply::Scheduled(request.apply(jobs, at, events)),
             Op::Requeue(request) => Reply::Retried(request.apply(jobs, at, events)),
+            Op::Resume(request) => Reply::Retried(request.apply(jobs, at, events)),
+            Op::DeliverResults(request) => {
+                request.apply(jobs, at, events);
+                Reply::Delivered
+            }
             Op::Delete(request) => Reply::Deleted { unfinished: request.apply(jobs, at, events) },
             Op::SubmitWith(request) => Reply::Submitted(request.apply(jobs, at, events)),
             Op::SendEvent(request) => Reply::EventSent { waiting: request.apply(jobs, at, events) },
@@ -354,7 +386,7 @@ impl Operation for Op {
     /// A request is the same whatever the leader has read for it.
     fn request_digest(&self) -> u64 {
         match self {
-            Self::Requeue(requeue) => digest(&Self::Retry(requeue.request())),
+            Self::Requeue(requeue) | Self::Resume(Resume { requeue, .. }) => digest(&Self::Retry(requeue.request())),
             Self::SubmitChecked(checked) => digest(&Self::SubmitWith(checked.submit.clone())),
             op => digest(op),
         }
@@ -370,6 +402,8 @@ impl Operation for Op {
             | Self::SubmitWith(_)
             | Self::SubmitChecked(_)
             | Self::SetSchedule(_)
+            | Self::SetScheduleWith(_)
+            | Self::Resume(_)
             | Self::Requeue(_) => 100,
             // The rest is for the results of the jobs that run already.
             Self::Claim(_) => 50,

@@ -46,7 +46,8 @@ impl Op {
 impl Jobs {
     /// Returns whether a lease is live and does not belong to this user.
     pub fn is_foreign(&self, lease: Lease, user: &str) -> bool {
-        let live = self.job(lease.job).and_then(|job| job.lease.as_ref()).filter(|live| live.token == lease.token);
+        let live =
+            self.live.unpacked(lease.job).and_then(|job| job.lease.as_ref()).filter(|live| live.token == lease.token);
         live.is_some_and(|live| live.worker.split_once('/').is_none_or(|(owner, _)| owner != user))
     }
 }

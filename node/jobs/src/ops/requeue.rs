@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{job_op::JobOp, submit::refuse_if_full};
 use crate::{
     Retry, RetryOutcome, RetryRefusal,
-    job::{Job, event::JobEvent},
+    job::{Job, event::JobEvent, options::JobOption},
     state::Jobs,
 };
 
@@ -53,12 +53,12 @@ impl JobOp for Requeue {
     }
 
     fn weight_bytes(&self) -> usize {
-        512 + self.job.payload.len() + self.job.end.result.len()
+        512 + self.job.payload_bytes() + self.job.end.result.len()
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
         let outcome = jobs.requeue(&self.job, self.read, at);
-        if outcome == Ok(RetryOutcome::Available) {
+        if outcome.is_ok_and(RetryOutcome::has_changed) {
             events.push(JobEvent::Retried { job: self.job.id });
         }
         outcome
@@ -79,17 +79,28 @@ impl Jobs {
     }
 
     fn requeue(&mut self, record: &Job, read: ReadAt, at: At) -> Result<RetryOutcome, RetryRefusal> {
-        let id = record.id;
-        if self.live.contains_key(&id) || !self.was_made(id) {
-            return self.retry(id, at);
+        if self.live.contains_key(&record.id) || !self.was_made(record.id) {
+            return self.retry(record.id, at);
         }
+        self.check_failed(record, read)?;
+        self.put_back(record, record.options.iter().filter(|option| !option.is_condition()).cloned().collect(), at);
+        Ok(RetryOutcome::Available)
+    }
+
+    /// Refuses a record that is outdated, or whose job has completed.
+    pub(super) fn check_failed(&self, record: &Job, read: ReadAt) -> Result<(), RetryRefusal> {
         if !self.is_current(record, read) {
-            return Err(RetryRefusal::Outdated { job: id });
+            return Err(RetryRefusal::Outdated { job: record.id });
         }
         if record.state == JobState::Completed {
-            return Err(RetryRefusal::Finished { job: id, state: Some(record.state) });
+            return Err(RetryRefusal::Finished { job: record.id, state: Some(record.state) });
         }
-        self.withdraw(id);
+        Ok(())
+    }
+
+    /// Makes a finished job live, with these options. Returns its state.
+    pub(super) fn put_back(&mut self, record: &Job, options: Vec<JobOption>, at: At) -> JobState {
+        self.withdraw(record.id);
         self.counts.requeued(record);
         self.counts.wake(&record.queue);
         self.batches.join(record);
@@ -97,9 +108,8 @@ impl Jobs {
         numbers.requeued += 1;
         self.withdrawals.set_numbers(numbers);
         let mut job = record.clone();
-        job.requeue(at);
-        self.put(job.into(), at);
-        Ok(RetryOutcome::Available)
+        job.requeue(options, at);
+        self.put(job.into(), at).state
     }
 
     /// Whether this is still the record of a finished job.

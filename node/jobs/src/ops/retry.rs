@@ -1,5 +1,5 @@
 //! Retry: a job that waits for its time becomes available now. For a finished job, the leader proposes a
-//! [`Requeue`](super::Requeue) instead.
+//! [`Resume`](super::Resume) instead.
 
 use raftdeck_machine::At;
 use raftdeck_types::{JobId, JobState, LeaseToken};
@@ -20,6 +20,16 @@ pub enum RetryOutcome {
     Available,
     /// It was available before; nothing changed.
     AlreadyAvailable,
+    /// It had finished, and waits again for something that has not happened.
+    Blocked,
+    /// It is available now, although something that it waited for has not happened.
+    Overrode,
+}
+
+impl RetryOutcome {
+    pub fn has_changed(self) -> bool {
+        self != Self::AlreadyAvailable
+    }
 }
 
 /// Why a job was not made available.
@@ -35,6 +45,23 @@ pub enum RetryRefusal {
     /// The leader has to read the finished job again.
     #[error("job {job} has changed meanwhile")]
     Outdated { job: JobId },
+    /// The state is `None` if the parent was deleted.
+    #[error("job {job} depends on job {parent}, which {}", failed(*.state))]
+    ParentFailed { job: JobId, parent: JobId, state: Option<JobState> },
+    #[error(
+        "job {job} depends on a batch that did not end as it requires; retry the jobs of the batch first, or force this one"
+    )]
+    BatchFailed { job: JobId },
+    #[error("job {holder} has the unique key of job {job}; wait for it, or force the retry")]
+    NotUnique { job: JobId, holder: JobId },
+}
+
+fn failed(state: Option<JobState>) -> String {
+    match state {
+        None => "was deleted; force the retry to run without it".into(),
+        Some(JobState::Completed) => "did not fail; force the retry to run all the same".into(),
+        Some(state) => format!("is {state}; retry that job first, or force this one"),
+    }
 }
 
 fn finished(state: Option<JobState>) -> String {
@@ -50,7 +77,7 @@ impl JobOp for Retry {
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
         let outcome = jobs.retry(self.job, at);
-        if outcome == Ok(RetryOutcome::Available) {
+        if outcome.is_ok_and(RetryOutcome::has_changed) {
             events.push(JobEvent::Retried { job: self.job });
         }
         outcome
@@ -67,14 +94,15 @@ impl Jobs {
             }
             return Err(RetryRefusal::Finished { job: id, state: self.recents.get(id).map(|recent| recent.state) });
         };
-        if let Some(lease) = &live.job.lease {
+        if let Some(lease) = &live.lease {
             return Err(RetryRefusal::Running { job: id, token: lease.token });
         }
-        if live.job.state == JobState::Available {
+        if live.state == JobState::Available {
             return Ok(RetryOutcome::AlreadyAvailable);
         }
+        let overrides = live.state == JobState::Blocked && self.has_format_4;
         self.change(id, at, |job| job.retry(at));
-        Ok(RetryOutcome::Available)
+        Ok(if overrides { RetryOutcome::Overrode } else { RetryOutcome::Available })
     }
 }
 

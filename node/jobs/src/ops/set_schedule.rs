@@ -7,8 +7,12 @@ use raftdeck_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::job_op::JobOp;
-use crate::{job::event::JobEvent, schedule::Schedule, state::Jobs};
+use super::{Op, job_op::JobOp};
+use crate::{
+    job::{event::JobEvent, options::JobOption},
+    schedule::Schedule,
+    state::Jobs,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetSchedule {
@@ -16,6 +20,29 @@ pub struct SetSchedule {
     pub schedule: Box<Schedule>,
     /// Whether another schedule of that name may be replaced. Its history stays.
     pub replace: bool,
+}
+
+impl From<SetSchedule> for Op {
+    fn from(request: SetSchedule) -> Op {
+        if request.schedule.extras.is_empty() { Op::SetSchedule(request) } else { Op::SetScheduleWith(request) }
+    }
+}
+
+/// Writes a request as release 0.2.0 does, and then what that release does not know.
+pub(super) mod with_extras {
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
+
+    use super::SetSchedule;
+
+    pub(crate) fn serialize<S: Serializer>(request: &SetSchedule, serializer: S) -> Result<S::Ok, S::Error> {
+        (request, &request.schedule.extras).serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SetSchedule, D::Error> {
+        let (mut request, extras) = <(SetSchedule, _)>::deserialize(deserializer)?;
+        request.schedule.extras = extras;
+        Ok(request)
+    }
 }
 
 /// What an operation on a schedule did.
@@ -55,8 +82,9 @@ impl JobOp for SetSchedule {
     }
 
     fn weight_bytes(&self) -> usize {
-        let Schedule { expression, zone, job, .. } = &*self.schedule;
-        128 + self.name.len() + expression.len() + zone.rules.len() + job.weight_bytes()
+        let Schedule { expression, zone, job, extras, .. } = &*self.schedule;
+        let options: usize = extras.options.iter().map(JobOption::weight_bytes).sum();
+        128 + self.name.len() + expression.len() + zone.rules.len() + job.weight_bytes() + options
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
@@ -70,7 +98,7 @@ impl Jobs {
     fn set_schedule(&mut self, request: &SetSchedule, at: At) -> Result<ScheduleOutcome, ScheduleRefusal> {
         let SetSchedule { name, schedule, replace } = request;
         let limit = self.bounds.schedules_max;
-        let changed = match self.schedules.table.get(name) {
+        let changed = match self.schedules.get(name) {
             Some(known) if known == &**schedule => false,
             Some(_) if !replace => return Err(ScheduleRefusal::Exists { name: name.clone() }),
             None if self.schedules.table.len() >= limit => {

@@ -17,7 +17,7 @@ use crate::{
         new_job::{NewJob, Submitted},
         options::{JobOption, JobOptions, Parent},
     },
-    limits::{BULK_BYTES_MAX, BULK_JOBS_MAX, LIVE_JOBS_MAX},
+    limits::{BULK_BYTES_MAX, BULK_JOBS_MAX, LIVE_JOBS_MAX, MANY_JOBS},
     state::{Jobs, idempotency::IdempotencyEntry},
 };
 
@@ -217,9 +217,8 @@ impl Jobs {
 
 /// The refusal if there is no room for more live jobs.
 pub(super) fn refuse_if_full(jobs: &Jobs) -> Option<Admission> {
-    let live = jobs.live_count();
-    (live >= LIVE_JOBS_MAX)
-        .then(|| Admission::Full(format!("{live} jobs are not finished, the limit is {LIVE_JOBS_MAX}")))
+    let (live, limit) = (jobs.live_count(), if jobs.has_format_4 { LIVE_JOBS_MAX } else { MANY_JOBS });
+    (live >= limit).then(|| Admission::Full(format!("{live} jobs are not finished, the limit is {limit}")))
 }
 
 /// Checks jobs that are submitted together; an error names the job by its place, from 1.

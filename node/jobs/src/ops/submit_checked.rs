@@ -1,21 +1,19 @@
-//! Submit with what the leader has read for it: how its parents have ended, and whether its sender holds a lock of group 1.
+//! Submit with what the leader has read for it: how its parents have ended, their results, and whether its sender holds a lock of group 1.
 //!
 //! `apply` sees neither the state database nor other groups. What the leader read there was true at some moment of the call. A parent
 //! that this group knows itself counts as it is now.
 //!
 //! A sender may lose its lock between the reading and the entry. Its submit is refused if one of a later holder has overtaken it.
 
-use std::collections::BTreeMap;
-
 use raftdeck_machine::At;
-use raftdeck_types::{JobId, Name, validation::Invalid};
+use raftdeck_types::{Name, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
 use super::{SubmitRefusal, SubmitWith, job_op::JobOp};
 use crate::{
     index::fences::LockReading,
-    job::{event::JobEvent, new_job::Submitted, options::Parent},
-    state::Jobs,
+    job::{event::JobEvent, new_job::Submitted},
+    state::{Jobs, results::Parents},
 };
 
 /// Most locks whose last reading is kept. A reading matters only while an earlier one is on its way to the log.
@@ -24,8 +22,7 @@ const LOCKS_MAX: usize = 1024;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitChecked {
     pub submit: SubmitWith,
-    /// A parent whose group did not answer is missing.
-    pub parents: BTreeMap<JobId, Parent>,
+    pub parents: Parents,
     /// If the token of its fence held the lock in group 1. Otherwise the node checks it against the keys of this group.
     pub lock: Option<LockReading>,
 }
@@ -42,16 +39,21 @@ impl JobOp for SubmitChecked {
     }
 
     fn weight_bytes(&self) -> usize {
-        self.submit.weight_bytes() + 16 * self.parents.len()
+        self.submit.weight_bytes() + self.parents.weight_bytes()
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
+        if let Some(job) = jobs.outdated_parent(&self.parents) {
+            return Err(SubmitRefusal::Outdated { job });
+        }
         if let Some((reading, (lock, token))) = self.lock.zip(self.submit.fences().pop_first())
             && !self.submit.is_repeat(jobs, at.now_ms)
         {
             jobs.pass_fence(lock, token, reading, at)?;
         }
-        jobs.submit(self.submit.each(), Some(&self.parents), at, events)
+        let submitted = jobs.submit(self.submit.each(), Some(&self.parents.states), at, events);
+        self.parents.results.iter().for_each(|(parent, result)| jobs.keep_result(*parent, result));
+        submitted
     }
 }
 
@@ -75,11 +77,13 @@ impl Jobs {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Parent;
     use crate::tests::*;
 
     fn submit(log: &mut TestLog, option: JobOption, read: &[(JobId, Parent)], lock: Option<LockReading>) -> Reply {
         let submit = SubmitWith { jobs: vec![(job(), vec![option])] };
-        log.apply(Op::SubmitChecked(SubmitChecked { submit, parents: read.iter().copied().collect(), lock }))
+        let parents = Parents { states: read.iter().copied().collect(), ..Parents::default() };
+        log.apply(Op::SubmitChecked(SubmitChecked { submit, parents, lock }))
     }
 
     #[test]

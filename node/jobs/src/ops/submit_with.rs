@@ -14,14 +14,14 @@ use crate::{
     job::{
         event::JobEvent,
         new_job::{NewJob, Submitted},
-        options::{self, IfFailed, JobOption, JobOptions, Parent},
+        options::{self, Condition, IfFailed, JobOption, JobOptions, Parent},
         unique::IfExists,
     },
     state::Jobs,
 };
 
 /// The parents as the leader has read them, if it has.
-pub(super) type ParentsRead<'a> = Option<&'a BTreeMap<JobId, Parent>>;
+pub(crate) type ParentsRead<'a> = Option<&'a BTreeMap<JobId, Parent>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitWith {
@@ -67,6 +67,17 @@ impl SubmitWith {
         self.options()
             .filter_map(|option| if let JobOption::After { job, .. } = option { Some(*job) } else { None })
             .collect()
+    }
+
+    /// Keeps the results of these parents from its jobs.
+    pub fn withhold(&mut self, parents: &BTreeSet<JobId>) {
+        for (_, options) in &mut self.jobs {
+            let withheld = options.iter().filter_map(|option| match option {
+                JobOption::After { job, .. } if parents.contains(job) => Some(JobOption::WithoutResult(*job)),
+                _ => None,
+            });
+            options.extend(Vec::from_iter(withheld));
+        }
     }
 
     /// Whether the leader has to read something for it, see [`SubmitChecked`](super::SubmitChecked).
@@ -137,7 +148,7 @@ impl Jobs {
     }
 
     /// What is known of a parent. `None` if it has finished since it was read, and is forgotten already.
-    fn parent(&self, job: JobId, read: ParentsRead<'_>) -> Option<Parent> {
+    pub(super) fn parent(&self, job: JobId, read: ParentsRead<'_>) -> Option<Parent> {
         let as_read = read.and_then(|read| read.get(&job)).copied();
         if self.is_remote(job) {
             return as_read.or(Some(Parent::Live));
@@ -152,7 +163,7 @@ impl Jobs {
     }
 
     /// Refuses a job that waits for a batch without jobs. `in_bulk` has the batches of earlier jobs in this request.
-    pub(super) fn refuse_unknown_batches(
+    pub(crate) fn refuse_unknown_batches(
         &self,
         queue: &Name,
         options: &[JobOption],
@@ -173,7 +184,7 @@ impl Jobs {
     }
 
     /// Submits a job, unless another one has its unique key. Jobs that have finished are not waited for.
-    pub(super) fn add_or_join(
+    pub(crate) fn add_or_join(
         &mut self,
         new: &NewJob,
         options: &[JobOption],
@@ -188,25 +199,30 @@ impl Jobs {
         {
             return self.join(holder, new, options, unique.if_exists, at);
         }
-        let mut open = JobOptions::new(options.to_vec());
-        let has_finished = |job: &JobId| self.parent(*job, read) != Some(Parent::Live);
-        open.remove(|option| matches!(option, JobOption::After { job, .. } if has_finished(job)));
-        let submitted = self.add(new, open, at);
-        for option in options {
-            match option {
-                JobOption::AfterBatch { batch, .. } => self.signal_batch(scoped(&new.queue, batch)),
-                JobOption::After { job, .. }
-                    if self.is_remote(*job) && self.parent(*job, read) == Some(Parent::Live) =>
-                {
-                    self.outbox.watch(*job, submitted.id);
-                }
-                _ => {}
-            }
-        }
+        let kept = options.iter().filter_map(|option| match option {
+            JobOption::After { job, .. } => match self.parent(*job, read) {
+                Some(Parent::Live) => Some(option.clone()),
+                parent => option.met(parent.and_then(Parent::state)).filter(|_| self.has_format_4),
+            },
+            _ => Some(option.clone()),
+        });
+        let submitted = self.add(new, JobOptions::new(kept.collect()), at);
+        self.begin_to_wait(submitted.id);
         if let Some(unique) = unique {
             self.uniques.keep(&new.queue, unique, submitted, at.now_ms);
         }
         submitted
+    }
+
+    /// Asks for the parents of a job that are in other groups, and tells it of batches that have finished.
+    pub(super) fn begin_to_wait(&mut self, id: JobId) {
+        for condition in Vec::from_iter(self.live.of(id).conditions()) {
+            match condition {
+                Condition::Batch(name) => self.signal_batch(name),
+                Condition::Finished(parent) if self.is_remote(parent) => self.outbox.watch(parent, id),
+                _ => {}
+            }
+        }
     }
 }
 

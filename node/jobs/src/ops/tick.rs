@@ -41,9 +41,10 @@ impl Jobs {
     fn tick(&mut self, at: At) -> u32 {
         let mut moved = 0;
         while moved < self.bounds.tick_moves_max
+            && self.tick_has_room()
             && let Some((_, id)) = self.due.first(self.skipped).filter(|(due_ms, _)| *due_ms <= at.now_ms)
         {
-            self.change(id, at, |job| job.come_due(at));
+            self.change_in_tick(id, at, |job| job.come_due(at));
             moved += 1;
         }
         moved
@@ -83,6 +84,23 @@ mod tests {
         assert_eq!(log.jobs().next_due_ms(), Some(1005));
         assert_eq!(log.tick(), 1);
         assert_eq!(log.tick(), 0);
+    }
+
+    #[test]
+    fn ticks_wait_until_storage_has_written_the_cold_jobs_that_came_due() {
+        let mut log = TestLog::of_format_4();
+        for _ in 0..20 {
+            log.submit(NewJob { delay_ms: 5, payload: vec![7; 1 << 20].into(), ..job() });
+        }
+        let changes = log.machine.take_changes();
+        log.machine.persisted(&changes);
+        log.machine.leave_to_disk(&changes, 0);
+        assert_eq!(log.wait(5).tick(), 16);
+        let changes = log.machine.take_changes();
+        assert_eq!(log.jobs().next_due_ms(), None);
+        log.machine.persisted(&changes);
+        assert!(log.jobs().next_due_ms().is_some());
+        assert_eq!(log.tick(), 4);
     }
 
     #[test]

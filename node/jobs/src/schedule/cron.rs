@@ -82,10 +82,6 @@ impl Cron {
         let refuse =
             |limit: &str| Invalid { what: "cron expression", value: format!("{expression:?}"), limit: limit.into() };
         match fields[..] {
-            [zone, ..] if zone.contains("TZ=") => return Err(refuse("expected the time zone in its own field")),
-            ["@every", ..] => {
-                return Err(refuse("intervals are not supported; expected a step such as \"*/15 * * * *\""));
-            }
             [_, _, _, _, _, command, ..] if command.starts_with(['/', '.', '~', '$']) => {
                 return Err(refuse("expected only the times of a crontab line; the handler is named apart"));
             }
@@ -170,15 +166,23 @@ impl Field {
             return Ok(1);
         }
         let (range, step) = item.split_once('/').map_or((item, None), |(range, step)| (range, Some(step)));
+        let stride = step.map_or(Some(1), |step| step.parse().ok().filter(|step: &u32| *step > 0));
+        let stride = stride.ok_or_else(|| self.invalid(item))?;
         let (first, last) = match range.split_once('-') {
             _ if range == "*" || range == "?" && [DAY.what, WEEKDAY.what].contains(&self.what) => (self.min, self.max),
             Some((first, last)) => match (self.number(first, item)?, self.number(last, item)?) {
                 (first @ 1.., 0) if self.what == WEEKDAY.what => (first, WEEKDAY.max),
                 (from, to) if from > to => {
-                    let (min, max) = (self.min, self.max);
-                    return Err(
-                        self.refuse(item, format!("expected a range that rises: write {from}-{max},{min}-{to}"))
-                    );
+                    // Sunday is both ends of the week, and counts once.
+                    let (min, max) = (self.min + u32::from(self.what == WEEKDAY.what), self.max);
+                    let numbers =
+                        (from..=max).chain(min..=to).step_by(stride as usize).map(|number| number.to_string());
+                    let same = if stride == 1 {
+                        format!("{from}-{max},{}-{to}", self.min)
+                    } else {
+                        Vec::from_iter(numbers).join(",")
+                    };
+                    return Err(self.refuse(item, format!("expected a range that rises: write {same}")));
                 }
                 range => range,
             },
@@ -187,15 +191,13 @@ impl Field {
                 (first, if step.is_some() { self.max } else { first })
             }
         };
-        let step = step.map_or(Some(1), |step| step.parse().ok().filter(|step: &u32| *step > 0));
-        let step = step.ok_or_else(|| self.invalid(item))?;
-        if step > self.max {
+        if stride > self.max {
             let Field { min, max, .. } = self;
             return Err(
                 self.refuse(item, format!("a step counts within its field, up to {max}; for once in it, write {min}"))
             );
         }
-        Ok((first..=last).step_by(step as usize).fold(0, |set, number| set | 1 << number))
+        Ok((first..=last).step_by(stride as usize).fold(0, |set, number| set | 1 << number))
     }
 
     fn number(&self, text: &str, item: &str) -> Result<u32, Invalid> {

@@ -11,6 +11,8 @@
 //! - The rules of time zones are part of the log (`zone.rs`), so the next time of a schedule is the same on every node.
 
 mod cron;
+mod extras;
+mod timing;
 mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,10 +25,13 @@ use raftdeck_types::{
 };
 use serde::{Deserialize, Serialize};
 
+use self::extras::Stored;
 use crate::{choice::choice, job::new_job::NewJob, limits::*};
 
 pub use self::{
     cron::Cron,
+    extras::Extras,
+    timing::Timing,
     zone::{ClockChange, Zone},
 };
 
@@ -48,6 +53,9 @@ pub struct Schedule {
     pub jitter_ms: u64,
     pub start_ms: Option<u64>,
     pub end_ms: Option<u64>,
+    /// Written after whatever holds the schedule, so that the formats of release 0.2.0 stay as they are.
+    #[serde(skip)]
+    pub extras: Extras,
 }
 
 choice! {
@@ -70,6 +78,7 @@ choice! {
         #[default]
         Last = "last",
         None = "none",
+        /// In turn, unless its jobs may overlap.
         All = "all",
     }
 }
@@ -96,6 +105,10 @@ pub enum Fire {
     Missed,
     /// There were too many jobs.
     Full,
+    /// Another job had its unique key.
+    Duplicate,
+    /// The batch for which its job waits was unknown.
+    Refused,
 }
 
 impl Fire {
@@ -105,6 +118,8 @@ impl Fire {
             Self::Overlapped => "overlapped",
             Self::Missed => "missed",
             Self::Full => "full",
+            Self::Duplicate => "duplicate",
+            Self::Refused => "refused",
         }
     }
 }
@@ -116,9 +131,9 @@ impl Table for ScheduleTable {
     const NAME: &'static str = "schedules";
     const IS_LARGE: bool = true;
     type Key = Name;
-    type Value = Schedule;
+    type Value = Stored;
 
-    fn digest(name: &Name, schedule: &Schedule) -> u64 {
+    fn digest(name: &Name, schedule: &Stored) -> u64 {
         digest(&("schedule", name, schedule))
     }
 }
@@ -180,7 +195,8 @@ impl Schedule {
         at_most("start time", self.start_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
         at_most("end time", self.end_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
         let wrong = |what, value, limit: &str| Err(Invalid { what, value, limit: limit.into() });
-        if self.job.idempotency_key.is_some() || self.job.delay_ms > 0 || self.job.run_at_ms.is_some() {
+        self.extras.validate()?;
+        if self.job.idempotency_key.is_some() || self.job.run_at_ms.is_some() {
             return wrong("job of a schedule", "with a time or an idempotency key".into(), "the schedule sets both");
         }
         if self.next_ms(&self.zone.load(), 0).is_none() {
@@ -192,9 +208,18 @@ impl Schedule {
     /// Its first time after a moment.
     fn next_ms(&self, zone: &TimeZone, after_ms: u64) -> Option<u64> {
         let after_ms = after_ms.max(self.start_ms.unwrap_or(0).saturating_sub(1));
-        let next_s = zone::next(&self.cron, zone, self.clock_change, i64::try_from(after_ms / 1000).ok()?)?;
-        let next_ms = u64::try_from(next_s).ok()?.saturating_mul(1000);
-        Some(next_ms).filter(|next_ms| self.end_ms.is_none_or(|end_ms| *next_ms <= end_ms))
+        let next_s = match self.extras.every_s {
+            Some(every_s) => {
+                let first_s = self.start_ms.unwrap_or(0).div_ceil(1000);
+                let passed = (after_ms / 1000).checked_sub(first_s).map_or(0, |since_s| since_s / every_s.get() + 1);
+                first_s.saturating_add(passed.saturating_mul(every_s.get()))
+            }
+            None => {
+                let next_s = zone::next(&self.cron, zone, self.clock_change, i64::try_from(after_ms / 1000).ok()?)?;
+                u64::try_from(next_s).ok()?
+            }
+        };
+        Some(next_s.saturating_mul(1000)).filter(|next_ms| self.end_ms.is_none_or(|end_ms| *next_ms <= end_ms))
     }
 }
 
@@ -207,9 +232,13 @@ impl ScheduleState {
 impl Schedules {
     /// Completes tables that have been loaded.
     pub(crate) fn restore(&mut self) {
-        self.bytes = self.table.iter().map(|(_, schedule)| schedule.bytes()).sum();
-        self.zones = self.table.iter().map(|(name, schedule)| (name.clone(), schedule.zone.load())).collect();
+        self.bytes = self.table.iter().map(|(_, schedule)| schedule.0.bytes()).sum();
+        self.zones = self.table.iter().map(|(name, schedule)| (name.clone(), schedule.0.zone.load())).collect();
         self.due = self.states.iter().filter_map(|(name, state)| Some((state.next_ms?, name.clone()))).collect();
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&Schedule> {
+        self.table.get(name).map(|stored| &stored.0)
     }
 
     pub(crate) fn digest(&self) -> u64 {
@@ -223,8 +252,8 @@ impl Schedules {
     /// Adds a schedule, or replaces one. Its history stays.
     pub(crate) fn set(&mut self, name: &Name, schedule: Schedule, now_ms: u64) {
         self.zones.insert(name.clone(), schedule.zone.load());
-        self.bytes = self.bytes + schedule.bytes() - self.table.get(name).map_or(0, Schedule::bytes);
-        self.table.insert(name.clone(), schedule);
+        self.bytes = self.bytes + schedule.bytes() - self.get(name).map_or(0, Schedule::bytes);
+        self.table.insert(name.clone(), Stored(schedule));
         if self.states.get(name).is_none() {
             self.states.insert(name.clone(), ScheduleState::new());
         }
@@ -240,7 +269,7 @@ impl Schedules {
 
     pub(crate) fn remove(&mut self, name: &Name) {
         self.set_next(name, None);
-        self.bytes -= self.table.remove(name).map_or(0, |schedule| schedule.bytes());
+        self.bytes -= self.table.remove(name).map_or(0, |schedule| schedule.0.bytes());
         self.states.remove(name);
         self.zones.remove(name);
         let fires: Vec<Name> = self.fires_of(name).map(|(key, _)| key.clone()).collect();
@@ -269,7 +298,7 @@ impl Schedules {
     }
 
     pub(crate) fn next_after(&self, name: &Name, after_ms: u64) -> Option<u64> {
-        self.table.get(name)?.next_ms(self.zones.get(name)?, after_ms)
+        self.get(name)?.next_ms(self.zones.get(name)?, after_ms)
     }
 
     /// Sets the first time after a moment as the next one.

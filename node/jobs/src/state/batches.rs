@@ -12,7 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Jobs;
 use crate::{
-    job::{Job, options::Condition},
+    job::{
+        Job,
+        options::{Condition, Parent},
+    },
     limits::FINISHED_BATCHES_MAX,
 };
 
@@ -24,6 +27,17 @@ pub struct Batch {
     pub failed: u64,
     /// The `finish_seq` of the job that finished last.
     finish_seq: u64,
+}
+
+impl Batch {
+    /// The batch as if it were one job.
+    pub(crate) fn as_parent(&self) -> Parent {
+        match (self.live, self.failed) {
+            (0, 0) => Parent::Finished(JobState::Completed),
+            (0, _) => Parent::Finished(JobState::Discarded),
+            _ => Parent::Live,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -98,8 +112,7 @@ impl Jobs {
 
     /// Tells the jobs that wait for a batch, if it has finished.
     pub(crate) fn signal_batch(&mut self, name: Name) {
-        if let Some(batch) = self.batches.table.get(&name).filter(|batch| batch.live == 0) {
-            let state = if batch.failed == 0 { JobState::Completed } else { JobState::Discarded };
+        if let Some(Parent::Finished(state)) = self.batches.table.get(&name).map(Batch::as_parent) {
             self.blocked.signal(&Condition::Batch(name), Some(state), self.next_id);
         }
     }

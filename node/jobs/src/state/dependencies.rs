@@ -6,7 +6,7 @@
 //!
 //! Nothing here asks which queue a job is in: a signal from another Raft group arrives as an operation (`outbox.rs`).
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use raftdeck_machine::{At, Table, Tracked, digest};
 use raftdeck_types::{JobId, JobState, Name};
@@ -82,6 +82,11 @@ impl Blocked {
         }
     }
 
+    /// Whether the signal of a condition has not reached all its jobs.
+    pub(crate) fn is_signalled(&self, condition: &Condition) -> bool {
+        self.signals.get(condition.to_string().as_str()).is_some()
+    }
+
     fn next_signal(&self) -> Option<(Name, Signal)> {
         self.signals.iter().next().map(|(key, signal)| (key.clone(), *signal))
     }
@@ -98,15 +103,15 @@ impl Blocked {
 
 impl Jobs {
     /// The blocked jobs that wait for a job, or for its batch.
-    pub fn dependents(&self, job: &Job) -> impl Iterator<Item = &Job> {
+    pub fn dependents(&self, job: &Job) -> impl Iterator<Item = Arc<Job>> {
         let conditions = [Some(Condition::Finished(job.id)), job.scoped_batch().map(Condition::Batch)];
         let waiting =
             conditions.into_iter().flatten().flat_map(|condition| self.blocked.waiting_for(&condition, self.next_id));
         waiting.filter_map(|id| self.job(id))
     }
 
-    /// The blocked jobs that wait for a job of another group.
-    pub fn children(&self, parent: JobId) -> impl Iterator<Item = &Job> {
+    /// The blocked jobs that wait for a job, which may be in another group.
+    pub fn children(&self, parent: JobId) -> impl Iterator<Item = Arc<Job>> {
         self.blocked.waiting_for(&Condition::Finished(parent), self.next_id).filter_map(|id| self.job(id))
     }
 
@@ -121,6 +126,7 @@ impl Jobs {
     pub(crate) fn spread_signals(&mut self, most: u32, at: At, events: &mut Vec<JobEvent>) -> u32 {
         let (mut moved, mut unblocked, mut cancelled) = (0, Vec::new(), Vec::new());
         while moved < most
+            && self.tick_has_room()
             && let Some((key, signal)) = self.blocked.next_signal()
         {
             let condition = Condition::parse(&key);
@@ -128,7 +134,8 @@ impl Jobs {
                 self.blocked.signals.remove(&key);
                 continue;
             };
-            match self.change(job, at, |job| job.meet(&condition, signal.state, at)).state {
+            let remembers = self.has_format_4;
+            match self.change_in_tick(job, at, |job| job.meet(&condition, signal.state, remembers, at)).state {
                 JobState::Blocked => {}
                 JobState::Cancelled => cancelled.push(job),
                 _ => unblocked.push(job),

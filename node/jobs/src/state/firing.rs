@@ -6,8 +6,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::Jobs;
 use crate::{
-    job::{new_job::NewJob, options::JobOptions},
-    limits::{LATE_MS_MAX, LIVE_JOBS_MAX},
+    job::{
+        Job,
+        new_job::NewJob,
+        options::{IfFailed, JobOption, JobOptions},
+    },
+    limits::{LATE_MS_MAX, MANY_JOBS, SHORT_QUEUE_JOBS},
     schedule::{CatchUp, Fire, Overlap, Schedules, fire_key},
 };
 
@@ -31,27 +35,65 @@ impl Jobs {
 
     /// Submits the job of a schedule for one of its times, unless it must not overlap and would.
     pub(crate) fn fire(&mut self, name: &Name, time_ms: u64, may_not_overlap: bool, at: At) -> Option<JobId> {
-        let schedule = self.schedules.table.get(name)?;
-        let (overlap, jitter_ms) = (schedule.overlap, schedule.jitter_ms);
-        let run_at_ms = time_ms.saturating_add(part(name, time_ms, jitter_ms));
+        let schedule = self.schedules.get(name)?;
+        let (overlap, mut options) = (schedule.overlap, schedule.extras.options.clone());
+        let run_at_ms = time_ms.saturating_add(part(name, time_ms, schedule.jitter_ms));
         let job = NewJob { run_at_ms: Some(run_at_ms), ..schedule.job.clone() };
-        let last = self.schedules.states.get(name)?.last_job.filter(|last| self.live.contains_key(last));
-        let fire = match last.filter(|_| may_not_overlap) {
-            _ if self.live.len() >= LIVE_JOBS_MAX => Fire::Full,
+        let last = self.schedules.states.get(name)?.last_job.and_then(|last| self.live.get(&last));
+        let last = last.as_deref().filter(|_| may_not_overlap && overlap != Overlap::Allow);
+        // The last job is in the way only because this time was missed, or because that job was made up or had to wait for one that was.
+        let is_made_up = |last: &Job| {
+            let was_late =
+                last.options.scheduled().is_some_and(|(_, at_ms)| at_ms + LATE_MS_MAX < last.submitted_at_ms);
+            let has_waited = last.options.parents().next().is_some();
+            time_ms + LATE_MS_MAX < at.now_ms || time_ms <= last.submitted_at_ms || was_late || has_waited
+        };
+        let in_turn = self.has_format_4 && schedule.catch_up == CatchUp::All && last.is_some_and(is_made_up);
+        let is_short = self.queue_counts(&job.queue).live() < SHORT_QUEUE_JOBS;
+        let fire = match last.map(|last| last.id) {
+            _ if self.live.len() >= MANY_JOBS && !(self.has_format_4 && is_short) => Fire::Full,
+            Some(last) if in_turn => {
+                // A suspended job waits for an operator instead.
+                let waits = !options.contains(&JobOption::Suspended);
+                options.extend(waits.then_some(JobOption::After { job: last, if_failed: IfFailed::Run }));
+                self.submit_scheduled(name, time_ms, &job, options, at)
+            }
             Some(_) if overlap == Overlap::Skip => Fire::Overlapped,
             last => {
-                if let Some(last) = last.filter(|_| overlap == Overlap::Cancel) {
+                if let Some(last) = last {
                     self.change(last, at, |job| job.cancel(at));
                 }
-                let id = self.add(&job, JobOptions::default(), at).id;
-                self.change(id, at, |job| job.note_origin(&format!("schedule {name}")));
-                Fire::Submitted(id)
+                self.submit_scheduled(name, time_ms, &job, options, at)
             }
         };
         self.note_fire(name, time_ms, fire);
         let Fire::Submitted(id) = fire else { return None };
         self.schedules.states.get_mut(name)?.last_job = Some(id);
         Some(id)
+    }
+
+    fn submit_scheduled(
+        &mut self,
+        name: &Name,
+        time_ms: u64,
+        job: &NewJob,
+        mut options: Vec<JobOption>,
+        at: At,
+    ) -> Fire {
+        if self.refuse_unknown_batches(&job.queue, &options, &mut Vec::new()).is_err() {
+            return Fire::Refused;
+        }
+        let submitted = if self.has_format_4 {
+            options.push(JobOption::Scheduled { schedule: name.clone(), at_ms: time_ms });
+            self.add_or_join(job, &options, None, at)
+        } else {
+            self.add(job, JobOptions::default(), at)
+        };
+        if submitted.duplicate {
+            return Fire::Duplicate;
+        }
+        self.change(submitted.id, at, |job| job.note_origin(&format!("schedule {name}")));
+        Fire::Submitted(submitted.id)
     }
 
     /// Adds a time to the history, and drops the earliest ones beyond the limit.
@@ -77,7 +119,7 @@ impl Schedules {
     /// The first moment from `due_ms` on whose times still run.
     fn runs_from_ms(&self, name: &Name, due_ms: u64, now_ms: u64) -> u64 {
         let on_time_ms = now_ms.saturating_sub(LATE_MS_MAX);
-        let Some(schedule) = self.table.get(name).filter(|_| due_ms < on_time_ms) else { return due_ms };
+        let Some(schedule) = self.get(name).filter(|_| due_ms < on_time_ms) else { return due_ms };
         let not_before_ms = now_ms.saturating_sub(schedule.catch_up_ms).min(on_time_ms);
         match schedule.catch_up {
             CatchUp::None => on_time_ms,

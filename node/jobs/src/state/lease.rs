@@ -83,7 +83,7 @@ pub(crate) enum Check {
 impl Jobs {
     pub(crate) fn check(&self, lease: Lease) -> Result<Check, LeaseRefusal> {
         let (held_under, settled) = match self.live.get(&lease.job) {
-            Some(held) => (held.job.lease.as_ref().map(|live| live.token), held.job.end.settled),
+            Some(held) => (held.lease.as_ref().map(|live| live.token), held.end.settled),
             None => (None, self.recents.get(lease.job).and_then(|recent| recent.settled)),
         };
         if held_under == Some(lease.token) {
@@ -98,9 +98,9 @@ impl Jobs {
     /// The refusal of a lease that does not hold its job.
     pub(crate) fn stale(&self, Lease { job, token }: Lease) -> LeaseRefusal {
         let standing = match (self.live.get(&job), self.recents.get(job)) {
-            (Some(held), _) => match &held.job.lease {
+            (Some(held), _) => match &held.lease {
                 Some(live) => Standing::Leased(live.token),
-                None => Standing::NotLeased(held.job.state),
+                None => Standing::NotLeased(held.state),
             },
             (None, Some(recent)) => Standing::NotLeased(recent.state),
             (None, None) if self.was_made(job) => Standing::FinishedLongAgo,

@@ -8,8 +8,11 @@ mod fairness;
 mod firing;
 pub(crate) mod idempotency;
 pub(crate) mod lease;
+mod live;
 pub(crate) mod outbox;
+mod pace;
 pub(crate) mod queue_limits;
+pub(crate) mod results;
 pub(crate) mod statistics;
 pub(crate) mod unique;
 pub(crate) mod withdrawn;
@@ -21,15 +24,18 @@ use std::{
 };
 
 use raftdeck_machine::{At, Skipped, Tracked};
-use raftdeck_types::{JobId, JobState};
+use raftdeck_types::{JobId, JobState, Name};
 
 use self::{
     batches::Batches,
     dependencies::Blocked,
     fairness::TurnTable,
     idempotency::IdempotencyKeys,
+    live::{Live, newest_first},
     outbox::Outbox,
+    pace::Pace,
     queue_limits::{Limited, QueueLimits},
+    results::Results,
     statistics::Statistics,
     unique::Uniques,
     withdrawn::Withdrawals,
@@ -59,11 +65,11 @@ pub struct Jobs {
     pub(crate) finish_seq: u64,
     /// Leases, attempts, registrations and idempotency keys run by steady time.
     pub(crate) skipped: Skipped,
+    /// Whether the log has an entry of format 4. From then on, records keep their parents and the time of their schedule, and missed
+    /// times run in turn. Entries before it do what they did in the release that wrote them.
+    pub(crate) has_format_4: bool,
 
-    pub(crate) live: BTreeMap<JobId, LiveJob>,
-    /// Sum of the digests of all live jobs except those in `changed`.
-    pub(crate) live_digest: u64,
-    live_payload_bytes: u64,
+    pub(crate) live: Live,
     live_option_bytes: u64,
     /// Finished jobs that the state database may not have yet.
     pub(crate) finished: BTreeMap<JobId, Arc<Job>>,
@@ -83,6 +89,7 @@ pub struct Jobs {
     pub(crate) statistics: Statistics,
     pub(crate) uniques: Uniques,
     pub(crate) blocked: Blocked,
+    pub(crate) results: Results,
     pub(crate) lines: Lines,
     pub(crate) limited: Limited,
     pub(crate) batches: Batches,
@@ -90,18 +97,11 @@ pub struct Jobs {
     pub(crate) workers: Workers,
     pub(crate) outbox: Outbox,
     pub(crate) locks: Tracked<LockTable>,
+    pub(crate) pace: Pace,
     /// Jobs that changed since the last [`Jobs::take_changed`].
     pub(crate) changed: BTreeSet<JobId>,
     /// See [`Jobs::deleted`].
     pub(crate) deleted: Vec<FinishedJobs>,
-}
-
-/// A live job, and its share in the sum of the digests.
-#[derive(Clone, Debug)]
-pub(crate) struct LiveJob {
-    pub(crate) job: Arc<Job>,
-    /// 0 while the job is in `changed`.
-    pub(crate) digest: u64,
 }
 
 impl Default for Jobs {
@@ -117,9 +117,8 @@ impl Jobs {
             next_id: JobId(1),
             finish_seq: 0,
             skipped: Skipped::default(),
-            live: BTreeMap::new(),
-            live_digest: 0,
-            live_payload_bytes: 0,
+            has_format_4: false,
+            live: Live::default(),
             live_option_bytes: 0,
             finished: BTreeMap::new(),
             finished_digest: 0,
@@ -135,6 +134,7 @@ impl Jobs {
             statistics: Statistics::default(),
             uniques: Uniques::default(),
             blocked: Blocked::default(),
+            results: Results::default(),
             lines: Lines::default(),
             limited: Limited::default(),
             batches: Batches::default(),
@@ -142,6 +142,7 @@ impl Jobs {
             workers: Workers::default(),
             outbox: Outbox::default(),
             locks: Tracked::default(),
+            pace: Pace::default(),
             changed: BTreeSet::new(),
             deleted: Vec::new(),
         }
@@ -151,16 +152,17 @@ impl Jobs {
     pub(crate) fn change(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
         let mut job = self.take(id);
         let claimed_at_ms = job.lease.as_ref().map(|lease| lease.claimed_at_ms);
+        let parents = Vec::from_iter(job.options.parents());
         edit(Arc::make_mut(&mut job));
         self.statistics.changed(&job, claimed_at_ms, at);
-        self.put(job, at)
+        let job = self.put(job, at);
+        parents.into_iter().for_each(|parent| self.release_result(parent));
+        job
     }
 
     /// Takes a live job out of all indexes.
     fn take(&mut self, id: JobId) -> Arc<Job> {
-        let Some(LiveJob { job, digest }) = self.live.remove(&id) else { panic!("job {id} must be live to change") };
-        self.live_digest = self.live_digest.wrapping_sub(digest);
-        self.live_payload_bytes -= job.payload.len() as u64;
+        let Some(job) = self.live.remove(id) else { panic!("job {id} must be live to change") };
         self.counts.remove(&job);
         self.due.remove(&job);
         if has_begun(job.state) {
@@ -192,11 +194,15 @@ impl Jobs {
             }
             self.finished.insert(job.id, job.clone());
             self.blocked.finished(&job, self.next_id);
-            self.outbox.finished(job.id, job.state);
+            let is_watched = self.outbox.finished(job.id, job.state);
+            if job.state == JobState::Completed && (is_watched || self.children(job.id).next().is_some()) {
+                self.keep_result(job.id, &job.end.result);
+            }
             self.leave_batch(&job);
             self.counts.job_finished(&job.queue, at.now_ms, &self.bounds);
         } else {
-            self.add_live(job.clone(), 0);
+            self.index(&job);
+            self.live.insert(job.clone(), 0);
         }
         if !job.options.is_empty() || !self.limited.table.is_empty() {
             self.refresh(&job);
@@ -204,29 +210,25 @@ impl Jobs {
         job
     }
 
-    /// Adds a live job to every index that it belongs to. `digest` is 0 if the job is in `changed`.
-    pub(crate) fn add_live(&mut self, job: Arc<Job>, digest: u64) {
-        self.live_digest = self.live_digest.wrapping_add(digest);
-        self.live_payload_bytes += job.payload.len() as u64;
-        self.due.insert(&job);
+    /// Adds a live job to every index that it belongs to.
+    pub(crate) fn index(&mut self, job: &Job) {
+        self.due.insert(job);
         if has_begun(job.state) {
             self.begun.insert(job.id);
-            self.workers.count(&job, 1);
+            self.workers.count(job, 1);
         }
-        if job.options.is_empty() {
-            if job.state == JobState::Available {
-                self.ready.insert(&job);
-            }
-        } else {
-            self.add_with_options(&job);
+        if !job.options.is_empty() {
+            self.add_with_options(job);
+        } else if job.state == JobState::Available {
+            self.ready.insert(job);
         }
-        self.live.insert(job.id, LiveJob { job, digest });
     }
 
     fn add_with_options(&mut self, job: &Job) {
         self.live_option_bytes += job.options.bytes();
         self.uniques.insert(job);
         self.blocked.insert(job);
+        self.results.add_reader(job);
         if job.line().map_or(job.state == JobState::Available, |line| self.lines.insert(line, job)) {
             self.ready.insert(job);
         }
@@ -236,6 +238,7 @@ impl Jobs {
         self.live_option_bytes -= job.options.bytes();
         self.uniques.remove(job);
         self.blocked.remove(job);
+        self.results.remove_reader(job);
         if job.line().map_or(job.state == JobState::Available, |line| self.lines.remove(&line, job)) {
             self.ready.remove(job);
         }
@@ -263,9 +266,9 @@ impl Jobs {
         total - self.lines.hidden_total - paused - self.limited.withheld_total
     }
 
-    /// A job that is in memory: live, or finished and perhaps not persisted yet.
-    pub fn job(&self, id: JobId) -> Option<&Job> {
-        self.shared(id).map(Arc::as_ref)
+    /// A job that is in memory: live, or finished and perhaps not persisted yet. Its payload may be absent.
+    pub fn job(&self, id: JobId) -> Option<Arc<Job>> {
+        self.live.get(&id).or_else(|| self.finished.get(&id).cloned())
     }
 
     /// A copy of a job for a client: the times of its lease are in log time.
@@ -278,43 +281,41 @@ impl Jobs {
         job
     }
 
-    pub(crate) fn shared(&self, id: JobId) -> Option<&Arc<Job>> {
-        self.live.get(&id).map(|live| &live.job).or_else(|| self.finished.get(&id))
-    }
-
-    /// The live jobs, by id.
-    pub fn live(&self) -> impl Iterator<Item = &Job> {
-        self.live.values().map(|live| live.job.as_ref())
+    /// The live jobs, by id. For tests: there may be millions.
+    pub fn live(&self) -> impl Iterator<Item = Arc<Job>> + use<> {
+        Vec::from_iter(self.live.before(JobId(u64::MAX))).into_iter().rev()
     }
 
     /// The jobs in memory with a smaller id that may be in one of these states, the newest first. Without states, all of them.
-    pub fn held_before(&self, id: JobId, states: &[JobState]) -> impl Iterator<Item = &Job> {
+    pub fn held_before(&self, id: JobId, states: &[JobState]) -> impl Iterator<Item = Arc<Job>> {
         let wants = |is: fn(JobState) -> bool| states.is_empty() || states.iter().any(|state| is(*state));
-        let all = wants(|state| !state.is_final() && !has_begun(state)).then(|| self.live.range(..id).rev());
+        let all = wants(|state| !state.is_final() && !has_begun(state)).then(|| self.live.before(id));
         let begun = (all.is_none() && wants(has_begun)).then(|| self.begun.range(..id).rev());
-        let begun = begun.into_iter().flatten().map(|id| &*self.live[id].job);
-        let mut live = all.into_iter().flatten().map(|(_, live)| &*live.job).chain(begun).peekable();
-        let mut finished = self.finished.range(..id).rev().map(|(_, job)| &**job).peekable();
-        std::iter::from_fn(move || match (live.peek(), finished.peek()) {
-            (Some(a), Some(b)) if a.id < b.id => finished.next(),
-            (Some(_), _) => live.next(),
-            (None, _) => finished.next(),
-        })
+        let begun = begun.into_iter().flatten().map(|id| self.live.of(*id));
+        newest_first(
+            all.into_iter().flatten().chain(begun),
+            self.finished.range(..id).rev().map(|(_, job)| Arc::clone(job)),
+        )
     }
 
     pub fn live_count(&self) -> usize {
         self.live.len()
     }
 
-    /// The memory that live jobs, idempotency keys and schedules take, roughly.
+    /// The memory that live jobs, idempotency keys, schedules and the results of parents take, roughly.
     pub fn live_bytes(&self) -> u64 {
-        let (jobs, keys) = (self.live.len() as u64, self.keys.table.len() as u64);
-        self.live_payload_bytes + self.live_option_bytes + jobs * JOB_BYTES + keys * KEY_BYTES + self.schedules.bytes
+        // A member of an older release has no cold jobs.
+        let as_if_warm = self.live.payload_bytes() + self.live.len() as u64 * JOB_BYTES;
+        let jobs = if self.has_format_4 { self.live.bytes() } else { as_if_warm };
+        jobs + self.live_option_bytes
+            + self.keys.table.len() as u64 * KEY_BYTES
+            + self.schedules.bytes
+            + self.results.bytes
     }
 
     /// The size of the payloads of live jobs.
     pub fn live_payload_bytes(&self) -> u64 {
-        self.live_payload_bytes
+        self.live.payload_bytes()
     }
 
     /// The queues that have jobs or had some not long ago, by name. There may be millions: only a few may be looked at between
@@ -354,13 +355,19 @@ impl Jobs {
 
     /// A schedule, and where it is.
     pub fn schedule(&self, name: &str) -> Option<(&Schedule, &ScheduleState)> {
-        self.schedules.table.get(name).zip(self.schedules.states.get(name))
+        self.schedules.get(name).zip(self.schedules.states.get(name))
     }
 
     /// The schedules with a greater name, by name.
     pub fn schedules_after(&self, name: &str) -> impl Iterator<Item = (&str, &Schedule, &ScheduleState)> {
         let all = self.schedules.table.after(name).zip(self.schedules.states.after(name));
-        all.map(|((name, schedule), (_, state))| (name.as_str(), schedule, state))
+        all.map(|((name, schedule), (_, state))| (name.as_str(), &schedule.0, state))
+    }
+
+    /// The next times of a schedule; none while it is paused.
+    pub fn upcoming_ms<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = u64> {
+        let next_ms = self.schedules.states.get(name).and_then(|state| state.next_ms);
+        std::iter::successors(next_ms, |time_ms| self.schedules.next_after(name, *time_ms))
     }
 
     /// The times in the history of a schedule, the earliest first.

@@ -2,8 +2,8 @@
 //!
 //! The log entry that causes a command also puts it into the outbox. Each leader sends what it finds there, until the receiver
 //! has committed it and the sender has recorded that (`ops/deliver.rs`). So a command may arrive twice, or late. It takes effect
-//! once, because it names the last job that it is for, and a job stops waiting for a parent only once. `courier.rs` decides
-//! what is sent when.
+//! once, because it names the last job that it is for, and that job waits again only if it is retried. For this case, the retry of a
+//! parent takes back the answers that are not confirmed. `courier.rs` decides what is sent when.
 
 use raftdeck_machine::{Table, Tracked};
 use raftdeck_types::{JobId, JobState, Name};
@@ -77,13 +77,44 @@ impl Outbox {
         self.send(Message { kind: MessageKind::Watch, parent, child, state: None });
     }
 
-    /// Answers the groups that watch a job.
-    pub(crate) fn finished(&mut self, parent: JobId, state: JobState) {
-        let Some(children) = self.watched.get(&parent.0).cloned() else { return };
+    /// Answers the groups that watch a job. Returns whether there are any.
+    pub(crate) fn finished(&mut self, parent: JobId, state: JobState) -> bool {
+        let Some(children) = self.watched.get(&parent.0).cloned() else { return false };
         self.watched.remove(&parent.0);
         for child in children {
             self.send(Message { kind: MessageKind::Finished, parent, child, state: Some(state) });
         }
+        true
+    }
+
+    /// Whether some group has still to learn how a job has finished.
+    pub(crate) fn has_answer(&self, parent: JobId) -> bool {
+        self.answers(parent).next().is_some()
+    }
+
+    fn answers(&self, parent: JobId) -> impl Iterator<Item = Message> {
+        // The keys of a receiver sort before its number followed by "!".
+        let receiver_after = |key: &str| self.messages.after(key).next().map(|(_, message)| message.to());
+        let receivers = std::iter::successors(receiver_after(""), move |to| receiver_after(&format!("{to}!")));
+        let messages = receivers.filter_map(move |to| self.messages.get(format!("{to} {parent}").as_str()).copied());
+        messages.filter(|message| message.kind == MessageKind::Finished)
+    }
+
+    /// Turns the answers about a job that is live again into watches.
+    pub(crate) fn take_back(&mut self, parent: JobId) {
+        for answer in Vec::from_iter(self.answers(parent)) {
+            self.messages.remove(&answer.key());
+            self.add_watcher(parent, answer.child);
+        }
+    }
+
+    fn add_watcher(&mut self, parent: JobId, child: JobId) {
+        let mut children = self.watched.get(&parent.0).cloned().unwrap_or_default();
+        match children.iter_mut().find(|known| known.group() == child.group()) {
+            Some(known) => *known = child.max(*known),
+            None => children.push(child),
+        }
+        self.watched.insert(parent.0, children);
     }
 
     fn send(&mut self, message: Message) {
@@ -166,14 +197,9 @@ impl Jobs {
     pub(crate) fn receive(&mut self, message: Message) {
         let Message { kind, parent, child, state } = message;
         match kind {
-            MessageKind::Watch if self.live.contains_key(&parent) => {
-                let mut children = self.outbox.watched.get(&parent.0).cloned().unwrap_or_default();
-                match children.iter_mut().find(|known| known.group() == child.group()) {
-                    Some(known) => *known = child.max(*known),
-                    None => children.push(child),
-                }
-                self.outbox.watched.insert(parent.0, children);
-            }
+            MessageKind::Watch if self.live.contains_key(&parent) => self.outbox.add_watcher(parent, child),
+            // It has completed since the leader read it. The leader reads its result, and proposes the watch again.
+            MessageKind::Watch if state != Some(JobState::Completed) && self.lacks_result(parent) => {}
             MessageKind::Watch => {
                 let state = self.recents.get(parent).map(|recent| recent.state).or(state);
                 self.outbox.send(Message { kind: MessageKind::Finished, state, ..message });

@@ -17,7 +17,7 @@ use raftdeck_types::{
 use serde::{Deserialize, Serialize};
 
 use super::Jobs;
-use crate::limits::{LIVE_JOBS_MAX, RATE_JOBS_MAX, RATE_MS_MAX, RATE_MS_MIN};
+use crate::limits::{MANY_JOBS, RATE_JOBS_MAX, RATE_MS_MAX, RATE_MS_MIN};
 
 /// Starts are counted in this many parts of a period, and forgotten by a tick for each. A start counts until the end of its
 /// part has left the period, so the limit holds for any period and is used to 95 % at least.
@@ -100,7 +100,7 @@ impl QueueLimits {
             ("number of running jobs per key", self.running_per_key),
             ("number of waiting jobs", self.waiting),
         ] {
-            limit.map_or(Ok(()), |limit| between(what, limit as usize, 1, LIVE_JOBS_MAX, ""))?;
+            limit.map_or(Ok(()), |limit| between(what, limit as usize, 1, MANY_JOBS, ""))?;
         }
         for rate in [self.rate, self.rate_per_key].into_iter().flatten() {
             between("number of jobs of a rate", rate.jobs, 1, RATE_JOBS_MAX, "")?;
@@ -229,9 +229,9 @@ impl Jobs {
 
     /// Counts the start of a job against the rates of its queue and its key.
     pub(crate) fn count_start(&mut self, job: JobId, now_ms: u64) {
-        let Some(live) = self.live.get(&job).filter(|_| !self.limited.table.is_empty()) else { return };
-        let Some(QueueLimits { rate, rate_per_key, .. }) = self.limited.of(&live.job.queue).copied() else { return };
-        let (queue, line) = (live.job.queue.clone(), live.job.line());
+        let Some(live) = (!self.limited.table.is_empty()).then(|| self.live.of(job)) else { return };
+        let Some(QueueLimits { rate, rate_per_key, .. }) = self.limited.of(&live.queue).copied() else { return };
+        let (queue, line) = (live.queue.clone(), live.line());
         for (scope, rate) in [(Some(queue), rate), (line, rate_per_key)] {
             if let (Some(scope), Some(rate)) = (scope, rate) {
                 self.limited.started(scope, rate, now_ms);
@@ -286,7 +286,7 @@ impl Jobs {
         let limits = self.limited.of(queue).copied().unwrap_or_default();
         let starts = self.limited.rate_left(scope, limits.rate_per_key);
         self.lines.refresh(queue, scope, limits.running_per_key.unwrap_or(1), starts, |id, is_open| {
-            let job = &self.live[&id].job;
+            let job = &self.live.of(id);
             if is_open { self.ready.insert(job) } else { self.ready.remove(job) }
         });
     }

@@ -114,7 +114,7 @@ impl Jobs {
         let job = held.map(|(_, job)| *job).or_else(|| Some(period?.first.id))?;
         match self.live.get(&job) {
             Some(live) => {
-                let (state, index) = (live.job.state, live.job.submit_index);
+                let (state, index) = (live.state, live.submit_index);
                 Some(Submitted { id: job, state, index, duplicate: true })
             }
             None => period.map(|period| Submitted { duplicate: true, ..period.first }),
@@ -123,7 +123,7 @@ impl Jobs {
 
     /// Whether the work of a job can still be replaced.
     pub(crate) fn is_replaceable(&self, job: JobId) -> bool {
-        self.live.get(&job).is_some_and(|live| live.job.waits_for_start())
+        self.live.get(&job).is_some_and(|live| live.waits_for_start())
     }
 
     /// Answers a submit whose key another job has.

@@ -7,8 +7,10 @@ mod limits_model;
 mod model;
 mod options;
 mod options_model;
+mod pipelines;
 mod random;
 mod schedule_model;
+mod scheduled;
 mod sessions;
 pub(crate) mod tables;
 mod validation;
@@ -40,6 +42,18 @@ pub(crate) struct TestLog {
 impl TestLog {
     pub(crate) fn new() -> Self {
         Self { machine: Machine::new(), stamp_ms: 1000 }
+    }
+
+    /// A log whose members all know format 4.
+    pub(crate) fn of_format_4() -> Self {
+        let mut log = Self::new();
+        log.upgrade();
+        log
+    }
+
+    pub(crate) fn upgrade(&mut self) {
+        let command = Command { elapsed_ms: Some(u64::MAX), ..Command::of(self.stamp_ms, Op::Tick, None) };
+        self.machine.apply(self.machine.applied() + 1, &command);
     }
 
     pub(crate) fn with_bounds(change: impl FnOnce(&mut Bounds)) -> Self {
@@ -189,7 +203,8 @@ impl TestLog {
     }
 
     pub(crate) fn job(&self, id: JobId) -> &Job {
-        self.jobs().job(id).expect("in memory")
+        let finished = self.jobs().finished.get(&id).map(|job| &**job);
+        self.jobs().live.unpacked(id).or(finished).expect("in memory, and not cold")
     }
 
     pub(crate) fn state(&self, id: JobId) -> JobState {
@@ -230,6 +245,7 @@ pub(crate) fn every_5s(overlap: Overlap) -> Schedule {
         jitter_ms: 0,
         start_ms: None,
         end_ms: None,
+        extras: Default::default(),
     }
 }
 

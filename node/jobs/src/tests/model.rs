@@ -234,7 +234,12 @@ impl Model {
             Op::ChangeJob(ChangeJob { job, change }) => Reply::JobChanged(self.change_job(*job, *change)),
             Op::Report(report) => Reply::Reported(self.report(report)),
             Op::Register(register) => Reply::Worker(Ok(self.register(register))),
-            Op::Deliver(_) | Op::Delivered(_) | Op::JoinSession(_) | Op::Relay(_) | Op::Trim(_) => {
+            Op::Deliver(_)
+            | Op::DeliverResults(_)
+            | Op::Delivered(_)
+            | Op::JoinSession(_)
+            | Op::Relay(_)
+            | Op::Trim(_) => {
                 unreachable!("the model has one group")
             }
             Op::Quiet(quiet) => Reply::Worker(self.quiet(quiet)),
@@ -268,7 +273,9 @@ impl Model {
             Op::SetSchedule(request) => Reply::Scheduled(self.set_schedule(request)),
             Op::ChangeSchedule(request) => Reply::Scheduled(self.change_schedule(request)),
             Op::Requeue(requeue) => Reply::Retried(self.requeue(requeue)),
-            Op::Delete(_) | Op::SubmitChecked(_) => unreachable!("not among the random operations"),
+            Op::Delete(_) | Op::SubmitChecked(_) | Op::Resume(_) | Op::SetScheduleWith(_) => {
+                unreachable!("not among the random operations")
+            }
             // A purge deletes records in storage, and outdates what was read before.
             Op::Purge(Purge { older_than_ms, .. }) => {
                 self.deleted_at = index;
@@ -442,6 +449,7 @@ impl Model {
             let timeout_at_ms = row.new.timeout_ms.map(|timeout_ms| self.now_ms + timeout_ms);
             row.lease = Some(RowLease { worker: worker.clone(), token, deadline_ms, timeout_at_ms });
             claimed.push(ClaimedJob {
+                absent: None,
                 id: row.id,
                 token,
                 attempt: row.attempt,
@@ -454,6 +462,8 @@ impl Model {
                 steps: row.progress().steps,
                 needs: crate::JobOptions::new(row.options.clone()).needs().cloned().collect(),
                 backoff_ms: backoff::delay_ms(row.new.backoff, row.id, row.attempt),
+                scheduled: None,
+                parents: Vec::new(),
             });
             self.count_start(next);
             self.state_changed(next);

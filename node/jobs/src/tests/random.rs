@@ -421,7 +421,8 @@ impl Bench {
         }
         let expected = self.model.apply(index, &command);
         assert_eq!(self.steady.apply(index, &command).answers, expected, "the first machine, entry {index}");
-        assert_eq!(self.restarted.apply(index, &command).answers, expected, "the restarted machine, entry {index}");
+        let answers = self.tables.with_payloads(self.restarted.apply(index, &command).answers);
+        assert_eq!(answers, expected, "the restarted machine, entry {index}");
         for Answer { index: ran, reply } in &expected {
             if let Reply::SessionOpened { session } = reply {
                 self.sessions.push(SessionCall { session: *session, seq: 0 });
@@ -448,6 +449,7 @@ impl Bench {
         for changes in self.taken.drain(..) {
             self.tables.write(&changes);
             self.restarted.persisted(&changes);
+            self.restarted.leave_to_disk(&changes, 0);
         }
     }
 
@@ -471,7 +473,8 @@ impl Bench {
         assert_eq!(restarted.applied(), self.log.len() as u64);
         assert_eq!(restarted.state_hash(), steady.state_hash(), "the state hashes are equal");
         let (restarted, steady) = (restarted.service(), steady.service());
-        assert!(restarted.live().eq(steady.live()), "the live jobs are equal");
+        let whole = restarted.live().map(|job| self.tables.whole(&job).into());
+        assert!(steady.live().eq(whole.collect::<Vec<std::sync::Arc<Job>>>()), "the live jobs are equal");
         assert!(restarted.queues().eq(steady.queues()), "the counts are equal");
 
         let rows = &self.model.jobs;
@@ -498,7 +501,7 @@ impl Bench {
         let mut counts: BTreeMap<&str, QueueCounts> = BTreeMap::new();
         for row in rows {
             *counts.entry(&row.new.queue).or_default().get_mut(row.state) += 1;
-            check_job(steady.job(row.id).expect("the first machine keeps all jobs"), row);
+            check_job(&steady.job(row.id).expect("the first machine keeps all jobs"), row);
         }
         assert!(steady.queues().eq(counts.iter().map(|(queue, counts)| (*queue, counts))), "the counts match the jobs");
         let live: Vec<_> = rows.iter().filter(|row| !row.state.is_final()).collect();
@@ -507,10 +510,11 @@ impl Bench {
 
         let is_retried = |job: &Job| rows.iter().any(|row| row.id == job.id && row.finish_seq != job.end.finish_seq);
         for (id, job) in self.finals.iter().filter(|(_, job)| !is_retried(job)) {
-            assert_eq!(steady.job(*id), Some(job), "a finished job changes only if it is retried");
+            assert_eq!(steady.job(*id).as_deref(), Some(job), "a finished job changes only if it is retried");
         }
         let finals = rows.iter().filter(|row| row.state.is_final());
-        let finals = finals.map(|row| (row.id, steady.job(row.id).expect("the first machine keeps all jobs").clone()));
+        let finals =
+            finals.map(|row| (row.id, Job::clone(&steady.job(row.id).expect("the first machine keeps all jobs"))));
         let finals: BTreeMap<JobId, Job> = finals.collect();
         let new: Vec<Requeue> =
             finals.values().filter(|job| self.finals.get(&job.id) != Some(job)).map(|job| self.read(job)).collect();
@@ -557,7 +561,7 @@ impl Bench {
         assert_eq!(hash_from_scratch(&self.tables, meta), meta.state_hash);
         assert_eq!(self.tables.jobs.len(), self.model.jobs.len());
         for job in self.tables.all_jobs() {
-            assert_eq!(self.steady.service().job(job.id), Some(&job), "the row matches the job in memory");
+            assert_eq!(self.steady.service().job(job.id).as_deref(), Some(&job), "the row matches the job in memory");
             assert_eq!(
                 self.restarted.service().job(job.id).is_some(),
                 !job.state.is_final(),

@@ -31,13 +31,36 @@ impl Tables {
         let digests = records.filter(|job| job.state.is_final()).map(|job| job.digest());
         self.withdrawn_digest = digests.fold(self.withdrawn_digest, u64::wrapping_add);
         self.withdrawn_digest = self.withdrawn_digest.wrapping_add(withdrawn.unwritten_digest);
-        self.jobs.extend(changes.records.jobs.iter().map(|job| (job.id, job.encode())));
+        for job in &changes.records.jobs {
+            self.jobs.insert(job.id, self.whole(job).encode());
+        }
         for table in &changes.tables {
             let rows = self.tables.entry(table.schema.table).or_default();
             table.delete.iter().for_each(|key| drop(rows.remove(key)));
             rows.extend(table.put.iter().cloned());
             rows.retain(|key, _| table.delete_below == 0 || *key >= Key::Number(table.delete_below));
         }
+    }
+
+    fn stored(&self, id: JobId) -> Job {
+        Job::decode(&self.jobs[&id]).expect("written by encode")
+    }
+
+    /// A job with its payload.
+    pub(crate) fn whole(&self, job: &Job) -> Job {
+        if job.absent_bytes == 0 {
+            job.clone()
+        } else {
+            job.with_payload_of(&self.stored(job.id)).expect("it was written")
+        }
+    }
+
+    pub(crate) fn with_payloads(&self, mut answers: Vec<Answer<Reply>>) -> Vec<Answer<Reply>> {
+        for answer in &mut answers {
+            let Reply::Claimed(jobs) = &mut answer.reply else { continue };
+            jobs.iter_mut().filter(|job| job.absent.is_some()).for_each(|job| job.take_payload(&self.stored(job.id)));
+        }
+        answers
     }
 
     pub(crate) fn rows(&self, table: &str) -> BTreeMap<Key, Vec<u8>> {
@@ -259,4 +282,26 @@ fn an_altered_payload_is_refused() {
     bytes[place] ^= 1;
     let altered = format!("the payload of job {id} does not match its digest");
     assert_eq!(Job::decode(&bytes), Err(crate::DecodeError::Altered(altered)));
+}
+
+#[test]
+fn a_cold_backlog_takes_little_memory_whatever_its_payloads() {
+    let (mut log, mut tables) = (TestLog::of_format_4(), Tables::default());
+    for n in 0..3_000_u32 {
+        log.submit(NewJob { payload: n.to_le_bytes().repeat(500).into(), ..job() });
+    }
+    let (hash, changes) = (log.machine.state_hash(), log.machine.take_changes());
+    tables.write(&changes);
+    log.machine.leave_to_disk(&changes, 0);
+    assert!(log.jobs().live_bytes() < 150 * 3_000, "{}", log.jobs().live_bytes());
+    assert_eq!((log.machine.state_hash(), log.jobs().live_payload_bytes()), (hash, 6_000_000));
+    assert!(tables.restore().unwrap().service().live_bytes() < 150 * 3_000 + (1 << 20));
+
+    let mut claimed = log.claim_from(&[], &["h"], 1).remove(0);
+    assert_eq!(Vec::from_iter(log.jobs().next_absent(&claimed, 2)), [(JobId(2), 2_000), (JobId(3), 2_000)]);
+    claimed.take_payload(&tables.stored(JobId(2)));
+    assert!(claimed.absent.is_some(), "that is another payload");
+    let mut lookup = log.jobs().look_up(claimed.id, 0);
+    lookup.complete(|id| Ok::<_, ()>(Some(tables.stored(id)))).unwrap();
+    assert_eq!(lookup.job().map(|job| (job.state, job.payload.len())), Some((JobState::Running, 2_000)));
 }

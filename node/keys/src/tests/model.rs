@@ -110,6 +110,7 @@ impl Model {
                 let change = KeyValue {
                     key: put.key.clone(),
                     value: if put.keeps_value { old.value } else { put.value.clone() },
+                    absent_bytes: 0,
                     created: if old.created == 0 { revision } else { old.created },
                     modified: revision,
                     version: old.version + 1,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use proptest::{collection::vec, prelude::*, sample::select};
+use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
 
 use super::{Store, model::Model};
 use crate::{
@@ -12,16 +12,23 @@ use crate::{
 };
 
 #[derive(Clone, Debug)]
-enum Step {
+pub(super) enum Step {
     Apply(Op),
     Wait(u64),
     Restart,
+    Cool,
     NewLeader,
     Pieces(usize),
 }
 
 fn key() -> impl Strategy<Value = Bytes> {
     select(vec!["a", "a/1", "a/2", "a\u{7f}", "b", "\0"]).prop_map(Bytes::from)
+}
+
+/// Some stay in memory, some may leave it, and some have a row of their own.
+fn value() -> impl Strategy<Value = Bytes> {
+    select(vec![("", 0), ("x", 1), ("y", 1), ("x", 100), ("y", 100), ("w", 600), ("x", 1100)])
+        .prop_map(|(text, times)| text.repeat(times).into())
 }
 
 fn span() -> impl Strategy<Value = Span> {
@@ -56,10 +63,10 @@ fn lease() -> impl Strategy<Value = LeaseId> {
 }
 
 fn simple_action() -> impl Strategy<Value = Action> {
-    let put = (key(), select(vec!["", "x", "y"]), lease(), any::<bool>(), 0..8_u8);
+    let put = (key(), value(), lease(), any::<bool>(), 0..8_u8);
     let put = put.prop_map(|(key, value, lease, returns_previous, keeps)| {
         let (keeps_value, keeps_lease) = (keeps == 0, keeps == 1);
-        let value = if keeps_value { Bytes::new() } else { value.into() };
+        let value = if keeps_value { Bytes::new() } else { value };
         let lease = if keeps_lease { LeaseId::NONE } else { lease };
         Action::Put(Put { key, value, lease, returns_previous, keeps_value, keeps_lease })
     });
@@ -74,7 +81,7 @@ fn compare() -> impl Strategy<Value = Compare> {
         revision().prop_map(Target::Created),
         revision().prop_map(Target::Modified),
         (0..3_i64).prop_map(Target::Lease),
-        select(vec!["", "x", "y"]).prop_map(|value| Target::Value(value.into())),
+        value().prop_map(Target::Value),
     ];
     (span(), relation, target).prop_map(|(span, relation, target)| Compare { span, relation, target })
 }
@@ -86,7 +93,7 @@ fn action() -> impl Strategy<Value = Action> {
     })
 }
 
-fn step() -> impl Strategy<Value = Step> {
+pub(super) fn step() -> impl Strategy<Value = Step> {
     let op = prop_oneof![
         12 => action().prop_map(Op::Do),
         1 => revision().prop_map(|revision| Op::Compact { revision }),
@@ -95,7 +102,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => lease().prop_map(|lease| Op::Renew { lease }),
         1 => Just(Op::Leases),
     ];
-    prop_oneof![12 => op.prop_map(Step::Apply), 2 => (0..3_000_u64).prop_map(Step::Wait), 1 => Just(Step::Restart), 1 => Just(Step::NewLeader), 1 => (1..12_usize).prop_map(Step::Pieces)]
+    prop_oneof![12 => op.prop_map(Step::Apply), 2 => (0..3_000_u64).prop_map(Step::Wait), 1 => Just(Step::Restart), 3 => Just(Step::Cool), 1 => Just(Step::NewLeader), 1 => (1..12_usize).prop_map(Step::Pieces)]
 }
 
 /// What the reference says has changed between two revisions: the keys that exist, and those that do not any more.
@@ -107,17 +114,25 @@ fn changes(model: &Model, revision: i64) -> BTreeMap<Vec<u8>, Option<KeyValue>> 
     changed.map(|key| (key.clone(), after.get(key).cloned())).collect()
 }
 
+/// `PROPTEST_RNG_SEED` tries other cases.
+pub(super) fn seeded(cases: u32) -> ProptestConfig {
+    let config = ProptestConfig::default();
+    let rng_seed = if config.rng_seed == RngSeed::Random { RngSeed::Fixed(1) } else { config.rng_seed };
+    ProptestConfig { cases, rng_seed, ..config }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(seeded(400))]
 
     #[test]
     fn the_store_does_what_the_reference_does(steps in vec(step(), 1..60), watched in span(), limit in 1..5_usize) {
         let (mut store, mut model) = (Store::default(), Model::new());
         for step in steps {
             match step {
-                Step::Apply(op) if op.validate().is_err() => {}
+                Step::Apply(op) if op.validate(128).is_err() => {}
                 Step::Apply(op) => {
-                    let read = store.keys.read(&op);
+                    let read = store.keys.absent_for(&op).is_empty().then(|| store.keys.read(&op));
+                    let read = read.flatten().map(|reply| store.with_values(reply));
                     let scanned = op.only_reads().then(|| store.scan(&op, limit));
                     let reply = store.complete(&op);
                     prop_assert!(scanned.is_none_or(|scanned| scanned == reply), "read in pieces: {op:?}");
@@ -129,6 +144,7 @@ proptest! {
                     model.pass(store.now_ms);
                 }
                 Step::Restart => store.restart(),
+                Step::Cool => store.cool(),
                 Step::Pieces(work) => drop(store.apply(&Op::Pieces { work })),
                 // Without a pause before it, a new leader changes no lease: the clock shows the time of the last renewal at most.
                 Step::NewLeader if store.keys.leases().next().is_none() => store.keys.leader_changed(),
@@ -151,10 +167,13 @@ proptest! {
                 let mut wanted = changes(&model, revision);
                 wanted.retain(|key, _| watched.contains(key));
                 let mut found = BTreeMap::new();
-                while let Some(event) = events.next_if(|event| event.change.modified == revision) {
+                while let Some(mut event) = events.next_if(|event| event.change.modified == revision) {
+                    [&mut event.change].into_iter().chain(&mut event.previous).for_each(|key| store.add_value(key));
                     let before = &model.contents[usize::try_from(revision).unwrap() - 2];
                     if revision > compacted.max(1) {
-                        prop_assert_eq!(event.previous.as_ref(), before.get(&event.change.key[..]));
+                        // A key that a transaction deletes and puts again is a new one, as in etcd.
+                        let previous = before.get(&event.change.key[..]).filter(|_| event.change.version != 1);
+                        prop_assert_eq!(event.previous.as_ref(), previous);
                     }
                     let key = event.change.key.to_vec();
                     found.insert(key, Some(event.change).filter(|change| !change.is_deleted()));

@@ -86,6 +86,7 @@ fn a_user_reaches_only_the_keys_of_its_roles() {
     ] {
         assert_eq!(store.send(&login("alice"), op.clone()), Err(Refusal::Denied), "{op:?}");
     }
+    store.send(&login("alice"), Op::LeaseTime { lease }).expect("the time of a lease shows no key");
 }
 
 #[test]
@@ -135,13 +136,13 @@ fn a_small_transaction_cannot_cause_unbounded_work() {
     assert_eq!(store.apply(&Op::Do(txn(vec![large.clone(), reads(6)]))).outcome, Err(Refusal::TooCostly));
     assert!(store.apply(&Op::Do(txn(vec![large, reads(4)]))).outcome.is_ok());
     assert_eq!(store.apply(&Op::Do(reads(6))).outcome, Err(Refusal::TooCostly));
-    assert_eq!(Op::Do(txn(vec![reads(60); 60])).validate(), Err(Refusal::TooManyActions));
+    assert!(txn(vec![reads(60); 60]).has_many_parts());
 }
 
 #[test]
 fn a_full_store_is_freed_by_a_delete_and_a_compaction() {
     let (mut store, value) = (Store::default(), bytes::Bytes::from(vec![0; 1 << 20]));
-    while store.keys.full().is_none() {
+    while store.keys.full(1 << 30).is_none() {
         store.apply(&Op::Do(Action::Put(Put {
             key: store.index.to_string().into(),
             value: value.clone(),
@@ -195,4 +196,21 @@ proptest! {
         let has_each = keys.filter(|key| wanted.contains(key)).all(|key| granted.iter().any(|span| span.contains(&key)));
         prop_assert_eq!(wanted.is_covered_by(granted.iter()), has_each);
     }
+}
+
+#[test]
+fn imported_users_beyond_the_limit_can_be_deleted_and_get_new_passwords() {
+    let user = User { password: Some(PASSWORD), roles: Default::default() };
+    let auth = Auth { users: (0..6_000).map(|number| (number.to_string(), user.clone())).collect(), ..Auth::default() };
+    auth.changed(&DeleteUser { user: "1".into() }).unwrap();
+    auth.changed(&SetPassword { user: "1".into(), password: PASSWORD }).unwrap();
+    assert_eq!(auth.changed(&AddRole { role: "more".into() }).err(), Some(Refusal::AuthTooLarge));
+}
+
+#[test]
+fn revisions_below_0_are_found_at_any_depth() {
+    let Op::Do(Action::Txn(mut txn)) = nested(Action::Range(Range { revision: -1, ..Range::default() })) else {
+        panic!()
+    };
+    assert_eq!(txn.revisions_below_0(), [&mut -1]);
 }

@@ -3,7 +3,7 @@
 use super::Store;
 use crate::{
     Action, Delete, LeaseId, Op, Outcome, Put, Refusal, Span, Txn,
-    limits::{TICK_CHANGES_MAX, TTL_MAX_S, TXN_ACTIONS_MAX},
+    limits::{TICK_CHANGES_MAX, TTL_MAX_S},
 };
 
 fn put(key: &str, lease: i64) -> Action {
@@ -89,6 +89,9 @@ fn a_new_cluster_continues_with_other_revisions() {
 
 #[test]
 fn wrong_requests_are_refused() {
+    const TXN_ACTIONS_MAX: usize = 128;
+    let rest = Action::Delete(Delete { span: Span::prefix(""), ..Delete::default() });
+    let keeping = Action::Put(Put { key: "a".into(), keeps_value: true, ..Put::default() });
     let txn = |success, failure| Op::Do(Action::Txn(Txn { compares: Vec::new(), success, failure }));
     let inner = |success, failure| Action::Txn(Txn { compares: Vec::new(), success, failure });
     let many = |count| vec![put("a", 0); count];
@@ -100,12 +103,15 @@ fn wrong_requests_are_refused() {
         (txn(vec![inner(vec![delete("a"); TXN_ACTIONS_MAX], vec![])], vec![]), Some(Refusal::TooManyActions)),
         (txn(many(2), vec![]), Some(Refusal::DuplicateKey)),
         (txn(many(1), many(1)), None),
+        (txn(vec![rest.clone(), put("a", 0)], vec![]), None),
+        (txn(vec![rest.clone(), keeping], vec![]), Some(Refusal::DuplicateKey)),
+        (txn(vec![put("a", 0), rest], vec![]), Some(Refusal::DuplicateKey)),
         (txn(vec![delete("a"), put("a", 0)], vec![]), Some(Refusal::DuplicateKey)),
         (txn(vec![inner(many(1), many(1))], vec![]), None),
         (txn(vec![inner(many(1), vec![]), put("a", 0)], vec![]), Some(Refusal::DuplicateKey)),
         (txn(vec![inner(vec![delete("a")], vec![]), put("a", 0)], vec![]), Some(Refusal::DuplicateKey)),
     ] {
-        assert_eq!(op.validate().err(), refusal, "{op:?}");
+        assert_eq!(op.validate(TXN_ACTIONS_MAX).err(), refusal, "{op:?}");
     }
 }
 

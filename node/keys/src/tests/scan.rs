@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Store;
 use crate::{
     Action, Compare, Delete, Done, Op, Outcome, Put, Range, Refusal, Relation, Scan, SortBy, Span, Target, Txn,
-    limits::{RANGE_REPLY_BYTES_MAX, RANGE_REPLY_KEYS_MAX},
+    limits::VISITED_KEYS_MAX,
 };
 
 fn put(store: &mut Store, key: impl Into<Bytes>, value: Bytes) {
@@ -66,8 +66,8 @@ fn a_piece_has_fewer_keys_if_they_are_large() {
 #[test]
 fn a_transaction_pays_for_the_values_that_it_compares() {
     let value = Bytes::from(vec![0; 1 << 20]);
-    let store = store_with(6, &value);
-    let outcome = |txn| store.keys.read(&Op::Do(Action::Txn(txn))).unwrap().outcome.map(drop);
+    let mut store = store_with(6, &value);
+    let mut outcome = |txn| store.apply(&Op::Do(Action::Txn(txn))).outcome.map(drop);
     let sorted = |sort_by| {
         let range = Action::Range(Range { sort_by, limit: 1, keys_only: true, ..all() });
         Txn { success: vec![range; 2], ..Txn::default() }
@@ -83,26 +83,27 @@ fn a_transaction_pays_for_the_values_that_it_compares() {
 }
 
 #[test]
-fn too_many_keys_can_be_counted_and_paged_but_not_returned_or_deleted_at_once() {
-    let mut store = store_with(RANGE_REPLY_KEYS_MAX, &Bytes::new());
-    assert_eq!(counts(&store, all()), Ok((RANGE_REPLY_KEYS_MAX, RANGE_REPLY_KEYS_MAX)));
+fn any_number_of_keys_can_be_read_but_not_deleted_in_one_step() {
+    let mut store = store_with(VISITED_KEYS_MAX, &Bytes::new());
+    assert_eq!(counts(&store, all()), Ok((VISITED_KEYS_MAX, VISITED_KEYS_MAX)));
     assert_eq!(store.keys.check_delete(&all().span), Ok(()));
     put(&mut store, "k9", Bytes::new());
-    assert_eq!(counts(&store, all()), Err(Refusal::ReplyTooLarge));
-    assert_eq!(counts(&store, Range { count_only: true, ..all() }), Ok((0, RANGE_REPLY_KEYS_MAX + 1)));
-    assert_eq!(
-        counts(&store, Range { limit: 3, sort_by: SortBy::Modified, ..all() }),
-        Ok((3, RANGE_REPLY_KEYS_MAX + 1))
-    );
+    assert_eq!(counts(&store, all()), Ok((VISITED_KEYS_MAX + 1, VISITED_KEYS_MAX + 1)));
+    assert_eq!(counts(&store, Range { count_only: true, ..all() }), Ok((0, VISITED_KEYS_MAX + 1)));
+    assert_eq!(counts(&store, Range { limit: 3, sort_by: SortBy::Modified, ..all() }), Ok((3, VISITED_KEYS_MAX + 1)));
     assert_eq!(store.keys.check_delete(&all().span), Err(Refusal::TooCostly));
     assert_eq!(store.keys.check_delete(&Span::prefix("k0")), Ok(()));
 }
 
 #[test]
-fn a_reply_has_a_limit_on_its_bytes() {
-    let keys = RANGE_REPLY_BYTES_MAX >> 20;
-    let store = store_with(keys, &vec![0; 1 << 20].into());
-    assert_eq!(counts(&store, all()), Err(Refusal::ReplyTooLarge));
-    assert_eq!(counts(&store, Range { limit: 10, ..all() }), Ok((10, keys)));
-    assert_eq!(counts(&store, Range { keys_only: true, ..all() }), Ok((keys, keys)));
+fn a_page_may_have_any_size() {
+    let store = store_with(100, &vec![0; 1 << 20].into());
+    assert_eq!(counts(&store, Range { limit: 10_000, ..all() }), Ok((100, 100)));
+}
+
+#[test]
+fn a_page_whose_count_is_known_ends_at_its_limit() {
+    let (store, op) = (store_with(100, &Bytes::new()), Op::Do(Action::Range(Range { limit: 3, ..all() })));
+    let Ok(Outcome::Done(Done::Range(found))) = store.finish(Scan::of_page(op), 2).outcome else { panic!("no page") };
+    assert_eq!((found.keys.len(), found.more, found.count), (3, true, 4));
 }

@@ -20,13 +20,15 @@ use super::{
 const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: usize = 1 << 20;
 
-/// How much of the log is kept.
+/// How much of the log and of the backlog is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// The log is compacted when it has twice this many entries, and keeps at least this many unless `bytes` is reached first.
     pub entries: u64,
     /// The log is also compacted when it has twice this many bytes.
     pub bytes: usize,
+    /// Memory for waiting jobs with their payloads, and as much for the values of keys. Further ones are left to the state database.
+    pub warm_bytes: u64,
     /// The state database has everything up to this index on disk.
     pub(super) persisted: Index,
 }
@@ -34,7 +36,13 @@ pub struct Retention {
 impl Retention {
     #[must_use]
     pub fn new(entries: u64, bytes: usize) -> Retention {
-        Retention { entries, bytes, persisted: Index(0) }
+        Retention { entries, bytes, warm_bytes: bytes as u64 / 4, persisted: Index(0) }
+    }
+
+    /// Without memory for payloads and values.
+    #[must_use]
+    pub fn cold(self) -> Retention {
+        Retention { warm_bytes: 0, ..self }
     }
 
     /// Records that the state database has everything up to `index` on disk, and compacts the log if it is long

@@ -13,13 +13,17 @@ use super::{Replica, State};
 /// The format of the operation that records an origin.
 pub(super) const ORIGIN_FORMAT: u32 = 4;
 
-/// A service that records the origin of its log.
+/// A service that records what only a leader knows: the origin of its log, and how long there was no leader.
 pub trait Founded: Service {
     fn origin(&self) -> Origin {
         Origin::default()
     }
 
     fn record_origin(_origin: Origin) -> Option<Self::Op> {
+        None
+    }
+
+    fn record_outage(&self, _ms: u64) -> Option<Self::Op> {
         None
     }
 }
@@ -31,6 +35,11 @@ impl Founded for State {
 
     fn record_origin(origin: Origin) -> Option<Self::Op> {
         Some(Op::Found(origin).into())
+    }
+
+    fn record_outage(&self, ms: u64) -> Option<Self::Op> {
+        (self.keys.lease_count() > 0)
+            .then(|| raftdeck_keys::Op::Outage { ms }.sent_by(&raftdeck_keys::Sender::Node).into())
     }
 }
 

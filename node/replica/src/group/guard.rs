@@ -1,11 +1,11 @@
-//! Keeps operations out of the log that a member cannot read, that use the lease of another user, or that name
-//! an unknown handler.
+//! Keeps operations out of the log that a member cannot read, that use the lease of another user, that name
+//! an unknown handler, or that add to a full store.
 
 use std::collections::BTreeSet;
 
 use raftdeck_machine::ELAPSED_FORMAT;
 use raftdeck_raft::{Index, RoleKind};
-use raftdeck_shared::cluster::{BENCH_HANDLER, BUILT_IN_HANDLERS};
+use raftdeck_shared::cluster::{BENCH_HANDLER, BUILT_IN_HANDLERS, KeySettings};
 
 use super::{Op, Refused, Replica};
 
@@ -17,12 +17,16 @@ const LISTED_MAX: usize = 20;
 pub struct Guard {
     /// The handlers that need no registered worker.
     declared: BTreeSet<String>,
+    store_bytes: u64,
 }
 
 impl Guard {
-    /// For a cluster whose file declares these handlers.
-    pub fn new(declared: impl IntoIterator<Item = String>) -> Guard {
-        Guard { declared: declared.into_iter().chain(BUILT_IN_HANDLERS.map(String::from)).collect() }
+    /// For a cluster whose file declares these handlers, and has these settings of keys.
+    pub fn new(declared: impl IntoIterator<Item = String>, keys: &KeySettings) -> Guard {
+        Guard {
+            declared: declared.into_iter().chain(BUILT_IN_HANDLERS.map(String::from)).collect(),
+            store_bytes: keys.store_bytes(),
+        }
     }
 
     /// Checks an operation before the replica gets it.
@@ -36,6 +40,9 @@ impl Guard {
         let checked = older.map_or(Ok(()), |node| Err(Refused::OlderRelease(node)));
         let checked = checked.and_then(|()| check_leases(replica, op, user));
         let checked = checked.and_then(|()| self.check_handlers(replica, op));
+        let adds_keys = matches!(op, Op::Keys(op) if op.adds());
+        let full = adds_keys.then(|| replica.machine().service().keys.full(self.store_bytes)).flatten();
+        let checked = checked.and(full.map_or(Ok(()), |why| Err(Refused::Full(why))));
         // A follower may be behind, so the leader has the last word.
         let raft = replica.raft();
         checked.map_err(|why| {
@@ -48,7 +55,7 @@ impl Guard {
         let (raft, machine) = (replica.raft(), replica.machine());
         let jobs = &machine.service().jobs;
         let is_known = |name: &str| self.declared.contains(name) || name == BENCH_HANDLER || jobs.has_handler(name);
-        let mut handlers = op.as_jobs().into_iter().flat_map(|op| op.new_jobs()).map(|job| &job.handler);
+        let mut handlers = op.as_jobs().into_iter().flat_map(|op| op.required_handlers());
         let Some(name) = handlers.find(|name| !is_known(name)) else { return Ok(()) };
         if raft.log().term_at(Index(machine.applied())) != Some(raft.term()) {
             return Err(Refused::AskAgain("the new leader does not know all handlers yet".into()));

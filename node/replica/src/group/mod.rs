@@ -15,6 +15,7 @@ mod log_time;
 mod long_poll;
 mod membership;
 mod memory;
+mod outage;
 pub mod placement;
 mod reads;
 pub mod recovery;

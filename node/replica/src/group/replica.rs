@@ -37,6 +37,7 @@ use super::{
     long_poll::LongPolls,
     membership,
     memory::{MemoryLimits, MemoryUse},
+    outage::Outage,
     reads::Reads,
 };
 
@@ -65,6 +66,8 @@ pub struct Replica<S: Service> {
     waiting: BTreeMap<(Index, Term), Callers>,
     /// Committed entries that wait for the next call, because this one has done a piece of work.
     unapplied: VecDeque<Entry>,
+    /// The values that the first of them waits for.
+    awaited: Vec<u64>,
     /// The state that a snapshot or another replica has replaced.
     replaced: Option<Box<Machine<S>>>,
     held: VecDeque<Held>,
@@ -83,6 +86,7 @@ pub struct Replica<S: Service> {
     led_in: Option<Term>,
     /// Up to this tick, a loss of leadership is the end of a transfer.
     handing_over_until_tick: u64,
+    outage: Outage,
     reads: Reads,
     changes: membership::Changes,
     long_polls: LongPolls<S>,
@@ -110,6 +114,7 @@ impl<S: Founded> Replica<S> {
             machine,
             waiting: BTreeMap::new(),
             unapplied: VecDeque::new(),
+            awaited: Vec::new(),
             replaced: None,
             held: VecDeque::new(),
             durable: WriteSeq(0),
@@ -121,6 +126,7 @@ impl<S: Founded> Replica<S> {
             give_up_at_tick: None,
             led_in: None,
             handing_over_until_tick: 0,
+            outage: Outage::default(),
             reads: Reads::default(),
             changes: membership::Changes::default(),
             long_polls: LongPolls::default(),
@@ -311,7 +317,11 @@ impl<S: Founded> Replica<S> {
         let own = self.raft.origin();
         let is_related = envelope.origin == own || envelope.origin.generation > own.generation;
         let (sender, state) = ((envelope.from, envelope.storage), said_state(&envelope.body).filter(|_| is_related));
+        let is_from_leader = matches!(envelope.body, Body::Append(_) | Body::Heartbeat { .. });
         self.raft.receive(envelope);
+        if is_from_leader && self.raft.leader() == Some(sender.0) {
+            self.outage.heard_leader(now_ms);
+        }
         if let Some(said) = state
             && self.comparison.heard(sender, said, &mut self.raft, &self.machine)
         {
@@ -368,9 +378,17 @@ impl<S: Founded> Replica<S> {
         self.unapplied.extend(output.committed);
         let pieces = self.machine.service().pieces_done();
         while self.machine.service().pieces_done() == pieces
+            && self.awaited.is_empty()
             && let Some(entry) = self.unapplied.pop_front()
         {
-            self.apply(&entry, effects);
+            let command = if let EntryKind::Command(bytes) = &entry.kind { Some(Command::decode(bytes)) } else { None };
+            let command = command.transpose().expect("entries are checked when they arrive, and at the start");
+            self.awaited = command.as_ref().map(|command| self.machine.absent(command)).unwrap_or_default();
+            if self.awaited.is_empty() {
+                self.apply(&entry, command.as_ref(), effects);
+            } else {
+                self.unapplied.push_front(entry);
+            }
         }
         if !self.raft.origin().is_recorded() {
             self.raft.set_origin(self.machine.service().origin());
@@ -420,18 +438,18 @@ impl<S: Founded> Replica<S> {
         Event::Core(observed, details)
     }
 
-    fn apply(&mut self, entry: &Entry, effects: &mut Effects<S>) {
+    fn apply(&mut self, entry: &Entry, command: Option<&Command<S::Op>>, effects: &mut Effects<S>) {
         let index = entry.index;
         if self.tick_in_flight == Some(index) {
             self.tick_in_flight = None;
         }
         self.long_polls.applied(index);
-        let mut answers = match &entry.kind {
-            EntryKind::Noop | EntryKind::Membership(_) => {
+        let mut answers = match command {
+            None => {
                 self.machine.apply_nothing(index.0);
                 Vec::new()
             }
-            EntryKind::Command(bytes) => self.apply_command(index, bytes, effects),
+            Some(command) => self.apply_command(index, command, effects),
         };
         while let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= index) {
             let ((place, term), Callers { tickets, .. }) = first.remove_entry();
@@ -452,9 +470,13 @@ impl<S: Founded> Replica<S> {
     }
 
     /// The answer to each call of a command.
-    fn apply_command(&mut self, index: Index, bytes: &Bytes, effects: &mut Effects<S>) -> Vec<Answer<S::Reply>> {
-        let command = Command::decode(bytes).expect("entries are checked when they arrive, and at the start");
-        let applied = self.machine.apply(index.0, &command);
+    fn apply_command(
+        &mut self,
+        index: Index,
+        command: &Command<S::Op>,
+        effects: &mut Effects<S>,
+    ) -> Vec<Answer<S::Reply>> {
+        let applied = self.machine.apply(index.0, command);
         let term = self.raft.term();
         effects.events.extend(applied.events.into_iter().map(|what| Event::Applied { term, index, what }));
         applied.answers
@@ -487,6 +509,7 @@ impl<S: Founded> Replica<S> {
         machine.take_settings(self.machine.service());
         self.replaced = Some(Box::new(std::mem::replace(&mut self.machine, machine)));
         self.unapplied.clear();
+        self.awaited.clear();
         self.raft.set_origin(self.machine.service().origin());
         let passed = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
         let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets).collect();
@@ -498,7 +521,36 @@ impl<S: Founded> Replica<S> {
     /// Whether committed entries wait for the next call of [`Replica::handle`], which needs no input for that.
     #[must_use]
     pub fn has_unapplied(&self) -> bool {
-        !self.unapplied.is_empty()
+        !self.unapplied.is_empty() && self.awaited.is_empty()
+    }
+
+    /// The values that must be read from the state database before the next entry is applied.
+    #[must_use]
+    pub fn awaited(&self) -> &[u64] {
+        &self.awaited
+    }
+
+    /// Takes what was read for these `places`. Returns false if the entry still lacks one of them: the state database is damaged.
+    #[must_use]
+    pub fn take_awaited(&mut self, places: &[u64], values: &[(u64, Bytes)]) -> bool {
+        self.machine.take_back(values, u64::MAX);
+        let Some(Entry { kind: EntryKind::Command(bytes), .. }) =
+            self.unapplied.front().filter(|_| self.awaited == places)
+        else {
+            return true;
+        };
+        self.awaited = self.machine.absent(&Command::decode(bytes).expect("it was decoded before"));
+        self.awaited.is_empty()
+    }
+
+    /// Keeps values that were read for a client, in the place of older ones.
+    pub fn keep_values(&mut self, values: &[(u64, Bytes)]) {
+        self.machine.take_back(values, self.warm_bytes());
+    }
+
+    /// Nothing leaves memory while an entry waits for values, because it also needs some that are here.
+    fn warm_bytes(&self) -> u64 {
+        if self.awaited.is_empty() { self.retention.warm_bytes } else { u64::MAX }
     }
 
     /// Takes the state that was replaced. To free a large one takes longer than a step may.
@@ -539,6 +591,8 @@ impl<S: Founded> Replica<S> {
     /// Records that these changes are in the state database.
     pub fn persisted(&mut self, changes: &Changes<S>) {
         self.machine.persisted(changes);
+        self.machine.leave_to_disk(changes, self.retention.warm_bytes);
+        self.keep_values(&[]);
     }
 
     /// The followers whose state differs from this leader's, and the entry as of which.

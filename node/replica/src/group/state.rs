@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use bytes::Bytes;
 use raftdeck_access::Users;
 use raftdeck_jobs::{
     JobEvent, JobRecords, Jobs, Meta, RestoreError, ScheduleChange, SubmitChecked, SubmitRefusal, WaitingClaims,
@@ -326,8 +327,7 @@ impl Service for State {
     fn admit<'a>(&self, op: &Op, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
         match op {
             Op::Jobs(op) => self.jobs.admit(op, in_flight.filter_map(Op::as_jobs)),
-            Op::Keys(op) => self.keys.admit(op),
-            Op::Users(_) | Op::Placement(_) => Admission::Propose,
+            Op::Keys(_) | Op::Users(_) | Op::Placement(_) => Admission::Propose,
         }
     }
 
@@ -386,6 +386,19 @@ impl Service for State {
 
     fn records_persisted(&mut self, records: &JobRecords) {
         self.jobs.records_persisted(records);
+        self.keys.persisted();
+    }
+
+    fn leave_to_disk(&mut self, records: &JobRecords, warm_bytes: u64) {
+        self.jobs.leave_to_disk(records, warm_bytes);
+    }
+
+    fn absent(&self, op: &Op) -> Vec<u64> {
+        if let Op::Keys(op) = op { self.keys.absent_for(op) } else { Vec::new() }
+    }
+
+    fn take_back(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
+        self.keys.take_back(values, warm_bytes);
     }
 
     fn meta(&self, now_ms: u64, state_hash: u64) -> Meta {

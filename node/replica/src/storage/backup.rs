@@ -16,6 +16,8 @@
 use std::io::{self, Read};
 
 use prost::Message as _;
+use raftdeck_keys::Keys;
+use raftdeck_machine::SessionLimits;
 use raftdeck_raft::{GroupId, Index, LogStart, Membership, Term};
 use raftdeck_shared::wire::BackupHeader;
 use thiserror::Error;
@@ -31,7 +33,7 @@ use super::{
     sqlite::{checkpoint, close},
     state_store::{self, Checked, StateStore},
 };
-use crate::group::recovery;
+use crate::group::{Machine, State, recovery};
 
 const MAGIC: &[u8; 15] = b"raftdeck backup";
 
@@ -50,7 +52,7 @@ const RESTORED_IDS_MAX: u64 = 1_000 * super::restore::SKIPPED;
 /// Why a backup cannot be read or restored.
 #[derive(Debug, Error)]
 pub enum BackupError {
-    #[error("it is not a backup of Raftdeck")]
+    #[error("it is not a backup of Raftdeck, nor a snapshot of etcd")]
     Foreign,
     /// A newer release wrote it.
     #[error("it has format {found}, this program reads formats up to {FORMAT}")]
@@ -69,12 +71,12 @@ pub enum BackupError {
     Storage(#[from] StorageError),
 }
 
-/// Copies the state database. Runs on the thread of the database, so nothing is written to it meanwhile.
+/// Copies the state database. See [`snapshot::copy`].
 ///
 /// # Errors
 /// The copy cannot be made. The state database has not changed.
-pub fn copy(conn: &Connection, files: &dyn Files) -> Result<(), StorageError> {
-    snapshot::copy_to(conn, files, BACKUP)
+pub fn copy(conn: &Connection, files: &dyn Files, between: &dyn Fn()) -> Result<(), StorageError> {
+    snapshot::copy_to(conn, files, BACKUP, between)
 }
 
 /// Applies the end of a replica's log to the copy. Without a quorum, no replica can tell which of these entries were
@@ -94,10 +96,24 @@ pub fn add_entries(files: &dyn Files, store: &StateStore, group: GroupId, tail: 
 /// # Errors
 /// The copy cannot be written.
 pub fn make_empty(files: &dyn Files, group: GroupId, at_ms: u64, known: u64) -> Result<(), StorageError> {
-    let mut conn = files.connect(BACKUP)?;
-    state_store::read(&mut conn)?; // Makes the tables.
     let mut machine = new_machine(group);
     recovery::begin_empty(&mut machine, at_ms * LOST_IDS_PER_MS + known % RESTORED_IDS_MAX);
+    write_copy(files, machine)
+}
+
+/// Makes a copy of a group 1 that has nothing but these keys.
+///
+/// # Errors
+/// The copy cannot be written.
+pub fn make_of_keys(files: &dyn Files, keys: Keys) -> Result<(), StorageError> {
+    let mut machine = Machine::with_limits(State { keys, ..State::default() }, SessionLimits::default());
+    machine.apply_nothing(1);
+    write_copy(files, machine)
+}
+
+fn write_copy(files: &dyn Files, mut machine: Machine) -> Result<(), StorageError> {
+    let mut conn = files.connect(BACKUP)?;
+    state_store::read(&mut conn)?; // Makes the tables.
     let changes = machine.take_changes();
     let start = LogStart { index: Index(changes.applied), term: Term(1), membership: Membership::default() };
     StateStore::new("").write(&mut conn, &changes, &start)?;

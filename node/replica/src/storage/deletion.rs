@@ -71,8 +71,8 @@ pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
     let mut rows = select.query([])?;
     while let Some(row) = rows.next()? {
         // A damaged record is not deleted: it is reported when it is read.
-        if let Ok(job) = Job::decode(&row.get::<_, Vec<u8>>(0)?) {
-            add(&tx, &job)?;
+        if let Some(row) = Job::decode(&row.get::<_, Vec<u8>>(0)?).ok().and_then(|job| order_row(&job, job.digest())) {
+            tx.prepare_cached("insert or replace into finish_order values (?, ?, ?, ?)")?.execute(row)?;
         }
     }
     drop(rows);
@@ -80,11 +80,9 @@ pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
     tx.commit()
 }
 
-/// Enters a job that has finished.
-pub(super) fn add(tx: &Connection, job: &Job) -> rusqlite::Result<()> {
-    let (Some(seq), Some(at_ms)) = (job.end.finish_seq, job.end.finished_at_ms) else { return Ok(()) };
-    let row = [seq, job.id.0, at_ms, job.digest()].map(u64::cast_signed);
-    tx.prepare_cached("insert or replace into finish_order values (?, ?, ?, ?)")?.execute(row).map(|_| ())
+/// The row of `finish_order` for a job that has finished.
+pub(super) fn order_row(job: &Job, digest: u64) -> Option<[i64; 4]> {
+    Some([job.end.finish_seq?, job.id.0, job.end.finished_at_ms?, digest].map(u64::cast_signed))
 }
 
 /// Deletes jobs that are no longer finished, or were deleted by id.
@@ -128,7 +126,7 @@ pub(super) fn step(
     let mut budget = Budget { jobs: STEP_JOBS, bytes: STEP_BYTES };
     for job in written.iter().filter(|job| job.state.is_final()) {
         budget.jobs += 1;
-        budget.bytes += job.payload.len() + job.end.result.len();
+        budget.bytes += job.payload_bytes() + job.end.result.len();
     }
     continue_purges(tx, budget)?;
     let stored = meta.finish_seq.saturating_sub(deleted(tx)?.0);

@@ -1,20 +1,19 @@
-//! The jobs in the state database: live ones, which are also in memory, and finished ones, which are only here.
+//! The jobs in the state database: live ones, of which memory may lack the payloads, and finished ones, which are only here.
 //!
-//! A record is a blob with a checksum. Finished jobs also have the columns by which lists are filtered. Finished jobs
+//! A record is a blob with a checksum (`job_rows`). Finished jobs also have the columns by which lists are filtered. Finished jobs
 //! that were deleted (see `deletion`) are still counted, so that a check notices if another one is missing.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{FinishedJobs, Job, JobId, JobRecords, JobState, LiveSummary, Withdrawn};
-use tokio_rusqlite::{
-    params,
-    rusqlite::{self, Connection, Row, types::Value},
-};
+use tokio_rusqlite::rusqlite::{self, Connection, types::Value};
 
-use super::{STATE, deletion, error::StorageError, sqlite::read_with};
+use super::{
+    STATE, deletion,
+    error::StorageError,
+    job_rows::{self, read_job, read_whole},
+    sqlite::{Inserts, read_with},
+};
 
 /// Most finished jobs are completed: only the others have an index by state.
 const COMPLETED: u8 = JobState::Completed.number();
@@ -22,11 +21,8 @@ const COMPLETED: u8 = JobState::Completed.number();
 /// Most finished jobs that are looked at in one go, because a write may wait meanwhile.
 const LOOKED_AT_MAX: usize = 2_000;
 
-/// The first byte of a compressed record. Others begin with their format version.
-const COMPRESSED: u8 = 0xC1;
-
-/// Smaller records save too little for the time that it takes.
-const COMPRESSED_FROM_BYTES: usize = 1024;
+/// A live job with at least this payload has a row for it: neither a start nor a change of the job reads it then.
+const APART_FROM_BYTES: usize = 512;
 
 /// Which jobs a list contains. An empty field matches every job.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +30,7 @@ pub struct JobFilter {
     pub states: Vec<JobState>,
     pub queue: String,
     pub handler: String,
+    pub batch: String,
     /// Words in the texts of a job (see [`JobFilter::takes`]), in lower case.
     pub words: Vec<String>,
     /// A part of the error, in lower case.
@@ -57,6 +54,7 @@ impl JobFilter {
         self.takes_place(job.state, &job.queue, &job.handler)
             && self.before.is_none_or(|before| job.id < before)
             && self.takes_time(job.end.finished_at_ms.unwrap_or(job.submitted_at_ms))
+            && (self.batch.is_empty() || job.options.batch().is_some_and(|batch| *batch == self.batch))
             && self.takes_text(job)
             && !self.deleted.iter().any(|deleted| deleted.contains(job))
     }
@@ -121,6 +119,7 @@ impl JobPart {
 pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
     conn.execute_batch(&format!(
         "create table if not exists live (id integer primary key, record blob not null, crc integer not null) strict;
+         create table if not exists payloads (id integer primary key, digest integer not null, bytes blob not null) strict;
          create table if not exists finished (
              id integer primary key, state integer not null, queue text not null, handler text not null,
              record blob not null, crc integer not null
@@ -146,7 +145,8 @@ pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
 pub(super) fn write(tx: &Connection, records: &JobRecords) -> Result<(), StorageError> {
     let purging = || records.deleted.iter().try_for_each(|which| deletion::begin_purge(tx, which));
     withdraw(tx, &records.withdrawn)?;
-    write_jobs(tx, &records.jobs).and_then(|()| purging()).map_err(StorageError::sqlite(STATE))
+    write_jobs(tx, records)?;
+    purging().map_err(StorageError::sqlite(STATE))
 }
 
 /// Deletes the records of jobs that went back to their queue, or were deleted by id. One that is no longer there was counted when
@@ -156,34 +156,77 @@ fn withdraw(tx: &Connection, withdrawn: &Withdrawn) -> Result<(), StorageError> 
     for id in withdrawn.jobs.iter().map(|id| id.0.cast_signed()) {
         let sql = "select record, crc from finished where id = ?";
         records.extend(read_with(tx, sql, vec![Value::Integer(id)], read_job)?);
-        let delete = tx.prepare_cached("delete from live where id = ?").and_then(|mut delete| delete.execute([id]));
-        delete.map_err(StorageError::sqlite(STATE))?;
+        for sql in ["delete from live where id = ?", "delete from payloads where id = ?"] {
+            tx.prepare_cached(sql).and_then(|mut delete| delete.execute([id])).map_err(StorageError::sqlite(STATE))?;
+        }
     }
     deletion::withdraw(tx, &records, withdrawn).map_err(StorageError::sqlite(STATE))
 }
 
-fn write_jobs(tx: &Connection, jobs: &[Arc<Job>]) -> rusqlite::Result<()> {
-    let mut live_row = tx.prepare_cached("insert or replace into live values (?, ?, ?)")?;
-    let mut live_gone = tx.prepare_cached("delete from live where id = ?")?;
-    let mut finished_row = tx.prepare_cached("insert or replace into finished values (?, ?, ?, ?, ?, ?)")?;
-    for job in jobs {
-        let (id, record) = (job.id.0.cast_signed(), compress(job.encode()));
-        let crc = crc32fast::hash(&record);
-        if job.state.is_final() {
-            live_gone.execute([id])?;
-            let (queue, handler) = (job.queue.as_str(), job.handler.as_str());
-            finished_row.execute(params![id, job.state.number(), queue, handler, record, crc])?;
-            deletion::add(tx, job)?;
+fn write_jobs(tx: &Connection, records: &JobRecords) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(STATE);
+    let prepare = |sql| tx.prepare_cached(sql).map_err(&error);
+    // Most jobs of a short queue finish before they are written, and most payloads are short.
+    let (last_live, last_payload): (Option<i64>, Option<i64>) =
+        prepare("select (select max(id) from live), (select max(id) from payloads)")?
+            .query_row([], |row| row.try_into())
+            .map_err(&error)?;
+    let (mut live_gone, mut payload_gone) =
+        (prepare("delete from live where id = ?")?, prepare("delete from payloads where id = ?")?);
+    let [mut live, mut finished, mut order] = ["live", "finished", "finish_order"].map(|table| Inserts::new(tx, table));
+    for (job, digest) in records.jobs.iter().zip(&records.digests) {
+        let id = job.id.0.cast_signed();
+        let record = if records.keeps_payloads_apart && !job.state.is_final() && job.payload_bytes() >= APART_FROM_BYTES
+        {
+            job_rows::write_head(tx, job)?
         } else {
-            live_row.execute(params![id, record, crc])?;
+            let record = job_rows::whole_record(tx, job)?;
+            if Some(id) <= last_payload {
+                payload_gone.execute([id]).map_err(&error)?;
+            }
+            record
+        };
+        let (crc, record) = (crc32fast::hash(&record).into(), Value::Blob(record));
+        if job.state.is_final() {
+            if Some(id) <= last_live {
+                live_gone.execute([id]).map_err(&error)?;
+            }
+            let [queue, handler] = [&job.queue, &job.handler].map(|name| Value::Text(name.to_string()));
+            finished.add([id.into(), job.state.number().into(), queue, handler, record, crc]).map_err(&error)?;
+            deletion::order_row(job, *digest)
+                .map_or(Ok(()), |row| order.add(row.map(Value::Integer)))
+                .map_err(&error)?;
+        } else {
+            live.add([id.into(), record, crc]).map_err(&error)?;
         }
     }
-    Ok(())
+    [live, finished, order].into_iter().try_for_each(Inserts::finish).map_err(&error)
 }
 
-/// The live jobs.
-pub(super) fn read_live(conn: &Connection) -> Result<Vec<Arc<Job>>, StorageError> {
-    read_with(conn, "select record, crc from live", Vec::new(), |row| read_job(row).map(Arc::new))
+/// Gives the live jobs to `take`, one at a time, without the payloads that have rows of their own.
+pub(super) fn read_live<T>(
+    conn: &Connection,
+    take: impl FnOnce(&mut dyn Iterator<Item = Job>) -> T,
+) -> Result<T, StorageError> {
+    let error = StorageError::sqlite(STATE);
+    let mut statement = conn.prepare("select record, crc from live").map_err(&error)?;
+    let (mut rows, mut failure) = (statement.query([]).map_err(&error)?, Ok(()));
+    let taken = take(&mut std::iter::from_fn(|| {
+        let job = rows.next().map_err(&error).and_then(|row| row.map(read_job).transpose());
+        job.map_err(|error| failure = Err(error)).ok().flatten()
+    }));
+    failure.map(|()| taken)
+}
+
+/// The records of these jobs, live or finished, as far as they are there.
+pub(super) fn find_all(conn: &Connection, ids: &[JobId]) -> Result<Vec<Job>, StorageError> {
+    let sql =
+        "select record, crc from live where id = ?1 union all select record, crc from finished where id = ?1 limit 1";
+    let mut found = Vec::with_capacity(ids.len());
+    for id in ids {
+        found.extend(read_with(conn, sql, vec![Value::Integer(id.0.cast_signed())], |row| read_whole(conn, row))?);
+    }
+    Ok(found)
 }
 
 /// Reads every record. Returns the live jobs in short, how many jobs have finished, and the sum of their digests, with those that
@@ -214,7 +257,7 @@ fn for_each_job(
     let mut statement = conn.prepare(sql).map_err(&error)?;
     let mut rows = statement.query(rusqlite::params_from_iter(values)).map_err(&error)?;
     while let Some(row) = rows.next().map_err(&error)? {
-        if !look(read_job(row)?) {
+        if !look(read_whole(conn, row)?) {
             break;
         }
     }
@@ -225,7 +268,7 @@ fn for_each_job(
 pub(super) fn find(conn: &Connection, id: JobId) -> Result<Option<Job>, StorageError> {
     let sql = "select record, crc from finished where id = ?1
                union all select record, crc from live where id = ?1";
-    let mut found = read_with(conn, sql, vec![Value::Integer(id.0.cast_signed())], read_job)?;
+    let mut found = read_with(conn, sql, vec![Value::Integer(id.0.cast_signed())], |row| read_whole(conn, row))?;
     let purges = deletion::purges(conn).map_err(StorageError::sqlite(STATE))?;
     Ok(found.pop().filter(|job| !purges.iter().any(|purge| purge.contains(job))))
 }
@@ -297,33 +340,42 @@ pub(super) fn count_discarded(conn: &Connection, limit: u32) -> Result<u64, Stor
     count.map(i64::cast_unsigned).map_err(StorageError::sqlite(STATE))
 }
 
-/// Compresses a large record, if that saves an eighth of it.
-fn compress(record: Vec<u8>) -> Vec<u8> {
-    let compressed = (record.len() >= COMPRESSED_FROM_BYTES).then(|| lz4_flex::block::compress_prepend_size(&record));
-    match compressed {
-        Some(compressed) if compressed.len() < record.len() / 8 * 7 => [&[COMPRESSED], &compressed[..]].concat(),
-        _ => record,
-    }
-}
-
-fn read_job(row: &Row<'_>) -> Result<Job, StorageError> {
-    let mut record: Vec<u8> = row.get(0).map_err(StorageError::sqlite(STATE))?;
-    let crc: u32 = row.get(1).map_err(StorageError::sqlite(STATE))?;
-    if crc != crc32fast::hash(&record) {
-        return Err(StorageError::Damaged(format!("{STATE}: a job's record does not match its checksum")));
-    }
-    if let [COMPRESSED, compressed @ ..] = &record[..] {
-        record = lz4_flex::block::decompress_size_prepended(compressed)
-            .map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
-    }
-    Job::decode(&record).map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))
-}
-
 #[cfg(test)]
 mod tests {
-    use raftdeck_jobs::{Command, Machine, NewJob, Op, Submit};
+    use std::sync::Arc;
+
+    use raftdeck_jobs::{Cancel, Command, Machine, NewJob, Op, Submit};
 
     use super::*;
+
+    #[test]
+    fn a_long_payload_is_written_once_and_not_read_at_a_start() {
+        let (mut machine, conn) = (Machine::new(), Connection::open_in_memory().unwrap());
+        let number = |sql: &str| conn.query_row(sql, [], |row| row.get::<_, i64>(0)).unwrap();
+        let payload = bytes::Bytes::from(b"0123456789".repeat(1000));
+        let jobs = vec![NewJob { payload: payload.clone(), delay_ms: 5, ..NewJob::default() }; 100];
+        make_tables(&conn).unwrap();
+        let mut step = |op, elapsed_ms| {
+            let index = machine.applied() + 1;
+            machine.apply(index, &Command { elapsed_ms, ..Command::of(10 * index, op, None) });
+            let changes = machine.take_changes();
+            write(&conn, &changes.records).unwrap();
+            machine.persisted(&changes);
+            machine.leave_to_disk(&changes, 0);
+        };
+        step(Op::Submit(Submit { jobs }), None);
+        assert_eq!(number("select count(*) from payloads"), 0, "a member of an earlier release may need this database");
+        step(Op::Tick, Some(10));
+        let heads = read_live(&conn, |jobs| Vec::from_iter(jobs.map(|job| (job.state, job.absent_bytes)))).unwrap();
+        assert_eq!(heads, [(JobState::Available, 10_000); 100]);
+        assert_eq!(find(&conn, JobId(100)).unwrap().unwrap().payload, payload);
+
+        step(Op::Cancel(Cancel { job: JobId(1) }), Some(10));
+        assert_eq!(find(&conn, JobId(1)).unwrap().unwrap().payload, payload);
+        assert_eq!((number("select count(*) from payloads"), check(&conn).unwrap().1), (99, 1));
+        conn.execute("update payloads set bytes = x'00ff' where id = 2", []).unwrap();
+        assert!(check(&conn).unwrap_err().is_damage());
+    }
 
     #[test]
     fn only_records_that_shrink_are_compressed() {
@@ -341,6 +393,6 @@ mod tests {
         };
         assert!(bytes(1) < 200, "{}", bytes(1));
         assert_eq!(bytes(2) as usize, records.jobs[1].encode().len());
-        assert_eq!(read_live(&conn).unwrap(), records.jobs);
+        assert_eq!(read_live(&conn, |jobs| Vec::from_iter(jobs.map(Arc::new))).unwrap(), records.jobs);
     }
 }

@@ -16,12 +16,16 @@ use super::{
     Identity, LOG,
     checksum::{Chain, Raw, membership_bytes, membership_from},
     error::StorageError,
+    log_rows::Row as EntryRow,
     mark::LogEnd,
     sqlite::prepare,
 };
 
-/// The format of the tables that this release writes.
-pub(super) const FORMAT: i64 = 2;
+/// The newest format of the tables. It has the column `place`, which only several groups need: one group keeps format 2.
+const FORMAT: i64 = 3;
+
+/// How often a scan of a damaged file begins again.
+const SCANS_MAX: usize = 150;
 
 /// Bits of the index in the key of an entry.
 const INDEX_BITS: u32 = 48;
@@ -55,8 +59,8 @@ const ADDED: &str = "
     update identity set format = 2;
 ";
 
-/// The key of an entry. So the entries of a group are next to each other, in the order of the log.
-pub(super) fn key(group: GroupId, index: Index) -> i64 {
+/// The group and the index of an entry in one number. A row without a `place` has it as its key.
+pub(super) fn place(group: GroupId, index: Index) -> i64 {
     assert!(index.0 < 1 << INDEX_BITS && group.0 < 1 << 15, "group {group} index {index} do not fit a key");
     i64::try_from(group.0 << INDEX_BITS | index.0).expect("15 and 48 bits fit an i64")
 }
@@ -130,6 +134,8 @@ pub(super) struct LogRead {
     pub(super) entries: Vec<Entry>,
     /// The hash chain at each entry.
     pub(super) chains: Vec<Chain>,
+    /// The rows of the entries, behind those from before the start that are still there.
+    pub(super) rows: Vec<EntryRow>,
     /// The damage that was found first. A damaged file must not be written to.
     pub(super) trouble: Option<String>,
 }
@@ -197,11 +203,10 @@ pub(super) fn read_logs(conn: &mut Connection, groups: usize, wanted: &Identity)
     }
     read_owner(conn, wanted, &mut common).or_else(|error| common.note_damage(error))?;
     let mut reads = vec![common; groups];
-    for (group, read) in GroupId::all(groups).zip(&mut reads) {
-        read_group(conn, group, read).or_else(|error| read.note_damage(error))?;
-    }
+    read_groups(conn, GroupId::FIRST, &mut reads)?;
     if reads.iter().all(|read| read.trouble.is_none()) {
-        check_file(conn, groups).or_else(|error| reads[0].note_damage(error))?;
+        let checked = check_file(conn, groups).and_then(|()| if groups > 1 { add_places(conn) } else { Ok(()) });
+        checked.or_else(|error| reads[0].note_damage(error))?;
     }
     Ok(reads)
 }
@@ -214,17 +219,66 @@ pub(super) fn read_any_log(conn: &mut Connection, group: GroupId) -> Result<LogR
         Err(StorageError::OtherNode { found, .. }) => read_owner(conn, &found, &mut read),
         owned => owned,
     });
-    owned.and_then(|()| read_group(conn, group, &mut read)).or_else(|error| read.note_damage(error))?;
+    match owned {
+        Ok(()) => read_groups(conn, group, std::slice::from_mut(&mut read))?,
+        Err(error) => read.note_damage(error)?,
+    }
     Ok(read)
 }
 
-fn read_group(conn: &Connection, group: GroupId, read: &mut LogRead) -> Result<(), StorageError> {
-    match read_hard(conn, group) {
-        Ok(hard) => read.hard = hard,
-        Err(error) => read.note_damage(error)?,
+/// Reads the logs of the groups from `first` on, each up to its first entry that is missing or corrupt.
+fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Result<(), StorageError> {
+    // The groups whose entries are still being read.
+    let mut open = Vec::new();
+    for (group, read) in (first.0..).map(GroupId).zip(reads) {
+        read_hard(conn, group).map(|hard| read.hard = hard).or_else(|error| read.note_damage(error))?;
+        open.push(match read_beginning(conn, group) {
+            Ok(beginning) => {
+                read.beginning = beginning.unwrap_or_default();
+                Some(read)
+            }
+            Err(error) => read.note_damage(error).map(|()| None)?,
+        });
     }
-    read.beginning = read_beginning(conn, group)?.unwrap_or_default();
-    read_entries(conn, group, read)
+    // The rows of several groups are mixed. A page that cannot be read may have none of some groups, so the scan goes on behind it.
+    let (mut from, mut step, mut trouble) = (0, 1, None);
+    for _ in 0..if format(conn).is_ok_and(|format| format == FORMAT) { SCANS_MAX } else { 1 } {
+        let began = from;
+        match read_entries(conn, first, &mut open, &mut from) {
+            Err(error) if error.is_damage() => trouble = trouble.or(Some(error.to_string())),
+            done => {
+                done?;
+                break;
+            }
+        }
+        step = if from == began { step + step / 4 + 1 } else { 1 };
+        from = from.saturating_add(step);
+    }
+    for read in open.into_iter().flatten() {
+        read.trouble = read.trouble.take().or_else(|| trouble.clone());
+    }
+    Ok(())
+}
+
+/// The format that the tables have.
+pub(super) fn format(conn: &Connection) -> tokio_rusqlite::rusqlite::Result<i64> {
+    conn.query_row("select 2 + count(*) from pragma_table_info('entries') where name = 'place'", [], |r| r.get(0))
+}
+
+/// Migrates the tables to format 3, unless they have it. The rows stay as they are.
+pub(super) fn add_places(conn: &mut Connection) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(LOG);
+    if format(conn).map_err(&error)? == FORMAT {
+        return Ok(());
+    }
+    let tx = conn.transaction().map_err(&error)?;
+    tx.execute_batch("alter table entries add column place integer").map_err(&error)?;
+    let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
+    if let Some(owner) = tx.query_row(select, [], owner_row).optional().map_err(&error)? {
+        tx.execute("update identity set format = ?, crc = ?", params![FORMAT, owner.checksum(FORMAT)])
+            .map_err(&error)?;
+    }
+    tx.commit().map_err(&error)
 }
 
 /// Checks the pages that hold no rows, and the number of groups. Both must be right before anything is written to the file.
@@ -269,7 +323,7 @@ fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> R
     if format > FORMAT && crc == i64::from(owner.checksum(format)) {
         return Err(StorageError::Format { file: LOG, found: format, newest: FORMAT });
     }
-    if format != FORMAT || crc != i64::from(owner.checksum(format)) {
+    if format != self::format(conn).map_err(&error)? || crc != i64::from(owner.checksum(format)) {
         return Err(StorageError::Damaged(format!("{LOG}: its owner's row does not match its checksum")));
     }
     is_ours(&owner, wanted)?;
@@ -287,7 +341,7 @@ pub(super) fn move_to_cluster(conn: &Connection, cluster_id: &str) -> Result<(),
     let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
     let moved = conn.query_row(select, [], owner_row).and_then(|mut owner| {
         cluster_id.clone_into(&mut owner.identity.cluster_id);
-        conn.execute("update identity set cluster_id = ?, crc = ?", params![cluster_id, owner.checksum(FORMAT)])
+        conn.execute("update identity set cluster_id = ?, crc = ?", params![cluster_id, owner.checksum(format(conn)?)])
     });
     moved.map(|_| ()).map_err(StorageError::sqlite(LOG))
 }
@@ -306,7 +360,7 @@ fn migrate(conn: &mut Connection) -> Result<(), StorageError> {
     tx.execute_batch(SCHEMA).and_then(|()| tx.execute_batch(ADDED)).map_err(&error)?;
     let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
     if let Some(owner) = tx.query_row(select, [], owner_row).optional().map_err(&error)? {
-        tx.execute("update identity set crc = ?", [owner.checksum(FORMAT)]).map_err(&error)?;
+        tx.execute("update identity set crc = ?", [owner.checksum(2)]).map_err(&error)?;
     }
     tx.commit().map_err(&error)
 }
@@ -352,35 +406,61 @@ fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<Beginning>
     if crc == i64::from(beginning.checksum(group)) { Ok(Some(beginning)) } else { Err(damaged()) }
 }
 
-/// Reads the entries after the start and the hash chain at each, up to the first one that is missing or corrupt.
-fn read_entries(conn: &Connection, group: GroupId, read: &mut LogRead) -> Result<(), StorageError> {
+/// Goes through the rows from a key on, and advances that key. A group is closed at its first entry that is missing or corrupt.
+fn read_entries(
+    conn: &Connection,
+    first: GroupId,
+    open: &mut [Option<&mut LogRead>],
+    from: &mut i64,
+) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
-    let mut statement = conn
-        .prepare("select key, term, kind, payload, crc, chain from entries where key > ? and key < ? order by key")
-        .map_err(&error)?;
-    let bounds = [key(group, read.beginning.start.index), key(GroupId(group.0 + 1), Index(0))];
-    let mut rows = statement.query(bounds).map_err(&error)?;
-    let (mut expected, mut chain) = (read.beginning.start.index.next(), read.beginning.chain);
+    let place = if format(conn).map_err(&error)? == FORMAT { "coalesce(place, key)" } else { "key" };
+    let select =
+        format!("select {place}, term, kind, payload, crc, chain, key from entries where key >= ? order by key");
+    let mut statement = conn.prepare(&select).map_err(&error)?;
+    let mut rows = statement.query([*from]).map_err(&error)?;
     while let Some(row) = rows.next().map_err(&error)? {
-        let number = |column| row.get::<_, i64>(column).map(i64::cast_unsigned).map_err(&error);
-        let index = Index(number(0)? & ((1 << INDEX_BITS) - 1));
-        let payload = Cow::Owned(row.get::<_, Vec<u8>>(3).map_err(&error)?);
-        let raw = Raw { index, term: Term(number(1)?), kind: row.get(2).map_err(&error)?, payload };
-        if index != expected {
-            return Err(StorageError::Damaged(format!("entry {expected} is missing")));
+        *from = row.get::<_, i64>(6).map_err(&error)?.saturating_add(1).max(*from);
+        let group = GroupId(row.get::<_, i64>(0).map_err(&error)?.cast_unsigned() >> INDEX_BITS);
+        let Some(slot) = usize::try_from(group.0.wrapping_sub(first.0)).ok().and_then(|at| open.get_mut(at)) else {
+            continue;
+        };
+        if let Some(read) = slot
+            && let Err(error) = read_entry(row, group, read)
+        {
+            read.note_damage(error)?;
+            *slot = None;
         }
-        if row.get::<_, i64>(4).map_err(&error)? != i64::from(raw.checksum(group.0)) {
-            return Err(StorageError::Damaged(format!("entry {expected} does not match its checksum")));
-        }
-        chain = chain.then(&raw);
-        let fits = chain.0 == row.get::<_, Vec<u8>>(5).map_err(&error)?[..];
-        if !fits {
-            return Err(StorageError::Damaged(format!("entry {expected} does not follow from the one before it")));
-        }
-        let unknown = || StorageError::Damaged(format!("entry {expected} is of a kind that cannot be read"));
-        read.entries.push(raw.decode().ok_or_else(unknown)?);
-        read.chains.push(chain);
-        expected = expected.next();
     }
+    Ok(())
+}
+
+fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(LOG);
+    let number = |column| row.get::<_, i64>(column).map(i64::cast_unsigned).map_err(&error);
+    let (index, end) = (Index(number(0)? & ((1 << INDEX_BITS) - 1)), read.end());
+    let payload = row.get::<_, Vec<u8>>(3).map_err(&error)?;
+    let own = EntryRow { key: row.get(6).map_err(&error)?, payload_bytes: payload.len() };
+    if index <= read.beginning.start.index && read.entries.is_empty() {
+        read.rows.push(own);
+        return Ok(());
+    }
+    let raw = Raw { index, term: Term(number(1)?), kind: row.get(2).map_err(&error)?, payload: Cow::Owned(payload) };
+    let expected = end.last.next();
+    if index != expected {
+        return Err(StorageError::Damaged(format!("entry {expected} is missing")));
+    }
+    if row.get::<_, i64>(4).map_err(&error)? != i64::from(raw.checksum(group.0)) {
+        return Err(StorageError::Damaged(format!("entry {expected} does not match its checksum")));
+    }
+    let chain = end.chain.then(&raw);
+    let fits = chain.0 == row.get::<_, Vec<u8>>(5).map_err(&error)?[..];
+    if !fits {
+        return Err(StorageError::Damaged(format!("entry {expected} does not follow from the one before it")));
+    }
+    let unknown = || StorageError::Damaged(format!("entry {expected} is of a kind that cannot be read"));
+    read.entries.push(raw.decode().ok_or_else(unknown)?);
+    read.chains.push(chain);
+    read.rows.push(own);
     Ok(())
 }

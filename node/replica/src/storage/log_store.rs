@@ -3,8 +3,7 @@
 //! Laws:
 //! - [`LogStore::append`] returns when everything it was given is on disk; it is one transaction, whatever the number of
 //!   writes and groups. The mark is written too, and durable if term, vote or damage changed;
-//! - the stored log is a start and the entries after it, without a gap. The transaction that stores a new start also
-//!   deletes the entries up to it.
+//! - the stored log is a start and the entries after it, without a gap. Rows up to the start may stay for a while, see `log_rows`.
 //!
 //! After a compaction, the start keeps the hash chain of the last entry that was removed, so that the entries after it
 //! still match. After a snapshot, a new chain begins.
@@ -21,7 +20,8 @@ use super::{
     LOG,
     checksum::{Chain, Raw, membership_bytes},
     error::StorageError,
-    log_read::{Beginning, FORMAT, LogRead, Owner, hard_checksum, key, signed},
+    log_read::{Beginning, LogRead, Owner, add_places, format, hard_checksum, place, signed},
+    log_rows::{Row, Rows},
     mark::{LogEnd, Mark},
 };
 
@@ -48,12 +48,20 @@ struct Stored {
     end: LogEnd,
 }
 
+impl Stored {
+    /// The number of entries up to an index.
+    fn count_to(&self, index: Index) -> usize {
+        usize::try_from(index.0 - self.beginning.start.index.0).expect("the entries are in memory")
+    }
+}
+
 /// The logs of all groups, open.
 #[derive(Debug)]
 pub struct LogStore {
     mark: Arc<Mark>,
     /// For each group, as of the last transaction.
     stored: Vec<Stored>,
+    rows: Rows,
 }
 
 impl LogStore {
@@ -63,7 +71,12 @@ impl LogStore {
             let end = LogEnd { hard: read.hard.unwrap_or_default(), ..read.end() };
             Stored { beginning: read.beginning.clone(), end }
         });
-        LogStore { mark: Arc::new(mark), stored: stored.collect() }
+        let mut rows = Rows::new(reads.len());
+        for (group, read) in GroupId::all(reads.len()).zip(reads) {
+            read.rows.iter().for_each(|row| rows.push(group, *row));
+            rows.retire(group, read.rows.len() - read.entries.len());
+        }
+        LogStore { mark: Arc::new(mark), stored: stored.collect(), rows }
     }
 
     /// Begins the log of each group in a file with empty tables. Writes everything in one transaction, then the mark.
@@ -71,22 +84,27 @@ impl LogStore {
         conn: &mut Connection,
         mark: Mark,
         owner: &Owner,
-        logs: impl Iterator<Item = (Beginning, &'a [Entry], HardState)>,
+        logs: impl ExactSizeIterator<Item = (Beginning, &'a [Entry], HardState)>,
     ) -> Result<LogStore, StorageError> {
         let error = StorageError::sqlite(LOG);
+        let mut rows = Rows::new(logs.len());
+        if logs.len() > 1 {
+            add_places(conn)?;
+        }
+        let format = format(conn).map_err(&error)?;
         let tx = conn.transaction().map_err(&error)?;
         let Owner { identity, storage_id, joins, instead_of } = owner;
         tx.execute(
             "insert into identity (one, format, cluster_id, node, storage_id, joins, instead_of, crc)
              values (1, ?, ?, ?, ?, ?, ?, ?)",
             params![
-                FORMAT,
+                format,
                 identity.cluster_id,
                 signed(identity.node.0),
                 storage_id,
                 joins,
                 instead_of,
-                owner.checksum(FORMAT)
+                owner.checksum(format)
             ],
         )
         .map_err(&error)?;
@@ -95,12 +113,13 @@ impl LogStore {
             if beginning.start.index > Index(0) {
                 write_beginning(&tx, group, &beginning)?;
             }
-            let end = entries.iter().try_fold(beginning.end(), |end, entry| insert(&tx, group, end, entry))?;
+            let end =
+                entries.iter().try_fold(beginning.end(), |end, entry| insert(&tx, &mut rows, group, end, entry))?;
             write_hard(&tx, group, hard)?;
             stored.push(Stored { beginning, end: LogEnd { hard, ..end } });
         }
         tx.commit().map_err(&error)?;
-        let store = LogStore { mark: Arc::new(mark), stored };
+        let store = LogStore { mark: Arc::new(mark), stored, rows };
         store.set_mark()?;
         Ok(store)
     }
@@ -145,9 +164,10 @@ impl LogStore {
         for (group, writes) in batch {
             let now = &mut self.stored[group.position()];
             let before = now.end.hard;
-            writes.as_ref().iter().try_for_each(|write| apply_write(&tx, *group, now, write))?;
+            writes.as_ref().iter().try_for_each(|write| apply_write(&tx, &mut self.rows, *group, now, write))?;
             is_voted |= now.end.hard != before;
         }
+        self.rows.sweep(&tx).map_err(&error)?;
         tx.commit().map_err(&error)?;
         self.mark.set(&self.ends())?;
         if is_voted { self.mark.sync() } else { Ok(()) }
@@ -162,7 +182,11 @@ impl LogStore {
             let lowest = writes.iter().map(|w| w.from).min().expect("an append of no writes");
             if lowest <= stored.end.last {
                 let moves = writes.iter().any(|w| w.start.is_some());
-                let kept = if moves { stored.beginning.end() } else { end_at(conn, *group, stored, lowest.prev())? };
+                let kept = if moves {
+                    stored.beginning.end()
+                } else {
+                    end_at(conn, &self.rows, *group, stored, lowest.prev())?
+                };
                 lowered.get_or_insert_with(|| self.ends())[group.position()] = LogEnd { hard: stored.end.hard, ..kept };
             }
         }
@@ -185,7 +209,7 @@ impl LogStore {
             Stored { beginning: Beginning::default(), end: LogEnd { hard, ..LogEnd::default() } };
         self.set_mark()?;
         let tx = conn.transaction().map_err(&error)?;
-        delete(&tx, key(group, Index(0)), key(GroupId(group.0 + 1), Index(0)))?;
+        self.rows.clear(&tx, group).map_err(&error)?;
         write_beginning(&tx, group, &Beginning::default())?;
         write_hard(&tx, group, hard)?;
         tx.commit().map_err(&error)?;
@@ -194,17 +218,23 @@ impl LogStore {
 }
 
 /// Executes one write inside a transaction.
-fn apply_write(tx: &Transaction<'_>, group: GroupId, now: &mut Stored, write: &Write) -> Result<(), StorageError> {
+fn apply_write(
+    tx: &Transaction<'_>,
+    rows: &mut Rows,
+    group: GroupId,
+    now: &mut Stored,
+    write: &Write,
+) -> Result<(), StorageError> {
     if let Some(start) = &write.start {
-        move_start(tx, group, now, start, write.from)?;
+        move_start(tx, rows, group, now, start, write.from)?;
     }
     if write.from <= now.end.last {
-        let kept = end_at(tx, group, now, write.from.prev())?;
-        delete(tx, key(group, write.from), key(GroupId(group.0 + 1), Index(0)))?;
+        let kept = end_at(tx, rows, group, now, write.from.prev())?;
+        rows.truncate(tx, group, now.count_to(kept.last)).map_err(StorageError::sqlite(LOG))?;
         now.end = LogEnd { hard: now.end.hard, ..kept };
     }
     for entry in &write.entries {
-        now.end = insert(tx, group, now.end, entry)?;
+        now.end = insert(tx, rows, group, now.end, entry)?;
     }
     if write.hard != now.end.hard {
         write_hard(tx, group, write.hard)?;
@@ -216,6 +246,7 @@ fn apply_write(tx: &Transaction<'_>, group: GroupId, now: &mut Stored, write: &W
 /// Moves the start of the stored log: after a compaction, or to the end of a snapshot.
 fn move_start(
     tx: &Transaction<'_>,
+    rows: &mut Rows,
     group: GroupId,
     now: &mut Stored,
     start: &LogStart,
@@ -223,36 +254,51 @@ fn move_start(
 ) -> Result<(), StorageError> {
     let LogStart { index, term, .. } = *start;
     assert!(index >= now.beginning.start.index, "the start of the log would move back to {index}");
-    let known = find_end(tx, group, now, index)?.filter(|known| known.last_term == term);
+    let known = find_end(tx, rows, group, now, index)?.filter(|known| known.last_term == term);
     now.beginning = match known {
-        Some(known) => Beginning { start: start.clone(), chain: known.chain },
+        Some(known) => {
+            rows.retire(group, now.count_to(index));
+            Beginning { start: start.clone(), chain: known.chain }
+        }
         None => {
             assert_eq!(from, index.next(), "a snapshot that the log does not contain replaces the whole log");
-            delete(tx, key(group, index), key(GroupId(group.0 + 1), Index(0)))?;
+            rows.truncate(tx, group, 0).map_err(StorageError::sqlite(LOG))?;
             let beginning = Beginning::after(start.clone());
             now.end = LogEnd { hard: now.end.hard, ..beginning.end() };
             beginning
         }
     };
-    delete(tx, key(group, Index(0)), key(group, index.next()))?;
     write_beginning(tx, group, &now.beginning)
 }
 
 /// What the mark records if the log ends at `index`.
-fn end_at(conn: &Connection, group: GroupId, stored: &Stored, index: Index) -> Result<LogEnd, StorageError> {
+fn end_at(
+    conn: &Connection,
+    rows: &Rows,
+    group: GroupId,
+    stored: &Stored,
+    index: Index,
+) -> Result<LogEnd, StorageError> {
     let missing = || StorageError::Damaged(format!("entry {index} is missing"));
-    find_end(conn, group, stored, index)?.ok_or_else(missing)
+    find_end(conn, rows, group, stored, index)?.ok_or_else(missing)
 }
 
-fn find_end(conn: &Connection, group: GroupId, stored: &Stored, index: Index) -> Result<Option<LogEnd>, StorageError> {
+fn find_end(
+    conn: &Connection,
+    rows: &Rows,
+    group: GroupId,
+    stored: &Stored,
+    index: Index,
+) -> Result<Option<LogEnd>, StorageError> {
     if index == stored.beginning.start.index {
         return Ok(Some(stored.beginning.end()));
     }
+    let Some(key) = rows.key(group, index.0.wrapping_sub(stored.beginning.start.index.next().0)) else {
+        return Ok(None);
+    };
     let row = conn
         .prepare_cached("select term, chain from entries where key = ?")
-        .and_then(|mut s| {
-            s.query_row([key(group, index)], |r| Ok((r.get::<_, i64>(0)?, r.get::<_, Vec<u8>>(1)?))).optional()
-        })
+        .and_then(|mut s| s.query_row([key], |r| Ok((r.get::<_, i64>(0)?, r.get::<_, Vec<u8>>(1)?))).optional())
         .map_err(StorageError::sqlite(LOG))?;
     let Some((term, chain)) = row else { return Ok(None) };
     let chain = <[u8; 16]>::try_from(chain)
@@ -261,23 +307,23 @@ fn find_end(conn: &Connection, group: GroupId, stored: &Stored, index: Index) ->
     Ok(Some(LogEnd { last: index, last_term: Term(term.cast_unsigned()), chain: Chain(chain), hard }))
 }
 
-fn delete(tx: &Transaction<'_>, first: i64, end: i64) -> Result<(), StorageError> {
-    tx.prepare_cached("delete from entries where key >= ? and key < ?")
-        .and_then(|mut s| s.execute([first, end]))
-        .map(|_| ())
-        .map_err(StorageError::sqlite(LOG))
-}
-
-fn insert(tx: &Transaction<'_>, group: GroupId, now: LogEnd, entry: &Entry) -> Result<LogEnd, StorageError> {
+fn insert(
+    tx: &Transaction<'_>,
+    rows: &mut Rows,
+    group: GroupId,
+    now: LogEnd,
+    entry: &Entry,
+) -> Result<LogEnd, StorageError> {
     assert_eq!(entry.index, now.last.next(), "a write leaves a gap in the stored log");
     let raw = Raw::from(entry);
-    let chain = now.chain.then(&raw);
-    let place = key(group, raw.index);
-    tx.prepare_cached("insert into entries values (?, ?, ?, ?, ?, ?)")
-        .and_then(|mut s| {
-            s.execute(params![place, signed(raw.term.0), raw.kind, &*raw.payload, raw.checksum(group.0), &chain.0[..]])
-        })
-        .map_err(StorageError::sqlite(LOG))?;
+    let (chain, place) = (now.chain.then(&raw), place(group, raw.index));
+    let sql = match rows.has_several_groups() {
+        true => "insert into entries (place, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",
+        false => "insert into entries (key, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",
+    };
+    let row = params![place, signed(raw.term.0), raw.kind, &*raw.payload, raw.checksum(group.0), &chain.0[..]];
+    let key = tx.prepare_cached(sql).and_then(|mut insert| insert.insert(row)).map_err(StorageError::sqlite(LOG))?;
+    rows.push(group, Row { key, payload_bytes: raw.payload.len() });
     Ok(LogEnd { last: entry.index, last_term: entry.term, chain, hard: now.hard })
 }
 

@@ -98,7 +98,7 @@ fn prepare(
     set_aside::remove(files, INSTALLING)?;
     let mut merged = match order.source {
         Source::Replica => {
-            snapshot::copy_to(conn, files, INSTALLING)?;
+            snapshot::copy_to(conn, files, INSTALLING, &|| ())?;
             Merged::open(files, (group, INSTALLING), |_, _| tail)?
         }
         Source::SetAside => set_aside::unpack(files, group, (files, INSTALLING))?,

@@ -16,7 +16,11 @@ use raftdeck_placement::Refusal;
 use raftdeck_raft::{
     Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq,
 };
-use raftdeck_shared::cluster::{ClusterFile, JobSettings};
+use raftdeck_shared::{
+    cluster::{ClusterFile, JobSettings},
+    wire::BackupSource,
+};
+use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
     GroupFiles, INSTALLING, Identity, LOG, STATE,
@@ -68,7 +72,7 @@ pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, 
 }
 
 /// Prepares a new directory for one of the [`founders`] of a new cluster. All founders start with the same backup, which must
-/// have as many groups as the new cluster.
+/// have as many groups as the new cluster, unless it was made from a snapshot of etcd.
 ///
 /// # Errors
 /// The directory has data, the backup is damaged, or the disk fails. What was written is removed.
@@ -97,6 +101,11 @@ fn restore_groups(
         Some(_) => GroupFiles { files, group }.write_at(INSTALLING, at, part).map_err(&io),
         None => Ok(()),
     })?;
+    if headers[0].source() == BackupSource::Etcd {
+        // No client knows an id of this cluster, and all know its revisions. Other groups are founded as in a new cluster.
+        let term = take_state(&GroupFiles { files, group: GroupId::FIRST }, &mut opened.groups[0])?;
+        return Ok(begin_at_state(&mut opened, GroupId::FIRST, term, founders[0].clone())?);
+    }
     let indexes: Vec<u64> = headers.iter().map(|header| header.index).collect();
     // Group 1 comes last, because the cluster cannot start without it.
     for group in (1..=founders.len() as u64).rev().map(GroupId) {
@@ -136,11 +145,20 @@ fn take_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, Backu
     Ok(position.start.term)
 }
 
-/// Begins an empty log after the state of a group, with these members.
+/// Begins an empty log [`SKIPPED`] after the state of a group, with these members.
 fn begin(opened: &mut OpenedNode, group: GroupId, term: Term, members: Membership) -> Result<(), StorageError> {
+    opened.groups[group.position()].machine.skip(SKIPPED);
+    begin_at_state(opened, group, term, members)
+}
+
+fn begin_at_state(
+    opened: &mut OpenedNode,
+    group: GroupId,
+    term: Term,
+    members: Membership,
+) -> Result<(), StorageError> {
     let OpenedNode { log, log_store, groups } = opened;
     let OpenedGroup { state, state_store, machine, .. } = &mut groups[group.position()];
-    machine.skip(SKIPPED);
     let changes = machine.take_changes();
     let start = LogStart { index: Index(changes.applied), term, membership: members };
     state_store.retention = KEEP_ALL.into();
@@ -203,16 +221,16 @@ pub fn recover(files: &dyn Files, survivor: &Survivor, cluster_id: &str) -> Resu
     let mut opened = open_groups(files, 1, &survivor.identity)?;
     // From now on, no node of the old cluster can reach this one.
     move_to_cluster(&opened.log, cluster_id)?;
-    let OpenedGroup { found, machine, .. } = &mut opened.groups[0];
+    let OpenedGroup { found, machine, state, .. } = &mut opened.groups[0];
     for entry in &found.entries {
-        apply(machine, entry)?;
+        apply(state, machine, entry)?;
     }
     let term = found.hard.term;
     begin(&mut opened, GroupId::FIRST, term, Membership::of([survivor.identity.node]))
 }
 
 /// Applies an entry, unless the state has it already.
-pub(super) fn apply(machine: &mut Machine, entry: &Entry) -> Result<(), StorageError> {
+pub(super) fn apply(conn: &Connection, machine: &mut Machine, entry: &Entry) -> Result<(), StorageError> {
     let index = entry.index.0;
     if index <= machine.applied() {
         return Ok(());
@@ -222,6 +240,7 @@ pub(super) fn apply(machine: &mut Machine, entry: &Entry) -> Result<(), StorageE
         EntryKind::Command(bytes) => {
             let command = Command::decode(bytes);
             let command = command.map_err(|e| StorageError::Damaged(format!("entry {index} cannot be read: {e}")))?;
+            state_store::supply(conn, machine, |machine| machine.absent(&command))?;
             let _ = machine.apply(index, &command); // No client waits for the answers.
         }
     }

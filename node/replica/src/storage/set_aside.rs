@@ -64,7 +64,7 @@ impl Merged {
             return Err(StorageError::Damaged(format!("the log does not continue the state as of entry {index}")));
         }
         for entry in entries.iter().filter(|entry| entry.index > index) {
-            apply(&mut machine, entry)?;
+            apply(&conn, &mut machine, entry)?;
             (end.index, end.term) = (entry.index, entry.term);
         }
         if !members.voters.is_empty() {
@@ -114,7 +114,7 @@ pub(super) fn copy_aside(
     tail: Tail,
 ) -> Result<(), StorageError> {
     remove(files, ASIDE)?;
-    snapshot::copy_to(conn, files, ASIDE)?;
+    snapshot::copy_to(conn, files, ASIDE, &|| ())?;
     Merged::open(files, (group, ASIDE), |_, _| tail)?.close(store.storage_id()).map(drop)
 }
 

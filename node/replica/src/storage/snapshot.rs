@@ -1,7 +1,7 @@
 //! Snapshots: copies of the state database, made for followers that lag, or received from a leader.
 //!
 //! ```text
-//! out:  state.db ──vacuum into──> snapshot.db.next ──checked, synced──> snapshot.db ──chunks──>
+//! out:  state.db ──row by row──> snapshot.db.next ──checked, synced──> snapshot.db ──chunks──>
 //! in:   ──chunks──> incoming.db ──checked, renamed──> installing.db ──adopted, synced──> state.db
 //! ```
 //!
@@ -25,7 +25,7 @@ use super::{
     BACKUP, INSTALLING, STATE,
     directory::Files,
     error::StorageError,
-    sqlite::{checkpoint, close, prepare},
+    sqlite::{checkpoint, close, copy_rows, prepare},
     state_store::{self, StateStore},
 };
 use crate::group::Machine;
@@ -75,18 +75,27 @@ pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Copies the state database. Runs on the thread of the database, so nothing is written to it meanwhile.
+/// Copies the state database. Runs on the thread of the database, so nothing is written to it meanwhile. Calls `between` every few
+/// milliseconds, for reads that cannot wait.
 ///
 /// # Errors
 /// The copy cannot be made. The state database has not changed.
-pub fn copy(conn: &Connection, files: &dyn Files) -> Result<(), StorageError> {
-    copy_to(conn, files, NEXT)
+pub fn copy(conn: &Connection, files: &dyn Files, between: &dyn Fn()) -> Result<(), StorageError> {
+    copy_to(conn, files, NEXT, between)
 }
 
-pub(super) fn copy_to(conn: &Connection, files: &dyn Files, name: &str) -> Result<(), StorageError> {
+pub(super) fn copy_to(
+    conn: &Connection,
+    files: &dyn Files,
+    name: &str,
+    between: &dyn Fn(),
+) -> Result<(), StorageError> {
     files.remove(name).map_err(io)?;
-    let copied = conn.execute("vacuum into ?", [files.sql_path(name)]);
-    copied.map(|_| ()).map_err(StorageError::sqlite(STATE)).inspect_err(|_| {
+    let copied = files.connect(name).and_then(|to| {
+        copy_rows(conn, &to, between).map_err(StorageError::sqlite(STATE))?;
+        close(to)
+    });
+    copied.inspect_err(|_| {
         let _ = files.remove(name); // If the disk is full, the log needs the space.
     })
 }

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use tokio_rusqlite::rusqlite::{self, Connection, Row, ToSql, types::Value};
+use tokio_rusqlite::rusqlite::{
+    self, Connection, Row, ToSql,
+    types::{ToSqlOutput, Value},
+};
 
 use super::{STATE, error::StorageError};
 
@@ -14,6 +17,9 @@ pub const STATE_CACHE_BYTES_MAX: u64 = 16 << 20;
 
 /// Enough to read a database from its beginning to its end, as a start does.
 const READ_CACHE_BYTES: u64 = 2 << 20;
+
+/// What a copy does at a time.
+const COPIED_BYTES_MAX: usize = 1 << 20;
 
 /// The number of the mode `INCREMENTAL` of `auto_vacuum`.
 const INCREMENTAL: i64 = 2;
@@ -39,7 +45,7 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     set("journal_mode", &"WAL")?;
     set("synchronous", &synchronous)?;
     set_cache(conn, READ_CACHE_BYTES).map_err(&error)?;
-    conn.set_prepared_statement_cache_capacity(64);
+    conn.set_prepared_statement_cache_capacity(128);
     Ok(())
 }
 
@@ -66,6 +72,39 @@ pub(super) fn close(conn: Connection) -> Result<(), StorageError> {
     conn.close().map_err(|(_, error)| StorageError::sqlite(STATE)(error))
 }
 
+/// Does what `vacuum into` does, and calls `between` after each few rows. The copy is not synced.
+pub(super) fn copy_rows(from: &Connection, to: &Connection, between: &dyn Fn()) -> rusqlite::Result<()> {
+    to.execute_batch("pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off; begin")?;
+    let objects = |kind: &str| -> rusqlite::Result<Vec<(String, String)>> {
+        let sql = "select name, sql from sqlite_schema where type = ? and name not like 'sqlite%' order by rowid";
+        from.prepare(sql)?.query_map([kind], |row| row.try_into())?.collect()
+    };
+    // An index that is made afterwards would read a whole table without a break. Triggers must not run.
+    let make = |kind| objects(kind)?.iter().try_for_each(|(_, sql)| to.execute_batch(sql));
+    ["table", "index"].into_iter().try_for_each(make)?;
+    for (name, _) in objects("table")? {
+        between();
+        let mut select = from.prepare(&format!("select * from \"{name}\""))?;
+        let columns = select.column_count();
+        let mut insert = to.prepare(&format!("insert into \"{name}\" values ({})", vec!["?"; columns].join(", ")))?;
+        let (mut rows, mut bytes) = (select.query([])?, 0);
+        while let Some(row) = rows.next()? {
+            for column in 0..columns {
+                let value = row.get_ref(column)?;
+                bytes += 100 + value.as_bytes().map_or(0, <[u8]>::len);
+                insert.raw_bind_parameter(column + 1, ToSqlOutput::Borrowed(value))?;
+            }
+            insert.raw_execute()?;
+            if bytes >= COPIED_BYTES_MAX {
+                bytes = 0;
+                between();
+            }
+        }
+    }
+    ["view", "trigger"].into_iter().try_for_each(make)?;
+    to.execute_batch("commit")
+}
+
 /// Reads all rows of a query to the state database.
 pub(super) fn read_with<T>(
     conn: &Connection,
@@ -81,4 +120,56 @@ pub(super) fn read_with<T>(
         found.push(read(row)?);
     }
     Ok(found)
+}
+
+/// A column of the state database, without a copy.
+pub(super) fn blob<'a>(row: &'a Row<'_>, column: usize) -> Result<&'a [u8], StorageError> {
+    let value = row.get_ref(column).map_err(StorageError::sqlite(STATE))?;
+    value.as_blob().map_err(|error| StorageError::Damaged(format!("{STATE}: {error}")))
+}
+
+/// Inserts or replaces rows of a table, many with one statement.
+pub(super) struct Inserts<'a> {
+    tx: &'a Connection,
+    table: &'static str,
+    /// The columns of the rows that wait.
+    values: Vec<Value>,
+    rows: usize,
+    bytes: usize,
+}
+
+impl<'a> Inserts<'a> {
+    /// The rows of a statement. The rest are written one by one, so a table needs two prepared statements.
+    const ROWS: usize = 32;
+
+    /// Larger rows gain nothing, and the journal of their statement would take much memory.
+    const BYTES_MAX: usize = 32 << 10;
+
+    pub(super) fn new(tx: &'a Connection, table: &'static str) -> Inserts<'a> {
+        Inserts { tx, table, values: Vec::new(), rows: 0, bytes: 0 }
+    }
+
+    pub(super) fn add<const COLUMNS: usize>(&mut self, row: [Value; COLUMNS]) -> rusqlite::Result<()> {
+        self.bytes +=
+            row.iter().map(|value| if let Value::Blob(bytes) = value { bytes.len() } else { 8 }).sum::<usize>();
+        self.values.extend(row);
+        self.rows += 1;
+        if self.rows == Self::ROWS || self.bytes > Self::BYTES_MAX { self.write() } else { Ok(()) }
+    }
+
+    pub(super) fn finish(mut self) -> rusqlite::Result<()> {
+        if self.rows > 0 { self.write() } else { Ok(()) }
+    }
+
+    fn write(&mut self) -> rusqlite::Result<()> {
+        let (columns, rows) = (self.values.len() / self.rows, if self.rows == Self::ROWS { self.rows } else { 1 });
+        let marks = vec![format!("({})", vec!["?"; columns].join(",")); rows].join(",");
+        let mut insert = self.tx.prepare_cached(&format!("insert or replace into {} values {marks}", self.table))?;
+        for values in self.values.chunks(columns * rows) {
+            insert.execute(rusqlite::params_from_iter(values))?;
+        }
+        self.values.clear();
+        (self.rows, self.bytes) = (0, 0);
+        Ok(())
+    }
 }

@@ -12,14 +12,15 @@
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{Job, JobId, JobRecords, LiveSummary, Meta};
+use raftdeck_jobs::{Job, JobId, LiveSummary, Meta};
+use raftdeck_keys::{CHANGE_TABLE, KeyValue, VALUE_TABLE};
 use raftdeck_machine::{DecodeError, Key, KeyKind, Persisted, Schema, TableChanges};
 use raftdeck_raft::{Index, LogStart, Membership, Term};
 use raftdeck_shared::cluster::JobSettings;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio_rusqlite::{
     params,
-    rusqlite::{self, Connection, OptionalExtension as _, Row},
+    rusqlite::{self, Connection, OptionalExtension as _, types::Value},
 };
 use tracing::warn;
 
@@ -28,7 +29,7 @@ use super::{
     directory::{Files, put_aside},
     error::StorageError,
     job_store::{self, JobFilter, JobPart},
-    sqlite::{STATE_CACHE_BYTES_MAX, checkpoint, prepare, read_with, set_cache},
+    sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, prepare, read_with, set_cache},
 };
 use crate::group::{Changes, Machine};
 
@@ -112,12 +113,33 @@ pub(super) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError
     let Some(Head { owner, applied, position, meta }) = read_head(conn)? else {
         return Ok(StateRead { owner: None, position: None, machine });
     };
-    for table in machine.tables() {
+    for table in machine.tables().into_iter().filter(|table| table.is_loaded()) {
         read_table(conn, table, |table, key, record| table.load(key, record))?;
     }
-    let live = JobRecords { jobs: job_store::read_live(conn)?, ..JobRecords::default() };
-    let machine = machine.restore(applied, &meta, live).map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
+    let machine = job_store::read_live(conn, |live| {
+        machine.restore_with(applied, &meta, |state| {
+            state.keys.restore();
+            state.jobs.complete(&meta, live)
+        })
+    })?;
+    let mut machine = machine.map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
+    supply(conn, &mut machine, |machine| machine.service().keys.absent_in_flight())?;
     Ok(StateRead { owner: Some(owner), position, machine })
+}
+
+/// Gives a machine the values of keys that it lacks.
+pub(super) fn supply(
+    conn: &Connection,
+    machine: &mut Machine,
+    absent: impl Fn(&Machine) -> Vec<u64>,
+) -> Result<(), StorageError> {
+    let changes = StateStore::key_changes(conn, &absent(machine))?;
+    machine.take_back(&Vec::from_iter(changes.into_iter().map(|(place, change)| (place, change.value))), u64::MAX);
+    if absent(machine).is_empty() { Ok(()) } else { Err(missing_value()) }
+}
+
+fn missing_value() -> StorageError {
+    StorageError::Damaged(format!("{STATE}: the value of a key is missing, or is not the one that was written"))
 }
 
 /// What a check tells about a database.
@@ -161,7 +183,7 @@ fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError> {
     let Some((owner, applied, meta)) = meta else { return Ok(None) };
     let applied = applied.cast_unsigned();
     let position =
-        read_with(conn, "select record from position", Vec::new(), |r| unpack::<PositionRecord>(&blob(r, 0)?))?;
+        read_with(conn, "select record from position", Vec::new(), |r| unpack::<PositionRecord>(blob(r, 0)?))?;
     let position = position.into_iter().next().map(|PositionRecord { index, term, membership, installed }| Position {
         start: LogStart { index: Index(index), term: Term(term), membership },
         installed,
@@ -187,15 +209,15 @@ fn read_table(
         return Ok(());
     }
     let record = if has_record { ", record" } else { "" };
-    let mut statement = conn.prepare_cached(&format!("select {key}{record} from {table}")).map_err(&error)?;
+    let mut statement =
+        conn.prepare_cached(&format!("select {key}{record} from {table} order by {key}")).map_err(&error)?;
     let mut rows = statement.query([]).map_err(&error)?;
     while let Some(row) = rows.next().map_err(&error)? {
         let key = match key_kind {
             KeyKind::Number => Key::Number(row.get::<_, i64>(0).map_err(&error)?.cast_unsigned()),
             KeyKind::Text => Key::Text(row.get::<_, String>(0).map_err(&error)?.into()),
         };
-        let packed = if has_record { blob(row, 1)? } else { Vec::new() };
-        let record = if has_record { checked(&packed)? } else { &[] };
+        let record = if has_record { checked(blob(row, 1)?)? } else { &[] };
         take(into, key, record).map_err(|e| StorageError::Damaged(format!("{STATE}: {table}: {e}")))?;
     }
     Ok(())
@@ -221,7 +243,7 @@ pub(super) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageErr
 }
 
 fn read_meta(conn: &Connection) -> Result<Option<Meta>, StorageError> {
-    let mut meta = read_with(conn, "select record from meta", Vec::new(), |r| unpack::<Meta>(&blob(r, 0)?))?;
+    let mut meta = read_with(conn, "select record from meta", Vec::new(), |r| unpack::<Meta>(blob(r, 0)?))?;
     Ok(meta.pop())
 }
 
@@ -348,6 +370,47 @@ impl StateStore {
         job_store::find(conn, id)
     }
 
+    /// The records of jobs whose payloads are wanted, as last written.
+    ///
+    /// # Errors
+    /// As [`StateStore::job`].
+    pub fn jobs(&self, conn: &Connection, ids: &[JobId]) -> Result<Vec<Job>, StorageError> {
+        job_store::find_all(conn, ids)
+    }
+
+    /// The changes of keys at these places, as far as they are there.
+    ///
+    /// # Errors
+    /// As [`StateStore::job`].
+    pub fn key_changes(conn: &Connection, places: &[u64]) -> Result<Vec<(u64, KeyValue)>, StorageError> {
+        let [whole, apart] =
+            [CHANGE_TABLE, VALUE_TABLE].map(|table| format!("select record from {table} where id = ?"));
+        let has_apart = conn.table_exists(None, VALUE_TABLE).map_err(StorageError::sqlite(STATE))?;
+        let mut found = Vec::with_capacity(places.len());
+        for place in places {
+            let read = |sql| read_with(conn, sql, vec![Value::Integer(place.cast_signed())], |r| unpack(blob(r, 0)?));
+            // A snapshot may come from a release without this table.
+            let mut rows = if has_apart { read(&apart)? } else { Vec::new() };
+            if rows.is_empty() {
+                rows = read(&whole)?;
+            }
+            found.extend(rows.pop().map(|change| (*place, change)));
+        }
+        Ok(found)
+    }
+
+    /// Fails because a value that the next entry needs cannot be read, as [`StateStore::persist`] does.
+    ///
+    /// # Errors
+    /// Always.
+    pub fn lacks_value(
+        conn: &mut Connection,
+        files: &dyn Files,
+        why: Option<StorageError>,
+    ) -> Result<(), StorageError> {
+        fail(conn, files, why.unwrap_or_else(missing_value))
+    }
+
     /// The finished jobs under the general rule of retention, with the times of the oldest ones.
     ///
     /// # Errors
@@ -417,10 +480,6 @@ fn write_position(conn: &Connection, start: &LogStart, installed: bool) -> rusql
     let LogStart { index, term, membership } = start.clone();
     let record = pack(&PositionRecord { index: index.0, term: term.0, membership, installed });
     conn.prepare_cached("insert or replace into position values (1, ?)")?.execute([record]).map(|_| ())
-}
-
-fn blob(row: &Row<'_>, column: usize) -> Result<Vec<u8>, StorageError> {
-    row.get(column).map_err(StorageError::sqlite(STATE))
 }
 
 /// Small records carry their checksum in front.

@@ -23,8 +23,11 @@ pub(crate) fn is_numbered(ticket: Ticket) -> bool {
 pub(crate) const UNDECLARED: &str = "undeclared";
 
 fn guard_for(op: &group::Op) -> Guard {
-    let group::Op::Jobs(op) = op else { return Guard::new([]) };
-    Guard::new(op.new_jobs().map(|job| job.handler.to_string()).filter(|name| !name.starts_with(UNDECLARED)))
+    let group::Op::Jobs(op) = op else { return Guard::new([], &Default::default()) };
+    Guard::new(
+        op.new_jobs().map(|job| job.handler.to_string()).filter(|name| !name.starts_with(UNDECLARED)),
+        &Default::default(),
+    )
 }
 
 impl Cluster {

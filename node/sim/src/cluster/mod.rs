@@ -363,6 +363,7 @@ impl Cluster {
         if is_tick {
             self.sync_mark(node);
             self.persist_state(node)?;
+            self.fetch_values(node)?;
         }
         Ok(())
     }

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use raftdeck_jobs::ClaimedJob;
 use raftdeck_jobs::Reply;
 use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observation, Observed, Term};
 use raftdeck_replica::group::{Applied, Effects, Event as ReplicaEvent, Input, Refused, Replica};
+use raftdeck_replica::storage::StorageError;
 use raftdeck_scenario::messages::Traffic;
 
 use super::{Cluster, Scheduled, event::ClusterEvent, network::traffic_of};
@@ -61,7 +63,12 @@ impl Cluster {
             }
             self.events.push((self.now_us, ClusterEvent::Observed(id, event)));
         }
-        for (ticket, reply) in replies {
+        for (ticket, mut reply) in replies {
+            if let Ok(Applied { reply: raftdeck_replica::group::Reply::Keys(reply), .. }) = &mut reply
+                && let Ok(raftdeck_keys::Outcome::Done(done)) = &mut reply.outcome
+            {
+                done.for_each_key(&mut |key| _ = self.add_value(id, key));
+            }
             if let Some(awaited) = self.passed_on.get_mut(&ticket) {
                 *awaited = Some(reply);
                 continue;
@@ -72,7 +79,11 @@ impl Cluster {
             if reply.as_ref().is_ok_and(|applied| matches!(applied.reply, raftdeck_replica::group::Reply::Keys(_))) {
                 continue;
             }
-            let reply = reply.map(Applied::of_jobs);
+            let mut reply = reply.map(Applied::of_jobs);
+            if let Ok(Applied { reply: Reply::Claimed(jobs), .. }) = &mut reply {
+                let added = self.add_payloads(id, jobs);
+                reply = added.map_err(|_| Refused::Unknown).and(reply);
+            }
             self.check_reply(&reply)?;
             self.happened(ClusterEvent::Answered(ticket, Some(reply)));
         }
@@ -93,6 +104,15 @@ impl Cluster {
         if is_idle {
             self.start_task(id);
         }
+        Ok(())
+    }
+
+    /// Reads the payloads of cold jobs. As the server does, leaves out a job that has none.
+    fn add_payloads(&self, id: NodeId, jobs: &mut Vec<ClaimedJob>) -> Result<(), StorageError> {
+        for job in jobs.iter_mut().filter(|job| job.absent.is_some()) {
+            self.nodes[&id].disk.job(job.id)?.iter().for_each(|stored| job.take_payload(stored));
+        }
+        jobs.retain(|job| job.absent.is_none());
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! The work of disks: writes of the log, one at a time while the next ones gather; the state database, behind the log;
 //! and snapshots. A disk error ends the process of its node.
 
+use raftdeck_keys::KeyValue;
 use raftdeck_raft::{Index, NodeId, SnapshotTask};
 use raftdeck_replica::{
     group::Input,
@@ -71,6 +72,32 @@ impl Cluster {
         up.replica.persisted(&changes);
         up.persisted = Index(changes.applied);
         self.handle(id, vec![Input::StatePersisted(Index(changes.applied))])
+    }
+
+    /// Reads the values of keys that the next entry of a node waits for.
+    pub(super) fn fetch_values(&mut self, id: NodeId) -> Result<(), Violation> {
+        let Some(node) = self.nodes.get_mut(&id).filter(|node| !node.is_installing) else { return Ok(()) };
+        let Some(up) = node.up.as_mut().filter(|up| !up.replica.awaited().is_empty()) else { return Ok(()) };
+        let places = up.replica.awaited().to_vec();
+        let values = node.disk.values(&places);
+        if values.as_ref().is_ok_and(|values| up.replica.take_awaited(&places, values)) {
+            return self.handle(id, Vec::new());
+        }
+        if let Err(error) = node.disk.lacks_value(values.err()) {
+            self.state_failed(id, &error);
+        }
+        Ok(())
+    }
+
+    /// Adds an absent value, as a node does for a client. Returns false if it cannot.
+    pub(crate) fn add_value(&self, id: NodeId, key: &mut KeyValue) -> bool {
+        let keys = self.replica(id).map(|replica| &replica.machine().service().keys);
+        let Some((place, change)) = keys.filter(|_| key.is_absent()).and_then(|keys| keys.stored_as(key)) else {
+            return !key.is_absent();
+        };
+        let stored = || self.nodes[&id].disk.values(&[place]).ok()?.pop().map(|(_, value)| value);
+        let value = if change.is_absent() { stored() } else { Some(change.value.clone()) };
+        value.map(|value| (key.value, key.absent_bytes) = (value, 0)).is_some()
     }
 
     /// The state database cannot be read or written. If it is corrupt, it is discarded, and with it the state of

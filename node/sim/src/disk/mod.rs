@@ -196,6 +196,18 @@ impl Disk {
         open.state.job(&open.state_conn, id)
     }
 
+    /// The values of keys at these places.
+    pub(crate) fn values(&self, places: &[u64]) -> Result<Vec<(u64, bytes::Bytes)>, StorageError> {
+        let changes = StateStore::key_changes(&self.open.as_ref().expect("the node is up").state_conn, places)?;
+        Ok(changes.into_iter().map(|(place, change)| (place, change.value)).collect())
+    }
+
+    /// See [`StateStore::lacks_value`].
+    pub(crate) fn lacks_value(&mut self, why: Option<StorageError>) -> Result<(), StorageError> {
+        let open = self.open.as_mut().expect("the node is up");
+        StateStore::lacks_value(&mut open.state_conn, &self.drive, why)
+    }
+
     /// Syncs the mark, if the node is up.
     pub(crate) fn sync_mark(&mut self) -> Result<(), StorageError> {
         self.open.as_ref().map_or(Ok(()), |open| open.log.mark().sync())
@@ -214,7 +226,7 @@ impl Disk {
         Ok(match task {
             SnapshotTask::Take { .. } => {
                 open.sealed = None;
-                snapshot::copy(&open.state_conn, files)?;
+                snapshot::copy(&open.state_conn, files, &|| ())?;
                 let sealed = open.sealed.insert(snapshot::seal(files, CHUNK_BYTES)?);
                 Some(Input::SnapshotTaken(Some((sealed.id.index, sealed.bytes, sealed.id.checksum))))
             }
@@ -277,7 +289,7 @@ impl Disk {
     /// The database of a backup, and its last entry.
     pub(crate) fn back_up(&self, group: GroupId, tail: Tail) -> Result<(Vec<u8>, u64), StorageError> {
         let (open, files) = (self.open.as_ref().expect("the node is up"), &self.drive);
-        backup::copy(&open.state_conn, files)?;
+        backup::copy(&open.state_conn, files, &|| ())?;
         backup::add_entries(files, &open.state, group, tail)?;
         let index = backup::seal(files)?.1.index;
         Ok((files.save().remove(BACKUP).expect("it was sealed"), index))

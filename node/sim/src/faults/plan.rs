@@ -239,8 +239,8 @@ impl Plan {
             round_us: if rng.random_bool(0.5) { rng.random_range(100..5_000) } else { 0 },
             bound: rng.random_bool(0.8),
             retention: match rng.random_range(0..3) {
-                0 => Retention::new(3, 1 << 20),
-                1 => Retention::new(rng.random_range(10..100), 1 << 20),
+                0 => Retention::new(3, 1 << 20).cold(),
+                1 => Retention::new(rng.random_range(10..100), 1 << 20).cold(),
                 _ => Retention::default(),
             },
             crash_truncating: if rng.random_bool(0.5) { rng.random_range(0.0..0.5) } else { 0.0 },

@@ -5,15 +5,18 @@
 //! # The laws
 //!
 //! - A child is released only after its parent has ended, and in a way that lets the child run.
+//! - A child gets the result of a completed parent. At rest, no result is kept that no job needs.
 //! - At rest, no child waits for a parent that has ended, every event has reached the job that waited for it, and all outboxes
 //!   are empty.
 //! - A call of a session of all groups gets one answer, whatever the leader has read for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use raftdeck_jobs::{
-    Ack, Acks, Cancel, Claim, Condition, Courier, HistoryKind, IfFailed, JobId, JobOption, JobState, Jobs, LockReading,
-    Lookup, NewJob, Op, Parcel, Parent, Relay, Reply, SessionCall, SessionId, Submit, SubmitChecked, SubmitWith, Trim,
+    ANY_HANDLER, Ack, Acks, Cancel, Claim, Condition, Courier, HistoryKind, IfFailed, JobId, JobOption, JobState, Jobs,
+    LockReading, Lookup, NewJob, Op, Parcel, Parent, Parents, Relay, Reply, Resume, RetryOutcome, SessionCall,
+    SessionId, Submit, SubmitChecked, SubmitWith, Trim,
 };
 use raftdeck_raft::{GroupId, Index, NodeId, Term};
 use raftdeck_replica::group::{Applied, Machine, Ticket};
@@ -66,7 +69,8 @@ enum Purpose {
     Other,
     /// The receiver of a parcel confirms that it leads.
     Read(NodeId, Delivery),
-    Arrival(Delivery),
+    /// With the watches that are received once more.
+    Arrival(Delivery, Option<Parcel>),
 }
 
 /// What happens after a delay.
@@ -86,10 +90,16 @@ pub(super) struct Across {
     parents: BTreeMap<JobId, Vec<Option<JobState>>>,
     /// The children that were last seen blocked.
     children: BTreeMap<JobId, (JobId, IfFailed)>,
+    /// The children that their parent has cancelled, and that may be retried.
+    cancelled: BTreeSet<JobId>,
     /// The jobs whose event was acknowledged.
     waiters: BTreeSet<JobId>,
     /// The time that each event has in its outbox.
     happened_ms: BTreeMap<String, u64>,
+    /// For each group, the time before which it may have deleted the jobs that finished.
+    trimmed_ms: BTreeMap<usize, u64>,
+    /// The log time at which a parent was submitted.
+    made_ms: BTreeMap<JobId, u64>,
     sessions: BTreeMap<usize, SessionCall>,
     answers: BTreeMap<(SessionId, u64), Applied>,
     /// Situations that were reached since the last call of [`Across::step`].
@@ -98,10 +108,37 @@ pub(super) struct Across {
 
 impl Across {
     pub(super) fn new(seed: u64) -> Across {
-        let (couriers, later, asked, parents, children, waiters, happened_ms, sessions, answers, reached) =
-            Default::default();
+        let (
+            couriers,
+            later,
+            asked,
+            parents,
+            children,
+            cancelled,
+            waiters,
+            happened_ms,
+            trimmed_ms,
+            sessions,
+            answers,
+            reached,
+        ) = Default::default();
         let rng = StdRng::seed_from_u64(seed ^ SALT);
-        Across { rng, couriers, later, asked, parents, children, waiters, happened_ms, sessions, answers, reached }
+        Across {
+            rng,
+            made_ms: BTreeMap::new(),
+            couriers,
+            later,
+            asked,
+            parents,
+            children,
+            cancelled,
+            waiters,
+            happened_ms,
+            trimmed_ms,
+            sessions,
+            answers,
+            reached,
+        }
     }
 
     /// Perhaps lets a client begin something.
@@ -117,14 +154,15 @@ impl Across {
             (3..10, Some(parent)) => return self.submit_child(groups, at, parent),
             (10..12, Some(job)) => (home, Op::Cancel(Cancel { job }), Purpose::Other),
             (12..14, _) => {
-                let (worker, own) = (PARENT.into(), vec![PARENT.into()]);
-                (
-                    home,
-                    Op::Claim(Claim { worker, queues: own.clone(), handlers: own, max_jobs: 1, lease_ms: 1_000 }),
-                    Purpose::Other,
-                )
+                let (at, handler, max_jobs) =
+                    if self.rng.random_bool(0.7) { (home, PARENT, 1) } else { (at, ANY_HANDLER, 8) };
+                let (worker, queues, handlers) = (PARENT.into(), vec![PARENT.into()], vec![handler.into()]);
+                (at, Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: 1_000 }), Purpose::Other)
             }
-            (14..16, Some(job)) => return self.retry(groups, job),
+            (14..16, Some(job)) => {
+                let child = self.cancelled.pop_last().filter(|_| self.rng.random_bool(0.5));
+                return self.retry(groups, child.unwrap_or(job));
+            }
             (16..18, _) => {
                 let event = JobOption::Event(format!("late-{}", self.rng.random::<u32>()).into());
                 (at, Op::SubmitWith(SubmitWith { jobs: vec![(job(CHILD), vec![event])] }), Purpose::Waiter)
@@ -134,11 +172,9 @@ impl Across {
             }
             (_, _) => {
                 let now_ms = leader(&groups[at]).map_or(0, |(_, machine)| machine.now_ms());
-                (
-                    at,
-                    Op::Trim(Trim { before_ms: now_ms.saturating_sub(self.rng.random_range(0..3_000)) }),
-                    Purpose::Other,
-                )
+                let before_ms = now_ms.saturating_sub(self.rng.random_range(0..3_000));
+                self.trimmed_ms.entry(at).and_modify(|known| *known = before_ms.max(*known)).or_insert(before_ms);
+                (at, Op::Trim(Trim { before_ms }), Purpose::Other)
             }
         };
         self.delay(groups, Later::Request(at, op, None, purpose));
@@ -156,16 +192,13 @@ impl Across {
             *call
         });
         // One attempt has read the parent. For the other, the parent's group did not answer.
-        let from = &groups[place(parent)];
-        let read = leader(from).and_then(|(node, machine)| {
-            completed(from, node, machine.service().jobs.look_up_parent(parent, machine.applied()))
-        });
-        // A leader that is behind would not have passed its read.
-        let read = read.map(|lookup| (parent, lookup.parent())).filter(|(_, read)| *read != Parent::Unknown);
-        let mut attempts = vec![BTreeMap::from_iter(read), BTreeMap::new()];
+        let read = read_parent(groups, parent);
+        let mut attempts = vec![Parents::from_iter(&read), Parents::default()];
         if call.is_none() {
             attempts.remove(self.rng.random_range(0..2));
         }
+        // A leader that cannot read a parent of its own group proposes nothing.
+        attempts.retain(|parents| place(parent) != at || !parents.states.is_empty());
         for parents in attempts {
             let op = Op::SubmitChecked(SubmitChecked { submit: submit.clone(), parents, lock });
             self.delay(groups, Later::Request(at, op, call, Purpose::Child { parent, if_failed, call }));
@@ -176,9 +209,16 @@ impl Across {
         let group = &groups[place(job)];
         let lookup = leader(group)
             .and_then(|(node, machine)| completed(group, node, machine.service().jobs.look_up(job, machine.applied())));
-        if let Some(lookup) = lookup {
-            self.delay(groups, Later::Request(place(job), lookup.retry(), None, Purpose::Retry(job)));
-        }
+        let op = match lookup.map(|lookup| lookup.retry_unless_blocked()) {
+            Some(Op::Requeue(requeue)) => {
+                let parents =
+                    Vec::from_iter(requeue.job.options.parents().filter_map(|parent| read_parent(groups, parent)));
+                Op::Resume(Resume { requeue, parents: Parents::from_iter(&parents), force: false })
+            }
+            Some(op) if self.parents.contains_key(&job) => op,
+            _ => return,
+        };
+        self.delay(groups, Later::Request(place(job), op, None, Purpose::Retry(job)));
     }
 
     fn delay(&mut self, groups: &[Cluster], later: Later) {
@@ -238,7 +278,7 @@ impl Across {
         let (ClusterEvent::Answered(ticket, _) | ClusterEvent::Steered(ticket, _)) = event else { return Ok(()) };
         match (self.asked.remove(&(at, *ticket)), event) {
             (Some(Purpose::Read(node, delivery)), ClusterEvent::Steered(_, Some(Ok(_)))) => {
-                self.receive(groups, node, delivery);
+                self.receive(groups, node, delivery.parcel.clone(), delivery);
             }
             (Some(purpose), ClusterEvent::Answered(_, Some(Ok(applied)))) => {
                 return self.answered(groups, at, purpose, applied);
@@ -248,16 +288,16 @@ impl Across {
         Ok(())
     }
 
-    fn receive(&mut self, groups: &[Cluster], node: NodeId, delivery: Delivery) {
+    fn receive(&mut self, groups: &[Cluster], node: NodeId, parcel: Parcel, delivery: Delivery) {
         let at = GroupId(delivery.to).position();
         let Some(machine) = groups[at].replica(node).map(|replica| replica.machine()) else { return };
-        let mut arrival = machine.service().jobs.arrival(delivery.parcel.clone(), machine.applied());
+        let mut arrival = machine.service().jobs.arrival(parcel, machine.applied());
         let lookups = arrival.lookups.drain(..).map(|lookup| completed(&groups[at], node, lookup)).collect();
         let Some(lookups) = lookups else { return };
         arrival.lookups = lookups;
         match arrival.op() {
-            Some(op) => self.delay(groups, Later::Request(at, op, None, Purpose::Arrival(delivery))),
-            None => self.confirm(groups, delivery),
+            (Some(op), again) => self.delay(groups, Later::Request(at, op, None, Purpose::Arrival(delivery, again))),
+            (None, _) => self.confirm(groups, delivery),
         }
     }
 
@@ -292,7 +332,11 @@ impl Across {
             return Err(Violation::TwoAnswers { what, one: first.index, other: applied.index });
         }
         match (purpose, &applied.reply) {
-            (Purpose::Parent, Reply::Submitted(Ok(made))) => _ = self.parents.entry(made[0].id).or_default(),
+            (Purpose::Parent, Reply::Submitted(Ok(made))) => {
+                self.parents.entry(made[0].id).or_default();
+                let parent = machines(&groups[at]).find_map(|jobs| jobs.job(made[0].id));
+                self.made_ms.extend(parent.map(|parent| (parent.id, parent.submitted_at_ms)));
+            }
             (Purpose::Child { parent, if_failed, .. }, Reply::Submitted(Ok(made))) => {
                 self.children.insert(made[0].id, (parent, if_failed));
             }
@@ -311,13 +355,31 @@ impl Across {
                 self.reached.push("retry-read-again");
                 self.retry(groups, job);
             }
-            (Purpose::Arrival(delivery), _) => self.confirm(groups, delivery),
+            (Purpose::Retry(_), Reply::Retried(Ok(RetryOutcome::Blocked))) => self.reached.push("retried-child-waits"),
+            (Purpose::Arrival(delivery, None), _) => self.confirm(groups, delivery),
+            (Purpose::Arrival(delivery, Some(again)), _) => {
+                if let Some((node, _)) = leader(&groups[at]).filter(|(_, machine)| machine.applied() >= applied.index.0)
+                {
+                    self.receive(groups, node, again, delivery);
+                }
+            }
             (_, Reply::SessionOpened { session }) => {
                 self.sessions.insert(at, SessionCall { session: *session, seq: 0 });
             }
             (_, Reply::Claimed(jobs)) if !jobs.is_empty() => {
+                for (child, parent) in jobs.iter().flat_map(|job| job.parents.iter().map(|parent| (job.id, parent))) {
+                    // A parent that was deleted before it was read has left at most its state.
+                    let made_ms = self.made_ms.get(&parent.id).copied().unwrap_or(0);
+                    let may_be_deleted = self.trimmed_ms.get(&place(parent.id)).is_some_and(|ms| made_ms <= *ms);
+                    let may_lack =
+                        parent.result.is_none() && (parent.state != Some(JobState::Completed) || may_be_deleted);
+                    if !may_lack && parent.result != Some(result_of(parent.id)) && !has_skipped(groups) {
+                        return Err(Violation::WrongResult { child, parent: parent.id });
+                    }
+                    self.reached.extend(parent.result.as_ref().map(|_| "result-of-parent"));
+                }
                 let acks =
-                    jobs.iter().map(|job| Ack { job: job.id, token: job.token, result: Default::default() }).collect();
+                    jobs.iter().map(|job| Ack { job: job.id, token: job.token, result: result_of(job.id) }).collect();
                 self.delay(groups, Later::Request(at, Op::Ack(Acks { acks }), None, Purpose::Other));
             }
             _ => {}
@@ -332,13 +394,14 @@ impl Across {
         let may_change = |ends: &[Option<JobState>]| went_back || !ends.contains(&Some(JobState::Completed));
         for (id, ends) in self.parents.iter_mut().filter(|(_, ends)| may_change(ends)) {
             for jobs in machines(&groups[place(*id)]) {
-                let history =
-                    jobs.job(*id).into_iter().flat_map(|job| &job.history).filter_map(|event| match event.what {
+                let history = jobs.job(*id).into_iter().flat_map(|job| job.history.clone()).filter_map(|event| {
+                    match event.what {
                         HistoryKind::Completed => Some(Some(JobState::Completed)),
                         HistoryKind::Cancelled => Some(Some(JobState::Cancelled)),
                         HistoryKind::Discarded => Some(Some(JobState::Discarded)),
                         _ => None,
-                    });
+                    }
+                });
                 let remembered = jobs.job(*id).is_none().then(|| match jobs.look_up(*id, 0).parent() {
                     Parent::Finished(state) => Some(Some(state)),
                     Parent::Deleted => Some(None),
@@ -358,6 +421,7 @@ impl Across {
                 continue;
             };
             self.children.remove(&id);
+            self.cancelled.extend(child.cancelled_by().map(|_| id));
             // An operator may have retried or cancelled it.
             let is_released = child.history.len() == 1 || child.history[1].what == HistoryKind::Unblocked;
             let allows = |end: &Option<JobState>| {
@@ -383,6 +447,12 @@ impl Across {
         for (id, jobs) in (1..groups.len()).filter_map(|at| Some((groups[at].group(), jobs_of(at)?))) {
             if !jobs.is_outbox_empty() {
                 return Err((id, "the outbox is not empty".into()));
+            }
+            if let Some(parent) = jobs
+                .kept_results()
+                .find(|parent| jobs.live().all(|job| job.options.parents().all(|own| own != *parent)))
+            {
+                return Err((id, format!("the result of job {parent} is kept for no job")));
             }
             for child in jobs.live().filter(|job| job.handler == CHILD && job.state == JobState::Blocked) {
                 let is_overdue = |condition: &Condition| match condition {
@@ -439,4 +509,17 @@ fn has_skipped(groups: &[Cluster]) -> bool {
 
 fn has_skipped_ids(jobs: &Jobs, group: u64) -> bool {
     jobs.look_up(JobId(job_id_offset(GroupId(group)) + SKIPPED), 0).parent() != Parent::Unknown
+}
+
+fn read_parent(groups: &[Cluster], parent: JobId) -> Option<Lookup> {
+    let from = &groups[place(parent)];
+    let (node, machine) = leader(from)?;
+    let read = completed(from, node, machine.service().jobs.look_up_parent(parent, machine.applied()));
+    // A leader that is behind would not have passed its read.
+    read.filter(|lookup| lookup.parent() != Parent::Unknown)
+}
+
+/// What a parent returns.
+fn result_of(parent: JobId) -> Bytes {
+    parent.to_string().into()
 }

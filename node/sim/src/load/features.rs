@@ -3,7 +3,10 @@
 //! It has a queue of its own, and chooses its requests by the state of the node that it asks. It checks that state against the
 //! laws in [`Features::check`]. The other clients settle the jobs that it claims.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroU64,
+};
 
 use raftdeck_jobs::{
     ChangeJob, ChangeSchedule, Claim, Condition, Heartbeat, HistoryKind, IfExists, IfFailed, Job, JobChange, JobId,
@@ -94,7 +97,7 @@ impl Features {
                     change: if rng.random_bool(0.3) { JobChange::Terminate } else { usual },
                 })
             }
-            (1..9, parent) => Op::SubmitWith(submit(parent, rng)),
+            (1..9, parent) => Op::SubmitWith(submit(parent.as_deref(), rng)),
             // The worker before may be quiet by now.
             (9..12, _) => claim(format!("w{}", self.worker.saturating_sub(rng.random_range(0..2))).into()),
             (12, _) => return (claim(worker), Some(USERS[0])),
@@ -130,7 +133,11 @@ impl Features {
     fn draw_for_schedule(&mut self, jobs: &Jobs, rng: &mut StdRng) -> Op {
         let name = self.schedule_name();
         let change = match jobs.schedule(&name) {
-            None => return Op::SetSchedule(each_second(&name)),
+            None => {
+                let mut set = each_second(&name);
+                set.schedule.extras.every_s = NonZeroU64::new(rng.random_range(0..2));
+                return set.into();
+            }
             Some((_, state)) if state.paused.is_none() || rng.random_bool(0.5) => {
                 ScheduleChange::Pause { note: String::new() }
             }
@@ -183,7 +190,8 @@ impl Features {
     fn check(&self, machine: &Machine) -> Result<(), (&'static str, JobId)> {
         let (jobs, schedule) = (&machine.service().jobs, self.schedule_name());
         let (mut running, mut keys, mut labelled, mut unique) = (0, BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        for job in jobs.live() {
+        let live = Vec::from_iter(jobs.live());
+        for job in &live {
             let law = |law, holds: bool| if holds { Ok(()) } else { Err((law, job.id)) };
             let last = |what| job.history.iter().rfind(|event| event.what == what).map(|event| event.index);
             // An operator's retry overrides what a job waits for.
@@ -204,7 +212,7 @@ impl Features {
             let is_first = |parent: &Job| {
                 parent.history_dropped == 0 && parent.history.iter().all(|event| event.what != HistoryKind::Retried)
             };
-            let must_wait = parent.is_some_and(|parent| !parent.state.is_final() && is_first(parent));
+            let must_wait = parent.is_some_and(|parent| !parent.state.is_final() && is_first(&parent));
             law("a job waits for its parent", !must_wait || is_retried || job.state == JobState::Blocked)?;
             for option in job.options.iter() {
                 match (option, &job.lease) {

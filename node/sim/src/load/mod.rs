@@ -161,7 +161,7 @@ impl Workload {
                 lease_ms: rng.random_range(1_000..LEASE_MS_MAX),
             }),
             (6..9, Some((job, token))) => {
-                Op::Ack(Acks { acks: vec![Ack { job, token, result: token.0.to_string().into() }] })
+                Op::Ack(Acks { acks: vec![Ack { job, token, result: job.to_string().into() }] })
             }
             (9, Some((job, token))) => {
                 Op::Heartbeat(Heartbeat { leases: vec![Lease { job, token }], lease_ms: LEASE_MS_MAX })
@@ -345,12 +345,12 @@ impl Workload {
     pub(crate) fn done_once(node: NodeId, machine: &Machine) -> Result<(), Violation> {
         let mut made = BTreeMap::new();
         for job in machine.service().jobs.live().filter(|job| job.handler == ONLY_CALLED) {
-            *made.entry(job.payload.clone()).or_insert(0) += 1;
+            made.entry(job.payload_digest).or_insert((job.id, 0)).1 += 1;
         }
-        match made.into_iter().find(|(_, times)| *times > 1) {
+        match made.into_values().find(|(_, times)| *times > 1) {
             None => Ok(()),
-            Some((what, times)) => {
-                let what = format!("call {}", String::from_utf8_lossy(&what));
+            Some((job, times)) => {
+                let what = format!("the call of job {job}");
                 Err(Violation::DoneTwice { what, times, node })
             }
         }

@@ -244,6 +244,7 @@ pub(crate) fn each_second(name: &str) -> SetSchedule {
         jitter_ms: 0,
         start_ms: None,
         end_ms: None,
+        extras: Default::default(),
     };
     SetSchedule { name: name.into(), schedule: Box::new(schedule), replace: false }
 }
@@ -265,6 +266,9 @@ mod tests {
         let (id, token, timeout_ms, steps, needs) = (JobId(1), LeaseToken(9), None, BTreeMap::new(), Vec::new());
         let (attempt, max_attempts, deadline_ms) = (1, 1, 0);
         let job = [ClaimedJob {
+            absent: None,
+            scheduled: None,
+            parents: Vec::new(),
             id,
             token,
             attempt,

@@ -99,7 +99,7 @@ impl Lasting {
     fn has_ended(&self, machine: &Machine) -> bool {
         let state = machine.service();
         let attempt_has = |job: &JobId, token: &LeaseToken, what| {
-            let history = state.jobs.job(*job).into_iter().flat_map(|job| &job.history);
+            let history = state.jobs.job(*job).into_iter().flat_map(|job| job.history.clone());
             let later =
                 history.skip_while(|event| (event.what, event.index) != (HistoryKind::Claimed, token.0)).skip(1);
             later.take_while(|event| event.what != HistoryKind::Claimed).any(|event| event.what == what)

@@ -116,8 +116,8 @@ impl Backup {
 
     async fn copy(&self) -> Result<(), Status> {
         let files = Arc::clone(&self.state_db.files);
-        let copied = self.state_db.thread.call(move |conn| backup::copy(conn, &*files)).await;
-        copied.map_err(|error| failed(&error.into()))
+        let copied = self.state_db.thread.copy(move |conn, between| backup::copy(conn, &*files, between)).await;
+        copied.map_err(|error| failed(&error))
     }
 
     /// The log is read first: the state database only advances, so there is no gap between the two.

@@ -1,7 +1,6 @@
 //! The Auth service: users and roles. The rules are in `raftdeck_keys::Auth`.
 
-use std::sync::atomic::Ordering;
-
+use raftdeck_host::clock::wall_ms;
 use raftdeck_keys::{Access, Auth, AuthChange, Op, Refusal, Span};
 use raftdeck_shared::etcd::etcdserverpb::{self as pb, auth_server, permission::Type};
 use tonic::{Request, Response, Status};
@@ -62,7 +61,7 @@ impl auth_server::Auth for Store {
     }
 
     async fn auth_status(&self, request: Request<pb::AuthRequest>) -> Answer<pb::AuthStatusResponse> {
-        let Auth { is_enabled: enabled, revision: auth_revision, .. } = self.read(&request, |_, _| true).await?;
+        let Auth { is_enabled: enabled, revision: auth_revision, .. } = self.read(&request, |_, _| false).await?;
         Ok(Response::new(pb::AuthStatusResponse { header: self.header(self.revision()), enabled, auth_revision }))
     }
 
@@ -74,10 +73,7 @@ impl auth_server::Auth for Store {
             return Err(refused(Refusal::AuthNotEnabled));
         }
         let stored = group.key_auth().users.get(&name).and_then(|user| user.password);
-        let token = self.logins.log_in(&name, password, stored).await?;
-        let counts = &self.context.observer.counts;
-        let count = if token.is_some() { &counts.logins } else { &counts.failed_logins };
-        count.fetch_add(1, Ordering::Relaxed);
+        let token = self.logins.log_in(&name, password, stored, wall_ms).await?;
         let token = token.ok_or_else(|| refused(Refusal::WrongPassword))?;
         Ok(Response::new(pb::AuthenticateResponse { header: self.header(self.revision()), token }))
     }
@@ -86,7 +82,11 @@ impl auth_server::Auth for Store {
         self.enter_as_root(&request).await?; // Hashing is expensive.
         let pb::AuthUserAddRequest { password, options, .. } = request.get_ref();
         let has_password = !password.is_empty() && !options.is_some_and(|options| options.no_password);
-        let password = if has_password { Some(self.logins.hash(password.clone()).await?) } else { None };
+        let password = if has_password {
+            Some(self.logins.hash(password.clone(), self.is_upgraded().await?).await?)
+        } else {
+            None
+        };
         self.change(request, |add| AuthChange::AddUser { user: add.name, password }).await
     }
 
@@ -111,7 +111,7 @@ impl auth_server::Auth for Store {
         if request.get_ref().password.is_empty() {
             return Err(Status::invalid_argument("expected a password, got an empty one"));
         }
-        let password = self.logins.hash(request.get_ref().password.clone()).await?;
+        let password = self.logins.hash(request.get_ref().password.clone(), self.is_upgraded().await?).await?;
         self.change(request, |user| AuthChange::SetPassword { user: user.name, password }).await
     }
 
@@ -159,6 +159,10 @@ impl auth_server::Auth for Store {
             Type::Readwrite => Access::ReadWrite,
         };
         let span = Span { key: permission.key, end: permission.range_end };
+        if span.key.is_empty() || !span.contains(&span.key) {
+            self.enter_as_root(&request).await?;
+            return Err(refused(Refusal::RootIsNeeded)); // etcd has one error for both.
+        }
         self.change(request, |grant| AuthChange::GrantPermission { role: grant.name, span, access }).await
     }
 

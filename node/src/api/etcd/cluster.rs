@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use super::{
-    VERSION, bolt,
+    VERSION,
     errors::{refused, stopped, timed_out},
     reader, snapshot,
     store::Store,
@@ -44,7 +44,7 @@ impl Store {
         loop {
             let (now, compacted) = self.query(|keys| (keys.revision(), keys.compacted())).await?;
             let as_of = if revision == 0 { now } else { revision };
-            match reader::hash(self.handle(), as_of).await.map_err(|_| stopped())? {
+            match reader::hash(self.handle(), as_of).await? {
                 Err(Refusal::Compacted) if revision == 0 => {} // The compaction came between two pieces.
                 hash => return Ok((now, u32::try_from(hash.map_err(refused)? >> 32).unwrap_or(0), compacted)),
             }
@@ -81,7 +81,11 @@ fn alarm_type(kind: AlarmKind) -> AlarmType {
 
 #[tonic::async_trait]
 impl Cluster for Store {
-    async fn member_list(&self, _: Request<pb::MemberListRequest>) -> Result<Response<pb::MemberListResponse>, Status> {
+    async fn member_list(
+        &self,
+        request: Request<pb::MemberListRequest>,
+    ) -> Result<Response<pb::MemberListResponse>, Status> {
+        self.admit(&request).await?;
         let header = self.header(self.revision());
         Ok(Response::new(pb::MemberListResponse { header, members: self.members() }))
     }
@@ -117,10 +121,12 @@ impl Maintenance for Store {
         chunks.map(Response::new)
     }
 
-    async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+    async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+        self.admit(&request).await?;
         let query = |replica: &Replica, _| {
             let (raft, machine) = (replica.raft(), replica.machine());
-            let bytes = i64::try_from(machine.service().keys.bytes() + bolt::EMPTY_BYTES as u64).unwrap_or(i64::MAX);
+            let bytes = i64::try_from(machine.service().keys.bytes() + raftdeck_etcd_snapshot::EMPTY_BYTES as u64)
+                .unwrap_or(i64::MAX);
             pb::StatusResponse {
                 version: VERSION.to_owned(),
                 db_size: bytes,
@@ -138,7 +144,11 @@ impl Maintenance for Store {
         Ok(Response::new(pb::StatusResponse { header: self.header(self.revision()), ..status }))
     }
 
-    async fn defragment(&self, _: Request<pb::DefragmentRequest>) -> Result<Response<pb::DefragmentResponse>, Status> {
+    async fn defragment(
+        &self,
+        request: Request<pb::DefragmentRequest>,
+    ) -> Result<Response<pb::DefragmentResponse>, Status> {
+        self.enter_as_root(&request).await?;
         Ok(Response::new(pb::DefragmentResponse { header: None })) // etcd sends none either.
     }
 

@@ -1,10 +1,11 @@
 //! Compacts the history of the keys, says in the log when the store is full, and turns pieces on. Only the leader does.
 
-use std::time::Duration;
+use std::{collections::VecDeque, time::Duration};
 
-use raftdeck_keys::{Keys, Op, Sender, limits::ALMOST_FULL_BYTES};
+use raftdeck_keys::{Keys, Op, Sender};
 use raftdeck_replica::group::MemoryUse;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use raftdeck_shared::cluster::KeySettings;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tracing::{info, warn};
 
 use super::{leader::execute, store::Store};
@@ -44,18 +45,21 @@ pub(super) async fn turn_pieces_on(store: Store) {
 
 /// Ends with the node.
 pub(super) async fn run(store: Store) {
-    let keep = store.context.cluster.keys.keep_changes;
+    let settings = store.context.cluster.keys;
+    let mut ages = Ages { keep_for: Duration::from_secs(settings.keep_for_s.into()), seen: VecDeque::new() };
     let mut clock = interval(LOOKED_AT_EVERY);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_full = false;
     loop {
-        clock.tick().await;
+        let now = clock.tick().await.max(Instant::now());
+        let aged = ages.note(now, store.revision());
         if !store.leads() {
             continue;
         }
         let Ok(full) = store.full().await else { return };
-        let query =
-            store.handle().query(move |replica, _| due(&replica.machine().service().keys, keep, replica.memory_use()));
+        let query = store
+            .handle()
+            .query(move |replica, _| due(&replica.machine().service().keys, &settings, aged, replica.memory_use()));
         let Ok(revision) = query.await else { return };
         if let Some(revision) = revision
             && as_node(&store).run(Op::Compact { revision }).await.is_ok()
@@ -71,14 +75,44 @@ pub(super) async fn run(store: Store) {
     }
 }
 
-/// Returns the revision to compact at, if the history is twice as long as it is to be, or the store is almost full.
-fn due(keys: &Keys, keep: u64, memory: MemoryUse) -> Option<i64> {
+/// The revisions that this node has had, at every twentieth of the time for which changes are kept.
+struct Ages {
+    keep_for: Duration,
+    seen: VecDeque<(Instant, i64)>,
+}
+
+impl Ages {
+    /// Returns the newest revision that is old enough, if changes are kept for a time.
+    fn note(&mut self, now: Instant, revision: i64) -> Option<i64> {
+        if self.keep_for.is_zero() {
+            return None;
+        }
+        if self.seen.back().is_none_or(|(at, _)| now - *at >= self.keep_for / 20) {
+            self.seen.push_back((now, revision));
+        }
+        let old = self.seen.iter().take_while(|(at, _)| now - *at >= self.keep_for).count();
+        self.seen.drain(..old.checked_sub(1)?);
+        Some(self.seen[0].1)
+    }
+}
+
+/// Returns the revision to compact at: if the history is older, or twice as long, as it is to be, or the store is almost full.
+fn due(keys: &Keys, settings: &KeySettings, aged: Option<i64>, memory: MemoryUse) -> Option<i64> {
+    let aged = aged.filter(|revision| *revision > keys.compacted().max(1));
+    let keep = if settings.keep_for_s > 0 { u64::MAX } else { settings.keep_changes };
+    aged.max(due_by_count(keys, keep, settings.store_bytes(), memory))
+}
+
+fn due_by_count(keys: &Keys, keep: u64, bytes_max: u64, memory: MemoryUse) -> Option<i64> {
     let old_changes = (keys.change_count() - keys.len()) as u64;
     // A short history stays, however much memory the jobs take.
-    let is_tight = |percent| memory.reaches_percent(percent) && keys.bytes() >= memory.limit / 32;
+    let is_tight = |percent| {
+        memory.reaches_percent(percent) && keys.memory_bytes() >= memory.limit / 32
+            || keys.bytes() >= bytes_max / 100 * percent
+    };
     let keep = match () {
         () if is_tight(100) => 1,
-        () if is_tight(75) || keys.bytes() >= ALMOST_FULL_BYTES => keep.min(old_changes / 2).max(1),
+        () if is_tight(75) => keep.min(old_changes / 2).max(1),
         () => keep,
     };
     keys.revision_before(keep).filter(|revision| old_changes / 2 >= keep && *revision > keys.compacted())

@@ -18,7 +18,7 @@ const BUFFER_BYTES: u64 = 16 << 20;
 const CHANGES_MAX: usize = 1_000;
 
 /// Most watches of this node.
-const WATCHES_MAX: usize = 100_000;
+const WATCHES_MAX: usize = 1_000_000;
 
 /// After waking many watches, the feed pauses for about as long as their responses take. The next changes then share a response,
 /// and the writers of a much-watched key do not wait for its watchers.

@@ -3,12 +3,15 @@
 //! A request becomes the same call that a gRPC client would make, and passes the same checks. Messages are converted by their
 //! descriptors, so there is nothing to write for a new call but its path.
 
-use std::{convert::Infallible, sync::LazyLock};
+use std::{
+    convert::Infallible,
+    sync::{Arc, LazyLock},
+};
 
 use axum::{
     Router,
     body::{Body, Bytes, to_bytes},
-    extract::{Path, State},
+    extract::{Path, RawQuery, State},
     http::{Request as HttpRequest, StatusCode, header::CONTENT_TYPE, uri::PathAndQuery},
     response::{IntoResponse, Response},
     routing::{get, post},
@@ -18,8 +21,9 @@ use prost::{Message as _, bytes::Buf as _};
 use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
+use raftdeck_keys::AlarmKind;
 use raftdeck_shared::wire::DESCRIPTORS;
-use serde_json::{Value, json};
+use serde_json::{Value, json, value::RawValue};
 use tokio::task::spawn_blocking;
 use tonic::{
     Code, Request, Status, Streaming,
@@ -35,13 +39,13 @@ use crate::{
 };
 
 /// Most bytes of a request: values are a third longer in JSON.
-const BODY_BYTES_MAX: usize = 4 << 20;
+const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// A larger reply is converted to JSON on another thread, so that it does not delay heartbeats.
+/// Most messages in the body of a stream: all are decoded at once.
+const JSON_MESSAGES_MAX: usize = 10_000;
+
+/// A larger request or reply is converted on another thread, so that it does not delay heartbeats.
 const INLINE_BYTES_MAX: usize = 64 << 10;
-
-/// Most messages in a request to a stream. The parser scans the body again after each.
-const MESSAGES_MAX: usize = 32;
 
 /// The calls, by their path behind `/v3/`.
 const CALLS: &[(&str, &str, &str)] = &[
@@ -103,27 +107,39 @@ struct Gateway {
 }
 
 /// Adds the paths of the gateway to those of the services that it calls.
-pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Routes {
-    let gateway = Gateway { grpc: grpc.clone(), store };
+pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Router {
+    let (feed, gateway) = (Arc::clone(&store.feed), Gateway { grpc: grpc.clone(), store });
     let paths = Router::new()
         .route("/v3/{*call}", post(call))
+        .route("/v3beta/{*call}", post(call))
         .route("/version", get(async || json_body(&json!({ "etcdserver": VERSION, "etcdcluster": "3.5.0" }))))
         .route("/health", get(health))
         .route("/readyz", get(health))
-        .route("/metrics", get(move || async move { metrics::answer(&source, "/metrics").await }))
+        .route(
+            "/metrics",
+            get(move || async move { metrics::answer(&source, "/metrics", Some(feed.watched(0).1)).await }),
+        )
         .route("/livez", get(async || "ok"))
         .with_state(gateway);
-    grpc.into_axum_router().merge(paths).into()
+    grpc.into_axum_router().merge(paths)
 }
 
-/// Whether the node knows a leader, and there is no alarm.
-async fn health(State(gateway): State<Gateway>) -> Response {
-    let has_leader = gateway.store.handle().replica_state().borrow().leader.is_some();
-    let is_healthy = has_leader
-        && gateway.store.query(|keys| keys.alarms().next().is_none()).await.is_ok_and(|is| is)
-        && matches!(gateway.store.full().await, Ok(None));
-    let code = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (code, json_body(&json!({ "health": is_healthy.to_string() }))).into_response()
+/// Whether the node knows a leader, unless the query has `serializable=true`, and there is no alarm but those that it names with `exclude`.
+async fn health(State(Gateway { store, .. }): State<Gateway>, RawQuery(query): RawQuery) -> Response {
+    let has = |pair: &str| query.iter().flat_map(|query| query.split('&')).any(|given| given == pair);
+    let (alarms, full) =
+        (store.query(|keys| Vec::from_iter(keys.alarms().map(|alarm| alarm.kind))).await, store.full().await);
+    let reason = match alarms.ok().zip(full.ok()) {
+        None => "STOPPING",
+        Some((alarms, full)) if (full.is_some() || alarms.contains(&AlarmKind::NoSpace)) && !has("exclude=NOSPACE") => {
+            "ALARM NOSPACE"
+        }
+        Some((alarms, _)) if alarms.contains(&AlarmKind::Corrupt) && !has("exclude=CORRUPT") => "ALARM CORRUPT",
+        Some(_) if !store.has_leader() && !has("serializable=true") => "RAFT NO LEADER",
+        Some(_) => "",
+    };
+    let code = if reason.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (code, json_body(&json!({ "health": reason.is_empty().to_string(), "reason": reason }))).into_response()
 }
 
 fn json_body(value: &Value) -> impl IntoResponse + use<> {
@@ -158,14 +174,20 @@ impl Gateway {
         let method = found.and_then(|(_, service, method)| {
             POOL.get_service_by_name(service)?.methods().find(|known| known.name() == *method)
         });
-        let method = method.ok_or_else(|| Status::unimplemented(format!("there is no call /v3/{path}")))?;
+        let method = method.ok_or_else(|| Status::not_found(format!("there is no call /v3/{path:.200}")))?;
         let rpc = format!("/{}/{}", method.parent_service().full_name(), method.name());
         let caller = request.extensions().get::<Caller>().cloned();
         let caller = caller.ok_or_else(|| Status::unauthenticated("the caller is unknown"))?;
         caller.check(&rpc)?;
         let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
         let body = body.map_err(|_| Status::invalid_argument("etcdserver: request is too large"))?;
-        let mut call = Request::new(stream::iter(read(&method, &body)?));
+        let (is_large, own) = (body.len() > INLINE_BYTES_MAX, method.clone());
+        let read = move || read(&own, &body);
+        let mut call = Request::new(stream::iter(if is_large {
+            spawn_blocking(read).await.map_err(|_| stopped())?
+        } else {
+            read()
+        }?));
         call.extensions_mut().insert(caller);
         let mut grpc = Grpc::new(self.grpc.clone()).max_decoding_message_size(usize::MAX);
         let Ok(()) = grpc.ready().await;
@@ -182,17 +204,22 @@ impl Gateway {
 
 /// The messages of a request: one, or several for a stream.
 fn read(method: &MethodDescriptor, body: &[u8]) -> Result<Vec<DynamicMessage>, Status> {
-    let mut messages = Vec::new();
-    let mut rest = serde_json::Deserializer::from_slice(if body.is_empty() { b"{}" } else { body });
+    let all = serde_json::Deserializer::from_slice(if body.trim_ascii().is_empty() { b"{}" } else { body })
+        .into_iter::<&RawValue>();
     let options = DeserializeOptions::new().deny_unknown_fields(false);
-    while messages.len() < MESSAGES_MAX {
-        let message = DynamicMessage::deserialize_with_options(method.input(), &mut rest, &options);
-        messages.push(message.map_err(|error| Status::invalid_argument(error.to_string()))?);
-        if !method.is_client_streaming() || rest.end().is_ok() {
-            return Ok(messages);
+    let messages = all.take(if method.is_client_streaming() { JSON_MESSAGES_MAX + 1 } else { 1 }).map(|json| {
+        DynamicMessage::deserialize_with_options(
+            method.input(),
+            &mut serde_json::Deserializer::from_str(json?.get()),
+            &options,
+        )
+    });
+    match messages.collect::<Result<Vec<_>, _>>().map_err(|error| Status::invalid_argument(error.to_string()))? {
+        messages if messages.len() > JSON_MESSAGES_MAX => {
+            Err(Status::invalid_argument(format!("a body may have at most {JSON_MESSAGES_MAX} messages")))
         }
+        messages => Ok(messages),
     }
-    Err(Status::invalid_argument(format!("expected at most {MESSAGES_MAX} messages in a request")))
 }
 
 /// One reply a line, as long as there are more.

@@ -1,24 +1,101 @@
 //! Keys: reads, writes and transactions.
 
-use raftdeck_keys::{Action, Op};
+use prost::Message as _;
+use raftdeck_keys::{Action, Done, Op, Outcome, Outline, Range, Scan};
 use raftdeck_shared::etcd::etcdserverpb::{self as pb, kv_server::Kv, response_op::Response as Reply};
-use tonic::{Request, Response, Status};
+use tokio::{task::spawn_blocking, time::timeout};
+use tonic::{Code, Request, Response, Status};
 
 use super::{
-    bulky::{respond, weight},
-    convert::{delete, done, put, range, response, txn},
+    bulky::{INLINE_KEYS_MAX, respond, weight},
+    convert::{delete, done, is_serializable, put, range, response, txn},
+    errors::{is_too_costly, reply_too_large, stopped, timed_out},
     store::Store,
 };
+use crate::api::call::CHANGE_MAX;
 
 impl Store {
     /// Executes an action. The response is of the same kind as the action.
     async fn act(&self, action: Action) -> Result<Reply, Status> {
-        self.respond(self.run(Op::Do(action)).await?)
+        if action.has_many_parts() && !action.only_reads() {
+            return Box::pin(self.act_large(action)).await;
+        }
+        match self.run(Op::Do(action.clone())).await {
+            Err(costly) if is_too_costly(&costly) => {
+                let large = Box::pin(self.act_large(action)).await;
+                // A member is older.
+                large.map_err(|status| if status.code() == Code::Unimplemented { costly } else { status })
+            }
+            reply => self.respond(reply?).await,
+        }
     }
 
-    fn respond(&self, reply: raftdeck_keys::Reply) -> Result<Reply, Status> {
-        let header = self.header(reply.revision);
-        Ok(response(done(reply)?, header))
+    /// Executes a change whose reply does not fit into the log, and reads that reply from the history.
+    async fn act_large(&self, action: Action) -> Result<Reply, Status> {
+        let reply = self.run(Op::Large(action.clone())).await?;
+        let (revision, mut own) = (reply.revision, self.handle().revision());
+        let outline = Outline { action, done: done(reply)?, revision };
+        // The change is done. No error may say that it was refused.
+        timeout(self.context.limit(CHANGE_MAX), own.wait_for(|own| *own >= revision))
+            .await
+            .map(drop)
+            .map_err(|_| timed_out())?;
+        let (mut found, mut keys, mut bytes) = (Vec::new(), 0, 0);
+        for range in outline.reads() {
+            let read = self.read_here(Op::Do(Action::Range(range))).await.and_then(done);
+            let Ok(Done::Range(part)) = read else { return Err(timed_out()) };
+            keys += part.keys.len();
+            if keys > self.reply_keys_max() {
+                return Err(self.too_many_keys());
+            }
+            bytes += part.keys.iter().map(|key| key.value.len()).sum::<usize>();
+            if bytes > self.reply_bytes_max() {
+                return Err(reply_too_large(bytes, self.reply_bytes_max()));
+            }
+            found.push(part);
+        }
+        let whole = spawn_blocking(move || outline.complete(found)).await.map_err(|_| stopped())?;
+        self.respond(raftdeck_keys::Reply { revision, outcome: Ok(Outcome::Done(whole)) }).await
+    }
+
+    /// Reads a range on this node. If it continues a page, the keys beyond its limit are not counted again.
+    async fn read_range(&self, range: Range) -> Result<Reply, Status> {
+        let op = || Op::Do(Action::Range(range.clone()));
+        let mut known = None;
+        if let Some(rest) = self.pages.take(&range).filter(|rest| range.revision_or(self.revision()) == rest.revision) {
+            let mut reply = self.scan(op(), Scan::of_page).await?;
+            if let Ok(Outcome::Done(Done::Range(found))) = &mut reply.outcome
+                && range.revision_or(reply.revision) == rest.revision
+            {
+                found.count = rest.count;
+                known = Some(reply);
+            }
+        }
+        let reply = match known {
+            Some(reply) => reply,
+            None => self.read_here(op()).await?,
+        };
+        if let Ok(Outcome::Done(Done::Range(found))) = &reply.outcome {
+            self.pages.note(&range, found, reply.revision);
+        }
+        self.respond(reply).await
+    }
+
+    async fn respond(&self, reply: raftdeck_keys::Reply) -> Result<Reply, Status> {
+        let (header, done) = (self.header(reply.revision).unwrap_or_default(), done(reply)?);
+        let is_large = done.key_count() > INLINE_KEYS_MAX;
+        let bytes_max = self.reply_bytes_max();
+        let convert = move || {
+            let reply = response(done, header);
+            let bytes = match &reply {
+                Reply::ResponseRange(range) => range.encoded_len(),
+                Reply::ResponsePut(put) => put.encoded_len(),
+                Reply::ResponseDeleteRange(delete) => delete.encoded_len(),
+                Reply::ResponseTxn(txn) => txn.encoded_len(),
+            };
+            if bytes > bytes_max { Err(reply_too_large(bytes, bytes_max)) } else { Ok(reply) }
+        };
+        if is_large { spawn_blocking(convert).await.map_err(|_| stopped())? } else { convert() }
     }
 }
 
@@ -41,9 +118,12 @@ impl Kv for Store {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
         let store = self.enter(&request).await?;
         let request = request.into_inner();
-        let is_local = request.serializable;
-        let action = Action::Range(range(request)?);
-        match if is_local { store.respond(store.read_here(Op::Do(action)).await?)? } else { store.act(action).await? } {
+        let (is_local, revision) = (request.serializable, request.revision.max(0));
+        let range = Range { revision, ..range(request)? };
+        if !is_local {
+            store.catch_up().await?;
+        }
+        match store.read_range(range).await? {
             Reply::ResponseRange(response) => Ok(respond(weight(&response.kvs), response)),
             _ => Err(mismatch()),
         }
@@ -70,7 +150,17 @@ impl Kv for Store {
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let store = self.enter(&request).await?;
-        match store.act(Action::Txn(txn(request.into_inner())?)).await? {
+        let (is_local, mut txn) = (is_serializable(request.get_ref()), txn(request.into_inner())?);
+        // An older member would apply such a read differently.
+        if !txn.revisions_below_0().is_empty() && !store.is_upgraded().await? {
+            txn.revisions_below_0().into_iter().for_each(|revision| *revision = 0);
+        }
+        let action = Action::Txn(txn);
+        match if is_local {
+            store.respond(store.read_here(Op::Do(action)).await?).await?
+        } else {
+            store.act(action).await?
+        } {
             Reply::ResponseTxn(response) => Ok(respond(weight_of_txn(&response), response)),
             _ => Err(mismatch()),
         }

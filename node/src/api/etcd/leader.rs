@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use raftdeck_jobs::{SessionCall, SessionRefusal};
-use raftdeck_keys::{Op, Refusal, Reply};
+use raftdeck_keys::{Op, Refusal, Reply, Scan};
 use raftdeck_replica::group::{self, Refused};
 use tokio::{sync::MutexGuard, task::yield_now, time::timeout};
 
-use super::reader;
+use super::{reader, values};
 use crate::handle::{Control, Handle, Proposal, RequestError};
 
 /// After this time an operation is proposed although another is in flight. Only the log can say that it was not done: it may be a
@@ -35,12 +35,14 @@ pub(crate) async fn execute(
 ) -> Result<Result<Reply, SessionRefusal>, RequestError> {
     if op.only_reads() {
         handle.control(Control::Read).await?;
-        return reader::read(handle, op).await.map(Ok);
+        // Nodes read ranges themselves, and forward only reads of leases.
+        let reply = reader::read(handle, Scan::new(op), usize::MAX).await.ok().flatten();
+        return with_values(handle, reply.ok_or(RequestError::Stopping)?).await.map(Ok);
     }
     let must_wait = op.waits_for_others() && handle.replica_state().borrow().keys_in_flight.is_some();
     let _turn = if must_wait { Box::pin(timeout(TURN_WITHIN, take_turn(handle, &op))).await.ok() } else { None };
     match handle.request(Proposal { session, ..Proposal::of(op) }).await.map(|applied| applied.reply) {
-        Ok(group::Reply::Keys(reply)) => Ok(Ok(*reply)),
+        Ok(group::Reply::Keys(reply)) => with_values(handle, *reply).await.map(Ok),
         Ok(group::Reply::Jobs(raftdeck_jobs::Reply::SessionRefused(refusal))) => Ok(Err(refusal)),
         Ok(reply) => panic!("not the reply to an operation on keys: {reply:?}"),
         // The limit is in the log of this node, see `etcd::compaction`. Clients know the error by its text.
@@ -48,5 +50,13 @@ pub(crate) async fn execute(
             Ok(Ok(Reply { revision: 0, outcome: Err(Refusal::NoSpace) }))
         }
         Err(error) => Err(error),
+    }
+}
+
+/// The operation is done. So if a value cannot be read, no error may say that it was refused.
+async fn with_values(handle: &Handle, mut reply: Reply) -> Result<Reply, RequestError> {
+    match values::complete_reply(handle, &mut reply).await {
+        Ok(true) => Ok(reply),
+        Ok(false) | Err(_) => Err(Refused::Unknown.into()),
     }
 }

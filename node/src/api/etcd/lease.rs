@@ -1,15 +1,19 @@
 //! Leases.
 
-use futures_util::{StreamExt as _, stream::BoxStream};
+use futures_util::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
 use raftdeck_host::clock::wall_ms;
-use raftdeck_keys::{LeaseId, Op, Outcome};
+use raftdeck_keys::{LeaseId, Op, Outcome, Reply};
 use raftdeck_shared::etcd::etcdserverpb::{self as pb, lease_server::Lease};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{bulky::respond, convert::unexpected, store::Store};
 
-/// Most renewals of a stream that wait for the leader at the same time.
-const RENEWALS_MAX: usize = 256;
+/// Most renewals of a stream in one operation, and most such operations that wait for the leader at the same time.
+const RENEWALS_MAX: usize = 1024;
+const OPERATIONS_MAX: usize = 8;
 
 impl Store {
     /// Grants a lease. One that is shorter than an election would end whenever a leader fails.
@@ -26,6 +30,32 @@ impl Store {
         let reply = self.run(Op::Renew { lease: LeaseId(lease) }).await?;
         let Ok(Outcome::Renewed { ttl_s }) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
         Ok(pb::LeaseKeepAliveResponse { header: self.header(reply.revision), id: lease, ttl: ttl_s })
+    }
+
+    /// Renews the leases that a stream has asked for at the same time. Returns a response for each request.
+    async fn renew_all(
+        self,
+        requests: Vec<Result<pb::LeaseKeepAliveRequest, Status>>,
+    ) -> Vec<Result<pb::LeaseKeepAliveResponse, Status>> {
+        let leases: Option<Vec<_>> = requests.iter().map(|request| Some(LeaseId(request.as_ref().ok()?.id))).collect();
+        if let Some(leases) = leases.filter(|leases| leases.len() > 1) {
+            match self.run(Op::RenewAll { leases: leases.clone() }).await {
+                Ok(Reply { revision, outcome: Ok(Outcome::RenewedAll { ttls_s }) }) => {
+                    let header = self.header(revision);
+                    return leases
+                        .into_iter()
+                        .zip(ttls_s)
+                        .map(|(LeaseId(id), ttl)| Ok(pb::LeaseKeepAliveResponse { header, id, ttl }))
+                        .collect();
+                }
+                Err(status) if status.code() == Code::Unavailable => return vec![Err(status)],
+                // One of them is refused, or a member is older.
+                _ => {}
+            }
+        }
+        let store = &self;
+        let each = Vec::from_iter(requests.into_iter().map(|request| async move { store.renew(request?.id).await }));
+        stream::iter(each).buffered(RENEWALS_MAX / 16).collect().await
     }
 }
 
@@ -62,11 +92,9 @@ impl Lease for Store {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let store = self.enter(&request).await?;
-        let renewals = request.into_inner().map(move |request| {
-            let store = store.clone();
-            async move { store.renew(request?.id).await }
-        });
-        Ok(Response::new(renewals.buffered(RENEWALS_MAX).boxed()))
+        let chunks = request.into_inner().ready_chunks(RENEWALS_MAX);
+        let renewed = chunks.map(move |requests| store.clone().renew_all(requests)).buffered(OPERATIONS_MAX);
+        Ok(Response::new(renewed.flat_map(stream::iter).boxed()))
     }
 
     async fn lease_time_to_live(

@@ -4,13 +4,11 @@
 //! A handler that uses keys begins with `Store::enter`, which establishes its sender.
 
 mod auth;
-mod bolt;
 mod bulky;
 mod cluster;
 mod compaction;
-mod convert;
+mod counted;
 mod election;
-mod errors;
 mod feed;
 mod forwarded;
 mod gateway;
@@ -19,15 +17,16 @@ mod leader;
 mod lease;
 mod lock;
 mod lock_queue;
-mod login;
 mod reader;
 mod snapshot;
 mod store;
 mod summary;
+mod values;
 mod watch;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use raftdeck_etcd::{convert, errors};
 use raftdeck_shared::{
     client::Client,
     etcd::{
@@ -65,16 +64,18 @@ pub(crate) fn start(context: Arc<NodeContext>, client: Client) -> Store {
 
 /// The gRPC services.
 pub(crate) fn services(store: &Store) -> Routes {
+    // A request that is a little too large gets an error that names etcd, as it does there.
+    let request_bytes_max = store.context.cluster.keys.request_bytes_max + (512 << 10);
     let routes = Routes::default()
-        .add_service(KvServer::new(store.clone()))
-        .add_service(WatchServer::new(store.clone()))
+        .add_service(KvServer::new(store.clone()).max_decoding_message_size(request_bytes_max))
+        .add_service(WatchServer::new(store.clone()).max_decoding_message_size(request_bytes_max))
         .add_service(LeaseServer::new(store.clone()))
         .add_service(ClusterServer::new(store.clone()))
         .add_service(MaintenanceServer::new(store.clone()))
-        .add_service(AuthServer::new(store.clone()))
+        .add_service(AuthServer::new(store.clone()).max_decoding_message_size(512 << 10))
         .add_service(LockServer::new(store.clone()))
         .add_service(ElectionServer::new(store.clone()));
-    bulky::layer(routes)
+    counted::layer(bulky::layer(routes), Arc::clone(&store.context))
 }
 
 /// Serves the port for clients of etcd: gRPC, and JSON over HTTP. Ends as the api listener does.
@@ -85,12 +86,20 @@ pub(crate) async fn serve(
     gate: Gate,
     stop: signal::Receiver<bool>,
 ) {
+    let (cluster, router) = (Arc::clone(&store.context.cluster), gateway::add_routes(services(&store), store, metrics));
+    // From other machines, clients come under any name. A page cannot hide its origin from a call, because all are posted.
+    let hosts = (!cluster.is_remote_allowed()).then(|| cluster.hosts());
+    let router = if gate.has_tls() { router } else { raftdeck_http::browser::keep_out(router, hosts) };
+    let seconds = |seconds: u32| Some(Duration::from_secs(seconds.into()));
     let services = Services {
-        server: listener::for_clients(),
-        routes: vec![gateway::add_routes(services(&store), store, metrics).prepare()],
+        server: listener::for_clients()
+            .http2_keepalive_interval(seconds(cluster.keys.ping_every_s))
+            .http2_keepalive_timeout(seconds(cluster.keys.ping_within_s))
+            .max_concurrent_streams(cluster.keys.streams_max),
+        routes: vec![Routes::from(router).prepare()],
         reserved_for: "/etcdserverpb.Maintenance/",
         gate,
         takes_http1: true,
     };
-    listener::serve(listener, services, stop).await;
+    listener::serve_up_to(cluster.keys.connections_max, listener, services, stop).await;
 }

@@ -2,14 +2,17 @@
 
 use std::ops::ControlFlow;
 
-use raftdeck_keys::{Keys, Op, Refusal, Reply, Scan, Span};
+use bytes::Bytes;
+use raftdeck_keys::{KeyValue, Refusal, Reply, Scan, Span};
 use raftdeck_machine::digest;
 use tokio::{
     sync::{Mutex, Semaphore},
     task::{JoinSet, yield_now},
 };
+use tonic::Status;
 
-use crate::handle::{Handle, RequestError};
+use super::{errors::stopped, values};
+use crate::handle::Handle;
 
 /// Most keys in a piece.
 const PIECE_KEYS: usize = 1_000;
@@ -21,56 +24,102 @@ static TURN: Mutex<()> = Mutex::const_new(());
 const LONG_READ_PIECES: usize = 10;
 static LONG_READS: Semaphore = Semaphore::const_new(2);
 
-/// Answers an operation that only reads.
-pub(super) async fn read(handle: &Handle, op: Op) -> Result<Reply, RequestError> {
-    in_pieces(handle, Scan::new(op), |scan, keys| scan.step(keys, PIECE_KEYS)).await
-}
-
-/// Returns a hash of all keys as of a revision.
-pub(super) async fn hash(handle: &Handle, revision: i64) -> Result<Result<u64, Refusal>, RequestError> {
-    let add_piece = move |(span, sum), keys: &Keys| {
-        let (piece, rest) = keys.split_span(&span, revision, PIECE_KEYS);
-        match (keys.content_hash(&piece, revision).map(|hash| hash.wrapping_add(sum)), rest) {
-            (Ok(sum), Some(rest)) => ControlFlow::Continue((rest, sum)),
-            (result, _) => ControlFlow::Break(result),
-        }
+/// Answers an operation that only reads; the reply may lack values. Gives up when it has found more than `keys_max`.
+pub(super) async fn read(handle: &Handle, scan: Scan, keys_max: usize) -> Result<Option<Reply>, Status> {
+    let mut scan = match step(handle, scan).await? {
+        ControlFlow::Continue(scan) => scan,
+        ControlFlow::Break(reply) => return Ok(Some(reply)),
     };
-    in_pieces(handle, (Span::prefix(""), digest(&revision)), add_piece).await
+    let handle = handle.clone();
+    in_own_task(async move {
+        let (mut pieces, mut _permit) = (1, None);
+        while scan.key_count() <= keys_max {
+            if pieces == LONG_READ_PIECES {
+                _permit = LONG_READS.acquire().await.ok();
+            }
+            match in_turn(step(&handle, scan)).await? {
+                ControlFlow::Continue(rest) => (scan, pieces) = (rest, pieces + 1),
+                ControlFlow::Break(reply) => return Ok(Some(reply)),
+            }
+        }
+        Ok(None)
+    })
+    .await
 }
 
-/// Reads a piece when the other large reads have had their turn. The caller must be a task of its own, see [`in_pieces`].
+/// Reads the next piece, after the values by which it compares or sorts.
+async fn step(handle: &Handle, mut scan: Scan) -> Result<ControlFlow<Reply, Scan>, Status> {
+    let (mut known, mut tried) = (Vec::<(u64, Bytes)>::new(), Vec::new());
+    loop {
+        let stepped = handle.query_with(known.clone(), |replica, _| {
+            let keys = &replica.machine().service().keys;
+            let absent = scan.absent(keys, PIECE_KEYS);
+            if absent.is_empty() { Ok(scan.step(keys, PIECE_KEYS)) } else { Err(Box::new((scan, absent))) }
+        });
+        let absent;
+        (scan, absent) = match stepped.await.map_err(|_| stopped())? {
+            Ok(stepped) => return Ok(stepped),
+            Err(waiting) => *waiting,
+        };
+        if absent.iter().any(|place| tried.binary_search(place).is_ok()) {
+            return Err(Status::data_loss("the state database lacks the value of a key"));
+        }
+        tried.extend(&absent);
+        tried.sort_unstable();
+        known.extend(Box::pin(values::read(handle, absent)).await?);
+    }
+}
+
+/// Returns a hash of all keys as of a revision: the same on all replicas, whatever they have cleaned up.
+pub(super) async fn hash(handle: &Handle, revision: i64) -> Result<Result<u64, Refusal>, Status> {
+    let handle = handle.clone();
+    in_own_task(async move {
+        let (mut sum, mut rest) = (digest(&revision), Some(Span::prefix("")));
+        while let Some(span) = rest {
+            let keys;
+            (keys, rest) = match in_turn(page(&handle, span, revision)).await? {
+                Ok(page) => page,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+            sum = keys.iter().filter(|key| !key.is_deleted()).map(digest).fold(sum, u64::wrapping_add);
+        }
+        Ok(Ok(sum))
+    })
+    .await
+}
+
+/// The first keys of a range as of a revision, with their values and the deletions of that revision; and the rest of the range.
+pub(super) async fn page(
+    handle: &Handle,
+    span: Span,
+    revision: i64,
+) -> Result<Result<(Vec<KeyValue>, Option<Span>), Refusal>, Status> {
+    let read = handle.query(move |replica, _| {
+        let keys = &replica.machine().service().keys;
+        let (piece, rest) = keys.split_span(&span, revision, PIECE_KEYS);
+        keys.page(&piece, revision, PIECE_KEYS).map(|page| ([page, keys.deleted_by(&piece, revision)].concat(), rest))
+    });
+    let mut page = read.await.map_err(|_| stopped())?;
+    if let Ok((keys, _)) = &mut page
+        && !values::complete(handle, keys.iter_mut().collect()).await?
+    {
+        return Ok(Err(Refusal::Compacted));
+    }
+    Ok(page)
+}
+
+/// Reads a piece when the other large reads have had their turn. The caller must be a task of its own, see [`in_own_task`].
 pub(super) async fn in_turn<T>(read: impl Future<Output = T>) -> T {
     let _turn = TURN.lock().await;
     yield_now().await;
     read.await
 }
 
-/// Calls `step` until it has a result. Yields to other tasks between the calls.
-async fn in_pieces<S: Send + 'static, T: Send + 'static>(
-    handle: &Handle,
-    start: S,
-    step: impl Fn(S, &Keys) -> ControlFlow<T, S> + Copy + Send + Sync + 'static,
-) -> Result<T, RequestError> {
-    let next = async move |handle: &Handle, state| {
-        handle.query(move |replica, _| step(state, &replica.machine().service().keys)).await
-    };
-    let mut state = match next(handle, start).await? {
-        ControlFlow::Continue(state) => state,
-        ControlFlow::Break(result) => return Ok(result),
-    };
-    // The call of a slow client may not be polled, so it must not hold the turn itself. The task ends if the call is dropped.
-    let (mut task, handle) = (JoinSet::new(), handle.clone());
-    task.spawn(async move {
-        let (mut pieces, mut _permit) = (1, None);
-        loop {
-            if pieces == LONG_READ_PIECES {
-                _permit = LONG_READS.acquire().await.ok();
-            }
-            match in_turn(next(&handle, state)).await? {
-                ControlFlow::Continue(rest) => (state, pieces) = (rest, pieces + 1),
-                ControlFlow::Break(result) => return Ok(result),
-            }
-        }
-    });
-    task.join_next().await.and_then(Result::ok).unwrap_or(Err(RequestError::Stopping))
+/// The call of a slow client may not be polled, so it must not hold the turn itself. The task ends if the call is dropped.
+async fn in_own_task<T: Send + 'static>(
+    work: impl Future<Output = Result<T, Status>> + Send + 'static,
+) -> Result<T, Status> {
+    let mut task = JoinSet::new();
+    task.spawn(work);
+    task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(stopped()))
 }

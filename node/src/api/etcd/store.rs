@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_keys::{
-    Action, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Sender, limits::REQUEST_BYTES_MAX,
-};
+use raftdeck_etcd::{login::Logins, pages::Pages};
+use raftdeck_host::clock::wall_ms;
+use raftdeck_keys::{Action, Auth, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Scan, Sender};
 use raftdeck_machine::{decode, digest, encode};
 use raftdeck_placement::Table;
 use raftdeck_raft::GroupId;
@@ -28,11 +28,10 @@ use tokio::{
 use tonic::{Code, Request, Status};
 
 use super::{
-    errors::{no_leader, refused, stopped, timed_out, too_many},
+    errors::{no_leader, refused, reply_too_large, stopped, timed_out, too_many},
     feed::Feed,
     leader::execute,
-    login::Logins,
-    reader,
+    reader, values,
 };
 use crate::{
     access::Caller,
@@ -49,6 +48,9 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Streams that require a leader end after this long without one.
 const NO_LEADER_MAX: Duration = Duration::from_secs(3);
+
+/// The memory of a key in a reply that is being made. Its name is shared with the store.
+const REPLY_KEY_BYTES: u64 = 200;
 
 /// With this header, a request fails if the node knows no leader.
 const NEEDS_LEADER: &str = "hasleader";
@@ -70,6 +72,7 @@ pub(crate) struct Shared {
     client: Client,
     cluster_id: u64,
     pub(super) logins: Logins,
+    pub(super) pages: Pages,
     /// Permits one snapshot at a time.
     pub(super) snapshots: Arc<Semaphore>,
     /// The numbers of the last round of [`Store::catch_up`] that has started, and of the last that has succeeded.
@@ -88,9 +91,10 @@ impl Deref for Store {
 impl Store {
     pub(super) fn new(context: Arc<NodeContext>, client: Client) -> Store {
         let cluster_id = digest(&context.cluster.cluster_id);
-        let (logins, snapshots) = (Logins::new(context.cluster.keys.token_ttl_s), Arc::new(Semaphore::new(1)));
-        let (feed, started_round, finished_round) = Default::default();
-        let shared = Shared { context, feed, client, cluster_id, logins, snapshots, started_round, finished_round };
+        let (logins, snapshots) = (Logins::new(&context.cluster.keys), Arc::new(Semaphore::new(1)));
+        let (feed, pages, started_round, finished_round) = Default::default();
+        let shared =
+            Shared { context, feed, client, cluster_id, logins, pages, snapshots, started_round, finished_round };
         Store { shared: Arc::new(shared), sender: Sender::Anonymous, caller: None }
     }
 
@@ -122,20 +126,34 @@ impl Store {
             }
             if let Some(first) = self.guarding_group() {
                 let auth = first.key_auth();
-                let sender = self.logins.identify(&caller, &auth).ok_or(Refusal::InvalidToken);
+                let sender = self.identify(&caller, &auth).ok_or(Refusal::InvalidToken);
                 sender.and_then(|sender| auth.rights(&sender)?.check_root()).map_err(refused)?;
                 return Ok(entered(Sender::Anonymous));
             }
-            let identify = || self.logins.identify(&caller, &self.handle().key_auth());
+            let identify = || self.identify(&caller, &self.handle().key_auth());
             if let Some(sender) = identify() {
                 return Ok(entered(sender));
             }
             // The user may be newer than the state of this node.
             Box::pin(self.try_catch_up()).await;
             let is_enabled = self.handle().key_auth().is_enabled;
-            let sender = identify().or((!is_enabled).then_some(Sender::Anonymous));
-            sender.map(entered).ok_or_else(|| refused(Refusal::InvalidToken))
+            let sender = identify().or((!is_enabled && !caller.must_be_etcd_user()).then_some(Sender::Anonymous));
+            sender.map(entered).ok_or_else(|| {
+                refused(if caller.login_token.is_some() { Refusal::InvalidToken } else { Refusal::Denied })
+            })
         }
+    }
+
+    /// Returns `None` if the caller has an invalid token, or must be a user and is none.
+    fn identify(&self, caller: &Caller, auth: &Auth) -> Option<Sender> {
+        let sender =
+            self.logins.identify(caller.login_token.as_deref(), caller.principal.certified_name(), auth, wall_ms)?;
+        (!caller.must_be_etcd_user() || auth.is_enabled && auth.rights(&sender).is_ok()).then_some(sender)
+    }
+
+    /// For a call that needs no user. A caller that only etcd's authentication has let in must still be one.
+    pub(super) async fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        if Caller::of(request).must_be_etcd_user() { self.enter(request).await.map(drop) } else { Ok(()) }
     }
 
     /// Returns group 1 if it has authentication and this group has none. Only its root may use this group's keys then.
@@ -179,7 +197,15 @@ impl Store {
 
     /// Checks the rights of the sender as this node knows them.
     pub(super) fn check(&self, check: impl FnOnce(&Rights<'_>) -> Result<(), Refusal>) -> Result<(), Status> {
+        self.check_still_admitted()?;
         self.handle().key_auth().rights(&self.sender).and_then(|rights| check(&rights)).map_err(refused)
+    }
+
+    /// A stream may outlast the authentication that let its caller in.
+    fn check_still_admitted(&self) -> Result<(), Status> {
+        let needs_it = self.caller.as_ref().is_some_and(|caller| caller.must_be_etcd_user());
+        let has_ended = needs_it && !self.handle().key_auth().is_enabled && self.guarding_group().is_none();
+        if has_ended { Err(refused(Refusal::Denied)) } else { Ok(()) }
     }
 
     /// Records an administrative call in the audit log, unless it was refused.
@@ -206,7 +232,7 @@ impl Store {
         // Permissions are enforced on apply. This early check keeps large denied operations out of the log.
         let check = || {
             self.check(|rights| match op.split().1 {
-                Op::Do(action) => rights.check_action(action),
+                Op::Do(action) | Op::Large(action) => rights.check_action(action),
                 Op::Auth(_) => rights.check_root(),
                 _ => Ok(()),
             })
@@ -220,6 +246,12 @@ impl Store {
         {
             let span = span.clone();
             self.query(move |keys| keys.check_delete(&span)).await?.map_err(refused)?;
+        }
+        if let Op::Do(action) | Op::Large(action) = op.split().1
+            && action.needs_many_values()
+        {
+            let (action, bytes_max) = (action.clone(), self.context.budget.state_bytes / 4);
+            self.query(move |keys| keys.check_values(&action, bytes_max)).await?.map_err(Status::resource_exhausted)?;
         }
         let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
         let _call = call.transpose().map_err(|_| too_many())?;
@@ -244,7 +276,9 @@ impl Store {
         loop {
             let ReplicaState { applied, keys_in_flight, .. } = *replica_state.borrow();
             if applied >= index && keys_in_flight != Some(index) {
-                return self.query(move |keys| keys.reply_to(index).cloned()).await?.ok_or_else(timed_out);
+                let mut reply = self.query(move |keys| keys.reply_to(index).cloned()).await?.ok_or_else(timed_out)?;
+                let is_whole = values::complete_reply(self.handle(), &mut reply).await.unwrap_or(false);
+                return if is_whole { Ok(reply) } else { Err(timed_out()) };
             }
             let advanced = timeout(
                 self.context.limit(CHANGE_MAX),
@@ -256,8 +290,48 @@ impl Store {
 
     /// Answers a read from the state of this node, which may be behind the leader.
     pub(super) async fn read_here(&self, op: Op) -> Result<Reply, Status> {
+        self.scan(op, Scan::new).await
+    }
+
+    pub(super) async fn scan(&self, op: Op, begin: fn(Op) -> Scan) -> Result<Reply, Status> {
         let op = self.prepare(op)?;
-        accepted(reader::read(self.handle(), op).await.map_err(|_| stopped())?)
+        loop {
+            let reply = reader::read(self.handle(), begin(op.clone()), self.reply_keys_max()).await?;
+            let mut reply = accepted(reply.ok_or_else(|| self.too_many_keys())?)?;
+            if let Ok(Outcome::Done(done)) = &reply.outcome
+                && done.bytes() > self.reply_bytes_max()
+            {
+                return Err(reply_too_large(done.bytes(), self.reply_bytes_max()));
+            }
+            // After a compaction, the next attempt reads newer keys or is refused.
+            if values::complete_reply(self.handle(), &mut reply).await? {
+                return Ok(reply);
+            }
+        }
+    }
+
+    pub(super) fn reply_bytes_max(&self) -> usize {
+        self.context.cluster.keys.reply_bytes_max.min(self.values_bytes_max())
+    }
+
+    /// Most bytes that are read from disk for one reply or revision.
+    pub(super) fn values_bytes_max(&self) -> usize {
+        self.context.budget.state_bytes as usize * 2
+    }
+
+    /// More than the store can hold, so only a transaction that reads keys many times has them.
+    pub(super) fn reply_keys_max(&self) -> usize {
+        (self.context.budget.state_bytes / REPLY_KEY_BYTES) as usize
+    }
+
+    pub(super) fn too_many_keys(&self) -> Status {
+        let limit = self.reply_keys_max();
+        Status::resource_exhausted(format!("the reply has more than {limit} keys, the limit by the memory budget"))
+    }
+
+    /// Whether no member runs release 0.2.0.
+    pub(super) async fn is_upgraded(&self) -> Result<bool, Status> {
+        self.handle().query(|replica, _| replica.machine().skipped().is_some()).await.map_err(|_| stopped())
     }
 
     /// Calls a function with the keys of this node. It checks no permission.
@@ -270,17 +344,20 @@ impl Store {
 
     /// Why the store takes no more keys, if it does not.
     pub(super) async fn full(&self) -> Result<Option<String>, Status> {
-        let query = self.handle().query(|replica, _| {
+        let bytes_max = self.context.cluster.keys.store_bytes();
+        let query = self.handle().query(move |replica, _| {
             let grant = Op::Grant { lease: LeaseId::NONE, ttl_s: 1 };
-            (replica.machine().service().keys.full(), replica.lacks_memory(&grant.into(), || 0))
+            (replica.machine().service().keys.full(bytes_max), replica.lacks_memory(&grant.into(), || 0))
         });
         let (full, memory) = query.await.map_err(|_| stopped())?;
         Ok(full.or_else(|| memory.map(|used| used.describe(self.context.book.name_of(used.node)))))
     }
 
     fn prepare(&self, op: Op) -> Result<Op, Status> {
-        op.validate().map_err(refused)?;
-        if op.weight_bytes() > REQUEST_BYTES_MAX {
+        self.check_still_admitted()?;
+        let settings = &self.context.cluster.keys;
+        op.validate(settings.txn_operations_max).map_err(refused)?;
+        if op.weight_bytes() > settings.request_bytes_max {
             return Err(Status::invalid_argument("etcdserver: request is too large"));
         }
         Ok(op.sent_by(&self.sender))
@@ -361,6 +438,10 @@ impl Store {
     /// Like [`Store::catch_up`]. Without a leader, the caller continues with what this node has.
     pub(super) async fn try_catch_up(&self) {
         let _ = timeout(self.context.limit(LEADER_WAIT_MAX), self.catch_up()).await;
+    }
+
+    pub(super) fn has_leader(&self) -> bool {
+        self.handle().replica_state().borrow().leader.is_some()
     }
 
     /// Waits until there was no leader for some time.

@@ -1,11 +1,13 @@
 //! Serves the summary of the keys to the console.
 
+use bytes::Bytes;
 use raftdeck_host::clock::wall_ms;
-use raftdeck_replica::key_summary::{LOOKED_AT_MAX, find_keys, summarize_keys};
+use raftdeck_keys::Keys;
+use raftdeck_replica::key_summary::{LOOKED_AT_MAX, absent_values, find_keys, summarize_keys};
 use raftdeck_shared::wire::{FindKeysRequest, KeysSummary};
 use tonic::{Request, Status};
 
-use super::Store;
+use super::{Store, errors::stopped, values};
 
 /// Most words of a search.
 const WORDS_MAX: usize = 16;
@@ -24,14 +26,15 @@ impl Store {
             let why = format!("a word of the search has {bytes} bytes, the limit is {WORD_BYTES_MAX}");
             return Err(Status::invalid_argument(why));
         }
-        self.query(move |keys| find_keys(keys, &request, wall_ms())).await
+        let from = Some(request.from.clone()).filter(|_| !request.without_keys);
+        self.with_values(from, move |keys| find_keys(keys, &request, wall_ms())).await
     }
 
     /// While authentication is enabled, only root gets rows. Other callers get the counts.
     pub(crate) async fn summarize<T>(&self, request: &Request<T>) -> Result<KeysSummary, Status> {
         let store = self.enter(request).await?;
         let (watched, watchers) = self.feed.watched(LOOKED_AT_MAX);
-        let mut all = self.query(move |keys| summarize_keys(keys, &watched, watchers, wall_ms())).await?;
+        let mut all = self.with_values(None, move |keys| summarize_keys(keys, &watched, watchers, wall_ms())).await?;
         if store.check(|rights| rights.check_root()).is_err() {
             all.more_locks += all.locks.drain(..).len() as u64;
             all.more_keys += all.keys.drain(..).len() as u64;
@@ -39,5 +42,17 @@ impl Store {
             (all.watches, all.more_watchers) = (Vec::new(), watchers as u64);
         }
         Ok(all)
+    }
+
+    async fn with_values(
+        &self,
+        search_from: Option<Bytes>,
+        summarize: impl FnOnce(&Keys) -> KeysSummary + Send + 'static,
+    ) -> Result<KeysSummary, Status> {
+        let places = self.query(move |keys| absent_values(keys, search_from)).await?;
+        // A row says how large a value is that cannot be read.
+        let values = values::read(self.handle(), places).await.unwrap_or_default();
+        let query = self.handle().query_with(values, |replica, _| summarize(&replica.machine().service().keys));
+        query.await.map_err(|_| stopped())
     }
 }

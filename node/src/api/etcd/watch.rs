@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::BoxStream};
 use prost::Message as _;
-use raftdeck_keys::{Access, Events, Interest, Keys, Refusal, Span, Taken, limits::REQUEST_BYTES_MAX};
+use raftdeck_keys::{Access, Events, Interest, Keys, Refusal, Span, Taken};
 use raftdeck_shared::etcd::etcdserverpb::{
     self as pb, watch_create_request::FilterType, watch_request::RequestUnion, watch_server,
 };
@@ -20,19 +20,22 @@ use super::{
     bulky::{Bulky, INLINE_KEYS_MAX, Marker, weight},
     convert::event,
     errors::no_leader,
+    errors::reply_too_large,
     feed::Watcher,
     reader::in_turn,
     store::{Store, needs_leader},
+    values,
 };
 use crate::access::{Caller, Permit, Resource};
 
-const KEY_BYTES_MAX: usize = 4096;
+/// For the quota of a user, a watch counts once more for each so many bytes of its range.
+const WATCH_BYTES: usize = 4096;
+
+/// Most requests of a stream that are taken together.
+const REQUESTS_MAX: usize = 1024;
 
 /// Responses that wait for the client. When it cannot receive, nothing more is made.
 const RESPONSES_MAX: usize = 4;
-
-/// Interval at which a watch without changes says how far it is, if its client wants to know.
-const PROGRESS_EVERY: Duration = Duration::from_secs(10 * 60);
 
 /// The id in responses that are about all watches, or about one that was not begun.
 const NO_WATCH: i64 = -1;
@@ -95,11 +98,12 @@ impl watch_server::Watch for Store {
 
 impl Stream {
     /// Serves the client until it goes. One that has said all continues to listen.
-    async fn run(mut self, mut requests: Streaming<pb::WatchRequest>, needs_leader: bool) {
-        let store = self.store.clone();
+    async fn run(mut self, requests: Streaming<pb::WatchRequest>, needs_leader: bool) {
+        let (store, mut requests) = (self.store.clone(), requests.ready_chunks(REQUESTS_MAX));
+        let progress_every = Duration::from_secs(store.context.cluster.keys.progress_every_s.into());
         let (wake, responses) = (Arc::clone(&self.wake), self.responses.clone());
         let mut is_open = true;
-        let mut reports = interval_at(Instant::now() + PROGRESS_EVERY, PROGRESS_EVERY);
+        let mut reports = interval_at(Instant::now() + progress_every, progress_every);
         reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let cannot_serve = async {
             tokio::select! {
@@ -111,9 +115,7 @@ impl Stream {
         loop {
             let served = tokio::select! {
                 request = requests.next(), if is_open => match request {
-                    Some(Ok(pb::WatchRequest { request_union: Some(request) })) => self.take(request).await,
-                    Some(Ok(_)) => Ok(()),
-                    Some(Err(_)) => return,
+                    Some(requests) => self.take_all(requests).await,
                     None => {
                         is_open = false;
                         Ok(())
@@ -139,9 +141,26 @@ impl Stream {
         self.responses.send((Ok(response), mark)).await.map_err(|_| Gone)
     }
 
-    async fn take(&mut self, request: RequestUnion) -> Result<(), Gone> {
+    /// Takes the requests that have come together. Their watches begin at the same revision.
+    async fn take_all(&mut self, requests: Vec<Result<pb::WatchRequest, Status>>) -> Result<(), Gone> {
+        let mut revisions = None;
+        for request in requests {
+            let Some(request) = request.map_err(|_| Gone)?.request_union else { continue };
+            self.take(request, &mut revisions).await?;
+        }
+        Ok(())
+    }
+
+    /// `revisions` are those of [`Stream::revisions`], once a request has needed them.
+    async fn take(&mut self, request: RequestUnion, revisions: &mut Option<(i64, i64)>) -> Result<(), Gone> {
         match request {
-            RequestUnion::CreateRequest(request) => self.create(request).await,
+            RequestUnion::CreateRequest(request) => {
+                let known = match *revisions {
+                    Some(known) => known,
+                    None => *revisions.insert(self.revisions().await?),
+                };
+                self.create(request, known).await
+            }
             RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id }) => {
                 if self.watches.remove(&watch_id).is_none() {
                     return Ok(());
@@ -156,15 +175,21 @@ impl Stream {
         }
     }
 
-    async fn create(&mut self, request: pb::WatchCreateRequest) -> Result<(), Gone> {
+    /// Returns the current revision, and that of the last compaction.
+    async fn revisions(&self) -> Result<(i64, i64), Gone> {
         // Otherwise a watch from now on could send changes that were acknowledged before.
-        self.store.try_catch_up().await;
+        if self.store.has_leader() {
+            self.store.try_catch_up().await;
+        }
         let feed = Arc::clone(&self.store.feed);
         let query = move |keys: &Keys| {
             feed.advance(keys); // A watch that is ahead of the feed cannot report its progress.
             (keys.revision(), keys.compacted())
         };
-        let (now, compacted) = self.store.query(query).await.map_err(|_| Gone)?;
+        self.store.query(query).await.map_err(|_| Gone)
+    }
+
+    async fn create(&mut self, request: pb::WatchCreateRequest, (now, compacted): (i64, i64)) -> Result<(), Gone> {
         let created = pb::WatchResponse { header: self.store.header(now), created: true, ..Default::default() };
         let start = if request.start_revision == 0 { now + 1 } else { request.start_revision };
         match self.add(request, start) {
@@ -182,21 +207,19 @@ impl Stream {
     fn add(&mut self, request: pb::WatchCreateRequest, start: i64) -> Result<i64, String> {
         let key = if request.key.is_empty() { b"\0".as_slice().into() } else { request.key };
         let span = Span { key, end: request.range_end };
-        if span.key.len().max(span.end.len()) > KEY_BYTES_MAX {
-            return Err(format!("expected a key of at most {KEY_BYTES_MAX} bytes for a watch"));
-        }
         // A copy, because a slice would keep the whole request in memory.
         let span = Span { key: span.key.to_vec().into(), end: span.end.to_vec().into() };
         if start < 0 {
             return Err(Refusal::Compacted.to_string());
         }
-        if !span.contains(&span.key) {
+        let is_empty = !span.contains(&span.key);
+        may_read(&self.store, &if is_empty { Span::one(span.key.clone()) } else { span.clone() })?;
+        if is_empty {
             return Err("mvcc: watcher range is empty".into());
         }
         if request.watch_id != 0 && self.watches.contains_key(&request.watch_id) {
             return Err("mvcc: duplicate watch ID provided on the WatchStream".into());
         }
-        may_read(&self.store, &span)?;
         let interest = Interest {
             span: span.clone(),
             skips_puts: request.filters.contains(&FilterType::Noput.into()),
@@ -205,7 +228,10 @@ impl Stream {
         };
         let reason = |status: Status| status.message().to_owned();
         let watch = Watch {
-            _permit: self.caller.take(Resource::Watches, 1).map_err(reason)?,
+            _permit: self
+                .caller
+                .take(Resource::Watches, 1 + (span.key.len() + span.end.len()) / WATCH_BYTES)
+                .map_err(reason)?,
             watcher: self.store.feed.watch(interest, start, &self.wake).map_err(reason)?,
             span,
             in_fragments: request.fragment,
@@ -245,7 +271,7 @@ impl Stream {
     /// Sends one batch of events for a watch, so that a busy watch does not starve the others of its stream.
     async fn send_changes(&mut self, id: i64) -> Result<(), Gone> {
         let Some(watch) = self.watches.get(&id) else { return Ok(()) };
-        let events = match watch.watcher.take() {
+        let mut events = match watch.watcher.take() {
             Taken::Nothing => return Ok(()),
             Taken::Some(events) => events,
             Taken::TooOld => match in_turn(self.store.query(watch.watcher.history_reader())).await.map_err(|_| Gone)? {
@@ -253,7 +279,24 @@ impl Stream {
                 Err(compacted) => return self.end_compacted(id, compacted).await,
             },
         };
-        if let Err(cancel_reason) = may_read(&self.store, &watch.span) {
+        let absent = Vec::from_iter(events.keys_mut().filter(|key| key.is_absent()));
+        // They are read for each watch. Only a single revision can have so many.
+        let (bytes, bytes_max) = (absent.iter().map(|key| key.value_bytes()).sum(), self.store.values_bytes_max());
+        let completed = if bytes > bytes_max {
+            Err(reply_too_large(bytes, bytes_max))
+        } else {
+            values::complete(self.store.handle(), absent).await
+        };
+        let allowed = match completed {
+            Ok(true) => may_read(&self.store, &watch.span),
+            Ok(false) => {
+                let compacted = self.store.query(Keys::compacted).await.map_err(|_| Gone)?;
+                return self.end_compacted(id, compacted).await;
+            }
+            Err(status) if status.code() == tonic::Code::Unavailable => return Err(Gone),
+            Err(status) => Err(status.message().to_owned()),
+        };
+        if let Err(cancel_reason) = allowed {
             self.watches.remove(&id);
             let header = self.store.header(0);
             return self
@@ -275,7 +318,6 @@ impl Stream {
             watch_id: id,
             canceled: true,
             compact_revision: compacted,
-            cancel_reason: Refusal::Compacted.to_string(),
             ..Default::default()
         })
         .await
@@ -287,12 +329,12 @@ impl Stream {
             return Ok(());
         }
         watch.is_quiet = false;
-        let in_fragments = watch.in_fragments;
+        let fragment_bytes = watch.in_fragments.then_some(self.store.context.cluster.keys.request_bytes_max);
         let whole = pb::WatchResponse { header: self.store.header(next - 1), watch_id: id, ..Default::default() };
         let is_large = events.len() > INLINE_KEYS_MAX;
         let convert = move || {
             let events = events.into_iter().map(event).collect();
-            if in_fragments { fragments(events) } else { vec![events] }
+            if let Some(bytes_max) = fragment_bytes { fragments(events, bytes_max) } else { vec![events] }
         };
         let parts = if is_large { spawn_blocking(convert).await.map_err(|_| Gone)? } else { convert() };
         let mut parts = parts.into_iter().peekable();
@@ -327,11 +369,11 @@ fn may_read(store: &Store, span: &Span) -> Result<(), String> {
 }
 
 /// Parts that are not larger than a request may be, unless one event is.
-fn fragments(events: Vec<pb::Event>) -> Vec<Vec<pb::Event>> {
+fn fragments(events: Vec<pb::Event>, bytes_max: usize) -> Vec<Vec<pb::Event>> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);
     for event in events {
         bytes += event.encoded_len();
-        if bytes > REQUEST_BYTES_MAX && parts.last().is_some_and(|part| !part.is_empty()) {
+        if bytes > bytes_max && parts.last().is_some_and(|part| !part.is_empty()) {
             parts.push(Vec::new());
             bytes = event.encoded_len();
         }

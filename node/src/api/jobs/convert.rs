@@ -4,11 +4,14 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use raftdeck_jobs::{
-    Ack, Backoff, ClaimedJob, Failure, Invalid, Job, JobId, JobState, Lease, LeaseRefusal, LeaseToken, NewJob,
-    Progress, Renewed, Settled, Submitted,
+    Ack, Backoff, ClaimedJob, Failure, FinishedParent, Invalid, Job, JobId, JobState, Lease, LeaseRefusal, LeaseToken,
+    NewJob, Progress, Renewed, Settled, Submitted,
 };
 use raftdeck_shared::{states, wire};
 use tonic::Status;
+
+/// Longest error of a group of jobs, or of the last job of a schedule.
+const ERROR_CHARS: usize = 200;
 
 /// A new job; fields that the caller left out get their defaults.
 ///
@@ -78,6 +81,12 @@ pub(super) fn submitted_to_wire(job: &Submitted) -> wire::Submitted {
 
 /// A job as its worker gets it.
 pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJob {
+    let parent = |FinishedParent { id, state, result }| wire::ParentJob {
+        id: id.0,
+        state: state.map_or(0, |state| state.number().into()),
+        result,
+    };
+    let (schedule, scheduled_at_ms) = job.scheduled.unzip();
     wire::ClaimedJob {
         id: job.id.0,
         token: job.token.0,
@@ -90,6 +99,9 @@ pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJo
         payload: job.payload,
         lease_ms,
         backoff_ms: job.backoff_ms,
+        schedule: schedule.unwrap_or_default().into(),
+        scheduled_at_ms,
+        parents: job.parents.into_iter().map(parent).collect(),
         needs: job.needs.into_iter().map(Into::into).collect(),
         steps: job.steps.into_iter().map(|(name, value)| wire::Step { name: name.into(), value }).collect(),
     }
@@ -115,7 +127,7 @@ pub(super) fn settled_to_wire(settled: Result<Settled, LeaseRefusal>) -> wire::S
 /// A job; `whole` with its payload, result and history, which a list leaves out.
 pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
     let bytes = |bytes: &Bytes| if whole { bytes.clone() } else { Bytes::new() };
-    let last_attempt = job.last_attempt();
+    let (last_attempt, (schedule, scheduled_at_ms)) = (job.last_attempt(), job.options.scheduled().unzip());
     wire::Job {
         id: job.id.0,
         queue: job.queue.to_string(),
@@ -136,7 +148,7 @@ pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
         error: job.end.error.clone().unwrap_or_default(),
         payload: bytes(&job.payload),
         result: bytes(&job.end.result),
-        payload_bytes: job.payload.len() as u64,
+        payload_bytes: job.payload_bytes() as u64,
         history: if whole { job.history.iter().map(event_to_wire).collect() } else { Vec::new() },
         history_dropped: job.history_dropped,
         timeout_ms: job.timeout_ms,
@@ -159,7 +171,15 @@ pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
             .map(|progress| Box::new(if whole { progress.into() } else { brief(progress) })),
         dependencies: Vec::new(),
         dependents: Vec::new(),
+        schedule: schedule.map(ToString::to_string).unwrap_or_default(),
+        scheduled_at_ms,
+        cancelled_by: job.cancelled_by().map(|condition| condition.to_string()).unwrap_or_default(),
     }
+}
+
+/// The beginning of a job's error.
+pub(super) fn brief_error(job: &Job) -> String {
+    job.end.error.as_deref().unwrap_or_default().lines().next().unwrap_or_default().chars().take(ERROR_CHARS).collect()
 }
 
 /// The progress of a job in a list.

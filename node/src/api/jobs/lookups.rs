@@ -1,16 +1,18 @@
 //! Operations for which the leader reads first: retries, and submits that name parents or a lock. `node/jobs/src/leader/lookup.rs` and
 //! `node/jobs/src/ops/submit_checked.rs` decide what follows from the readings.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_jobs::{JobId, LockReading, Lookup, Op, Parcel, Parent, Reply, SubmitChecked, SubmitWith};
+use raftdeck_jobs::{
+    JobId, JobState, LockReading, Lookup, Op, Parcel, Parent, Parents, Reply, Resume, SubmitChecked, SubmitWith,
+};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
 use tonic::{Code, Status};
 
-use super::{across::inquiry::Inquiry, service::JobsService};
-use crate::handle::Proposal;
+use super::{across::inquiry::Inquiry, operations::Details, service::JobsService};
+use crate::{access::Caller, handle::Proposal};
 
 /// Most parents that are looked up while the replica waits.
 const LOOKUPS_MAX: usize = 256;
@@ -24,32 +26,63 @@ impl JobsService {
         match op {
             Op::Retry(_) => true,
             Op::SubmitWith(submit) => submit.needs_check(),
-            Op::SetSchedule(_) => self.groups.len() > 2,
+            Op::SetSchedule(_) | Op::SetScheduleWith(_) => self.groups.len() > 2,
             _ => false,
         }
     }
 
     /// Executes such an operation, and reads again if a reading is outdated. The caller sets the time limit.
-    pub(super) async fn read_and_propose(&self, proposal: Proposal) -> Result<Applied, Status> {
+    pub(super) async fn read_and_propose(
+        &self,
+        proposal: Proposal,
+        mut details: Details,
+        caller: &Caller,
+    ) -> Result<Applied, Status> {
         loop {
             let applied = match &proposal.op {
-                Op::Retry(retry) => {
-                    self.propose(Proposal { op: self.look_up(retry.job).await?.retry(), ..proposal.clone() }).await?
+                Op::Retry(retry) => self.retry_checked(retry.job, details, &proposal).await?,
+                Op::SubmitWith(submit) => self.submit_checked(submit, &proposal, caller).await?,
+                Op::SetSchedule(set) | Op::SetScheduleWith(set) => {
+                    self.set_unique_schedule(&set.name, &proposal).await?
                 }
-                Op::SubmitWith(submit) => self.submit_checked(submit, &proposal).await?,
-                Op::SetSchedule(set) => self.set_unique_schedule(&set.name, &proposal).await?,
                 _ => self.propose(proposal.clone()).await?,
             };
             if !applied.reply.is_outdated() {
                 return Ok(applied);
             }
+            // The job had finished. If it is blocked now, another retry was first.
+            details.keep_waiting = true;
         }
     }
 
-    async fn submit_checked(&self, submit: &SubmitWith, proposal: &Proposal) -> Result<Applied, Status> {
-        let checked = self.check(submit).await?;
+    async fn retry_checked(&self, id: JobId, details: Details, proposal: &Proposal) -> Result<Applied, Status> {
+        let (lookup, force) = (self.look_up(id).await?, details.force);
+        let op = if details.keep_waiting && !force { lookup.retry_unless_blocked() } else { lookup.retry() };
+        if let Op::Requeue(requeue) = &op {
+            let parents = self.read_parents(requeue.job.options.parents().collect()).await?;
+            let would_overtake = requeue.job.cancelled_by().is_some() || requeue.job.state == JobState::Blocked;
+            let op = Op::Resume(Resume { requeue: requeue.clone(), parents, force });
+            match self.propose(Proposal { op, ..proposal.clone() }).await {
+                // A member is older. The retry works as it did in that release, unless the job would overtake a parent.
+                Err(status) if status.code() == Code::Unimplemented && (force || !would_overtake) => {}
+                applied => return applied,
+            }
+        }
+        self.propose(Proposal { op, ..proposal.clone() }).await
+    }
+
+    async fn submit_checked(
+        &self,
+        submit: &SubmitWith,
+        proposal: &Proposal,
+        caller: &Caller,
+    ) -> Result<Applied, Status> {
+        let mut checked = self.check(submit).await?;
+        if caller.principal.queues().is_some() {
+            checked.submit.withhold(&self.unreadable(submit.parents(), caller).await);
+        }
         let has_lock = checked.lock.is_some();
-        let live = checked.parents.iter().filter(|(_, parent)| **parent == Parent::Live).map(|(id, _)| *id);
+        let live = checked.parents.states.iter().filter(|(_, parent)| **parent == Parent::Live).map(|(id, _)| *id);
         let live = Vec::from_iter(live.filter(|id| id.group() != self.context.group.0));
         let applied = match self.propose(Proposal { op: Op::SubmitChecked(checked), ..proposal.clone() }).await {
             // A member is older. The submit works as it did in that release.
@@ -60,6 +93,24 @@ impl JobsService {
             self.watch_now(live).await;
         }
         Ok(applied)
+    }
+
+    /// The jobs that a user with limited queues may not read. One whose group does not answer counts among them.
+    async fn unreadable(&self, jobs: BTreeSet<JobId>, caller: &Caller) -> BTreeSet<JobId> {
+        let hidden = async |job: JobId| {
+            let group = if self.groups.len() == 1 { self.context.group } else { GroupId(job.group()) };
+            let is_readable = match group == self.context.group {
+                true => self
+                    .look_up(job)
+                    .await
+                    .is_ok_and(|found| found.job().is_some_and(|job| caller.principal.may_use(&job.queue))),
+                false => {
+                    self.client_of(group, Some(caller), false).get(job, 0, self.limit(OTHER_GROUP_MAX)).await.is_ok()
+                }
+            };
+            (!is_readable).then_some(job)
+        };
+        join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect()
     }
 
     /// Sends watches ahead of the outbox. If this group fails after the reply, the parents may be deleted before it is back.
@@ -81,18 +132,21 @@ impl JobsService {
 
     /// Reads the parents and the lock of a submit.
     pub(super) async fn check(&self, submit: &SubmitWith) -> Result<SubmitChecked, Status> {
-        self.must_lead()?;
-        let ids = Vec::from_iter(submit.parents());
-        let reads = ids.chunk_by(|a, b| a.group() == b.group()).map(|same| self.parents_anywhere(same));
-        let mut parents = BTreeMap::new();
-        for read in join_all(Vec::from_iter(reads)).await {
-            parents.extend(read?);
-        }
+        let parents = self.read_parents(submit.parents()).await?;
         Ok(SubmitChecked { submit: submit.clone(), parents, lock: self.read_lock(submit).await? })
     }
 
+    async fn read_parents(&self, ids: BTreeSet<JobId>) -> Result<Parents, Status> {
+        self.must_lead()?;
+        let ids = Vec::from_iter(ids);
+        let reads = ids.chunk_by(|a, b| a.group() == b.group()).map(|same| self.parents_anywhere(same));
+        let mut parents = Parents::default();
+        parents.extend(join_all(Vec::from_iter(reads)).await.into_iter().collect::<Result<Vec<_>, _>>()?);
+        Ok(parents)
+    }
+
     /// Reads parents that are in one group. Returns none if that is another group, and it does not answer.
-    async fn parents_anywhere(&self, ids: &[JobId]) -> Result<Vec<(JobId, Parent)>, Status> {
+    async fn parents_anywhere(&self, ids: &[JobId]) -> Result<Parents, Status> {
         let group = GroupId(ids[0].group());
         if self.groups.len() == 1 || group == self.context.group {
             return self.parents(ids).await;
@@ -104,13 +158,13 @@ impl JobsService {
     }
 
     /// Reads parents in this group.
-    pub(super) async fn parents(&self, ids: &[JobId]) -> Result<Vec<(JobId, Parent)>, Status> {
-        let mut parents = Vec::new();
+    pub(super) async fn parents(&self, ids: &[JobId]) -> Result<Parents, Status> {
+        let mut parents = Parents::default();
         for ids in ids.chunks(LOOKUPS_MAX).map(<[JobId]>::to_vec) {
             let lookups =
                 self.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up_parent(*id, applied)).collect());
             let lookups = self.completed(lookups.await?).await?;
-            parents.extend(lookups.iter().map(|lookup| (lookup.id(), lookup.parent())));
+            parents.extend([Parents::from_iter(&lookups)]);
         }
         Ok(parents)
     }

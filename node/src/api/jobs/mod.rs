@@ -4,9 +4,11 @@
 mod across;
 mod awaiting;
 mod convert;
+pub(super) mod http;
 mod lookups;
 mod operations;
 mod options;
+pub(crate) mod payloads;
 mod peers;
 mod queue_limits;
 pub(super) mod reads;

@@ -57,6 +57,10 @@ pub(super) struct Details {
     pub(super) lease_ms: u64,
     /// The one job that the operation is about.
     pub(super) job: Option<JobId>,
+    /// Whether a retry is forced.
+    pub(super) force: bool,
+    /// Whether a retry leaves a blocked job as it is.
+    pub(super) keep_waiting: bool,
 }
 
 /// A request that has passed its checks.
@@ -247,6 +251,10 @@ impl Serve for wire::CancelRequest {
 }
 
 impl Serve for wire::RetryRequest {
+    fn details(&self) -> Details {
+        Details { force: self.force, keep_waiting: self.keep_waiting, ..Details::default() }
+    }
+
     fn into_op(self) -> Result<Op, Status> {
         Ok(Op::Retry(Retry { job: JobId(self.id) }))
     }
@@ -254,15 +262,27 @@ impl Serve for wire::RetryRequest {
     fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::RetryReply, Status> {
         let Reply::Retried(outcome) = reply else { return Err(unexpected(&reply)) };
         let (state, refused) = match &outcome {
-            Ok(RetryOutcome::Available | RetryOutcome::AlreadyAvailable) => (Some(JobState::Available), String::new()),
+            Ok(RetryOutcome::Blocked) => (Some(JobState::Blocked), String::new()),
+            Ok(_) => (Some(JobState::Available), String::new()),
+            Err(
+                refusal @ (RetryRefusal::ParentFailed { .. }
+                | RetryRefusal::BatchFailed { .. }
+                | RetryRefusal::NotUnique { .. }),
+            ) => (None, refusal.to_string()),
             Err(refusal @ RetryRefusal::Running { .. }) => (Some(JobState::Running), refusal.to_string()),
             Err(refusal @ RetryRefusal::Finished { state, .. }) => (*state, refusal.to_string()),
             // The service reads the job again before it answers.
             Err(refusal @ RetryRefusal::Outdated { .. }) => return Err(Status::aborted(refusal.to_string())),
             Err(refusal @ RetryRefusal::UnknownJob { .. }) => return Err(Status::not_found(refusal.to_string())),
         };
-        let changed = outcome == Ok(RetryOutcome::Available);
-        Ok(wire::RetryReply { state: state.map_or(0, |state| state.number().into()), index: index.0, changed, refused })
+        let (changed, overrode) = (outcome.is_ok_and(RetryOutcome::has_changed), outcome == Ok(RetryOutcome::Overrode));
+        Ok(wire::RetryReply {
+            state: state.map_or(0, |state| state.number().into()),
+            index: index.0,
+            changed,
+            refused,
+            overrode,
+        })
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) fn submit(jobs: Vec<wire::NewJob>) -> Result<Op, Status> {
     Ok(Op::SubmitWith(SubmitWith { jobs: jobs.into_iter().map(job).collect::<Result<_, _>>()? }))
 }
 
-pub(super) fn has_options(job: &wire::NewJob) -> bool {
+fn has_options(job: &wire::NewJob) -> bool {
     job.unique.is_some()
         || !job.after.is_empty()
         || !job.events.is_empty()
@@ -35,9 +35,11 @@ pub(super) fn has_options(job: &wire::NewJob) -> bool {
         || !job.batch.is_empty()
         || job.suspended
         || job.fence.is_some()
+        || job.allow_unknown_handler
 }
 
-fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> {
+/// Takes the options out of a job.
+pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> {
     let mut options = Vec::new();
     if let Some(wire::Unique { key, until, period_ms, if_exists }) = job.unique.take() {
         let until = match (until.as_str(), period_ms) {
@@ -68,7 +70,35 @@ fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> {
     options.extend((!job.batch.is_empty()).then(|| JobOption::Batch(job.batch.as_str().into())));
     options.extend(job.suspended.then_some(JobOption::Suspended));
     options.extend(job.fence.take().map(|fence| JobOption::Fence { lock: fence.lock.into(), token: fence.token }));
+    options.extend(job.allow_unknown_handler.then_some(JobOption::UnknownHandler));
     Ok(options)
+}
+
+/// The reverse of [`options`], for the job of a schedule.
+pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
+    match option {
+        JobOption::Unique(Unique { key, until, if_exists }) => {
+            let (until, period_ms) = match until {
+                Until::Finished => ("finished", 0),
+                Until::Started => ("started", 0),
+                Until::Time { period_ms } => ("", *period_ms),
+            };
+            let (key, until, if_exists) = (key.to_string(), until.into(), if_exists.as_str().into());
+            job.unique = Some(wire::Unique { key, until, period_ms, if_exists });
+        }
+        JobOption::AfterBatch { batch, if_failed } => {
+            job.after.push(wire::After { job: 0, if_failed: if_failed.as_str().into(), batch: batch.to_string() });
+        }
+        JobOption::Event(event) => job.events.push(event.to_string()),
+        JobOption::Key(key) => job.key = key.to_string(),
+        JobOption::Weight { weight, .. } => job.weight = Some(*weight),
+        JobOption::Expires { after_ms } => job.expires_ms = Some(*after_ms),
+        JobOption::Needs(label) => job.needs.push(label.to_string()),
+        JobOption::Batch(batch) => job.batch = batch.to_string(),
+        JobOption::Suspended => job.suspended = true,
+        JobOption::UnknownHandler => job.allow_unknown_handler = true,
+        _ => {}
+    }
 }
 
 /// Refuses a job that waits for a job of none of the cluster's groups: no group would ever answer.

@@ -57,9 +57,9 @@ impl JobsService {
 
 /// The jobs that limits hold back, by queue and by key, with the jobs that they wait for.
 fn waits(jobs: &Jobs) -> Vec<wire::Wait> {
-    let held = jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(LOOKED_AT_MAX);
+    let held = Vec::from_iter(jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(LOOKED_AT_MAX));
     let mut running: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
-    for job in held.filter(|job| job.state == JobState::Running) {
+    for job in held.iter().filter(|job| job.state == JobState::Running) {
         running.entry(&job.queue).or_default().push(job.id.0);
     }
     let queues = jobs.limited_queues().filter(|(queue, _)| jobs.withheld(queue) > 0).map(|(queue, limits)| {

@@ -15,8 +15,9 @@ use raftdeck_shared::wire;
 use tonic::Status;
 
 use super::{
-    convert::{job_to_wire, known_state},
+    convert::{brief_error, job_to_wire, known_state},
     operations::{self, Details},
+    payloads,
     service::JobsService,
 };
 use crate::{
@@ -35,9 +36,6 @@ const LOOK_WITHIN: Duration = Duration::from_millis(1);
 
 /// Most discarded jobs that are counted for each list.
 const DISCARDED_MAX: u32 = 100_000;
-
-/// Longest error of a group of jobs.
-const ERROR_CHARS: usize = 200;
 
 impl JobsService {
     pub(super) async fn read_job(&self, request: wire::GetRequest, caller: &Caller) -> Result<wire::GetReply, Status> {
@@ -94,12 +92,15 @@ impl JobsService {
         Ok((lookup.job().cloned().ok_or_else(|| no_job(id))?, lookup.index()))
     }
 
-    /// Looks up how a job ended if the machine no longer knows it.
+    /// Adds what only the state database has: how a job ended, or the payloads of a claim.
     pub(super) async fn complete(&self, details: Details, mut applied: Applied) -> Result<Applied, Status> {
         if let Some(state) = operations::missing_state(&mut applied.reply)
             && let Some(id) = details.job
         {
             *state = Some(self.find_existing(id).await?.0.state);
+        }
+        if let Some(jobs) = payloads::lacking(&mut applied.reply) {
+            self.add_payloads(jobs).await?;
         }
         Ok(applied)
     }
@@ -109,8 +110,8 @@ impl JobsService {
         read: impl FnOnce(&tokio_rusqlite::rusqlite::Connection, &StateStore) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, Status> {
         let store = self.state_db.store.clone();
-        let read = self.state_db.thread.call(move |conn| read(conn, &store)).await;
-        read.map_err(|e| Status::data_loss(StorageError::from(e).to_string()))
+        let read = self.state_db.thread.read(move |conn| read(conn, &store)).await;
+        read.map_err(|error| Status::data_loss(error.to_string()))
     }
 }
 
@@ -159,8 +160,8 @@ fn held_jobs(jobs: &Jobs, filter: &JobFilter, limit: usize) -> JobPart {
     let started = Instant::now();
     let mut part = JobPart::default();
     for (place, job) in jobs.held_before(filter.before.unwrap_or(JobId(u64::MAX)), &filter.states).enumerate() {
-        if filter.takes(job) {
-            part.jobs.push(jobs.shown(job));
+        if filter.takes(&job) {
+            part.jobs.push(jobs.shown(&job));
         }
         if part.jobs.len() == limit || (place % 64 == 63 && started.elapsed() >= LOOK_WITHIN) {
             part.next = Some(job.id);
@@ -172,11 +173,10 @@ fn held_jobs(jobs: &Jobs, filter: &JobFilter, limit: usize) -> JobPart {
 
 /// A job as a group of its own, to be counted.
 fn group_of(job: &Job) -> wire::JobGroup {
-    let error = job.end.error.as_deref().unwrap_or_default().lines().next().unwrap_or_default();
     wire::JobGroup {
         state: job.state.number().into(),
         handler: job.handler.to_string(),
-        error: error.chars().take(ERROR_CHARS).collect(),
+        error: brief_error(job),
         jobs: 1,
         newest: job.id.0,
     }
@@ -189,6 +189,7 @@ fn filter(request: wire::ListRequest) -> Result<JobFilter, Status> {
         states: request.states.into_iter().map(known_state).collect::<Result<_, _>>()?,
         queue: request.queue,
         handler: request.handler,
+        batch: request.batch,
         words: request.words.iter().map(|word| word.to_lowercase()).collect(),
         error: request.error.to_lowercase(),
         before_ms: ago(request.older_than_ms),
@@ -211,7 +212,7 @@ mod tests {
         machine.apply(1, &Command::of(1, Op::Submit(Submit { jobs: (1..=100).map(job).collect() }), None));
         let next = |filter: JobFilter, _| {
             let job = machine.service().held_before(filter.before.unwrap_or(JobId(u64::MAX)), &[]).next();
-            let jobs = job.into_iter().filter(|job| filter.takes(job)).cloned().collect();
+            let jobs = job.as_deref().into_iter().filter(|job| filter.takes(job)).cloned().collect();
             std::future::ready(Ok((JobPart { jobs, next: job.map(|job| job.id) }, 1)))
         };
         let page = page(request, 50, Instant::now(), next).await.unwrap();

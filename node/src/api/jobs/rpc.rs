@@ -58,7 +58,7 @@ impl JobsService {
         }
         let decided = async {
             match self.reads_first(&proposal.op) {
-                true => Box::pin(self.read_and_propose(proposal)).await,
+                true => Box::pin(self.read_and_propose(proposal, details, caller)).await,
                 false => self.propose(proposal).await,
             }
         };

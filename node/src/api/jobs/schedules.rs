@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use raftdeck_jobs::{
-    Backoff, ChangeSchedule, Cron, Fire, Jobs, Name, NewJob, Op, Reply, Schedule, ScheduleChange, ScheduleOutcome,
-    ScheduleRefusal, ScheduleState, SetSchedule, Zone,
+    Backoff, ChangeSchedule, Extras, Fire, JobId, Jobs, Name, NewJob, Op, Reply, Schedule, ScheduleChange,
+    ScheduleOutcome, ScheduleRefusal, ScheduleState, SetSchedule, Timing, Zone,
 };
 use raftdeck_raft::Index;
 use raftdeck_shared::{
@@ -15,13 +15,16 @@ use raftdeck_shared::{
 use tonic::Status;
 
 use super::{
-    convert::{choice, new_job},
+    convert::{brief_error, choice, new_job},
     operations::{Details, Serve, unexpected},
-    options::has_options,
+    options::{add_to_wire, options},
     service::JobsService,
 };
 
 const CATCH_UP_MS_DEFAULT: u64 = 60 * 60 * 1000;
+
+/// Next times that are shown.
+const UPCOMING: usize = 3;
 
 /// Most schedules that are read while the replica waits.
 const READ_AT_ONCE: usize = 500;
@@ -29,17 +32,24 @@ const READ_AT_ONCE: usize = 500;
 impl Serve for wire::SetScheduleRequest {
     fn into_op(self) -> Result<Op, Status> {
         let schedule = self.schedule.ok_or_else(|| Status::invalid_argument("the request has no schedule"))?;
-        let job = schedule.job.ok_or_else(|| Status::invalid_argument("the schedule has no job"))?;
-        if has_options(&job) {
-            let message = "the job of a schedule can have no key, label, batch or expiry and wait for nothing; to keep jobs apart, set overlap";
-            return Err(Status::invalid_argument(message));
+        let mut job = schedule.job.ok_or_else(|| Status::invalid_argument("the schedule has no job"))?;
+        let timing = Timing::parse(&schedule.cron).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+        let zone = zone(timing.zone.unwrap_or(&schedule.time_zone))?;
+        if let Some(named) = timing.zone.filter(|_| !schedule.time_zone.is_empty())
+            && zone != self::zone(&schedule.time_zone)?
+        {
+            let other = &schedule.time_zone;
+            return Err(Status::invalid_argument(format!(
+                "time zone is {other:?}, but the expression names {named:?}"
+            )));
         }
-        Ok(Op::SetSchedule(SetSchedule {
+        Ok(Op::from(SetSchedule {
             name: schedule.name.into(),
             schedule: Box::new(Schedule {
-                cron: Cron::parse(&schedule.cron).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?,
-                expression: schedule.cron,
-                zone: zone(&schedule.time_zone)?,
+                cron: timing.cron,
+                expression: timing.expression.into(),
+                extras: Extras { options: options(&mut job)?, every_s: timing.every_s },
+                zone,
                 clock_change: choice(&schedule.clock_change)?,
                 job: new_job(job)?,
                 overlap: choice(&schedule.overlap)?,
@@ -65,6 +75,9 @@ impl Serve for wire::ChangeScheduleRequest {
             Some(Change::Resume(_)) => ScheduleChange::Resume,
             Some(Change::Remove(_)) => ScheduleChange::Remove,
             Some(Change::Backfill(wire::TimeRange { from_ms, until_ms })) => {
+                if from_ms > until_ms {
+                    return Err(Status::invalid_argument("the start of the backfill is after its end"));
+                }
                 ScheduleChange::Backfill { from_ms, until_ms }
             }
             None => return Err(Status::invalid_argument("the request has no change")),
@@ -107,7 +120,7 @@ impl JobsService {
             let (schedules, applied) = self.schedules(move |jobs| one(jobs, &name).ok_or(name)).await?;
             let found =
                 schedules.map_err(|name| Status::not_found(format!("there is no schedule {}", shown(&name))))?;
-            return Ok(wire::SchedulesReply { schedules: vec![found], applied });
+            return Ok(wire::SchedulesReply { schedules: self.with_last_jobs(vec![found]).await?, applied });
         }
         let mut schedules: Vec<wire::ScheduleStatus> = Vec::new();
         let mut first = None;
@@ -117,11 +130,27 @@ impl JobsService {
             let (part, applied) = self.schedules(move |jobs| page(jobs, &after)).await?;
             let applied = *first.get_or_insert(applied);
             let is_last = part.len() < READ_AT_ONCE;
-            schedules.extend(part);
+            schedules.extend(self.with_last_jobs(part).await?);
             if is_last {
                 return Ok(wire::SchedulesReply { schedules, applied });
             }
         }
+    }
+
+    /// Adds how the last job of each schedule is doing.
+    async fn with_last_jobs(
+        &self,
+        mut schedules: Vec<wire::ScheduleStatus>,
+    ) -> Result<Vec<wire::ScheduleStatus>, Status> {
+        let ids = Vec::from_iter(schedules.iter().map(|status| JobId(status.last_job.unwrap_or(0))));
+        let lookups = self.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up(*id, applied)).collect());
+        for (status, lookup) in schedules.iter_mut().zip(self.completed(lookups.await?).await?) {
+            if let Some(job) = lookup.job() {
+                (status.last_state, status.last_attempt) = (job.state.number().into(), job.attempt);
+                status.last_error = brief_error(job);
+            }
+        }
+        Ok(schedules)
     }
 
     async fn schedules<T: Send + 'static>(
@@ -132,8 +161,8 @@ impl JobsService {
     }
 }
 
-/// A schedule with its payload and its history.
-fn one(jobs: &Jobs, name: &str) -> Option<wire::ScheduleStatus> {
+/// A schedule with its payload, its history and its next times.
+fn one(jobs: &Jobs, name: &Name) -> Option<wire::ScheduleStatus> {
     let (schedule, state) = jobs.schedule(name)?;
     let mut status = to_wire(name, schedule, state);
     if let Some(job) = status.schedule.as_mut().and_then(|schedule| schedule.job.as_mut()) {
@@ -144,6 +173,7 @@ fn one(jobs: &Jobs, name: &str) -> Option<wire::ScheduleStatus> {
         skipped => wire::ScheduleFire { scheduled_at_ms, job: None, skipped: skipped.as_str().into() },
     };
     status.history = jobs.schedule_history(name).map(fire).collect();
+    status.upcoming_ms = jobs.upcoming_ms(name).take(UPCOMING).collect();
     Some(status)
 }
 
@@ -153,16 +183,18 @@ fn page(jobs: &Jobs, after: &str) -> Vec<wire::ScheduleStatus> {
 }
 
 fn to_wire(name: &str, schedule: &Schedule, state: &ScheduleState) -> wire::ScheduleStatus {
-    let NewJob { queue, handler, priority, max_attempts, timeout_ms, backoff, .. } = &schedule.job;
-    let job = wire::NewJob {
+    let NewJob { queue, handler, priority, max_attempts, timeout_ms, backoff, delay_ms, .. } = &schedule.job;
+    let mut job = wire::NewJob {
         handler: handler.to_string(),
         queue: queue.to_string(),
         priority: Some((*priority).into()),
         max_attempts: Some(*max_attempts),
         timeout_ms: *timeout_ms,
         retry_delay_ms: if let Backoff::Fixed { delay_ms } = backoff { Some(*delay_ms) } else { None },
+        delay_ms: *delay_ms,
         ..wire::NewJob::default()
     };
+    schedule.extras.options.iter().for_each(|option| add_to_wire(option, &mut job));
     let zone = if schedule.zone.name.is_empty() { "UTC" } else { schedule.zone.name.as_str() };
     wire::ScheduleStatus {
         schedule: Some(wire::Schedule {
@@ -181,7 +213,7 @@ fn to_wire(name: &str, schedule: &Schedule, state: &ScheduleState) -> wire::Sche
         next_ms: state.next_ms,
         paused: state.paused.clone(),
         last_job: state.last_job.map(|job| job.0),
-        history: Vec::new(),
+        ..wire::ScheduleStatus::default()
     }
 }
 

@@ -31,6 +31,7 @@ use tonic::{Status, Streaming};
 
 use super::{
     operations::{self, Details, Prepared, Serve},
+    payloads,
     service::JobsService,
 };
 use crate::{
@@ -273,7 +274,7 @@ impl CallStream {
             Ok(applied) => applied,
             Err(status) => return self.answer(number, Err(status)),
         };
-        if operations::missing_state(&mut applied.reply).is_none() {
+        if operations::missing_state(&mut applied.reply).is_none() && payloads::lacking(&mut applied.reply).is_none() {
             return self.answer(number, convert(details, applied));
         }
         self.lookups.push(Box::pin(async move {

@@ -9,11 +9,11 @@ use std::{
 use futures_util::future::BoxFuture;
 use raftdeck_shared::{groups::GROUP_HEADER, ids::GroupId};
 use tonic::{
-    Status,
+    Code, Status,
     body::Body,
     codegen::{
         Service,
-        http::{Request, Response},
+        http::{Request, Response, header::CONTENT_TYPE},
     },
     service::Routes,
 };
@@ -46,7 +46,23 @@ impl Service<Request<Body>> for Counted {
         Poll::Ready(Ok(())) // Routes are always ready.
     }
 
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let is_grpc =
+            request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        let reply = self.begin(request);
+        if is_grpc { reply } else { Box::pin(async { reply.await.map(without_grpc) }) }
+    }
+}
+
+/// gRPC refuses a call with the status 200 and a header, which any other client would take for success.
+fn without_grpc(reply: Response<ReplyBody>) -> Response<ReplyBody> {
+    let Some(status) = Status::from_header_map(reply.headers()) else { return reply };
+    let status = if status.code() == Code::Unimplemented { Status::not_found("there is no such path") } else { status };
+    raftdeck_http::refusal(status).map(|body| ReplyBody { body: Body::new(body), call: None })
+}
+
+impl Counted {
+    fn begin(&mut self, mut request: Request<Body>) -> <Self as Service<Request<Body>>>::Future {
         let entered = match self.caller.enter(&mut request) {
             Ok(entered) => entered,
             Err(status) => return refuse(status),

@@ -19,6 +19,7 @@ mod turns;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
+use rustix::process::{Resource, getrlimit};
 use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot, watch},
@@ -49,6 +50,10 @@ const RESERVED: usize = 64;
 /// By default, 20 of these close the connection, and the other requests lose their answers.
 const STREAMS_MAX: u32 = 1024;
 
+/// The window of a connection. A burst of small messages that are not read yet counts against half of it, with 240 bytes for each, and
+/// beyond that the connection is closed. The window of a stream, 1 MiB, allows 150,000 of them.
+const WINDOW_BYTES: u32 = 256 << 20;
+
 /// Time for a client to close a connection that has lost its slot.
 const CLOSED_WITHIN: Duration = Duration::from_millis(500);
 
@@ -71,13 +76,27 @@ pub(crate) fn for_clients() -> Server {
     Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
         .http2_keepalive_timeout(Some(Duration::from_secs(5)))
+        .initial_connection_window_size(WINDOW_BYTES)
         .max_concurrent_streams(STREAMS_MAX)
         .http2_max_pending_accept_reset_streams(Some(STREAMS_MAX as usize))
 }
 
 /// Serves a listener. When `stop` is true, accepts nothing more, and ends with the last call.
 pub(crate) async fn serve(listener: TcpListener, services: Services, stop: watch::Receiver<bool>) {
-    serve_in(Slots::new(CONNECTIONS_MAX, RESERVED), listener, services, stop).await;
+    serve_up_to(CONNECTIONS_MAX, listener, services, stop).await;
+}
+
+/// As [`serve`], with another limit of connections. They leave half of the files that the process may open to others.
+pub(crate) async fn serve_up_to(
+    connections: usize,
+    listener: TcpListener,
+    services: Services,
+    stop: watch::Receiver<bool>,
+) {
+    let files = getrlimit(Resource::Nofile)
+        .current
+        .map_or(usize::MAX, |files| usize::try_from(files / 2).unwrap_or(usize::MAX));
+    serve_in(Slots::new(connections.min(files.max(CONNECTIONS_MAX)), RESERVED), listener, services, stop).await;
 }
 
 async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop: watch::Receiver<bool>) {

@@ -48,6 +48,8 @@ struct Link {
     /// When the last heartbeat left whose round trip is measured, and whether its answer has come.
     asked: Option<(Instant, bool)>,
     round_trips: Latency,
+    /// Attempts to connect that have failed.
+    failures: u64,
 }
 
 /// The state of the links to peers.
@@ -86,6 +88,10 @@ impl Links {
         self.links.lock().expect("no holder panics").entry(peer).or_default().round_trips.histogram()
     }
 
+    pub(crate) fn failures(&self, peer: NodeId) -> u64 {
+        self.links.lock().expect("no holder panics").get(&peer).map_or(0, |link| link.failures)
+    }
+
     /// A heartbeat leaves.
     pub(super) fn asked(&self, peer: NodeId) {
         let mut links = self.links.lock().expect("no holder panics");
@@ -118,6 +124,7 @@ impl Links {
     pub(super) fn failed(&self, peer: NodeId, book: &AddressBook, why: &NotConnected) {
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
+        link.failures += 1;
         let failing = link.failing_since.get_or_insert_with(Instant::now).elapsed();
         let address = book.find(peer).unwrap_or_default();
         // The text may be that of the peer.

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use raftdeck_host::resources::memory::with_loans;
 use raftdeck_raft::{GroupId, Index, Membership, Restart};
 use raftdeck_replica::{
     group::{Input, Machine, Refused, placement, recovery::Order},
@@ -19,7 +20,10 @@ impl Driver {
     /// Takes a step towards the placement table, or deletes the data of a replica that has moved away.
     pub(super) async fn follow_table(&mut self, is_disk_idle: bool) -> Result<(), StorageError> {
         self.placed_at = self.ticked_at;
-        if self.table.borrow().as_ref().map(|table| table.epoch()) != self.shared_in {
+        self.setup.taken.set(self.disk.group, self.replica.memory_use().bytes);
+        let epoch = self.table.borrow().as_ref().map(|table| table.epoch());
+        let now = (epoch, self.setup.taken.beside(self.disk.group).map(|(_, bytes)| bytes).sum());
+        if std::mem::replace(&mut self.shared_in, now) != now {
             self.share_memory();
         }
         let (now_ms, ticket) = (self.now_ms(), self.next_ticket());
@@ -47,12 +51,17 @@ impl Driver {
 
     /// Tells the replica its part in the memory of each node, which is smaller while that node holds more replicas.
     pub(super) fn share_memory(&mut self) {
-        let table = self.table.borrow();
-        self.shared_in = table.as_ref().map(|table| table.epoch());
+        let (table, group) = (self.table.borrow(), self.disk.group);
+        let rows = table.as_ref().map(|table| table.groups());
+        let settled = |group| Some(&rows?.get(&group).filter(|row| row.moving.is_none())?.replicas);
+        let members = settled(group).filter(|members| members.contains(&self.setup.node));
         for (&node, &bytes) in &self.state_bytes {
-            let held =
-                table.iter().flat_map(|table| table.groups().values().skip(1)).filter(|row| row.uses(node)).count();
-            self.replica.set_memory_limit(node, self.setup.budget.share(self.disk.group, bytes, held));
+            let held = rows.iter().flat_map(|rows| rows.values().skip(1)).filter(|row| row.uses(node)).count();
+            let share = self.setup.budget.share(group, bytes, held);
+            let others = self.setup.taken.beside(group);
+            let others = others.map(|(other, bytes)| (bytes, members.is_some() && settled(other) == members));
+            let limit = if group == GroupId::FIRST { share } else { with_loans(share, others) };
+            self.replica.set_memory_limit(node, limit);
         }
     }
 

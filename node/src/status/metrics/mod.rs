@@ -6,6 +6,8 @@
 //! - metrics about jobs come from the leader of their group alone, so a sum over all nodes is right;
 //! - a connection has one request. If too many wait, the oldest is closed, so that probes get through.
 
+mod etcd;
+mod out;
 mod process;
 mod scrape;
 
@@ -64,15 +66,16 @@ pub(crate) async fn serve(listener: TcpListener, source: Source) {
 async fn serve_one(stream: TcpStream, source: Source) {
     let service = service_fn(|request: Request<Incoming>| {
         let source = source.clone();
-        async move { Ok::<_, Infallible>(answer(&source, request.uri().path()).await) }
+        async move { Ok::<_, Infallible>(answer(&source, request.uri().path(), None).await) }
     });
     let serving = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
     let _ = timeout(ANSWERED_WITHIN, serving).await; // The client will ask again.
 }
 
-pub(crate) async fn answer(source: &Source, path: &str) -> Response<String> {
+/// `watches` is their number, at the port for clients of etcd.
+pub(crate) async fn answer(source: &Source, path: &str, watches: Option<usize>) -> Response<String> {
     let (status, text) = match path {
-        "/metrics" => match scrape::text(source).await {
+        "/metrics" => match scrape::text(source, watches).await {
             Ok(text) => (StatusCode::OK, text),
             Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
         },

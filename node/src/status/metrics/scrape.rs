@@ -2,11 +2,11 @@
 //!
 //! Names that etcd has, too, begin with `raftdeck_server`, `raftdeck_disk` or `raftdeck_network` and mean the same.
 
-use std::{fmt, sync::atomic::Ordering, time::UNIX_EPOCH};
+use std::{fmt, time::UNIX_EPOCH};
 
 use prometheus_client::{
     collector::Collector,
-    encoding::{DescriptorEncoder, NoLabelSet, prometheus_text::encode},
+    encoding::{DescriptorEncoder, prometheus_text::encode},
     metrics::MetricType,
     registry::Registry,
 };
@@ -16,7 +16,12 @@ use raftdeck_raft::NodeId;
 use raftdeck_replica::status::HANDLERS_MAX;
 use raftdeck_shared::wire::{GroupStatus, LinkState, Memory, NodeStatus, Role};
 
-use super::{Source, process};
+use super::{
+    Source,
+    etcd::AsEtcd,
+    out::{Labels, Out},
+    process,
+};
 use crate::{context::NodeContext, handle::RequestError};
 
 /// The name of the line for all queues that have none of their own. No queue can have it.
@@ -29,8 +34,6 @@ struct Scrape {
     counts: [(&'static str, &'static str, u64); 3],
     /// The name of each gauge of the keys, its help, and its value.
     keys: [(&'static str, &'static str, f64); 3],
-    /// Logins of etcd clients by their gRPC code.
-    logins: [(&'static str, u64); 2],
     fsync: Histogram,
     commit: Histogram,
     /// For each peer its name, whether it is connected, and its round trips.
@@ -69,11 +72,11 @@ impl Led {
     }
 }
 
-/// The metrics, as Prometheus reads them.
+/// The metrics, as Prometheus reads them. With the number of `watches`, also under the names that etcd has.
 ///
 /// # Errors
 /// The node is stopping.
-pub(super) async fn text(Source { groups, tls }: &Source) -> Result<String, RequestError> {
+pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>) -> Result<String, RequestError> {
     let (context, mut led) = (&groups[0], Vec::new());
     let status = context.status().await?;
     if status.role() == Role::Leader {
@@ -93,15 +96,14 @@ pub(super) async fn text(Source { groups, tls }: &Source) -> Result<String, Requ
         ]
     });
     let (keys, counts) = (keys.await?, &context.observer.counts);
-    let logins = [("OK", &counts.logins), ("InvalidArgument", &counts.failed_logins)];
     let peers = status.peers.iter().map(|peer| {
         let is_up = peer.link() == LinkState::Up;
         (context.book.name_of(NodeId(peer.node)), is_up, context.links.round_trips(NodeId(peer.node)))
     });
+    let as_etcd = AsEtcd::of(context, &status, watches).await?;
     let scrape = Scrape {
         counts: counts.all(),
         keys,
-        logins: logins.map(|(code, count)| (code, count.load(Ordering::Relaxed))),
         fsync: context.latencies.fsync.histogram(),
         commit: context.latencies.commit.histogram(),
         peers: peers.collect(),
@@ -113,68 +115,9 @@ pub(super) async fn text(Source { groups, tls }: &Source) -> Result<String, Requ
     };
     let (mut registry, mut text) = (Registry::default(), String::new());
     registry.register_collector(Box::new(scrape));
+    registry.register_collector(Box::new(as_etcd));
     encode(&mut text, &registry).expect("a string has room");
     Ok(text)
-}
-
-type Labels<'a> = Vec<(&'static str, &'a str)>;
-
-struct Out<'a>(DescriptorEncoder<'a>);
-
-impl Out<'_> {
-    /// Writes a metric with a line for each set of labels.
-    fn family<'a>(
-        &mut self,
-        kind: MetricType,
-        name: &str,
-        help: &str,
-        lines: impl IntoIterator<Item = (Labels<'a>, f64)>,
-    ) -> fmt::Result {
-        let mut lines = lines.into_iter().peekable();
-        if lines.peek().is_none() {
-            return Ok(());
-        }
-        let mut family = self.0.encode_descriptor(name, help, None, kind)?;
-        for (labels, value) in lines {
-            let mut line = family.encode_family(&labels)?;
-            match kind {
-                MetricType::Counter => line.encode_counter::<NoLabelSet, f64, f64>(&value, None)?,
-                _ => line.encode_gauge(&value)?,
-            }
-        }
-        Ok(())
-    }
-
-    fn gauges<'a>(
-        &mut self,
-        name: &str,
-        help: &str,
-        lines: impl IntoIterator<Item = (Labels<'a>, f64)>,
-    ) -> fmt::Result {
-        self.family(MetricType::Gauge, name, help, lines)
-    }
-
-    fn gauge(&mut self, name: &str, help: &str, value: f64) -> fmt::Result {
-        self.gauges(name, help, [(Vec::new(), value)])
-    }
-
-    fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
-        self.family(MetricType::Counter, name, help, [(Vec::new(), value as f64)])
-    }
-
-    fn histograms<'a>(
-        &mut self,
-        name: &str,
-        help: &str,
-        lines: impl IntoIterator<Item = (Labels<'a>, &'a Histogram)>,
-    ) -> fmt::Result {
-        let mut family = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
-        for (labels, Histogram { seconds, buckets }) in lines {
-            let count = buckets.iter().map(|(_, count)| count).sum();
-            family.encode_family(&labels)?.encode_histogram::<NoLabelSet>(*seconds, count, buckets, None)?;
-        }
-        Ok(())
-    }
 }
 
 impl Collector for Scrape {
@@ -183,10 +126,6 @@ impl Collector for Scrape {
         self.server(&mut out)?;
         self.disk_and_network(&mut out)?;
         self.keys.iter().try_for_each(|(name, help, value)| out.gauge(name, help, *value))?;
-        // Tools look for logins under the name that etcd gives them.
-        let logins =
-            self.logins.map(|(code, count)| (vec![("grpc_code", code), ("grpc_method", "Authenticate")], count as f64));
-        out.family(MetricType::Counter, "grpc_server_handled", "Logins of etcd clients", logins)?;
         self.memory(&mut out)?;
         self.groups(&mut out)?;
         self.jobs(&mut out)?;

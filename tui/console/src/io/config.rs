@@ -123,7 +123,7 @@ fn load(path: &Path) -> io::Result<String> {
     if fs::metadata(path)?.len() > BYTES_MAX {
         return Err(io::Error::other(format!("larger than {BYTES_MAX} bytes")));
     }
-    fs::read_to_string(path)
+    raftdeck_shared::text_file::read(path)
 }
 
 fn parse(text: &str, name: &str) -> Config {

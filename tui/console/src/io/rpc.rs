@@ -132,7 +132,7 @@ impl Rpc {
                     ended
                 });
             }
-            Effect::Run { act, command } => self.spawn(act, async move { rpc.run(act, command).await }),
+            Effect::Run { act, command } => self.spawn(act, async move { rpc.run(act, *command).await }),
             Effect::Stop(act) => self
                 .programs
                 .lock()

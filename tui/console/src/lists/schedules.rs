@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_control::text::values::date_time;
+use raftdeck_control::text::{schedules::trouble, values::date_time};
 use raftdeck_shared::{
     operations::roles::READERS_OF_JOBS,
     wire::{ScheduleFire, ScheduleStatus},
@@ -64,8 +64,11 @@ async fn read(api: Arc<Api>, _: Request) -> Answer {
 pub(crate) fn row(status: &ScheduleStatus) -> Row {
     let schedule = status.schedule.clone().unwrap_or_default();
     let job = schedule.job.unwrap_or_default();
+    let trouble = trouble(status);
     let (state, tone) = match (&status.paused, status.next_ms) {
         (Some(note), _) => (format!("paused {note}"), Tone::Warn),
+        (None, Some(_)) if !status.last_error.is_empty() => ("failing".into(), Tone::Warn),
+        (None, Some(_)) if trouble.is_some() => ("waiting".into(), Tone::Warn),
         (None, Some(_)) => ("active".into(), Tone::Good),
         (None, None) => ("ended".into(), Tone::Dim),
     };
@@ -79,6 +82,7 @@ pub(crate) fn row(status: &ScheduleStatus) -> Row {
         .field("due", status.next_ms.map(Value::Age))
         .field("next", status.next_ms.map(Value::Time))
         .field("last job", status.last_job)
+        .field("trouble", trouble)
         .field("overlap", schedule.overlap)
         .field("catch up", schedule.catch_up)
         .field("payload", Value::block(&job.payload))

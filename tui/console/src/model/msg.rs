@@ -84,7 +84,7 @@ pub(crate) enum Effect {
     },
     Run {
         act: ActId,
-        command: Command,
+        command: Box<Command>,
     },
     /// Show the terminal tab of a node, or close it.
     Tab {

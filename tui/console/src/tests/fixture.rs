@@ -141,7 +141,9 @@ pub(super) fn run(act: u64, line: &str) -> Effect {
     let words = raftdeck_control::verbs::split(line).expect("its quotes are closed");
     Effect::Run {
         act: ActId(act),
-        command: Command::parse_any(&VERBS, &Vec::from_iter(words.iter().map(String::as_str))).expect("a command"),
+        command: Box::new(
+            Command::parse_any(&VERBS, &Vec::from_iter(words.iter().map(String::as_str))).expect("a command"),
+        ),
     }
 }
 

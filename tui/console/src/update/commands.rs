@@ -110,7 +110,7 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
         if matches!(command.verb.kind, Kind::Reads | Kind::Reports | Kind::TakesQuorum(_)) {
             rows::open_page(model, &lists::commands::LIST, act.0.to_string());
         }
-        Effect::Run { act, command }
+        Effect::Run { act, command: Box::new(command) }
     };
     all.into_iter().map(start).collect()
 }

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     failure::{Failure, print_to_stderr},
+    progress::Progress,
     text::format_duration,
 };
 
@@ -44,7 +45,7 @@ pub async fn until<T>(
     within: Duration,
     mut look: impl FnMut(&View) -> Result<Seen<T>, Failure>,
 ) -> Result<T, Failure> {
-    let (mut printed, mut printed_at) = (String::new(), Instant::now());
+    let (mut printed, mut printed_at, progress) = (String::new(), Instant::now(), Progress::new(target.caller));
     poll::until(within, async || {
         let view = View::gather(target).await;
         let is_current = view.statuses().any(|status| status.applied >= index);
@@ -53,7 +54,9 @@ pub async fn until<T>(
             Some(done) => return Ok(done),
             None => "no node with the new placement answers".into(),
         };
-        if target.caller == Caller::CommandLine && why != printed && printed_at.elapsed() >= PROGRESS_EVERY {
+        if progress.has_terminal() {
+            progress.show(|| format!("waiting, {why}"));
+        } else if target.caller == Caller::CommandLine && why != printed && printed_at.elapsed() >= PROGRESS_EVERY {
             print_to_stderr(&format!("waiting, {why}"));
             (printed, printed_at) = (why.clone(), Instant::now());
         }

@@ -170,8 +170,9 @@ impl Target {
         let token = match &cluster_args.token_file {
             Some(path) => {
                 target.flags.extend(["--token-file".to_owned(), whole(path)]);
-                let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
-                Some(text.trim_start_matches('\u{feff}').trim().to_owned())
+                let text =
+                    raftdeck_shared::text_file::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+                Some(text.trim().to_owned())
             }
             None => variable("RAFTDECK_TOKEN").filter(|_| cluster_args.cert.is_none()),
         };

@@ -49,25 +49,57 @@ pub fn from_base(base: u16, nodes: u8) -> Result<Vec<Pair>, String> {
     Ok(pairs)
 }
 
-/// Distance between the ports of two nodes for clients of etcd: as etcd's own documentation has them.
-const ETCD_STEP: u16 = 10;
-
-/// Gives the nodes ports for clients of etcd, from `first` on.
-pub fn add_etcd(nodes: &mut [NodeEntry], first: u16) -> Result<(), String> {
-    for (node, place) in nodes.iter_mut().zip(0_u16..) {
-        let port = place.checked_mul(ETCD_STEP).and_then(|above| first.checked_add(above));
-        let port =
-            port.ok_or_else(|| format!("--etcd-port {first}: the port of {} would be above 65535", node.name))?;
-        TcpListener::bind(loopback(port)).map_err(|e| format!("port {port} (--etcd-port {first}): {e}"))?;
-        node.etcd = Some(loopback(port).into());
-    }
-    Ok(())
+/// A port that the nodes of a cluster have only on request.
+#[derive(Clone, Copy, Debug)]
+pub struct Extra {
+    /// Whom it serves.
+    pub serves: &'static str,
+    pub option: &'static str,
+    /// The distance between the ports of two nodes.
+    pub step: u16,
+    pub of: fn(&NodeEntry) -> Option<&Address>,
+    pub set: fn(&mut NodeEntry, Option<Address>),
 }
 
-/// The port of one more node for clients of etcd, if the others have such ports.
-pub fn next_etcd(nodes: &[NodeEntry]) -> Option<Address> {
-    let last = nodes.iter().filter_map(|node| node.etcd.as_ref()).map(Address::port).max()?;
-    last.checked_add(ETCD_STEP).map(|port| loopback(port).into())
+/// Its ports are as far apart as etcd's own documentation has them.
+pub const ETCD: Extra = Extra {
+    serves: "clients of etcd",
+    option: "--etcd-port",
+    step: 10,
+    of: |node| node.etcd.as_ref(),
+    set: |node, address| node.etcd = address,
+};
+
+pub const HTTP: Extra = Extra {
+    serves: "jobs over HTTP",
+    option: "--http-port",
+    step: 1,
+    of: |node| node.http.as_ref(),
+    set: |node, address| node.http = address,
+};
+
+impl Extra {
+    /// Gives the nodes such ports, from `first` on.
+    pub fn add(&self, nodes: &mut [NodeEntry], first: u16) -> Result<(), String> {
+        let given = format!("{} {first}", self.option);
+        for (place, steps) in (0..nodes.len()).zip(0_u16..) {
+            let port = steps.checked_mul(self.step).and_then(|above| first.checked_add(above));
+            let port =
+                port.ok_or_else(|| format!("{given}: the port of {} would be above 65535", nodes[place].name))?;
+            if let Some(other) = nodes.iter().find(|node| node.addresses().any(|address| address.port() == port)) {
+                return Err(format!("port {port} ({given}) is another port of {}", other.name));
+            }
+            TcpListener::bind(loopback(port)).map_err(|e| format!("port {port} ({given}): {e}"))?;
+            (self.set)(&mut nodes[place], Some(loopback(port).into()));
+        }
+        Ok(())
+    }
+
+    /// The port of one more node, if the others have such ports.
+    pub fn next(&self, nodes: &[NodeEntry]) -> Option<Address> {
+        let last = nodes.iter().filter_map(self.of).map(Address::port).max()?;
+        last.checked_add(self.step).map(|port| loopback(port).into())
+    }
 }
 
 #[cfg(test)]

@@ -67,6 +67,7 @@ impl Host for RealHost {
         let keys = found.kvs.into_iter().map(|key| KeyValue {
             key: key.key,
             value: key.value,
+            absent_bytes: 0,
             created: key.create_revision,
             modified: key.mod_revision,
             version: key.version,

@@ -49,6 +49,10 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
         ("unique", vec![job.unique_key.clone()]),
         ("key", vec![job.key.clone() + &weight]),
         ("batch", vec![job.batch.clone()]),
+        (
+            "schedule",
+            Vec::from_iter(job.scheduled_at_ms.map(|at_ms| format!("{}, for {} UTC", job.schedule, date_time(at_ms)))),
+        ),
         ("needs", vec![job.needs.join(", ")]),
         ("expires", Vec::from_iter(job.expires_at_ms.map(|at_ms| date_time(at_ms) + " UTC"))),
         ("after", job.dependencies.iter().map(dependency).collect()),

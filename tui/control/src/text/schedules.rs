@@ -3,13 +3,15 @@
 
 use std::time::Duration;
 
+use raftdeck_jobs::JobState;
 use raftdeck_shared::{
     plain::plain,
+    states,
     wire::{Label, QueueLimits, Rate, ScheduleStatus, Wait, Worker},
 };
 use serde_json::{Value, json};
 
-use super::{Table, add_bytes, format_duration, values};
+use super::{Table, add_bytes, format_duration, job_state, values};
 
 const SCHEDULES: Table<7> = Table {
     columns: [
@@ -22,7 +24,7 @@ const SCHEDULES: Table<7> = Table {
         ("LAST JOB", "last_job"),
     ],
     short: None,
-    optional: &[4, 2, 6],
+    optional: &[4, 2, 3],
 };
 
 const LIMITS: Table<6> = Table {
@@ -75,6 +77,8 @@ pub fn schedule_json(status: &ScheduleStatus) -> Value {
         "paused": status.paused.is_some(),
         "note": status.paused,
         "last_job": status.last_job,
+        "last_state": (status.last_state != 0).then(|| job_state(status.last_state)),
+        "last_error": (!status.last_error.is_empty()).then_some(&status.last_error),
         "overlap": schedule.overlap,
         "catch_up": schedule.catch_up,
         "catch_up_ms": schedule.catch_up_ms,
@@ -98,9 +102,26 @@ pub fn schedules(schedules: &[ScheduleStatus], columns: Option<usize>) -> String
             (None, Some(next_ms)) => values::date_time(next_ms),
             (None, None) => "ended".into(),
         };
+        if let (Some(id), 1..) = (status.last_job, status.last_state) {
+            row[6] = format!("{id} {}", job_state(status.last_state));
+        }
         row
     };
-    SCHEDULES.text(columns, &Vec::from_iter(schedules.iter().map(row)))
+    let notes = schedules
+        .iter()
+        .filter_map(|status| Some(format!("\n{}: {}", plain(&status.schedule.as_ref()?.name), trouble(status)?)));
+    SCHEDULES.text(columns, &Vec::from_iter(schedules.iter().map(row))) + &String::from_iter(notes)
+}
+
+/// Describes the last job of a schedule, if it fails or waits for more than a worker.
+pub fn trouble(status: &ScheduleStatus) -> Option<String> {
+    let (id, state) = (status.last_job?, states::from_number(status.last_state)?);
+    let is_stuck = matches!(state, JobState::Blocked | JobState::Suspended);
+    let error = (!status.last_error.is_empty())
+        .then(|| format!(" (attempt {}: {})", status.last_attempt, plain(&status.last_error)));
+    let skips = status.schedule.as_ref().is_some_and(|schedule| schedule.overlap == "skip") && status.next_ms.is_some();
+    let blocks = if skips && !state.is_final() { "; times are left out until it has finished" } else { "" };
+    (is_stuck || error.is_some()).then(|| format!("job {id} is {state}{}{blocks}", error.unwrap_or_default()))
 }
 
 pub fn limits_json(limits: &QueueLimits) -> Value {

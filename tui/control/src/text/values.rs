@@ -6,8 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raftdeck_shared::faults::{CLOCK_OFFSET_MAX, DELAY_MAX, WHOLE_PPM};
 use raftdeck_types::duration::{decimal, parse};
-use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+use time::OffsetDateTime;
 
+pub use raftdeck_shared::moment::parse as moment_ms;
 pub use raftdeck_types::duration::millis as ms;
 
 const DAY_MS: u64 = 86_400_000;
@@ -113,26 +114,6 @@ pub fn count(number: usize, noun: &str) -> String {
 
 pub fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, ms)
-}
-
-/// A moment: RFC 3339 (`2026-01-31T12:00:00Z`, `..T12:00:00.5+02:00`), `2026-01-31 12:00:00 UTC`, or unix milliseconds.
-pub fn moment_ms(text: &str) -> Result<u64, String> {
-    if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
-        // Other numbers are more likely seconds, a date or a time of day.
-        return match text.parse().map_err(|_| format!("{text} is too large for unix milliseconds"))? {
-            ms @ (1..1_000_000_000_000 | 19_700_000_000_000..22_000_000_000_000) => Err(format!(
-                "as unix milliseconds this is {} UTC; expected milliseconds, or a time such as 2026-01-31T12:00:00Z",
-                date_time(ms)
-            )),
-            ms => Ok(ms),
-        };
-    }
-    let text = text.strip_suffix(" UTC").map_or_else(|| text.to_owned(), |time| format!("{time}Z"));
-    let moment = OffsetDateTime::parse(&text, &Rfc3339).ok();
-    let ms = moment.and_then(|moment| u64::try_from(moment.unix_timestamp_nanos().div_euclid(1_000_000)).ok());
-    ms.ok_or_else(|| {
-        "expected a time such as 2026-01-31T12:00:00Z or 2026-01-31T12:00:00+02:00, or unix milliseconds".to_owned()
-    })
 }
 
 /// A duration in at most five cells: `12ms`, `1.3s`, `42s`, `7m`, `3h`.
@@ -247,7 +228,6 @@ mod tests {
             "",
             "tomorrow",
             "2026-01-01",
-            "2026-01-01T00:00:00",
             "2026-13-01T00:00:00Z",
             "2026-00-01T00:00:00Z",
             "2023-02-29T00:00:00Z",
@@ -259,6 +239,7 @@ mod tests {
         ] {
             assert!(moment_ms(text).unwrap_err().starts_with("expected a time such as"), "{text}");
         }
+        assert!(moment_ms("2026-01-01T00:00:00").unwrap_err().starts_with("it has no time zone"));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
+use raftdeck_control::launch::ports;
 use raftdeck_control::text::{count, shell_line};
 use raftdeck_shared::{
     cluster::{ClusterFile, Handler, JobSettings, Text, Timing, TlsSettings},
@@ -24,7 +25,7 @@ pub(super) fn of(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
 /// and the permission to inject faults are never taken over.
 pub(super) fn take_over(old: &ClusterFile, new: &mut ClusterFile, with_handlers: bool) {
     if old.tls.is_some() {
-        new.tls = Some(TlsSettings { certificates: cert::FOLDER.into() });
+        new.tls = Some(TlsSettings { certificates: cert::FOLDER.into(), ..TlsSettings::default() });
     }
     if new.timing == Timing::default() {
         new.timing = old.timing;
@@ -115,9 +116,11 @@ pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile) -> Vec<Stri
     if let Some(mb) = old.memory.budget_mb.filter(|_| new.memory.budget_mb.is_none()) {
         lines.push(format!("dropped: the memory budget of {mb} MB, which was for the old machines"));
     }
-    let serves_etcd = |file: &ClusterFile| file.nodes.iter().any(|node| node.etcd.is_some());
-    if serves_etcd(old) && !serves_etcd(new) {
-        lines.push("dropped: the port for clients of etcd; `raftdeck up --etcd-port P` adds one".into());
+    for extra in [ports::ETCD, ports::HTTP] {
+        let serves = |file: &ClusterFile| file.nodes.iter().find_map(extra.of).is_some();
+        if serves(old) && !serves(new) {
+            lines.push(format!("dropped: the port for {}; `raftdeck up {} P` adds one", extra.serves, extra.option));
+        }
     }
     lines
 }

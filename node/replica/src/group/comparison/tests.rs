@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
     Ack, Acks, CatchUp, Claim, ClockChange, Cron, Deliver, IfExists, JobId, JobOption, LeaseToken, LockReading,
-    Message, MessageKind, NewJob, Op as JobOp, Overlap, PauseQueue, Purge, QueueLimits, Rate, Register, Relay,
+    Message, MessageKind, NewJob, Op as JobOp, Overlap, Parents, PauseQueue, Purge, QueueLimits, Rate, Register, Relay,
     Schedule, SetLimits, SetSchedule, Submit, SubmitChecked, SubmitWith, Unique, Until, limits::TICK_MOVES_MAX,
 };
 use raftdeck_keys::{Action, Alarm, AlarmKind, Delete, LeaseId, Op as KeyOp, Put, Span};
@@ -44,6 +44,7 @@ fn operations() -> Vec<Op> {
         jitter_ms: 0,
         start_ms: None,
         end_ms: None,
+        extras: Default::default(),
     };
     let jobs = [
         JobOp::SetLimits(SetLimits { queue: "a".into(), limits }),
@@ -94,7 +95,7 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     let submit = SubmitWith { jobs: vec![(NewJob { handler: "h".into(), ..NewJob::default() }, vec![fence])] };
     let lock = Some(LockReading { oldest: 1, index: machine.applied() });
     for op in [
-        JobOp::SubmitChecked(SubmitChecked { submit, parents: BTreeMap::new(), lock }).into(),
+        JobOp::SubmitChecked(SubmitChecked { submit, parents: Default::default(), lock }).into(),
         JobOp::Relay(Relay::Keep { event: "e".into(), groups: vec![2] }).into(),
         Op::from(PlacementOp::Found(raftdeck_raft::Origin::new(0, 1, NodeId(1)))),
     ] {
@@ -105,6 +106,19 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
         machine.apply(machine.applied() + 1, &Command::of(0, op, None));
     }
     machine.apply(machine.applied() + 1, &Command { elapsed_ms: Some(7), ..Command::of(99_000, JobOp::Tick, None) });
+    let parent = machine.service().jobs.live().last().unwrap().id;
+    let child = (NewJob::default(), vec![JobOption::After { job: parent, if_failed: Default::default() }]);
+    let parents = Parents { results: [(parent, "r".into())].into(), ..Parents::default() };
+    let submit = SubmitChecked { submit: SubmitWith { jobs: vec![child] }, parents, lock: None };
+    machine.apply(machine.applied() + 1, &Command::of(0, JobOp::SubmitChecked(submit), None));
+    let long = Put { key: "long".into(), value: vec![7; 1000].into(), ..Put::default() };
+    while machine.service().keys.in_flight().is_some() {
+        machine.apply(machine.applied() + 1, &Command::of(0, JobOp::Tick, None));
+    }
+    let no_alarm = KeyOp::Alarm { alarm: Alarm { member: 1, kind: AlarmKind::NoSpace }, is_raised: false };
+    for op in [no_alarm, KeyOp::Do(Action::Put(long))] {
+        machine.apply(machine.applied() + 1, &Command::of(0, op, None));
+    }
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);
     }

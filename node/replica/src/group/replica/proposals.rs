@@ -155,7 +155,25 @@ impl<S: Founded> Replica<S> {
         }
     }
 
+    /// Begins the first proposals of a term with the time for which there was no leader.
+    fn add_outage(&mut self, proposals: &mut Vec<Proposal<S>>, now_ms: u64) {
+        if self.raft.role() != RoleKind::Leader {
+            return;
+        }
+        let (term, election_ms) = (self.raft.term(), self.unknown_after_ticks / 4 * now_ms / self.ticks.max(1));
+        self.outage.leads(term, now_ms, election_ms);
+        if let Some(first) = proposals.first()
+            && let Some(ms) = self.outage.end(term, now_ms, election_ms).filter(|_| self.awaited_upgrade().is_none())
+            && let Some(op) = self.machine.service().record_outage(ms)
+        {
+            let mut proposal = Proposal::new(first.command.stamp_ms);
+            proposal.add(Call { op, session: None }, None);
+            proposals.insert(0, proposal);
+        }
+    }
+
     pub(super) fn propose(&mut self, mut proposals: Vec<Proposal<S>>, now_ms: u64, effects: &mut Effects<S>) {
+        self.add_outage(&mut proposals, now_ms);
         let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
         self.add_origin(&mut proposals);
         if self.awaited_upgrade().is_none() {

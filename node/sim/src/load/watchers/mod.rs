@@ -20,7 +20,7 @@ use crate::{cluster::Cluster, violation::Violation};
 const WATCHERS: usize = 8;
 
 /// The buffer of a node holds about ten events, so that slow watchers need the history.
-const BUFFER_BYTES: u64 = 5_000;
+const BUFFER_BYTES: u64 = 10_000;
 
 pub(crate) struct Watchers {
     rng: StdRng,
@@ -85,7 +85,10 @@ impl Watchers {
         let up: BTreeMap<Process, &Keys> = nodes.iter().filter_map(keys_of).collect();
         self.processes.retain(|process, _| up.contains_key(process));
         for (process, keys) in &up {
-            self.truth.check_atomic(keys)?;
+            self.truth.check_atomic(keys, |key| cluster.add_value(process.0, key))?;
+            if cluster.replica(process.0).is_some_and(|replica| !replica.awaited().is_empty()) {
+                *self.reached.entry("keys-entry-waits-for-values").or_default() += 1;
+            }
             if keys.in_flight().is_some() {
                 *self.reached.entry("keys-read-in-pieces").or_default() += 1;
             }
@@ -106,8 +109,8 @@ impl Watchers {
                 }
                 Some((process, id)) if self.rng.random_bool(watcher.pace) => {
                     let watches = self.processes.get_mut(&process).expect("it is up");
-                    let situation =
-                        watcher.read(watches, id, up[&process], &self.truth, self.rng.random_range(1..8))?;
+                    let (node, limit) = ((cluster, process.0, up[&process]), self.rng.random_range(1..8));
+                    let situation = watcher.read(watches, id, node, &self.truth, limit)?;
                     if watcher.stream.is_none() || self.rng.random_bool(0.01) {
                         watches.remove(id);
                         watcher.stream = None;
@@ -140,7 +143,7 @@ impl Watcher {
         &mut self,
         watches: &mut Watches<usize>,
         id: WatchId,
-        keys: &Keys,
+        (cluster, node, keys): (&Cluster, NodeId, &Keys),
         truth: &Truth,
         limit: usize,
     ) -> Result<&'static str, Violation> {
@@ -148,17 +151,23 @@ impl Watcher {
             self.is_awake = false;
             return self.received.progress(revision, truth).map(|()| "watch-progress");
         }
-        match watches.take(id, limit) {
-            Taken::Nothing => Ok("watch-ahead"),
-            _ if !self.is_awake => Err(self.received.broke("reliable", "it has events and was not woken")),
-            Taken::Some(batch) => self.received.events(&batch.events, truth).map(|()| "watch-from-buffer"),
+        let (mut batch, situation) = match watches.take(id, limit) {
+            Taken::Nothing => return Ok("watch-ahead"),
+            _ if !self.is_awake => return Err(self.received.broke("reliable", "it has events and was not woken")),
+            Taken::Some(batch) => (batch, "watch-from-buffer"),
             Taken::TooOld => match watches.take_from_history(id, keys, limit) {
-                Ok(batch) => self.received.events(&batch.events, truth).map(|()| "watch-from-history"),
+                Ok(batch) => (batch, "watch-from-history"),
                 Err(revision) => {
                     self.stream = None;
-                    self.received.compacted(revision, truth).map(|()| "watch-compacted")
+                    return self.received.compacted(revision, truth).map(|()| "watch-compacted");
                 }
             },
+        };
+        if batch.keys_mut().all(|key| cluster.add_value(node, key)) {
+            return self.received.events(&batch.events, truth).map(|()| situation);
         }
+        // A compaction has removed a value, or the disk fails.
+        self.stream = None;
+        Ok("watch-lacks-value")
     }
 }

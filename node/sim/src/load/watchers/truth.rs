@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raftdeck_keys::{
-    Action, Compare, Done, Event, Found, KeyValue, Keys, LeaseId, Op, Outcome, Refusal, Relation, Reply, Span, Target,
+    Action, Compare, Done, Event, Found, KeyValue, Keys, LeaseId, Op, Outcome, Outline, Range, Refusal, Relation,
+    Reply, Span, Target,
 };
 use raftdeck_raft::{Entry, EntryKind};
 use raftdeck_replica::group::{self, Command, Machine};
@@ -80,8 +81,11 @@ impl Truth {
     }
 
     /// The law: a node shows the keys as they were at its revision, also between the pieces of the next one.
-    pub(super) fn check_atomic(&self, keys: &Keys) -> Result<(), Violation> {
-        let (revision, found) = (keys.revision(), keys.find(Span::prefix("")).keys);
+    pub(super) fn check_atomic(&self, keys: &Keys, add_value: impl Fn(&mut KeyValue) -> bool) -> Result<(), Violation> {
+        let (revision, mut found) = (keys.revision(), keys.find(Span::prefix("")).keys);
+        if !found.iter_mut().all(add_value) {
+            return Ok(()); // Its disk fails.
+        }
         let real = self.contents.get(&revision);
         if real.is_some_and(|real| real.values().eq(&found) && real.len() == keys.len()) {
             return Ok(());
@@ -110,7 +114,7 @@ impl Truth {
             (Op::Compact { revision }, _) => _ = self.compactions.insert(*revision),
             (Op::Grant { lease, .. }, _) => _ = self.leases.insert(*lease),
             (Op::Revoke { lease }, _) if self.leases.contains(lease) => self.end_lease(*lease),
-            (Op::Do(action), outcome) => {
+            (Op::Do(action) | Op::Large(action), outcome) => {
                 let (keys, events) = (self.keys.clone(), self.events.len());
                 let expected = self.run(action).map(Outcome::Done);
                 if expected.is_err() {
@@ -118,6 +122,21 @@ impl Truth {
                     self.events.truncate(events);
                 }
                 self.end_revision();
+                // The node completes the reply to a large action from the history.
+                let outcome = &outcome.clone().map(|outcome| match (op, outcome) {
+                    (Op::Large(_), Outcome::Done(done)) => {
+                        let outline = Outline { action: action.clone(), done, revision: reply.revision };
+                        let found = outline.reads().iter().map(|range| self.found(range)).collect();
+                        Outcome::Done(outline.complete(found))
+                    }
+                    (_, Outcome::Done(mut done)) => {
+                        done.for_each_key(&mut |key| {
+                            *key = self.real().stored_as(key).map_or(&*key, |(_, whole)| whole).clone();
+                        });
+                        Outcome::Done(done)
+                    }
+                    (_, outcome) => outcome,
+                });
                 if (&expected, self.revision) != (outcome, reply.revision) {
                     return Err(self.broke(format!("expected {expected:?} for {action:?}, got {reply:?}")));
                 }
@@ -125,6 +144,12 @@ impl Truth {
             _ => {}
         }
         Ok(())
+    }
+
+    fn found(&self, range: &Range) -> Found {
+        let keys = self.contents[&range.revision].values().filter(|key| range.span.contains(&key.key));
+        let keys = Vec::from_iter(keys.cloned());
+        Found { count: i64::try_from(keys.len()).expect("there are few keys"), keys, more: false }
     }
 
     /// Knows only the options that the writers use.
@@ -144,11 +169,14 @@ impl Truth {
                 let branch = if succeeded { &txn.success } else { &txn.failure };
                 Done::Txn { succeeded, done: branch.iter().map(|action| self.run(action)).collect::<Result<_, _>>()? }
             }
+            Action::Put(put) if put.keeps_value && !self.keys.contains_key(&put.key) => return Err(Refusal::NoKey),
             Action::Put(put) if put.lease == LeaseId::NONE || self.leases.contains(&put.lease) => {
-                let (modified, key, value) = (self.revision + 1, put.key.clone(), put.value.clone());
+                let (modified, key) = (self.revision + 1, put.key.clone());
+                let value = if put.keeps_value { self.keys[&key].value.clone() } else { put.value.clone() };
                 let (created, version) =
                     self.keys.get(&key).map_or((modified, 1), |old| (old.created, old.version + 1));
-                let change = KeyValue { key: key.clone(), value, created, modified, version, lease: put.lease };
+                let change =
+                    KeyValue { key: key.clone(), value, absent_bytes: 0, created, modified, version, lease: put.lease };
                 let previous = self.keys.insert(key, change.clone());
                 self.events.push(Event { previous: previous.clone(), change });
                 Done::Put { previous: previous.filter(|_| put.returns_previous) }

@@ -1,5 +1,6 @@
 //! Draws every operation on keys.
 
+use bytes::Bytes;
 use raftdeck_keys::{
     Access, Action, Alarm, AlarmKind, AuthChange, Compare, Delete, LeaseId, Op, Password, Put, Range, Relation, Sender,
     Span, Target, Txn, limits::TTL_MAX_S,
@@ -18,7 +19,8 @@ pub(super) fn draw(rng: &mut StdRng, revision: i64) -> Op {
         0..4 => Op::Compact { revision: revision - rng.random_range(0..20) },
         4..24 if lease != LeaseId::NONE => Op::Grant { lease, ttl_s: if lease == SHORT { 1 } else { TTL_MAX_S } },
         24..32 if lease != SHORT => Op::Revoke { lease },
-        32..34 => Op::Renew { lease },
+        32 => Op::Renew { lease },
+        33 => Op::RenewAll { leases: vec![lease, SHORT] },
         34..36 => [Op::Lease { lease }, Op::LeaseTime { lease }, Op::Leases][rng.random_range(0..3)].clone(),
         36..40 if revision > 20 => Op::Pieces { work: rng.random_range(2..20) },
         40..48 => Op::Auth(draw_auth(rng)),
@@ -30,12 +32,22 @@ pub(super) fn draw(rng: &mut StdRng, revision: i64) -> Op {
         56..76 => Op::Do(delete(rng, draw_span)),
         76..116 => Op::Do(Action::Txn(Txn { success: puts(rng, &KEYS, lease), ..Txn::default() })),
         116..136 => {
-            let target = Target::Modified(revision - rng.random_range(0..10));
+            let modified = Target::Modified(revision - rng.random_range(0..10));
+            let target = if rng.random() { modified } else { Target::Value(draw_value(rng)) };
             let compares = vec![Compare { span: draw_span(rng), relation: Relation::Less, target }];
             let mut success = vec![read(rng), delete(rng, |_| Span::prefix("a"))];
             success.extend(puts(rng, &KEYS[3..], lease));
             success.push(read(rng));
             Op::Do(Action::Txn(Txn { compares, success, failure: puts(rng, &KEYS, lease) }))
+        }
+        136..142 => Op::Large(Action::Txn(Txn {
+            success: [vec![delete(rng, |_| Span::prefix(""))], puts(rng, &KEYS, lease)].concat(),
+            ..Txn::default()
+        })),
+        142 => Op::Outage { ms: 0 },
+        143..150 => {
+            let key = KEYS[rng.random_range(0..KEYS.len())].into();
+            Op::Do(Action::Put(Put { key, keeps_value: true, ..Put::default() }))
         }
         _ => {
             let key = KEYS[rng.random_range(0..KEYS.len())];
@@ -60,8 +72,18 @@ fn delete(rng: &mut StdRng, span: impl FnOnce(&mut StdRng) -> Span) -> Action {
 }
 
 fn put(rng: &mut StdRng, key: &'static str, lease: LeaseId) -> Action {
-    let value = rng.random::<u32>().to_string().into();
-    Action::Put(Put { key: key.into(), value, lease, returns_previous: rng.random(), ..Put::default() })
+    Action::Put(Put {
+        key: key.into(),
+        value: draw_value(rng),
+        lease,
+        returns_previous: rng.random(),
+        ..Put::default()
+    })
+}
+
+/// Some stay in memory, some may leave it, and some have a row of their own.
+fn draw_value(rng: &mut StdRng) -> Bytes {
+    format!("{:010}", rng.random::<u32>()).repeat([1, 7, 52][rng.random_range(0..3)]).into()
 }
 
 fn puts(rng: &mut StdRng, keys: &[&'static str], lease: LeaseId) -> Vec<Action> {
@@ -101,6 +123,6 @@ pub(super) fn names(op: &Op) -> Vec<&'static str> {
             RevokeRole AddRole DeleteRole GrantPermission RevokePermission)],
         _ => Vec::new(),
     };
-    all.push(name!(op, Op: Do Compact Grant Revoke Renew Lease Leases From Auth Alarm Pieces LeaseTime));
+    all.push(name!(op, Op: Do Compact Grant Revoke Renew Lease Leases From Auth Alarm Pieces LeaseTime Large RenewAll Outage));
     all
 }

@@ -45,8 +45,8 @@ impl JobsService {
         let own = self.read_jobs(move |jobs, _| {
             let job = jobs.job(id).filter(|job| !job.state.is_final())?;
             let mut tree = Vec::new();
-            add_conditions(jobs, &principal, job, 0, &mut tree);
-            Some((tree, shown(jobs.dependents(job), &principal), Vec::from_iter(jobs.watchers(id))))
+            add_conditions(jobs, &principal, &job, 0, &mut tree);
+            Some((tree, shown(jobs.dependents(&job), &principal), Vec::from_iter(jobs.watchers(id))))
         });
         let Some((tree, own, watchers)) = own.await? else { return Ok(()) };
         let inquiry = Inquiry::Children(id);
@@ -93,7 +93,7 @@ impl JobsService {
 }
 
 /// The ids of the first jobs that the caller may see.
-pub(super) fn shown<'a>(jobs: impl Iterator<Item = &'a Job>, principal: &Principal) -> Vec<u64> {
+pub(super) fn shown(jobs: impl Iterator<Item = std::sync::Arc<Job>>, principal: &Principal) -> Vec<u64> {
     jobs.take(SHOWN_MAX).filter(|job| principal.may_use(&job.queue)).map(|job| job.id.0).collect()
 }
 
@@ -109,7 +109,7 @@ fn add_job(jobs: &Jobs, principal: &Principal, id: JobId, depth: u32, tree: &mut
     match jobs.job(id).filter(|job| principal.may_use(&job.queue)) {
         Some(job) => {
             tree.push(Branch { handler: job.handler.to_string(), state: Some(job.state), ..named });
-            add_conditions(jobs, principal, job, depth.saturating_add(1), tree);
+            add_conditions(jobs, principal, &job, depth.saturating_add(1), tree);
         }
         None => tree.push(Branch { remote: jobs.is_remote(id).then_some(id), ..named }),
     }

@@ -30,7 +30,7 @@ impl JobsService {
     }
 
     /// Returns a client of one group. It first asks the node that this one takes for the leader.
-    pub(super) fn client_of(&self, group: GroupId, caller: Option<&Caller>, waits: bool) -> Client {
+    pub(crate) fn client_of(&self, group: GroupId, caller: Option<&Caller>, waits: bool) -> Client {
         let client = if waits { &self.peers.waiting } else { &self.peers.client };
         let client = caller
             .map_or_else(|| client.in_group(group), |caller| client.on_behalf_of(caller.origin()).in_group(group));
@@ -44,7 +44,7 @@ impl JobsService {
     }
 
     /// Executes an operation in one group, here or at its leader.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         group: GroupId,
         request: call::Request,

@@ -25,7 +25,7 @@ use crate::{
 /// New inquiries are added at the end: the place of one is its number between nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Inquiry {
-    /// Answered with a `Parent` for each.
+    /// Answered with their `Parents`.
     Parents(Vec<JobId>),
     /// The oldest holder of a lock, if the token holds it.
     Lock {
@@ -174,7 +174,8 @@ impl JobsService {
             Op::SubmitWith(submit) if submit.needs_check() => Some(self.check(submit).await?),
             _ => None,
         };
-        let (parents, has_lock) = checked.map(|checked| (checked.parents, checked.lock.is_some())).unwrap_or_default();
+        let (parents, has_lock) =
+            checked.map(|checked| (checked.parents.states, checked.lock.is_some())).unwrap_or_default();
         let cluster = self.context.cluster.clone();
         self.read_machine(move |machine| {
             let (state, at) = (machine.service(), At { index: machine.applied(), now_ms: machine.now_ms() });
@@ -190,7 +191,7 @@ impl JobsService {
                 _ if idle_ms.is_some_and(|idle_ms| idle_ms + wall_ms().saturating_sub(at.now_ms) >= SESSION_TTL_MS) => {
                     Prospect::Refused
                 }
-                op if !op.new_jobs().all(|job| is_known(&job.handler)) => Prospect::Refused,
+                op if !op.required_handlers().all(is_known) => Prospect::Refused,
                 op if state.jobs.would_refuse(op, &parents, at) => Prospect::Refused,
                 op if !has_lock && state.fenced(op, at).is_some() => Prospect::Refused,
                 _ => Prospect::Ready,

@@ -8,7 +8,7 @@ use raftdeck_machine::encode;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::debug;
 
 use super::{forward::not_done, inquiry::Inquiry};
@@ -68,14 +68,19 @@ impl JobsService {
 
     /// Returns when the receiver has committed the parcel.
     pub(crate) async fn send_parcel(&self, to: GroupId, parcel: &Parcel, within: Duration) -> Result<(), Status> {
-        match parcel {
-            // In the form that release 0.2.0 knows.
-            Parcel::Commands(messages) | Parcel::Reminders(messages) => {
-                let request = wire::DeliverRequest { messages: encode(messages, 256).into() };
-                self.client_of(to, None, false).deliver(request, within).await.map_err(not_done)
-            }
-            Parcel::Events(_) => self.inquire(to, None, &Inquiry::Receive(parcel.clone()), within).await,
-        }
+        let inquire = async || self.inquire(to, None, &Inquiry::Receive(parcel.clone()), within).await;
+        let messages = match parcel {
+            Parcel::Commands(messages) | Parcel::Reminders(messages) => messages,
+            Parcel::Events(_) => return inquire().await,
+            Parcel::Results(messages, _) => match inquire().await {
+                // A member of that group is older, and so the group keeps no results.
+                Err(status) if status.code() == Code::Unimplemented => messages,
+                received => return received,
+            },
+        };
+        // In the form that release 0.2.0 knows.
+        let request = wire::DeliverRequest { messages: encode(messages, 256).into() };
+        self.client_of(to, None, false).deliver(request, within).await.map_err(not_done)
     }
 
     /// Executes a parcel in the group that it is for.
@@ -85,11 +90,16 @@ impl JobsService {
         };
         let service = self.in_group(GroupId(to))?;
         crate::api::call::until_readable(&service.context, 0).await?;
-        let mut arrival = service.read_jobs(move |jobs, applied| jobs.arrival(parcel, applied)).await?;
-        arrival.lookups = service.completed(std::mem::take(&mut arrival.lookups)).await?;
-        match arrival.op() {
-            Some(op) => service.decide_own(op).await.map(drop),
-            None => Ok(()),
+        let mut left = Some(parcel);
+        while let Some(parcel) = left {
+            let mut arrival = service.read_jobs(move |jobs, applied| jobs.arrival(parcel, applied)).await?;
+            arrival.lookups = service.completed(std::mem::take(&mut arrival.lookups)).await?;
+            let op;
+            (op, left) = arrival.op();
+            if let Some(op) = op {
+                service.decide_own(op).await?;
+            }
         }
+        Ok(())
     }
 }

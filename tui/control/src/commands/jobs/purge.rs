@@ -75,7 +75,8 @@ impl Execute for Purge {
 
 /// One request for all jobs, if the cluster can find them by itself.
 fn purge_request(filter: &JobFilter) -> Option<PurgeRequest> {
-    let JobFilter { states, queue, handler: None, error: None, older_than, newer_than: None } = filter else {
+    let JobFilter { states, queue, handler: None, batch: None, error: None, older_than, newer_than: None } = filter
+    else {
         return None;
     };
     let state = match &states[..] {

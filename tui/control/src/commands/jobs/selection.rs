@@ -24,6 +24,7 @@ use crate::{
         execute::{Outcome, Preview},
     },
     failure::{Failure, print_to_stderr},
+    progress::Progress,
     text::{count, count_jobs, format_duration, job_state, ms, span_ms, values},
 };
 
@@ -58,6 +59,9 @@ pub struct JobFilter {
     /// Only jobs of this handler
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub handler: Option<String>,
+    /// Only jobs of this batch
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub batch: Option<String>,
     /// Only jobs whose error contains this text, ignoring case
     #[arg(long, value_name = "TEXT")]
     pub error: Option<String>,
@@ -75,6 +79,7 @@ impl JobFilter {
             states: self.states.iter().map(|state| state.number().into()).collect(),
             queue: self.queue.clone().unwrap_or_default(),
             handler: self.handler.clone().unwrap_or_default(),
+            batch: self.batch.clone().unwrap_or_default(),
             error: self.error.clone().unwrap_or_default(),
             older_than_ms: self.older_than.map_or(0, ms),
             newer_than_ms: self.newer_than.map_or(0, ms),
@@ -99,6 +104,7 @@ impl JobFilter {
         for (what, value) in [
             ("of queue", self.queue.clone()),
             ("of handler", self.handler.clone()),
+            ("of batch", self.batch.clone()),
             ("with the error", error),
             ("older than", age(self.older_than)),
             ("newer than", age(self.newer_than)),
@@ -114,8 +120,8 @@ impl JobFilter {
 pub struct Selection {
     /// Ids of the jobs
     #[arg(value_name = "ID")]
-    #[arg(required_unless_present_any = ["states", "queue", "handler", "error", "older_than", "newer_than"])]
-    #[arg(conflicts_with_all = ["states", "queue", "handler", "error", "older_than", "newer_than"])]
+    #[arg(required_unless_present_any = ["states", "queue", "handler", "batch", "error", "older_than", "newer_than"])]
+    #[arg(conflicts_with_all = ["states", "queue", "handler", "batch", "error", "older_than", "newer_than"])]
     pub ids: Vec<u64>,
     #[command(flatten)]
     pub filter: JobFilter,
@@ -167,7 +173,7 @@ impl Bulk {
         Ok(Preview { question, now, ..Preview::default() })
     }
 
-    /// Does it to every job that matches, and returns how many there were. `act` says whether it did anything.
+    /// Does it to every job that matches, and says how many there were. `act` says whether it did anything.
     pub(super) async fn run<Act: Future<Output = Result<bool, ClientError>>>(
         &self,
         client: &Client,
@@ -175,13 +181,28 @@ impl Bulk {
         filter: &JobFilter,
         act: impl Fn(u64) -> Act,
     ) -> Result<Outcome, Failure> {
-        let (mut done, mut skipped, mut begun) = (0_u64, 0_u64, 0_u32);
         let start = Instant::now();
+        let (done, skipped) = self.act_on_all(client, target, filter, act).await?;
+        let changed = if skipped == 0 { String::new() } else { format!("; {skipped} had changed meanwhile") };
+        let text = format!("{} in {}{changed}", self.describe(done), span_ms(ms(start.elapsed())));
+        Ok(Outcome::new(&json!({ self.done: done, "skipped": skipped }), text))
+    }
+
+    /// Returns to how many jobs it was done, and to how many not.
+    pub(super) async fn act_on_all<Act: Future<Output = Result<bool, ClientError>>>(
+        &self,
+        client: &Client,
+        target: &Target,
+        filter: &JobFilter,
+        act: impl Fn(u64) -> Act,
+    ) -> Result<(u64, u64), Failure> {
+        let (mut done, mut skipped, mut begun, mut total) = (0_u64, 0_u64, 0_u32, None);
+        let (start, progress) = (Instant::now(), Progress::new(target.caller));
         let mut request = ListRequest { limit: PAGE, allow_empty: true, ..filter.request() };
         loop {
             let page = client.list(request.clone(), CALL_WITHIN).await?;
-            if begun == 0 {
-                self.report_wait(client, target, filter, page.more || page.jobs.len() > PARALLEL).await;
+            if total.is_none() && (page.more || page.jobs.len() > PARALLEL) {
+                total = Some(self.count_first(client, target, filter, &progress).await);
             }
             let acts = (begun..).zip(&page.jobs).map(|(place, job)| {
                 let due = start + self.rate.map_or(Duration::ZERO, |rate| Duration::from_secs(1) * place / rate);
@@ -199,32 +220,37 @@ impl Bulk {
                     Ok(false) | Err(ClientError::Refused { .. }) => skipped += 1,
                     Err(error) => return Err(format!("{error}; {} before", self.describe(done)).into()),
                 }
+                progress.count(&format!("jobs {}", self.done), done + skipped, total.flatten());
             }
             begun = begun.saturating_add(u32::try_from(page.jobs.len()).unwrap_or(u32::MAX));
             if !page.more {
-                break;
+                return Ok((done, skipped));
             }
             request.before_id = page.next_before;
         }
-        let changed = if skipped == 0 { String::new() } else { format!("; {skipped} had changed meanwhile") };
-        let text = format!("{} in {}{changed}", self.describe(done), span_ms(ms(start.elapsed())));
-        Ok(Outcome::new(&json!({ self.done: done, "skipped": skipped }), text))
     }
 
-    fn describe(&self, done: u64) -> String {
+    pub(super) fn describe(&self, done: u64) -> String {
         format!("{} {}", self.done, count_jobs(done))
     }
 
-    /// Says how long it will take, if that is long.
-    async fn report_wait(&self, client: &Client, target: &Target, filter: &JobFilter, are_many: bool) {
-        let (Some(rate), true, Caller::CommandLine) = (self.rate, are_many, target.caller) else { return };
-        if let Ok(summary) = client.summarize(filter.request(), COUNT_WITHIN).await {
-            let (jobs, took) = (summary.jobs, Duration::from_secs(summary.jobs / u64::from(rate)));
-            if !took.is_zero() {
-                let took = format_duration(took);
-                print_to_stderr(&format!("waiting, about {took}: {jobs} jobs, {rate} a second (--rate)"));
-            }
+    /// Counts the jobs, if somebody waits for them, and says how long it will take, if that is long.
+    async fn count_first(
+        &self,
+        client: &Client,
+        target: &Target,
+        filter: &JobFilter,
+        progress: &Progress,
+    ) -> Option<u64> {
+        if target.caller != Caller::CommandLine || self.rate.is_none() && !progress.has_terminal() {
+            return None;
         }
+        let jobs = client.summarize(filter.request(), COUNT_WITHIN).await.ok()?.jobs;
+        if let Some(rate) = self.rate.filter(|rate| jobs >= u64::from(*rate)) {
+            let took = format_duration(Duration::from_secs(jobs / u64::from(rate)));
+            print_to_stderr(&format!("waiting, about {took}: {jobs} jobs, {rate} a second (--rate)"));
+        }
+        Some(jobs)
     }
 }
 

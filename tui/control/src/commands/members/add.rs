@@ -249,8 +249,15 @@ fn add_to_file(folder: &Folder, add: &Add, members: &MembersReply, view: &View) 
         let own_number = name.strip_prefix('n').and_then(|n| n.parse().ok());
         let next = 1 + ids.iter().max().copied().unwrap_or_default();
         let id = own_number.filter(|id| *id > 0 && !ids.contains(id)).unwrap_or(next);
-        let etcd = ports::next_etcd(&file.nodes);
-        file.nodes.push(NodeEntry { name: name.to_owned(), joins: true, etcd, zone, ..NodeEntry::new(id, api, peer) });
+        let (etcd, http) = (ports::ETCD.next(&file.nodes), ports::HTTP.next(&file.nodes));
+        file.nodes.push(NodeEntry {
+            name: name.to_owned(),
+            joins: true,
+            etcd,
+            http,
+            zone,
+            ..NodeEntry::new(id, api, peer)
+        });
     })?;
     let node = folder.node(name)?.clone();
     Ok((folder, node))

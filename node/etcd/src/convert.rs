@@ -14,9 +14,10 @@ use raftdeck_shared::etcd::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::errors::refused;
+use crate::errors::refused;
 
-pub(super) fn range(request: pb::RangeRequest) -> Result<Range, Status> {
+/// A revision below 0 stays so: in a transaction, it counts as compacted.
+pub fn range(request: pb::RangeRequest) -> Result<Range, Status> {
     let unknown = |_| Status::invalid_argument("etcdserver: invalid sort option");
     let order = SortOrder::try_from(request.sort_order).map_err(unknown)?;
     let sort_by = match SortTarget::try_from(request.sort_target).map_err(unknown)? {
@@ -28,7 +29,7 @@ pub(super) fn range(request: pb::RangeRequest) -> Result<Range, Status> {
     };
     Ok(Range {
         span: Span { key: request.key, end: request.range_end },
-        revision: request.revision.max(0),
+        revision: request.revision,
         limit: request.limit,
         sort_by,
         descending: order == SortOrder::Descend,
@@ -39,7 +40,7 @@ pub(super) fn range(request: pb::RangeRequest) -> Result<Range, Status> {
     })
 }
 
-pub(super) fn put(request: pb::PutRequest) -> Put {
+pub fn put(request: pb::PutRequest) -> Put {
     let pb::PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease } = request;
     Put {
         key,
@@ -51,11 +52,11 @@ pub(super) fn put(request: pb::PutRequest) -> Put {
     }
 }
 
-pub(super) fn delete(request: pb::DeleteRangeRequest) -> Delete {
+pub fn delete(request: pb::DeleteRangeRequest) -> Delete {
     Delete { span: Span { key: request.key, end: request.range_end }, returns_previous: request.prev_kv }
 }
 
-pub(super) fn txn(request: pb::TxnRequest) -> Result<Txn, Status> {
+pub fn txn(request: pb::TxnRequest) -> Result<Txn, Status> {
     let actions = |requests: Vec<pb::RequestOp>| requests.into_iter().map(action).collect::<Result<_, _>>();
     Ok(Txn {
         compares: request.compare.into_iter().map(compare).collect::<Result<_, _>>()?,
@@ -101,46 +102,66 @@ fn compare(compare: pb::Compare) -> Result<Compare, Status> {
     Ok(Compare { span: Span { key: compare.key, end: compare.range_end }, relation, target })
 }
 
-pub(super) fn key_value(key: KeyValue) -> pb::KeyValue {
-    let KeyValue { key, value, created, modified, version, lease } = key;
+pub fn key_value(key: KeyValue) -> pb::KeyValue {
+    let KeyValue { key, value, absent_bytes, created, modified, version, lease } = key;
+    assert_eq!(absent_bytes, 0, "a key would be sent without its value");
     pb::KeyValue { key, value, create_revision: created, mod_revision: modified, version, lease: lease.0 }
 }
 
-pub(super) fn event(Event { change, previous }: Event) -> pb::Event {
+pub fn event(Event { change, previous }: Event) -> pb::Event {
     let kind = if change.is_deleted() { EventType::Delete } else { EventType::Put };
     pb::Event { r#type: kind.into(), kv: Some(key_value(change)), prev_kv: previous.map(key_value) }
 }
 
 /// What an action did. Only the reply as a whole has a complete header.
-pub(super) fn response(done: Done, header: Option<pb::ResponseHeader>) -> Response {
-    let part = pb::ResponseHeader { revision: header.map_or(0, |header| header.revision), ..Default::default() };
+pub fn response(done: Done, header: pb::ResponseHeader) -> Response {
+    let before = header.revision - i64::from(done.has_changed());
+    part(done, Some(header), &mut [before, header.revision])
+}
+
+/// `revisions` are the one of the store so far, and the one from the first change on.
+fn part(done: Done, header: Option<pb::ResponseHeader>, revisions: &mut [i64; 2]) -> Response {
+    if !matches!(done, Done::Txn { .. }) && done.has_changed() {
+        revisions[0] = revisions[1];
+    }
+    let own = header.or(Some(pb::ResponseHeader { revision: revisions[0], ..Default::default() }));
+    let all = |keys: Vec<KeyValue>| keys.into_iter().map(key_value).collect();
     match done {
         Done::Range(Found { keys, more, count }) => {
-            let kvs = keys.into_iter().map(key_value).collect();
-            Response::ResponseRange(pb::RangeResponse { header, kvs, more, count })
+            Response::ResponseRange(pb::RangeResponse { header: own, kvs: all(keys), more, count })
         }
-        Done::Put { previous } => Response::ResponsePut(pb::PutResponse { header, prev_kv: previous.map(key_value) }),
+        Done::Put { previous } => {
+            Response::ResponsePut(pb::PutResponse { header: own, prev_kv: previous.map(key_value) })
+        }
         Done::Deleted { count, previous } => Response::ResponseDeleteRange(pb::DeleteRangeResponse {
-            header,
+            header: own,
             deleted: count,
-            prev_kvs: previous.into_iter().map(key_value).collect(),
+            prev_kvs: all(previous),
         }),
         Done::Txn { succeeded, done } => {
-            let responses = done.into_iter().map(|done| response(done, Some(part)));
-            let responses = responses.map(|response| pb::ResponseOp { response: Some(response) }).collect();
-            Response::ResponseTxn(pb::TxnResponse { header, succeeded, responses })
+            let responses =
+                done.into_iter().map(|done| pb::ResponseOp { response: Some(part(done, None, revisions)) }).collect();
+            Response::ResponseTxn(pb::TxnResponse { header: Some(header.unwrap_or_default()), succeeded, responses })
         }
     }
 }
 
+/// Whether a transaction has reads, all of which may be stale, and nothing else.
+#[must_use]
+pub fn is_serializable(txn: &pb::TxnRequest) -> bool {
+    let mut all = txn.success.iter().chain(&txn.failure).peekable();
+    all.peek().is_some()
+        && all.all(|op| matches!(&op.request, Some(Request::RequestRange(range)) if range.serializable))
+}
+
 /// The action in a reply to one.
-pub(super) fn done(reply: Reply) -> Result<Done, Status> {
+pub fn done(reply: Reply) -> Result<Done, Status> {
     match reply.outcome {
         Ok(Outcome::Done(done)) => Ok(done),
         other => Err(unexpected(&other)),
     }
 }
 
-pub(super) fn unexpected(outcome: &Result<Outcome, Refusal>) -> Status {
+pub fn unexpected(outcome: &Result<Outcome, Refusal>) -> Status {
     Status::internal(format!("the store replied to another operation: {outcome:?}"))
 }

@@ -1,34 +1,22 @@
-//! Writes a file in the format of bbolt, the database of etcd.
-//!
-//! The file is a sequence of pages: two copies of the metadata, a list of free pages, and B+ trees. Each bucket is a tree, and a
-//! last tree maps the names of buckets to their roots. All numbers are little-endian.
+//! Writes a file.
+
+use super::{BRANCH, FREELIST, HEADER_BYTES, LEAF, MAGIC, META, VERSION, fnv1a};
 
 const PAGE_BYTES: usize = 4096;
 
 /// The size of a file without buckets.
-pub(super) const EMPTY_BYTES: usize = 4 * PAGE_BYTES;
-
-/// The size of the header of a page, and of the header of each element.
-const HEADER_BYTES: usize = 16;
+pub const EMPTY_BYTES: usize = 4 * PAGE_BYTES;
 
 /// Most elements in a node of a tree. A node takes as many pages as it needs.
 const ELEMENTS_MAX: usize = 32;
 
-const MAGIC: u32 = 0xED0C_DAED;
-const VERSION: u32 = 2;
 const FREELIST_PAGE: u64 = 2;
 
-// The kinds of pages.
-const BRANCH: u16 = 0x01;
-const LEAF: u16 = 0x02;
-const META: u16 = 0x04;
-const FREELIST: u16 = 0x10;
-
 /// A key with its value.
-pub(super) type Row = (Vec<u8>, Vec<u8>);
+pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// Returns a file with these buckets.
-pub(super) fn file(buckets: Vec<(&str, Vec<Row>)>) -> Vec<u8> {
+pub(crate) fn file(buckets: Vec<(&str, Vec<Row>)>) -> Vec<u8> {
     let mut file = vec![0; 2 * PAGE_BYTES];
     add_page(&mut file, FREELIST, 0, &[]);
     // A bucket is the page of its root, and a counter that etcd does not use.
@@ -93,8 +81,4 @@ fn add_page(file: &mut Vec<u8>, kind: u16, elements: u16, body: &[u8]) -> u64 {
     }
     file.resize(file.len().next_multiple_of(PAGE_BYTES), 0);
     number
-}
-
-fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }

@@ -3,23 +3,23 @@
 use raftdeck_keys::Refusal;
 use tonic::{Code, Status};
 
-pub(super) fn no_leader() -> Status {
+pub fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
 
-pub(super) fn timed_out() -> Status {
+pub fn timed_out() -> Status {
     Status::unavailable("etcdserver: request timed out")
 }
 
-pub(super) fn stopped() -> Status {
+pub fn stopped() -> Status {
     Status::unavailable("etcdserver: server stopped")
 }
 
-pub(super) fn too_many() -> Status {
+pub fn too_many() -> Status {
     Status::resource_exhausted("etcdserver: too many requests")
 }
 
-pub(super) fn refused(refusal: Refusal) -> Status {
+pub fn refused(refusal: Refusal) -> Status {
     use Refusal::*;
     let code = match refusal {
         Compacted | FutureRevision | LeaseTooLong => Code::OutOfRange,
@@ -34,4 +34,20 @@ pub(super) fn refused(refusal: Refusal) -> Status {
         | EmptyRole | NoPermissionGiven | RootIsNeeded | TooCostly | ReplyTooLarge => Code::InvalidArgument,
     };
     Status::new(code, refusal.to_string())
+}
+
+/// Whether an action was refused for its size, and can be done as a large one.
+pub fn is_too_costly(status: &Status) -> bool {
+    status.code() == Code::InvalidArgument && status.message() == Refusal::TooCostly.to_string()
+}
+
+/// Puts the error of gRPC's library in Go in the place of tonic's, for a request that is far too large.
+pub fn as_in_go(status: &Status) -> Option<Status> {
+    let sizes = status.message().strip_prefix("Error, decoded message length too large: found ")?;
+    let (found, limit) = sizes.strip_suffix(" bytes")?.split_once(" bytes, the limit is: ")?;
+    Some(Status::resource_exhausted(format!("grpc: received message larger than max ({found} vs. {limit})")))
+}
+
+pub fn reply_too_large(bytes: usize, limit: usize) -> Status {
+    Status::resource_exhausted(format!("grpc: trying to send message larger than max ({bytes} vs. {limit})"))
 }

@@ -1,77 +1,62 @@
-//! Passwords and tokens of etcd clients.
+//! The tokens of etcd clients.
 //!
 //! A token is `SIGNATURE:ISSUED:USER`. It is signed with the hash of the user's password, so a login needs no log entry, every node
 //! can verify it, and a new password invalidates it. On each node, a token expires when it was not used there for its TTL.
 //! The stored hash is therefore a secret: a reader of the disk or of a backup can make tokens.
 
-use std::{
-    collections::HashMap,
-    num::NonZeroU32,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashMap, sync::Mutex};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
-use raftdeck_host::clock::wall_ms;
 use raftdeck_keys::{Auth, Password, Sender};
-use ring::pbkdf2;
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use raftdeck_shared::cluster::KeySettings;
 use tonic::Status;
 
-use super::errors::stopped;
-use crate::access::Caller;
-
-/// The rounds of PBKDF2 that OWASP recommends. Stored hashes depend on this number.
-const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
+use crate::passwords::Passwords;
 
 #[derive(Debug)]
-pub(super) struct Logins {
+pub struct Logins {
     ttl_ms: u64,
-    /// When each token was last used, by its signature. The slow hashing of passwords limits how many are valid at a time.
+    /// When each token was last used, by its signature.
     used_ms: Mutex<HashMap<blake3::Hash, u64>>,
-    /// Permits one hash at a time, so that a flood of logins takes only one core.
-    hashing: Arc<Semaphore>,
+    passwords: Passwords,
 }
 
 impl Logins {
-    pub(super) fn new(ttl_s: u32) -> Logins {
-        Logins { ttl_ms: u64::from(ttl_s) * 1000, used_ms: Mutex::default(), hashing: Arc::new(Semaphore::new(1)) }
+    #[must_use]
+    pub fn new(settings: &KeySettings) -> Logins {
+        let passwords = Passwords::new(settings.bcrypt_cost as u8);
+        Logins { ttl_ms: u64::from(settings.token_ttl_s) * 1000, used_ms: Mutex::default(), passwords }
     }
 
-    /// Hashes a new password.
-    pub(super) async fn hash(&self, password: String) -> Result<Password, Status> {
-        self.hash_with(uuid::Uuid::new_v4().into_bytes(), password).await
+    /// Hashes a new password. `is_upgraded`: no member runs release 0.2.0.
+    pub async fn hash(&self, password: String, is_upgraded: bool) -> Result<Password, Status> {
+        self.passwords.hash(password, is_upgraded).await
     }
 
-    async fn hash_with(&self, salt: [u8; 16], password: String) -> Result<Password, Status> {
-        let permit = Arc::clone(&self.hashing).acquire_owned().await;
-        let hashing = spawn_blocking(move || {
-            let mut hash = [0; 32];
-            pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, &salt, password.as_bytes(), &mut hash);
-            drop(permit);
-            Password { salt, hash }
-        });
-        hashing.await.map_err(|_| stopped())
-    }
-
-    /// Returns a token if the password is the stored one. An unknown user takes as long as a wrong password.
-    pub(super) async fn log_in(
+    /// Returns a token if the password is the stored one. `now_ms` reads the clock.
+    pub async fn log_in(
         &self,
         user: &str,
         password: String,
         stored: Option<Password>,
+        now_ms: fn() -> u64,
     ) -> Result<Option<String>, Status> {
-        let given = self.hash_with(stored.map(|stored| stored.salt).unwrap_or_default(), password).await?;
-        // A `blake3::Hash` compares in constant time.
-        let is_right = stored.is_some_and(|stored| blake3::Hash::from(stored.hash) == given.hash);
-        Ok(is_right.then(|| issue(user, &given, wall_ms())))
+        let is_right = self.passwords.verify(password, stored).await?;
+        Ok(stored.filter(|_| is_right).map(|stored| issue(user, &stored, now_ms())))
     }
 
-    /// Returns the sender of a request; `None` if it has an invalid token.
-    pub(super) fn identify(&self, caller: &Caller, auth: &Auth) -> Option<Sender> {
-        match (&caller.login_token, caller.principal.user()) {
-            (Some(token), _) => self.verify(token, auth, wall_ms()),
+    /// Returns the sender of a request with this token, or else this name in its certificate; `None` if the token is invalid.
+    pub fn identify(
+        &self,
+        token: Option<&str>,
+        certified: Option<&str>,
+        auth: &Auth,
+        now_ms: fn() -> u64,
+    ) -> Option<Sender> {
+        match (token, certified) {
+            (Some(token), _) => self.verify(token, auth, now_ms()),
             // Members of an older release cannot read an operation with a sender; they cannot have users either.
-            (None, Some(name)) if !auth.users.is_empty() => Some(Sender::Certified { name: name.to_string() }),
+            (None, Some(name)) if !auth.users.is_empty() => Some(Sender::Certified { name: name.to_owned() }),
             (None, _) => Some(Sender::Anonymous),
         }
     }
@@ -87,7 +72,8 @@ impl Logins {
         if !is_recent(used_ms.get(&signature).copied().unwrap_or(issued_ms.parse().ok()?)) {
             return None;
         }
-        if used_ms.insert(signature, now_ms).is_none() {
+        // Before the map would grow.
+        if used_ms.insert(signature, now_ms).is_none() && used_ms.len() == used_ms.capacity() {
             used_ms.retain(|_, at_ms| is_recent(*at_ms));
         }
         Some(Sender::Login { name, salt: password.salt })
@@ -112,7 +98,8 @@ mod tests {
         let password = Password { salt: [1; 16], hash: [2; 32] };
         let user = raftdeck_keys::User { password: Some(password), roles: [].into() };
         let auth = Auth { users: [("ann".into(), user)].into(), ..Auth::default() };
-        let (logins, token) = (Logins::new(2), issue("ann", &password, 1000));
+        let (logins, token) =
+            (Logins::new(&KeySettings { token_ttl_s: 2, ..KeySettings::default() }), issue("ann", &password, 1000));
         let is_valid = |token: &str, now_ms| logins.verify(token, &auth, now_ms).is_some();
         assert_eq!([2999, 4998, 6998].map(|now_ms| is_valid(&token, now_ms)), [true, true, false]);
         assert!(!is_valid(&token.replace(":1000:", ":1001:"), 1001));

@@ -1,0 +1,23 @@
+//! The format of bbolt, the database of etcd.
+//!
+//! The file is a sequence of pages: two copies of the metadata, a list of free pages, and B+ trees. Each bucket is a tree, and a
+//! last tree maps the names of buckets to their roots. All numbers are little-endian.
+
+pub(crate) mod read;
+pub(crate) mod write;
+
+/// The size of the header of a page, and of the header of each element.
+const HEADER_BYTES: usize = 16;
+
+const MAGIC: u32 = 0xED0C_DAED;
+const VERSION: u32 = 2;
+
+// The kinds of pages.
+const BRANCH: u16 = 0x01;
+const LEAF: u16 = 0x02;
+const META: u16 = 0x04;
+const FREELIST: u16 = 0x10;
+
+fn fnv1a(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+}

@@ -1,0 +1,152 @@
+//! Snapshots of etcd, as `etcdctl snapshot save` writes them: a database of bbolt, followed by its SHA-256.
+//!
+//! | bucket | key | value |
+//! |---|---|---|
+//! | `key` | the position of a change: its revision, `_`, its number within that, and `t` for a deletion | the key as it was then |
+//! | `lease` | its id | its id and TTL |
+//! | `meta` | `scheduledCompactRev`, `finishedCompactRev` | a position |
+//! | `auth`, `authUsers`, `authRoles` | see `users` | |
+
+mod bolt;
+#[cfg(test)]
+mod tests;
+mod users;
+
+use bytes::Bytes;
+use prost::Message;
+use raftdeck_keys::{Contents, KeyValue, LeaseId};
+use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
+
+use self::{
+    SnapshotError::Damaged,
+    bolt::read::{File, Row},
+};
+
+pub use self::bolt::write::EMPTY_BYTES;
+
+/// A snapshot is as long as its pages, whose size is a multiple of this, and its checksum.
+const SECTOR_BYTES: usize = 512;
+
+/// No store reaches this revision or version, and there is room above it.
+const NUMBER_MAX: i64 = 1 << 62;
+
+const COMPACTIONS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
+
+/// Why a file cannot be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SnapshotError {
+    #[error("it is not a snapshot of etcd")]
+    Foreign,
+    #[error("it ends without a checksum: it is truncated, or was not made by `etcdctl snapshot save`")]
+    NoChecksum,
+    #[error("it is a damaged snapshot of etcd: {0}")]
+    Damaged(&'static str),
+}
+
+#[derive(Message)]
+struct StoredKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(int64, tag = "2")]
+    created: i64,
+    #[prost(int64, tag = "3")]
+    modified: i64,
+    #[prost(int64, tag = "4")]
+    version: i64,
+    #[prost(bytes = "bytes", tag = "5")]
+    value: Bytes,
+    #[prost(int64, tag = "6")]
+    lease: i64,
+}
+
+#[derive(Message)]
+struct StoredLease {
+    #[prost(int64, tag = "1")]
+    id: i64,
+    #[prost(int64, tag = "2")]
+    ttl_s: i64,
+}
+
+/// Whether a file that begins with these bytes is a database of bbolt. The first 20 are enough.
+#[must_use]
+pub fn is_snapshot(start: &[u8]) -> bool {
+    bolt::read::has_magic(start)
+}
+
+/// Appends the checksum to a database.
+pub fn seal(database: &mut Vec<u8>) {
+    database.extend(digest(&SHA256, database).as_ref());
+}
+
+/// Reads a snapshot. The contents share their memory with it.
+///
+/// # Errors
+/// See [`SnapshotError`].
+pub fn read(mut snapshot: Bytes) -> Result<Contents, SnapshotError> {
+    if !is_snapshot(&snapshot) {
+        return Err(SnapshotError::Foreign);
+    }
+    if snapshot.len() % SECTOR_BYTES != SHA256_OUTPUT_LEN {
+        return Err(SnapshotError::NoChecksum);
+    }
+    let checksum = snapshot.split_off(snapshot.len() - SHA256_OUTPUT_LEN);
+    if checksum != digest(&SHA256, &snapshot).as_ref() {
+        return Err(Damaged("it does not match its checksum"));
+    }
+    let mut file = File::open(snapshot)?;
+    let (changes, meta) = file.bucket("key")?.zip(file.bucket("meta")?).ok_or(SnapshotError::Foreign)?;
+    let changes = changes.into_iter().map(change).collect::<Result<Vec<_>, _>>()?;
+    let mut compactions = meta.iter().filter(|(name, _)| COMPACTIONS.iter().any(|known| name == known));
+    let compacted = compactions.try_fold(-1, |last, (_, position)| revision(position).map(|own| own.max(last)))?;
+    let lease = |(_, value): Row| decode(value).map(|StoredLease { id, ttl_s }| (LeaseId(id), ttl_s));
+    let leases = file.bucket("lease")?.into_iter().flatten().map(lease).collect::<Result<_, _>>()?;
+    let revision = changes.last().map_or(1, |last| last.modified).max(compacted);
+    Ok(Contents { revision, compacted, changes, leases, auth: users::read(&mut file)? })
+}
+
+/// Writes a snapshot. Its changes need not be in order, unless one key has two in a revision.
+#[must_use]
+pub fn write(Contents { compacted, changes, leases, auth, revision: _ }: Contents) -> Vec<u8> {
+    let position = |revision: i64, within: i64| [&revision.to_be_bytes()[..], b"_", &within.to_be_bytes()].concat();
+    let changes =
+        changes.into_iter().zip(0..).map(|(KeyValue { key, value, created, modified, version, lease, .. }, within)| {
+            let (mut position, stored) =
+                (position(modified, within), StoredKey { key, created, modified, version, value, lease: lease.0 });
+            position.extend((version == 0).then_some(b't'));
+            (position, stored.encode_to_vec())
+        });
+    let leases = leases
+        .into_iter()
+        .map(|(LeaseId(id), ttl_s)| (id.to_be_bytes().into(), StoredLease { id, ttl_s }.encode_to_vec()));
+    let meta =
+        COMPACTIONS.iter().filter(|_| compacted >= 0).map(|name| (name.as_bytes().into(), position(compacted, 0)));
+    let buckets = [("key", changes.collect()), ("lease", leases.collect()), ("meta", meta.collect())];
+    let mut file = bolt::write::file(buckets.into_iter().chain(users::buckets(auth)).collect());
+    seal(&mut file);
+    file
+}
+
+fn decode<T: Message + Default>(value: Bytes) -> Result<T, SnapshotError> {
+    T::decode(value).map_err(|_| Damaged("a record cannot be read"))
+}
+
+fn revision(position: &[u8]) -> Result<i64, SnapshotError> {
+    let is_position = matches!(position.len(), 17 | 18) && position[8] == b'_';
+    let revision = position.first_chunk().map(|bytes| i64::from_be_bytes(*bytes));
+    revision
+        .filter(|revision| is_position && (0..NUMBER_MAX).contains(revision))
+        .ok_or(Damaged("a revision is out of range"))
+}
+
+fn change((position, value): Row) -> Result<KeyValue, SnapshotError> {
+    let (revision, StoredKey { key, created, modified, version, value, lease }) =
+        (revision(&position)?, decode(value)?);
+    match &position[17..] {
+        _ if key.is_empty() || revision == 0 => Err(Damaged("a change has no key or no revision")),
+        b"t" => Ok(KeyValue { key, modified: revision, ..KeyValue::default() }),
+        [] if modified == revision && (1..=modified).contains(&created) && (1..NUMBER_MAX).contains(&version) => {
+            Ok(KeyValue { key, value, absent_bytes: 0, created, modified, version, lease: LeaseId(lease) })
+        }
+        _ => Err(Damaged("a key contradicts its revision")),
+    }
+}

@@ -1,0 +1,187 @@
+//! Verifies the certificates of clients of etcd, which name their user in the common name.
+//!
+//! They come from the cluster's authorities, or from those that a setting names. One that has nothing but a common name is often of X.509
+//! version 1, which rustls refuses. It is taken if one of the authorities has signed it directly.
+
+use std::{path::Path, sync::Arc};
+
+use raftdeck_shared::certificate::{provider, read_authorities, read_certificates};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+    client::danger::HandshakeSignatureValid,
+    crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key},
+    pki_types::{CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime},
+    server::{
+        WebPkiClientVerifier,
+        danger::{ClientCertVerified, ClientCertVerifier},
+    },
+};
+use webpki::RawPublicKeyEntity;
+use x509_parser::{certificate::X509Certificate, parse_x509_certificate, time::ASN1Time, x509::X509Version};
+
+#[derive(Debug)]
+struct Authorities {
+    verifier: Arc<dyn ClientCertVerifier>,
+    certificates: Vec<CertificateDer<'static>>,
+}
+
+#[derive(Debug)]
+pub struct ClientCertificates {
+    own: Authorities,
+    named: Option<Authorities>,
+    subjects: Vec<DistinguishedName>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
+    parse_x509_certificate(certificate).map(|(_, parsed)| parsed).map_err(|_| CertificateError::BadEncoding.into())
+}
+
+fn key_of<'a>(certificate: &X509Certificate<'a>) -> SubjectPublicKeyInfoDer<'a> {
+    certificate.tbs_certificate.subject_pki.raw.into()
+}
+
+fn has_signed(
+    signer: &X509Certificate<'_>,
+    algorithms: &[&dyn SignatureVerificationAlgorithm],
+    message: &[u8],
+    signature: &[u8],
+) -> bool {
+    let key = key_of(signer);
+    RawPublicKeyEntity::try_from(&key).is_ok_and(|key| {
+        algorithms.iter().any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
+    })
+}
+
+/// Returns the common name of a certificate, or an empty one.
+#[must_use]
+pub fn common_name(certificate: &CertificateDer<'_>) -> String {
+    let name = parse(certificate)
+        .ok()
+        .and_then(|parsed| Some(parsed.subject().iter_common_name().last()?.as_str().ok()?.to_owned()));
+    name.unwrap_or_default()
+}
+
+impl Authorities {
+    fn read(path: &Path) -> Result<Authorities, String> {
+        let verifier = WebPkiClientVerifier::builder_with_provider(read_authorities(path)?, provider()).build();
+        Ok(Authorities {
+            verifier: verifier.map_err(|error| error.to_string())?,
+            certificates: read_certificates(path)?,
+        })
+    }
+
+    fn verify(
+        &self,
+        shown: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let parsed = parse(shown)?;
+        if parsed.version() != X509Version::V1 {
+            return self.verifier.verify_client_cert(shown, chain, now);
+        }
+        let (signed, signature, algorithms) = (
+            parsed.tbs_certificate.as_ref(),
+            &parsed.signature_value.data,
+            provider().signature_verification_algorithms.all,
+        );
+        let mut issuers = self
+            .certificates
+            .iter()
+            .flat_map(parse)
+            .filter(|authority| authority.subject().as_raw() == parsed.issuer().as_raw());
+        if !issuers.any(|authority| has_signed(&authority, algorithms, signed, signature)) {
+            return Err(CertificateError::UnknownIssuer.into());
+        }
+        let is_valid =
+            ASN1Time::from_timestamp(now.as_secs().cast_signed()).is_ok_and(|now| parsed.validity().is_valid_at(now));
+        if is_valid { Ok(ClientCertVerified::assertion()) } else { Err(CertificateError::Expired.into()) }
+    }
+
+    fn have_issued(&self, chain: &[CertificateDer<'_>]) -> bool {
+        chain.split_first().is_some_and(|(shown, rest)| self.verify(shown, rest, UnixTime::now()).is_ok())
+    }
+}
+
+impl ClientCertificates {
+    /// Reads the files with the cluster's authorities, and with those that a setting names.
+    ///
+    /// # Errors
+    /// Names the file, and what is wrong with it.
+    pub fn read(own: &Path, named: Option<&Path>) -> Result<ClientCertificates, String> {
+        let (own, named) = (Authorities::read(own)?, named.map(Authorities::read).transpose()?);
+        let subjects = named
+            .iter()
+            .chain([&own])
+            .flat_map(|authorities| authorities.verifier.root_hint_subjects())
+            .cloned()
+            .collect();
+        Ok(ClientCertificates { own, named, subjects, algorithms: provider().signature_verification_algorithms })
+    }
+
+    /// Whether a chain that has passed the handshake comes from the cluster's authorities.
+    #[must_use]
+    pub fn is_own(&self, chain: &[CertificateDer<'_>]) -> bool {
+        self.named.is_none() || self.own.have_issued(chain)
+    }
+
+    /// Whether it comes from those that the setting names.
+    #[must_use]
+    pub fn is_named(&self, chain: &[CertificateDer<'_>]) -> bool {
+        self.named.as_ref().is_some_and(|named| named.have_issued(chain))
+    }
+}
+
+impl ClientCertVerifier for ClientCertificates {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.subjects
+    }
+
+    fn verify_client_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        match (self.own.verify(shown, chain, now), &self.named) {
+            (Err(_), Some(named)) => named.verify(shown, chain, now),
+            (verified, _) => verified,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let of_scheme = self
+            .algorithms
+            .mapping
+            .iter()
+            .find(|(scheme, _)| *scheme == signed.scheme)
+            .map_or(&[][..], |(_, algorithms)| algorithms);
+        match has_signed(&parse(shown)?, of_scheme, message, signed.signature()) {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature_with_raw_key(message, &key_of(&parse(shown)?), signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

@@ -1,0 +1,131 @@
+//! Hashes and verifies passwords, on other threads.
+//!
+//! A new password is hashed with bcrypt, as etcd does it, so that users can move in both directions. Hashes of release 0.2.0 are from PBKDF2.
+//! A password that was right once is remembered in memory, under a key of this process: its next login costs nothing.
+
+use std::{
+    collections::HashMap,
+    num::NonZeroU32,
+    sync::{Arc, Mutex},
+    thread::available_parallelism,
+};
+
+use raftdeck_keys::Password;
+use ring::pbkdf2;
+use tokio::{sync::Semaphore, task::spawn_blocking};
+use tonic::Status;
+use uuid::Uuid;
+
+use crate::errors::{stopped, too_many};
+
+/// The rounds of PBKDF2. Stored hashes depend on this number.
+const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
+
+/// bcrypt ignores the rest of a password.
+const BCRYPT_BYTES_MAX: usize = 72;
+
+const REMEMBERED_MAX: usize = 100_000;
+
+/// The memory of all logins that wait for their turn, and that of one without its password. Anybody may try to log in.
+const WAITING_BYTES_MAX: usize = 32 << 20;
+const LOGIN_BYTES: usize = 4 << 10;
+
+pub(crate) struct Passwords {
+    bcrypt_cost: u8,
+    /// Permits one hash for each core.
+    hashing: Arc<Semaphore>,
+    waiting: Semaphore,
+    key: [u8; 32],
+    /// By the stored hash.
+    right: Mutex<HashMap<[u8; 32], blake3::Hash>>,
+}
+
+/// Leaves out the secrets.
+impl std::fmt::Debug for Passwords {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Passwords").finish_non_exhaustive()
+    }
+}
+
+/// With bcrypt if there is a cost.
+fn hash(password: &str, salt: [u8; 16], bcrypt_cost: Option<u8>) -> Password {
+    let Some(cost) = bcrypt_cost else {
+        let mut hash = [0; 32];
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, &salt, password.as_bytes(), &mut hash);
+        return Password { salt, hash };
+    };
+    let ended = Vec::from_iter(password.bytes().chain([0]).take(BCRYPT_BYTES_MAX));
+    Password::of_bcrypt(cost, salt, bcrypt::bcrypt(cost.into(), salt, &ended).first_chunk().expect("it has 24 bytes"))
+}
+
+impl Passwords {
+    pub(crate) fn new(bcrypt_cost: u8) -> Passwords {
+        let key = blake3::hash([Uuid::new_v4(), Uuid::new_v4()].map(Uuid::into_bytes).as_flattened()).into();
+        let hashing = Arc::new(Semaphore::new(available_parallelism().map_or(1, usize::from)));
+        Passwords { bcrypt_cost, hashing, waiting: Semaphore::new(WAITING_BYTES_MAX), key, right: Mutex::default() }
+    }
+
+    /// Hashes a new password. `may_use_bcrypt` is false while a member may not know that.
+    pub(crate) async fn hash(&self, password: String, may_use_bcrypt: bool) -> Result<Password, Status> {
+        let cost = (may_use_bcrypt && password.len() <= BCRYPT_BYTES_MAX).then_some(self.bcrypt_cost);
+        let permit = Arc::clone(&self.hashing).acquire_owned().await;
+        spawn_blocking(move || (hash(&password, Uuid::new_v4().into_bytes(), cost), permit).0)
+            .await
+            .map_err(|_| stopped())
+    }
+
+    /// Whether a password is the stored one. For an unknown user, that takes as long as for a wrong password.
+    pub(crate) async fn verify(&self, password: String, stored: Option<Password>) -> Result<bool, Status> {
+        let expected = stored.unwrap_or(Password::of_bcrypt(self.bcrypt_cost, [0; 16], &[0; 23]));
+        // A `blake3::Hash` compares in constant time.
+        let keyed = blake3::keyed_hash(&self.key, &[&expected.salt[..], password.as_bytes()].concat());
+        let right = || self.right.lock().expect("no holder panics");
+        let is_remembered = || right().get(&expected.hash) == Some(&keyed);
+        if is_remembered() {
+            return Ok(true);
+        }
+        let bytes = u32::try_from(LOGIN_BYTES + password.len()).unwrap_or(u32::MAX);
+        let _room = self.waiting.try_acquire_many(bytes).map_err(|_| too_many())?;
+        let permit = Arc::clone(&self.hashing).acquire_owned().await;
+        // Many logins of one user may have waited for the first.
+        if is_remembered() {
+            return Ok(true);
+        }
+        let hashing =
+            spawn_blocking(move || (hash(&password, expected.salt, expected.bcrypt().map(|(cost, _)| cost)), permit));
+        let (given, _permit) = hashing.await.map_err(|_| stopped())?;
+        let is_right = stored.is_some() && blake3::Hash::from(expected.hash) == given.hash;
+        if is_right {
+            let mut right = right();
+            if right.len() >= REMEMBERED_MAX {
+                right.clear();
+            }
+            right.insert(expected.hash, keyed);
+        }
+        Ok(is_right)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_right_password_is_taken_also_when_it_is_remembered() {
+        let passwords = Passwords::new(4);
+        let stored = passwords.hash("secret".into(), true).await.unwrap();
+        assert_eq!(stored.bcrypt().map(|(cost, _)| cost), Some(4));
+        for (given, user, is_right) in [
+            ("secre", Some(stored), false),
+            ("secret", Some(stored), true),
+            ("", Some(stored), false),
+            ("secret", None, false),
+        ] {
+            assert_eq!(passwords.verify(given.into(), user).await.unwrap(), is_right, "{given}");
+        }
+        let _busy = passwords.hashing.acquire_many(passwords.hashing.available_permits() as u32).await;
+        assert!(passwords.verify("secret".into(), Some(stored)).await.unwrap(), "it needs no turn");
+        let _full = passwords.waiting.acquire_many(WAITING_BYTES_MAX as u32).await;
+        assert_eq!(passwords.verify("other".into(), Some(stored)).await.unwrap_err().message(), too_many().message());
+    }
+}

@@ -1,0 +1,72 @@
+//! The calls of clients of etcd, by their method.
+
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+
+use tonic::Code;
+
+use super::latency::{Histogram, Latency};
+
+pub const UNARY: &str = "unary";
+
+/// Tools look for the counts of this call before there was one.
+const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
+
+/// What has become of the calls of one method.
+#[derive(Debug, Default)]
+pub struct Method<Times> {
+    pub began: u64,
+    /// By the name that Go gives to their code.
+    pub ended: BTreeMap<&'static str, u64>,
+    pub times: Times,
+}
+
+/// By their paths.
+#[derive(Debug)]
+pub struct Calls(Mutex<BTreeMap<String, Method<Latency>>>);
+
+impl Default for Calls {
+    fn default() -> Calls {
+        let ended = [Code::Ok, Code::InvalidArgument].map(|code| (name(code), 0)).into();
+        Calls(Mutex::new([(AUTHENTICATE.into(), Method { ended, ..Method::default() })].into()))
+    }
+}
+
+/// Returns whether the call with this path has streams, in the words of gRPC's metrics.
+#[must_use]
+pub fn kind(path: &str) -> &'static str {
+    match path.rsplit('/').next() {
+        Some("Watch" | "LeaseKeepAlive") => "bidi_stream",
+        Some("Snapshot" | "Observe") => "server_stream",
+        _ => UNARY,
+    }
+}
+
+fn name(code: Code) -> &'static str {
+    const NAMES: &str = "OK Canceled Unknown InvalidArgument DeadlineExceeded NotFound AlreadyExists PermissionDenied ResourceExhausted \
+        FailedPrecondition Aborted OutOfRange Unimplemented Internal Unavailable DataLoss Unauthenticated";
+    NAMES.split(' ').nth(code as usize).unwrap_or("Unknown")
+}
+
+impl Calls {
+    pub fn began(&self, path: &str) {
+        let mut methods = self.0.lock().expect("no holder panics");
+        match methods.get_mut(path) {
+            Some(method) => method.began += 1,
+            None => drop(methods.insert(path.into(), Method { began: 1, ..Method::default() })),
+        }
+    }
+
+    pub fn ended(&self, path: &str, code: Code, took: Duration) {
+        if let Some(method) = self.0.lock().expect("no holder panics").get_mut(path) {
+            *method.ended.entry(name(code)).or_default() += 1;
+            method.times.record([took], None);
+        }
+    }
+
+    pub fn all(&self) -> Vec<(String, Method<Histogram>)> {
+        let copy = |(path, Method { began, ended, times }): (&String, &Method<Latency>)| {
+            (path.clone(), Method { began: *began, ended: ended.clone(), times: times.histogram() })
+        };
+        self.0.lock().expect("no holder panics").iter().map(copy).collect()
+    }
+}

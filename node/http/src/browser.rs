@@ -1,0 +1,115 @@
+//! Keeps web pages away from a port.
+//!
+//! A page in the user's browser can send requests to loopback, and without TLS nothing asks for a credential. The browser names the
+//! page in `Origin` when it may change something. It reads a reply only from the page's own host, whose name the page's owner can point
+//! to this machine: then `Host` has that name.
+
+use std::{net::IpAddr, sync::Arc};
+
+use axum::{
+    Router,
+    extract::Request,
+    http::{
+        HeaderName, Method, StatusCode,
+        header::{CONTENT_TYPE, HOST, ORIGIN, USER_AGENT},
+        uri::Authority,
+    },
+    middleware::{Next, from_fn},
+    response::IntoResponse as _,
+};
+use raftdeck_shared::plain::shown;
+
+use crate::error::Error;
+
+/// Nobody can own a public name with one of these endings.
+const PRIVATE_ENDINGS: [&str; 4] = [".localhost", ".local", ".internal", ".svc"];
+
+/// Refuses the requests of web pages. `hosts` are the public names that the port may be called by; with `None`, any.
+pub fn keep_out(router: Router, hosts: Option<Vec<String>>) -> Router {
+    let hosts = Arc::new(hosts);
+    router.layer(from_fn(move |request: Request, next: Next| {
+        let checked = check(&request, hosts.as_deref());
+        async move {
+            match checked {
+                Ok(()) => next.run(request).await,
+                Err(error) => error.into_response(),
+            }
+        }
+    }))
+}
+
+/// The content type of a request, in lower case and without its parameters.
+pub(crate) fn content_type(request: &Request) -> Option<String> {
+    Some(header(request, &CONTENT_TYPE)?.split(';').next()?.trim().to_ascii_lowercase())
+}
+
+fn header<'a>(request: &'a Request, name: &HeaderName) -> Option<&'a str> {
+    Some(request.headers().get(name)?.to_str().unwrap_or("?"))
+}
+
+fn check(request: &Request, hosts: Option<&[String]>) -> Result<(), Error> {
+    if let Some(origin) = header(request, &ORIGIN) {
+        return Err(Error::new(
+            StatusCode::FORBIDDEN,
+            format!("Origin is {}; web pages may not use this port", shown(origin)),
+        ));
+    }
+    let content_type = content_type(request).unwrap_or_default();
+    // The POST of a page has an origin, and clients of gRPC put anything into the host.
+    if request.method() == Method::POST && content_type.starts_with("application/grpc") {
+        return Ok(());
+    }
+    // Old browsers send a form without its origin. Only this type lets a form carry JSON.
+    if content_type == "text/plain" && header(request, &USER_AGENT).is_some_and(|agent| agent.starts_with("Mozilla/")) {
+        return Err(Error::new(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "Content-Type is text/plain, expected application/json",
+        ));
+    }
+    let named = request.uri().authority().map(Authority::as_str).or(header(request, &HOST));
+    match named.zip(hosts) {
+        Some((named, hosts)) if !is_own(named, hosts) => {
+            let expected = "expected an IP address, localhost, or a name of the cluster file";
+            Err(Error::new(StatusCode::FORBIDDEN, format!("Host is {}; without TLS, {expected}", shown(named))))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn is_own(named: &str, hosts: &[String]) -> bool {
+    let Ok(authority) = named.parse::<Authority>() else { return false };
+    let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
+    host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        || !host.contains('.')
+        || PRIVATE_ENDINGS.iter().any(|ending| host.ends_with(ending))
+        || hosts.iter().any(|own| own.eq_ignore_ascii_case(&host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_type_of_grpc_does_not_let_a_page_read() {
+        let request = |method| {
+            let request = Request::builder().method(method).header(HOST, "example.com");
+            request.header(CONTENT_TYPE, "application/grpc").body(axum::body::Body::empty()).unwrap()
+        };
+        assert_eq!([Method::GET, Method::POST].map(|method| check(&request(method), Some(&[])).is_ok()), [false, true]);
+    }
+
+    #[test]
+    fn only_a_name_that_no_stranger_can_own_is_taken() {
+        let hosts = ["jobs.example.com".to_owned()];
+        for own in
+            ["127.0.0.1:80", "[::1]:80", "LOCALHOST", "n1:7400", "n1.ns.svc.cluster.local", "Jobs.example.com.:80"]
+        {
+            assert!(is_own(own, &hosts), "{own}");
+        }
+        for other in
+            ["example.com", "127.0.0.1.example.com:80", "localhost.example.com", "localhost@example.com", "a b"]
+        {
+            assert!(!is_own(other, &hosts), "{other}");
+        }
+    }
+}

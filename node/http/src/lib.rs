@@ -1,0 +1,45 @@
+//! Jobs over HTTP and JSON, for programs without gRPC.
+//!
+//! A request becomes the call that a gRPC client would make, and passes the same checks. The node provides that path as a [`Node`];
+//! this crate has no state. Each route is one declaration, from which its description in `/openapi.json` follows, too.
+
+pub mod browser;
+mod call;
+mod error;
+mod jobs;
+mod new_job;
+mod openapi;
+mod route;
+mod schedules;
+mod values;
+mod workers;
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    extract::Request,
+    http::{StatusCode, header::CONTENT_TYPE},
+    routing::get,
+};
+
+use self::{error::Error, route::Route};
+
+pub use self::{call::Node, error::refusal};
+
+fn routes() -> Vec<Route> {
+    [jobs::routes(), workers::routes(), schedules::routes()].into_iter().flatten().collect()
+}
+
+/// Returns the routes. `node_for` gives the node as the caller of a request may use it.
+pub fn router(node_for: impl Fn(&Request) -> Arc<dyn Node> + Clone + Send + Sync + 'static) -> Router {
+    let description = bytes::Bytes::from(openapi::describe(&routes()).to_string());
+    let router =
+        Router::new().route("/openapi.json", get(async || ([(CONTENT_TYPE, "application/json")], description)));
+    let router = routes().into_iter().fold(router, |router, route| route.add_to(router, node_for.clone()));
+    router
+        .method_not_allowed_fallback(async || {
+            Error::new(StatusCode::METHOD_NOT_ALLOWED, "expected a method of the header Allow")
+        })
+        .fallback(async || Error::new(StatusCode::NOT_FOUND, "there is no such path; /openapi.json lists them"))
+}

@@ -1,0 +1,88 @@
+//! Describes the routes as OpenAPI 3.1.
+
+use schemars::{SchemaGenerator, generate::SchemaSettings};
+use serde_json::{Map, Value, json};
+
+use crate::{
+    error::Error,
+    route::{Route, has_body},
+};
+
+const ERRORS: [(u16, &str); 11] = [
+    (400, "A field is wrong"),
+    (401, "The token is missing or not valid"),
+    (403, "The user may not do this, or the request comes from a web page"),
+    (404, "There is no such job or schedule"),
+    (408, "The body came too slowly"),
+    (409, "The state of the job does not allow it, its lease has ended, or a key or a name is taken"),
+    (413, "The body, the payload or the result is too large"),
+    (415, "The body is not application/json"),
+    (429, "A limit is reached; try again later"),
+    (503, "Nothing was done, because there is no leader; try again"),
+    (504, "It may have been done"),
+];
+
+pub(crate) fn describe(routes: &[Route]) -> Value {
+    let settings =
+        SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = "/components/schemas".into());
+    let (mut inputs, mut outputs) = (settings.clone().into_generator(), settings.for_serialize().into_generator());
+    let mut paths = json!({});
+    for route in routes {
+        paths[route.path][route.method.as_str().to_lowercase()] = operation(route, &mut inputs, &mut outputs);
+    }
+    let error = outputs.subschema_for::<Error>();
+    let errors = Map::from_iter(ERRORS.map(|(status, about)| (status.to_string(), content(about, &json!(error)))));
+    let schemas = Map::from_iter(inputs.take_definitions(true).into_iter().chain(outputs.take_definitions(true)));
+    json!({
+        "openapi": "3.1.0",
+        "info": { "title": "Raftdeck", "version": env!("CARGO_PKG_VERSION"), "description": "Jobs and schedules. Times are unix milliseconds." },
+        "paths": paths,
+        "components": { "schemas": schemas, "responses": errors, "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } } },
+        // Without TLS, or with a client certificate, there is no token.
+        "security": [{ "token": [] }, {}],
+    })
+}
+
+fn content(about: &str, schema: &Value) -> Value {
+    json!({ "description": about, "content": { "application/json": { "schema": schema } } })
+}
+
+fn operation(route: &Route, inputs: &mut SchemaGenerator, outputs: &mut SchemaGenerator) -> Value {
+    let (input, output) = ((route.input)(inputs).to_value(), (route.output)(outputs).to_value());
+    let words = route.path.split('/').skip(2).map(|word| word.trim_matches(['{', '}']));
+    let name = Vec::from_iter([route.method.as_str()].into_iter().chain(words)).join("_").to_lowercase();
+    let mut operation =
+        json!({ "operationId": name, "summary": route.summary, "responses": { "200": content("Done", &output) } });
+    let mut parameters = Vec::new();
+    for (name, schema) in [("id", json!({ "type": "integer", "minimum": 1 })), ("name", json!({ "type": "string" }))] {
+        let is_in_path = route.path.contains(&format!("{{{name}}}"));
+        parameters
+            .extend(is_in_path.then(|| json!({ "name": name, "in": "path", "required": true, "schema": schema })));
+    }
+    if route.rpc.starts_with("Submit") {
+        let about = "A request with the same key creates no second job, for 24 hours";
+        parameters.push(
+            json!({ "name": "Idempotency-Key", "in": "header", "description": about, "schema": { "type": "string" } }),
+        );
+    }
+    if has_body(&route.method) {
+        operation["requestBody"] = json!({ "required": input.get("required").is_some(), "content": { "application/json": { "schema": input } } });
+    } else {
+        for (name, schema) in input["properties"].as_object().into_iter().flatten() {
+            let mut schema = schema.clone();
+            // A parameter is left out, never null.
+            if let Some(kind) = schema["type"].get(0).cloned() {
+                schema["type"] = kind;
+            }
+            parameters.push(json!({ "name": name, "in": "query", "schema": schema }));
+        }
+    }
+    if route.creates {
+        operation["responses"]["201"] = content("Created; the header Location has its path", &output);
+    }
+    for (status, _) in ERRORS {
+        operation["responses"][status.to_string()] = json!({ "$ref": format!("#/components/responses/{status}") });
+    }
+    operation["parameters"] = parameters.into();
+    operation
+}

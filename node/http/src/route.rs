@@ -1,0 +1,186 @@
+//! The declaration of a route, and what all routes do with a request and its reply.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Router,
+    body::to_bytes,
+    extract::{FromRequestParts as _, RawPathParams, Request},
+    http::{
+        Method, StatusCode,
+        header::{CONTENT_TYPE, LOCATION},
+    },
+    response::{AppendHeaders, IntoResponse as _, Response},
+    routing::{MethodFilter, on},
+};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use raftdeck_shared::plain::shown;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{task::spawn_blocking, time::timeout};
+
+use crate::{
+    browser::content_type,
+    call::{Call, Node},
+    error::Error,
+};
+
+/// Most bytes of a body: a full bulk fits in base64, and a payload with all its characters escaped.
+const BODY_BYTES_MAX: usize = 8 << 20;
+
+/// A larger body is parsed on another thread, so that it does not delay heartbeats.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+
+const BODY_WITHIN: Duration = Duration::from_secs(60);
+
+/// Most characters of a parser's error, which may quote the request.
+const ERROR_CHARS_MAX: usize = 500;
+
+/// What a route answers.
+pub(crate) trait Output: Serialize + JsonSchema {
+    /// Whether [`Output::created`] may give a path.
+    const CREATES: bool = false;
+
+    /// The path of what the request has created.
+    fn created(&self) -> Option<String> {
+        None
+    }
+}
+
+type Handler = Arc<dyn Fn(Call, Bytes) -> BoxFuture<'static, Result<Response, Error>> + Send + Sync>;
+
+pub(crate) struct Route {
+    pub(crate) method: Method,
+    /// With at most one of `{id}` and `{name}`.
+    pub(crate) path: &'static str,
+    /// The call of `raftdeck.v1.Jobs` whose permissions it has.
+    pub(crate) rpc: &'static str,
+    pub(crate) summary: &'static str,
+    /// For GET and DELETE the query, otherwise the body.
+    pub(crate) input: fn(&mut SchemaGenerator) -> Schema,
+    pub(crate) output: fn(&mut SchemaGenerator) -> Schema,
+    pub(crate) creates: bool,
+    handler: Handler,
+}
+
+impl Route {
+    /// `line` is the method and the path, such as `GET /v1/jobs`.
+    pub(crate) fn new<In, Out, Reply>(
+        line: &'static str,
+        rpc: &'static str,
+        summary: &'static str,
+        run: fn(Call, In) -> Reply,
+    ) -> Route
+    where
+        In: DeserializeOwned + JsonSchema + Send + 'static,
+        Out: Output + 'static,
+        Reply: Future<Output = Result<Out, Error>> + Send + 'static,
+    {
+        let (method, path) = line.split_once(' ').expect("a method and a path");
+        let method: Method = method.parse().expect("a method");
+        let parse = if has_body(&method) { from_json::<In> } else { from_query::<In> };
+        let handler: Handler = Arc::new(move |call, input| {
+            Box::pin(async move {
+                let input = match input.len() {
+                    ..=INLINE_BYTES_MAX => parse(&input),
+                    _ => spawn_blocking(move || parse(&input))
+                        .await
+                        .map_err(|_| Error::new(StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"))?,
+                };
+                Ok(respond(&run(call, input?).await?))
+            })
+        });
+        let (input, output) = (In::json_schema, SchemaGenerator::subschema_for::<Out>);
+        Route { method, path, rpc, summary, input, output, creates: Out::CREATES, handler }
+    }
+
+    pub(crate) fn add_to(
+        self,
+        router: Router,
+        node_for: impl Fn(&Request) -> Arc<dyn Node> + Clone + Send + Sync + 'static,
+    ) -> Router {
+        let (path, method, route) = (self.path, MethodFilter::try_from(self.method.clone()), Arc::new(self));
+        let serve = move |request: Request| async move { route.serve(node_for(&request), request).await };
+        router.route(path, on(method.expect("a usual method"), serve))
+    }
+
+    async fn serve(&self, node: Arc<dyn Node>, request: Request) -> Result<Response, Error> {
+        // Before the body is read: a stranger must cost little.
+        node.check(&format!("/raftdeck.v1.Jobs/{}", self.rpc))?;
+        let content_type = content_type(&request);
+        let (mut head, body) = request.into_parts();
+        let subject = RawPathParams::from_request_parts(&mut head, &()).await;
+        let subject = subject.map_err(|_| Error::new(StatusCode::BAD_REQUEST, "expected a path in UTF-8"))?;
+        let subject = subject.iter().next().map(|(_, value)| value.to_owned()).unwrap_or_default();
+        let key =
+            head.headers.get("idempotency-key").map(|key| key.to_str().map(|key| key.trim_matches('"').to_owned()));
+        let idempotency_key =
+            key.transpose().map_err(|_| Error::in_field("Idempotency-Key", "expected printable ASCII"))?;
+        let (call, query) = (Call { node, subject, idempotency_key }, head.uri.query().unwrap_or_default());
+        if !has_body(&self.method) {
+            return (self.handler)(call, Bytes::copy_from_slice(query.as_bytes())).await;
+        }
+        if let Some((name, _)) = form_urlencoded::parse(query.as_bytes()).next() {
+            return Err(Error::in_field(&shown(&name), "expected it in the body, not in the query"));
+        }
+        let body = timeout(BODY_WITHIN, to_bytes(body, BODY_BYTES_MAX)).await;
+        let body = body.map_err(|_| {
+            Error::new(StatusCode::REQUEST_TIMEOUT, format!("the body has not come within {BODY_WITHIN:?}"))
+        })?;
+        let too_large = format!("the body is incomplete or too large, the limit is {BODY_BYTES_MAX} bytes");
+        let body = body.map_err(|_| Error::new(StatusCode::PAYLOAD_TOO_LARGE, too_large))?;
+        match content_type.as_deref() {
+            None | Some("application/json") if body.is_empty() => (self.handler)(call, "{}".into()).await,
+            Some("application/json") => (self.handler)(call, body).await,
+            other => {
+                let given = other.map_or("missing".into(), shown);
+                Err(Error::new(
+                    StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                    format!("Content-Type is {given}, expected application/json"),
+                ))
+            }
+        }
+    }
+}
+
+pub(crate) fn has_body(method: &Method) -> bool {
+    matches!(*method, Method::POST | Method::PUT)
+}
+
+fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    // A list would be taken as the fields in their order.
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Err(Error::new(StatusCode::BAD_REQUEST, "expected a JSON object as the body"));
+    }
+    let mut json = serde_json::Deserializer::from_slice(body);
+    let input = serde_path_to_error::deserialize(&mut json).map_err(|error| malformed(&error))?;
+    json.end().map_err(|error| Error::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+    Ok(input)
+}
+
+fn from_query<T: DeserializeOwned>(query: &[u8]) -> Result<T, Error> {
+    let query = serde_urlencoded::Deserializer::new(form_urlencoded::parse(query));
+    serde_path_to_error::deserialize(query).map_err(|error| malformed(&error))
+}
+
+fn malformed(error: &serde_path_to_error::Error<impl std::fmt::Display>) -> Error {
+    let why = format!("{:.ERROR_CHARS_MAX$}", error.inner().to_string());
+    let missing = why.strip_prefix("missing field `").and_then(|rest| rest.split('`').next());
+    let path =
+        Some(format!("{:.ERROR_CHARS_MAX$}", error.path().to_string())).filter(|path| path != "." && path != "?");
+    match (path, missing) {
+        (Some(path), Some(name)) => Error::in_field(&format!("{path}.{name}"), "it is required"),
+        (None, Some(name)) => Error::in_field(name, "it is required"),
+        (Some(path), None) => Error::in_field(&path, &why),
+        (None, None) => Error::new(StatusCode::BAD_REQUEST, why),
+    }
+}
+
+fn respond(output: &impl Output) -> Response {
+    let (json, created) = (serde_json::to_string(output).expect("no map has other keys than texts"), output.created());
+    let status = if created.is_some() { StatusCode::CREATED } else { StatusCode::OK };
+    (status, [(CONTENT_TYPE, "application/json")], AppendHeaders(created.map(|path| (LOCATION, path))), json + "\n")
+        .into_response()
+}

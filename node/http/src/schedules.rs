@@ -1,0 +1,216 @@
+//! The routes of schedules.
+
+use raftdeck_shared::wire::{self, change_schedule_request::Change};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    call::{Call, LEADER_WITHIN, Repeated},
+    error::Error,
+    new_job::NewJob,
+    route::{Output, Route},
+    values::{Moment, Nothing, State, moment_ms, some},
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new("GET /v1/schedules", "Schedules", "List the schedules", list),
+        Route::new(
+            "GET /v1/schedules/{name}",
+            "Schedules",
+            "Read a schedule, with its next times and its history",
+            get,
+        ),
+        Route::new("PUT /v1/schedules/{name}", "SetSchedule", "Add a schedule, or replace it", set),
+        Route::new("DELETE /v1/schedules/{name}", "ChangeSchedule", "Remove a schedule; its jobs stay", remove),
+        Route::new("POST /v1/schedules/{name}/pause", "ChangeSchedule", "Pause a schedule", pause),
+        Route::new("POST /v1/schedules/{name}/resume", "ChangeSchedule", "Resume a schedule", resume),
+        Route::new(
+            "POST /v1/schedules/{name}/backfill",
+            "ChangeSchedule",
+            "Run past times that have no job, at most 1000",
+            backfill,
+        ),
+    ]
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Schedule {
+    name: String,
+    cron: String,
+    time_zone: String,
+    handler: String,
+    queue: String,
+    overlap: String,
+    catch_up: String,
+    /// Null if it is paused or has ended.
+    next_ms: Option<u64>,
+    paused: bool,
+    /// The reason for the pause.
+    note: Option<String>,
+    last_job: Option<u64>,
+    last_state: Option<State>,
+    last_error: Option<String>,
+    /// Its next three times. Empty in a list.
+    upcoming_ms: Vec<u64>,
+    /// Its last 1000 times, the earliest first. Empty in a list.
+    history: Vec<Fire>,
+}
+
+impl Output for Schedule {}
+
+#[derive(Serialize, JsonSchema)]
+struct Fire {
+    scheduled_at_ms: u64,
+    job: Option<u64>,
+    /// Why there is no job: `overlapped`, `missed`, `full`, `duplicate` or `refused`.
+    skipped: Option<String>,
+}
+
+impl From<wire::ScheduleStatus> for Schedule {
+    fn from(status: wire::ScheduleStatus) -> Schedule {
+        let wire::Schedule { name, cron, time_zone, job, overlap, catch_up, .. } = status.schedule.unwrap_or_default();
+        let wire::NewJob { handler, queue, .. } = job.unwrap_or_default();
+        let fire = |wire::ScheduleFire { scheduled_at_ms, job, skipped }| Fire {
+            scheduled_at_ms,
+            job,
+            skipped: some(skipped),
+        };
+        Schedule {
+            name,
+            cron,
+            time_zone,
+            handler,
+            queue,
+            overlap,
+            catch_up,
+            next_ms: status.next_ms,
+            paused: status.paused.is_some(),
+            note: status.paused.and_then(some),
+            last_job: status.last_job,
+            last_state: (status.last_state != 0).then(|| status.last_state.into()),
+            last_error: some(status.last_error),
+            upcoming_ms: status.upcoming_ms,
+            history: status.history.into_iter().map(fire).collect(),
+        }
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Schedules {
+    /// By name.
+    schedules: Vec<Schedule>,
+}
+
+impl Output for Schedules {}
+
+async fn list(call: Call, _: Nothing) -> Result<Schedules, Error> {
+    let reply = call.node.reader().schedules("", LEADER_WITHIN).await?;
+    Ok(Schedules { schedules: reply.schedules.into_iter().map(Into::into).collect() })
+}
+
+async fn get(call: Call, _: Nothing) -> Result<Schedule, Error> {
+    let reply = call.node.reader().schedules(&call.subject, LEADER_WITHIN).await?;
+    Ok(reply.schedules.into_iter().next().unwrap_or_default().into())
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct NewSchedule {
+    /// Five fields, six with the second first, a word such as `@daily`, or an interval such as `@every 90m`.
+    #[schemars(example = &"0 6 * * mon-fri")]
+    cron: String,
+    /// Such as `Europe/Berlin`; UTC if it is left out.
+    time_zone: Option<String>,
+    /// Without `run_at`, an idempotency key, a fence, or single jobs to wait for.
+    job: NewJob,
+    /// While the last job has not finished: `skip` (the default), `allow` or `cancel`.
+    overlap: Option<String>,
+    /// Which missed times run: `last` (the default), `none` or `all`.
+    catch_up: Option<String>,
+    /// Not those that are longer ago; an hour if it is left out.
+    catch_up_ms: Option<u64>,
+    /// Each job waits for a part of this time.
+    jitter_ms: Option<u64>,
+    /// Times of day that a clock change leaves out or repeats run `once` (the default), `skip` or `twice`.
+    clock_change: Option<String>,
+    #[serde(alias = "start_ms")]
+    start: Option<Moment>,
+    #[serde(alias = "end_ms")]
+    end: Option<Moment>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ScheduleChanged {
+    /// False if the schedule was so before.
+    changed: bool,
+    /// Null if it is paused, has ended or was removed.
+    next_ms: Option<u64>,
+    /// The jobs that a backfill has submitted.
+    submitted: u64,
+}
+
+impl Output for ScheduleChanged {}
+
+impl From<wire::ScheduleReply> for ScheduleChanged {
+    fn from(wire::ScheduleReply { changed, next_ms, submitted, .. }: wire::ScheduleReply) -> ScheduleChanged {
+        ScheduleChanged { changed, next_ms, submitted }
+    }
+}
+
+async fn set(call: Call, new: NewSchedule) -> Result<ScheduleChanged, Error> {
+    let schedule = wire::Schedule {
+        name: call.subject.clone(),
+        cron: new.cron,
+        time_zone: new.time_zone.unwrap_or_default(),
+        job: Some(new.job.into_wire(None)?),
+        overlap: new.overlap.unwrap_or_default(),
+        catch_up: new.catch_up.unwrap_or_default(),
+        catch_up_ms: new.catch_up_ms,
+        jitter_ms: new.jitter_ms.unwrap_or(0),
+        clock_change: new.clock_change.unwrap_or_default(),
+        start_ms: moment_ms("start", new.start)?,
+        end_ms: moment_ms("end", new.end)?,
+    };
+    let request = wire::SetScheduleRequest { schedule: Some(schedule), replace: true, session: None };
+    Ok(call.execute(request, Repeated::IsHarmless).await?.into())
+}
+
+async fn change(call: &Call, change: Change) -> Result<ScheduleChanged, Error> {
+    let repeated =
+        if matches!(change, Change::Pause(_) | Change::Resume(_)) { Repeated::IsHarmless } else { Repeated::DoesMore };
+    let request = wire::ChangeScheduleRequest { name: call.subject.clone(), change: Some(change), session: None };
+    Ok(call.execute(request, repeated).await?.into())
+}
+
+async fn remove(call: Call, _: Nothing) -> Result<ScheduleChanged, Error> {
+    change(&call, Change::Remove(true)).await
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Pause {
+    /// The reason.
+    note: Option<String>,
+}
+
+async fn pause(call: Call, Pause { note }: Pause) -> Result<ScheduleChanged, Error> {
+    change(&call, Change::Pause(note.unwrap_or_default())).await
+}
+
+async fn resume(call: Call, _: Nothing) -> Result<ScheduleChanged, Error> {
+    change(&call, Change::Resume(true)).await
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Backfill {
+    from: Moment,
+    /// Now if it is left out.
+    to: Option<Moment>,
+}
+
+async fn backfill(call: Call, Backfill { from, to }: Backfill) -> Result<ScheduleChanged, Error> {
+    let (from_ms, until_ms) = (moment_ms("from", Some(from))?.unwrap_or(0), moment_ms("to", to)?.unwrap_or(u64::MAX));
+    change(&call, Change::Backfill(wire::TimeRange { from_ms, until_ms })).await
+}

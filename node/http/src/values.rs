@@ -1,0 +1,74 @@
+//! Bytes, times and states in JSON.
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytes::Bytes;
+use raftdeck_shared::{moment, states};
+use raftdeck_types::JobState;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::error::Error;
+
+/// The input of a route that needs none.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Nothing {}
+
+/// A string stands for its text, and any other value for its JSON, byte for byte.
+#[derive(Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub(crate) struct Data(#[schemars(with = "serde_json::Value")] Box<RawValue>);
+
+/// Reads bytes that are given either as `FIELD` or as `FIELD_base64`.
+pub(crate) fn bytes(field: &str, data: Option<Data>, base64: Option<String>) -> Result<Bytes, Error> {
+    let in_base64 = |why: &dyn std::fmt::Display| Error::in_field(&format!("{field}_base64"), why);
+    match (data, base64) {
+        (None, None) => Ok(Bytes::new()),
+        (Some(_), Some(_)) => Err(in_base64(&format!("expected either this or {field}"))),
+        (None, Some(text)) => BASE64_STANDARD.decode(text).map(Into::into).map_err(|why| in_base64(&why)),
+        (Some(Data(json)), None) if json.get().starts_with('"') => {
+            serde_json::from_str::<String>(json.get()).map(Into::into).map_err(|why| Error::in_field(field, why))
+        }
+        (Some(Data(json)), None) => Ok(json.get().to_owned().into()),
+    }
+}
+
+/// Returns bytes as text if they are UTF-8, and otherwise in base64.
+pub(crate) fn text_or_base64(bytes: Option<Bytes>) -> (Option<String>, Option<String>) {
+    match bytes.map(|bytes| String::from_utf8(bytes.into())).transpose() {
+        Ok(text) => (text, None),
+        Err(error) => (None, Some(BASE64_STANDARD.encode(error.as_bytes()))),
+    }
+}
+
+/// Unix milliseconds, or a time such as `2027-01-31T12:00:00Z`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected unix milliseconds, or a time such as \"2027-01-31T12:00:00Z\"")]
+pub(crate) enum Moment {
+    Ms(u64),
+    Text(String),
+}
+
+pub(crate) fn moment_ms(field: &str, moment: Option<Moment>) -> Result<Option<u64>, Error> {
+    let text = moment.map(|moment| match moment {
+        Moment::Ms(ms) => ms.to_string(),
+        Moment::Text(text) => text,
+    });
+    text.map(|text| moment::parse(&text).map_err(|why| Error::in_field(field, why))).transpose()
+}
+
+/// The state of a job: scheduled, available, running, retryable, blocked, suspended, completed, cancelled or discarded.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct State(&'static str);
+
+impl From<i32> for State {
+    fn from(number: i32) -> State {
+        State(states::from_number(number).map_or("unknown", JobState::as_str))
+    }
+}
+
+/// An empty text is null.
+pub(crate) fn some(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}

@@ -1,0 +1,245 @@
+//! The routes of workers: register, claim jobs, keep their leases, and say how they ended.
+
+use std::collections::BTreeMap;
+
+use raftdeck_shared::wire::{self, lease_renewal::Outcome};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    call::{Call, Repeated},
+    error::Error,
+    jobs::Changed,
+    route::{Output, Route},
+    values::{Data, State, bytes, some, text_or_base64},
+};
+
+const LEASE_MS_DEFAULT: u64 = 30_000;
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(
+            "PUT /v1/workers/{name}",
+            "Register",
+            "Register a worker with its handlers; repeat this every 30 s",
+            register,
+        ),
+        Route::new("POST /v1/claims", "Claim", "Lease jobs, and wait for them if there are none", claim),
+        Route::new("POST /v1/jobs/{id}/heartbeat", "Heartbeat", "Extend the lease of a job", heartbeat),
+        Route::new("POST /v1/jobs/{id}/ack", "Ack", "Complete a job", ack),
+        Route::new("POST /v1/jobs/{id}/fail", "Fail", "Fail an attempt", fail),
+        Route::new("POST /v1/jobs/{id}/release", "Release", "Give a job back; the attempt does not count", release),
+    ]
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Worker {
+    /// Jobs can be submitted for these from now on.
+    handlers: Vec<String>,
+    /// Each with the number of jobs that need it and may run at a time; 0 is no limit.
+    labels: Option<BTreeMap<String, u32>>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Registered {
+    /// An operator lets this worker get no new jobs.
+    quiet: bool,
+}
+
+impl Output for Registered {}
+
+async fn register(call: Call, Worker { handlers, labels }: Worker) -> Result<Registered, Error> {
+    let labels = labels.into_iter().flatten().map(|(name, capacity)| wire::Label { name, capacity }).collect();
+    let request =
+        wire::RegisterRequest { worker: call.subject.clone(), handlers, labels, stopping: false, session: None };
+    Ok(Registered { quiet: call.execute(request, Repeated::IsHarmless).await?.quiet })
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Claim {
+    #[schemars(example = &"w1")]
+    worker: String,
+    /// What it can run; `["*"]` is every handler of its `queues`.
+    handlers: Vec<String>,
+    /// All if it is left out.
+    queues: Option<Vec<String>>,
+    /// 1 if it is left out.
+    max_jobs: Option<u32>,
+    /// 30 s if it is left out.
+    lease_ms: Option<u64>,
+    /// Wait for a job for this long, or 30 s if that is shorter.
+    wait_ms: Option<u64>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Claimed {
+    /// Empty if none came in time.
+    jobs: Vec<ClaimedJob>,
+}
+
+impl Output for Claimed {}
+
+#[derive(Serialize, JsonSchema)]
+struct ClaimedJob {
+    id: u64,
+    /// The fencing token. Every request about this attempt needs it.
+    token: u64,
+    queue: String,
+    handler: String,
+    /// Null if it is not UTF-8.
+    payload: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload_base64: Option<String>,
+    /// From 1.
+    attempt: u32,
+    max_attempts: u32,
+    /// Send a heartbeat well before this time has passed.
+    lease_ms: u64,
+    /// The attempt ends after this time, even with heartbeats.
+    timeout_ms: Option<u64>,
+    schedule: Option<String>,
+    /// The time of its schedule for which it runs.
+    scheduled_at_ms: Option<u64>,
+    /// The jobs of its `after`.
+    parents: Vec<Parent>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Parent {
+    id: u64,
+    state: State,
+    /// Null unless it has completed, if it is not UTF-8, and beyond 2 MiB for all parents.
+    result: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    result_base64: Option<String>,
+}
+
+impl From<wire::ClaimedJob> for ClaimedJob {
+    fn from(job: wire::ClaimedJob) -> ClaimedJob {
+        let parent = |wire::ParentJob { id, state, result }| {
+            let (result, result_base64) = text_or_base64(result);
+            Parent { id, state: state.into(), result, result_base64 }
+        };
+        let (payload, payload_base64) = text_or_base64(Some(job.payload));
+        ClaimedJob {
+            id: job.id,
+            token: job.token,
+            queue: job.queue,
+            handler: job.handler,
+            payload,
+            payload_base64,
+            attempt: job.attempt,
+            max_attempts: job.max_attempts,
+            lease_ms: job.lease_ms,
+            timeout_ms: Some(job.timeout_ms).filter(|ms| *ms > 0),
+            schedule: some(job.schedule),
+            scheduled_at_ms: job.scheduled_at_ms,
+            parents: job.parents.into_iter().map(parent).collect(),
+        }
+    }
+}
+
+async fn claim(call: Call, claim: Claim) -> Result<Claimed, Error> {
+    let request = wire::ClaimRequest {
+        worker: claim.worker,
+        queues: claim.queues.unwrap_or_default(),
+        handlers: claim.handlers,
+        max_jobs: claim.max_jobs.unwrap_or(1),
+        lease_ms: claim.lease_ms.unwrap_or(LEASE_MS_DEFAULT),
+        wait_ms: claim.wait_ms.unwrap_or(0),
+        session: None,
+    };
+    // Jobs that a lost attempt has leased return when their leases end, whether it is repeated here or by the worker.
+    let reply = call.execute(request, Repeated::IsHarmless).await?;
+    Ok(Claimed { jobs: reply.jobs.into_iter().map(Into::into).collect() })
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Heartbeat {
+    token: u64,
+    /// From now on. Usually that of the claim.
+    lease_ms: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Renewed {
+    /// The new end of the lease.
+    deadline_ms: u64,
+    /// Stop the work, and fail or release the job.
+    cancel_requested: bool,
+}
+
+impl Output for Renewed {}
+
+async fn heartbeat(call: Call, Heartbeat { token, lease_ms }: Heartbeat) -> Result<Renewed, Error> {
+    let leases = vec![wire::LeaseRef { job: call.id()?, token }];
+    let reply =
+        call.execute(wire::HeartbeatLeasesRequest { leases, lease_ms, session: None }, Repeated::IsHarmless).await?;
+    let wire::LeaseRenewal { outcome, cancel_requested } = reply.renewals.into_iter().next().unwrap_or_default();
+    match outcome {
+        Some(Outcome::DeadlineMs(deadline_ms)) => Ok(Renewed { deadline_ms, cancel_requested }),
+        Some(Outcome::Refused(why)) => Err(Error::conflict(why)),
+        None => Err(tonic::Status::unknown("the group of the job does not answer").into()),
+    }
+}
+
+fn settled(id: u64, reply: wire::SettleReply) -> Result<Changed, Error> {
+    let wire::Settled { state, refused, .. } = reply.settled.into_iter().next().unwrap_or_default();
+    if refused.is_empty() { Ok(Changed { id, state: state.into() }) } else { Err(Error::conflict(refused)) }
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Ack {
+    token: u64,
+    /// At most 64 KiB.
+    result: Option<Data>,
+    /// Instead of `result`, for bytes that are no text.
+    result_base64: Option<String>,
+}
+
+async fn ack(call: Call, Ack { token, result, result_base64 }: Ack) -> Result<Changed, Error> {
+    let (job, result) = (call.id()?, bytes("result", result, result_base64)?);
+    let acks = vec![wire::Ack { lease: Some(wire::LeaseRef { job, token }), result }];
+    settled(job, call.execute(wire::AckRequest { acks, session: None }, Repeated::IsHarmless).await?)
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Fail {
+    token: u64,
+    /// At most 4 KiB.
+    error: String,
+    /// Instead of the job's own delay before the next attempt.
+    retry_after_ms: Option<u64>,
+    /// Discard the job: another attempt would be of no use.
+    non_retryable: Option<bool>,
+}
+
+async fn fail(call: Call, Fail { token, error, retry_after_ms, non_retryable }: Fail) -> Result<Changed, Error> {
+    let (job, non_retryable) = (call.id()?, non_retryable == Some(true));
+    let failures =
+        vec![wire::Failure { lease: Some(wire::LeaseRef { job, token }), error, retry_after_ms, non_retryable }];
+    settled(job, call.execute(wire::FailRequest { failures, session: None }, Repeated::IsHarmless).await?)
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Release {
+    token: u64,
+    /// The job runs again no sooner.
+    delay_ms: Option<u64>,
+}
+
+async fn release(call: Call, Release { token, delay_ms }: Release) -> Result<Changed, Error> {
+    let job = call.id()?;
+    let request = wire::ReleaseRequest {
+        leases: vec![wire::LeaseRef { job, token }],
+        delay_ms: delay_ms.unwrap_or(0),
+        session: None,
+    };
+    settled(job, call.execute(request, Repeated::DoesMore).await?)
+}

@@ -1,0 +1,221 @@
+//! The live jobs. A backlog is *cold*: its records are packed, and its payloads are only in the state database.
+//!
+//! No operation reads a payload, so nothing that replicas agree on depends on which jobs are cold, and each decides that by itself. A job
+//! becomes cold only when the state database has it. Whoever needs the payload then takes it from there: the node that answers a claim,
+//! and storage when it writes the record again.
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
+
+use raftdeck_types::JobId;
+
+use crate::{
+    job::Job,
+    limits::{COLD_JOB_BYTES, JOB_BYTES},
+};
+
+/// Consecutive ids share a page.
+const PAGE_JOBS: u64 = u64::BITS as u64;
+
+/// A longer record is not packed, because each change of a page moves its bytes.
+const PACKED_BYTES_MAX: usize = 1024;
+
+/// The memory of a page without its records.
+const PAGE_BYTES: u64 = 96;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Live {
+    unpacked: BTreeMap<JobId, Unpacked>,
+    pages: BTreeMap<u64, Page>,
+    packed_count: usize,
+    /// The sum of the digests of all jobs that have one.
+    digest: u64,
+    /// Of all payloads, wherever they are.
+    payload_bytes: u64,
+    /// The memory of `unpacked`, and of `pages`.
+    warm_bytes: u64,
+    cold_bytes: u64,
+}
+
+#[derive(Clone, Debug)]
+struct Unpacked {
+    job: Arc<Job>,
+    /// 0 until storage has taken the last change.
+    digest: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Page {
+    /// A bit for each id.
+    present: u64,
+    /// The records by id, each behind two bytes with its length.
+    bytes: Vec<u8>,
+}
+
+impl Page {
+    /// Where the record of a job is or would be, with its length.
+    fn place(&self, id: JobId) -> Range<usize> {
+        let next = |at: usize| at + 2 + usize::from(u16::from_le_bytes([self.bytes[at], self.bytes[at + 1]]));
+        let start = (0..(self.present & (bit(id) - 1)).count_ones()).fold(0, |at, _| next(at));
+        start..if self.present & bit(id) == 0 { start } else { next(start) }
+    }
+
+    fn job(&self, id: JobId) -> Option<Arc<Job>> {
+        self.bytes[self.place(id)].get(2..).map(|record| Arc::new(Job::unpack(record)))
+    }
+}
+
+fn bit(id: JobId) -> u64 {
+    1 << (id.0 % PAGE_JOBS)
+}
+
+fn warm_bytes(job: &Job) -> u64 {
+    JOB_BYTES + job.payload.len() as u64
+}
+
+impl Live {
+    pub(crate) fn len(&self) -> usize {
+        self.unpacked.len() + self.packed_count
+    }
+
+    pub(crate) fn contains_key(&self, id: &JobId) -> bool {
+        self.unpacked.contains_key(id)
+            || self.pages.get(&(id.0 / PAGE_JOBS)).is_some_and(|page| page.present & bit(*id) != 0)
+    }
+
+    pub(crate) fn get(&self, id: &JobId) -> Option<Arc<Job>> {
+        let unpacked = self.unpacked.get(id).map(|own| Arc::clone(&own.job));
+        unpacked.or_else(|| self.pages.get(&(id.0 / PAGE_JOBS))?.job(*id))
+    }
+
+    /// A job that must be live.
+    pub(crate) fn of(&self, id: JobId) -> Arc<Job> {
+        self.get(&id).unwrap_or_else(|| panic!("job {id} must be live"))
+    }
+
+    /// A job that is not packed, as one with a lease never is.
+    pub(crate) fn unpacked(&self, id: JobId) -> Option<&Job> {
+        self.unpacked.get(&id).map(|own| &*own.job)
+    }
+
+    /// The jobs with a smaller id, the newest first.
+    pub(crate) fn before(&self, id: JobId) -> impl Iterator<Item = Arc<Job>> {
+        let pages = self.pages.range(..=id.0 / PAGE_JOBS).rev();
+        let packed = pages.flat_map(move |(number, page)| {
+            let ids = (0..PAGE_JOBS).rev().map(move |place| JobId(number * PAGE_JOBS + place));
+            ids.filter(move |own| *own < id && page.present & bit(*own) != 0).filter_map(|own| page.job(own))
+        });
+        newest_first(self.unpacked.range(..id).rev().map(|(_, own)| Arc::clone(&own.job)), packed)
+    }
+
+    /// Adds a job. `digest` is 0 if it has changed since storage took it.
+    pub(crate) fn insert(&mut self, job: Arc<Job>, digest: u64) {
+        self.digest = self.digest.wrapping_add(digest);
+        self.payload_bytes += job.payload_bytes() as u64;
+        self.warm_bytes += warm_bytes(&job);
+        self.unpacked.insert(job.id, Unpacked { job, digest });
+    }
+
+    /// Adds a job that the state database has, without its payload.
+    pub(crate) fn insert_cold(&mut self, mut job: Job, digest: u64) {
+        job.leave_payload();
+        let record = job.pack();
+        if job.lease.is_some() || record.len() > PACKED_BYTES_MAX {
+            return self.insert(Arc::new(job), digest);
+        }
+        let page = self.pages.entry(job.id.0 / PAGE_JOBS).or_default();
+        self.cold_bytes += record.len() as u64 + COLD_JOB_BYTES + if page.present == 0 { PAGE_BYTES } else { 0 };
+        let (end, bytes) = (page.bytes.len(), 2 + record.len());
+        let at = if page.present < bit(job.id) { end } else { page.place(job.id).start };
+        if end + bytes > page.bytes.capacity() {
+            // Room for up to eight records, because neighbours mostly come together.
+            page.bytes.reserve_exact(bytes * page.present.count_ones().clamp(1, 8) as usize);
+        }
+        page.bytes.extend((record.len() as u16).to_le_bytes());
+        page.bytes.extend_from_slice(&record);
+        page.bytes[at..].rotate_right(bytes);
+        page.present |= bit(job.id);
+        self.packed_count += 1;
+        self.digest = self.digest.wrapping_add(digest);
+        self.payload_bytes += job.payload_bytes() as u64;
+    }
+
+    pub(crate) fn remove(&mut self, id: JobId) -> Option<Arc<Job>> {
+        let Unpacked { job, digest } = match self.unpacked.remove(&id) {
+            Some(own) => {
+                self.warm_bytes -= warm_bytes(&own.job);
+                own
+            }
+            None => self.remove_packed(id)?,
+        };
+        self.digest = self.digest.wrapping_sub(digest);
+        self.payload_bytes -= job.payload_bytes() as u64;
+        Some(job)
+    }
+
+    fn remove_packed(&mut self, id: JobId) -> Option<Unpacked> {
+        let page = self.pages.get_mut(&(id.0 / PAGE_JOBS))?;
+        let job = page.job(id)?;
+        self.cold_bytes -= page.bytes.drain(page.place(id)).len() as u64 - 2 + COLD_JOB_BYTES;
+        page.present &= !bit(id);
+        if page.present == 0 {
+            self.pages.remove(&(id.0 / PAGE_JOBS));
+            self.cold_bytes -= PAGE_BYTES;
+        } else if page.bytes.len() < page.bytes.capacity() / 2 {
+            page.bytes.shrink_to_fit();
+        }
+        self.packed_count -= 1;
+        Some(Unpacked { digest: job.digest(), job })
+    }
+
+    /// Storage takes a changed job, if it is live, with its digest.
+    pub(crate) fn take_changed(&mut self, id: JobId) -> Option<(Arc<Job>, u64)> {
+        let own = self.unpacked.get_mut(&id)?;
+        own.digest = own.job.digest();
+        self.digest = self.digest.wrapping_add(own.digest);
+        Some((Arc::clone(&own.job), own.digest))
+    }
+
+    /// Makes a job cold, if it is still as it was written.
+    pub(crate) fn cool(&mut self, written: &Arc<Job>) {
+        let own = self.unpacked.get(&written.id).filter(|own| own.digest != 0 && Arc::ptr_eq(&own.job, written));
+        if let Some(digest) = own.map(|own| own.digest) {
+            self.remove(written.id);
+            self.insert_cold(Job::clone(written), digest);
+        }
+    }
+
+    pub(crate) fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    /// For a check, which keeps no job.
+    pub(crate) fn set_digest(&mut self, digest: u64) {
+        self.digest = digest;
+    }
+
+    pub(crate) fn payload_bytes(&self) -> u64 {
+        self.payload_bytes
+    }
+
+    pub(crate) fn warm_bytes(&self) -> u64 {
+        self.warm_bytes
+    }
+
+    /// The memory of all jobs, with their entries in the indexes.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.warm_bytes + self.cold_bytes
+    }
+}
+
+/// Merges two lists that have the newest job first.
+pub(super) fn newest_first(
+    one: impl Iterator<Item = Arc<Job>>,
+    other: impl Iterator<Item = Arc<Job>>,
+) -> impl Iterator<Item = Arc<Job>> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    std::iter::from_fn(move || match (one.peek(), other.peek()) {
+        (Some(a), Some(b)) if a.id < b.id => other.next(),
+        (Some(_), _) => one.next(),
+        (None, _) => other.next(),
+    })
+}

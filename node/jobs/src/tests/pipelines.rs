@@ -1,0 +1,209 @@
+//! Retries of jobs that depend on others, and the results of parents.
+
+use super::*;
+use crate::{
+    ANY_HANDLER, Condition, FinishedParent, Message, Parcel, Parents, Resume, SubmitChecked, state::outbox::MessageKind,
+};
+
+fn after(job: JobId) -> JobOption {
+    JobOption::After { job, if_failed: IfFailed::Cancel }
+}
+
+fn completed(id: JobId, result: &'static str) -> FinishedParent {
+    FinishedParent { id, state: Some(JobState::Completed), result: Some(result.into()) }
+}
+
+impl TestLog {
+    fn read(&self, parents: impl IntoIterator<Item = JobId>) -> Parents {
+        Parents::from_iter(&Vec::from_iter(parents.into_iter().map(|id| self.jobs().look_up_parent(id, 0))))
+    }
+
+    fn resume(&mut self, id: JobId, force: bool) -> Result<RetryOutcome, RetryRefusal> {
+        let Op::Requeue(requeue) = self.jobs().look_up(id, self.machine.applied()).retry() else {
+            panic!("job {id} has not failed")
+        };
+        let parents = self.read(requeue.job.options.parents());
+        let Reply::Retried(reply) = self.apply(Op::Resume(Resume { requeue, parents, force })) else {
+            panic!("no retry")
+        };
+        reply
+    }
+
+    fn submit_checked(&mut self, parent: JobId, parents: Parents) -> Result<Vec<Submitted>, SubmitRefusal> {
+        let submit = SubmitWith { jobs: vec![(job(), vec![after(parent)])] };
+        let Reply::Submitted(reply) = self.apply(Op::SubmitChecked(SubmitChecked { submit, parents, lock: None }))
+        else {
+            panic!("no submit")
+        };
+        reply
+    }
+
+    /// A parent that was discarded, and the child that this has cancelled.
+    fn failed_pipeline(&mut self, options: &[JobOption]) -> (JobId, JobId) {
+        let parent = self.running(job());
+        let child = self.submit_with(job(), [&[after(parent.job)], options].concat()).unwrap().id;
+        self.fail_with(parent, None, true).unwrap();
+        (parent.job, child)
+    }
+
+    fn complete_next(&mut self, result: &'static str) {
+        let lease = self.claim();
+        self.ack(lease, result).unwrap();
+    }
+}
+
+#[test]
+fn a_retried_child_waits_for_its_parent_again_and_gets_its_result() {
+    let mut log = TestLog::of_format_4();
+    let (parent, child) = log.failed_pipeline(&[]);
+    assert_eq!(log.job(child).cancelled_by(), Some(Condition::Finished(parent)));
+    let refusal = RetryRefusal::ParentFailed { job: child, parent, state: Some(JobState::Discarded) };
+    assert_eq!(log.resume(child, false), Err(refusal));
+    assert_eq!(
+        [log.resume(parent, false), log.resume(child, false)],
+        [Ok(RetryOutcome::Available), Ok(RetryOutcome::Blocked)]
+    );
+    log.complete_next("rows");
+    assert_eq!(log.claim_from(&[], &["h"], 9)[0].parents, [completed(parent, "rows")]);
+}
+
+#[test]
+fn a_retry_says_when_it_overrides_a_dependency() {
+    let mut log = TestLog::of_format_4();
+    let (parent, child) = log.failed_pipeline(&[]);
+    assert_eq!(log.resume(child, true), Ok(RetryOutcome::Overrode));
+    log.resume(parent, false).unwrap();
+    let blocked = log.submit_with(job(), vec![after(parent)]).unwrap().id;
+    assert_eq!(log.retry(blocked), Ok(RetryOutcome::Overrode));
+}
+
+#[test]
+fn a_retried_child_still_waits_for_its_event() {
+    let mut log = TestLog::of_format_4();
+    let (parent, child) = log.failed_pipeline(&[JobOption::Event("approved".into())]);
+    log.resume(parent, false).unwrap();
+    log.complete_next("");
+    assert_eq!(log.resume(child, false), Ok(RetryOutcome::Blocked));
+    assert_eq!(Vec::from_iter(log.job(child).conditions()), [Condition::Event("approved".into())]);
+}
+
+#[test]
+fn a_retried_job_waits_for_its_batch_again() {
+    let (mut log, batch) = (TestLog::of_format_4(), Name::from("b".repeat(NAME_BYTES_MAX)));
+    let part = log.submit_with(job(), vec![JobOption::Batch(batch.clone())]).unwrap().id;
+    let total = log.submit_with(job(), vec![JobOption::AfterBatch { batch, if_failed: IfFailed::Cancel }]).unwrap().id;
+    log.cancel(part).unwrap();
+    assert!(matches!((log.job(total).cancelled_by(), log.job(part).cancelled_by()), (Some(Condition::Batch(_)), None)));
+    assert_eq!(log.resume(total, false), Err(RetryRefusal::BatchFailed { job: total }));
+    log.resume(part, false).unwrap();
+    assert_eq!(log.resume(total, false), Ok(RetryOutcome::Blocked));
+    log.complete_next("");
+    assert_eq!(log.state(total), JobState::Available);
+}
+
+#[test]
+fn a_retry_respects_a_unique_key() {
+    let mut log = TestLog::of_format_4();
+    let unique =
+        vec![JobOption::Unique(Unique { key: "k".into(), until: Until::Finished, if_exists: IfExists::default() })];
+    let dead = log.submit_with(job(), unique.clone()).unwrap().id;
+    log.cancel(dead).unwrap();
+    let holder = log.submit_with(job(), unique).unwrap().id;
+    assert_eq!(log.resume(dead, false), Err(RetryRefusal::NotUnique { job: dead, holder }));
+    log.complete_next("");
+    assert_eq!(log.resume(dead, false), Ok(RetryOutcome::Available));
+}
+
+#[test]
+fn a_result_is_kept_until_the_last_child_has_finished_although_the_parent_is_deleted() {
+    let mut log = TestLog::of_format_4();
+    let parent = log.running(job());
+    (0..2).for_each(|_| drop(log.submit_with(job(), vec![after(parent.job)])));
+    log.ack(parent, "rows").unwrap();
+    log.apply(Op::Delete(Delete { jobs: vec![parent.job] }));
+    log.write_all();
+    for _ in 0..2 {
+        let child = log.claim_from(&["default"], &[ANY_HANDLER], 1).remove(0);
+        assert_eq!(child.parents, [completed(parent.job, "rows")]);
+        log.ack(Lease { job: child.id, token: child.token }, "").unwrap();
+    }
+    assert_eq!((log.jobs().kept_results().count(), log.jobs().live_bytes()), (0, 0));
+}
+
+#[test]
+fn a_parent_that_completes_after_it_was_read_is_read_again() {
+    let mut log = TestLog::of_format_4();
+    let parent = log.running(job());
+    let early = log.read([parent.job]);
+    log.ack(parent, "rows").unwrap();
+    assert_eq!(log.submit_checked(parent.job, early), Err(SubmitRefusal::Outdated { job: parent.job }));
+    log.submit_checked(parent.job, log.read([parent.job])).unwrap();
+    assert_eq!(log.claim_from(&[], &["h"], 1)[0].parents, [completed(parent.job, "rows")]);
+}
+
+#[test]
+fn entries_of_an_earlier_format_leave_no_parents_in_a_record() {
+    let mut log = TestLog::new();
+    let parent = log.running(job());
+    let child = log.submit_with(job(), vec![after(parent.job)]).unwrap().id;
+    log.ack(parent, "rows").unwrap();
+    assert!(log.job(child).options.is_empty() && log.jobs().kept_results().next().is_none());
+}
+
+#[test]
+fn a_retry_of_dependents_leaves_a_blocked_job_waiting() {
+    let mut log = TestLog::of_format_4();
+    let parent = log.submit(job()).id;
+    let child = log.submit_with(job(), vec![after(parent)]).unwrap().id;
+    let Op::Requeue(requeue) = log.jobs().look_up(child, 0).retry_unless_blocked() else { panic!("it would run now") };
+    log.apply(Op::Resume(Resume { requeue, parents: log.read([parent]), force: false }));
+    assert_eq!(log.state(child), JobState::Blocked);
+}
+
+#[test]
+fn a_job_gets_no_result_that_its_sender_may_not_read() {
+    let mut log = TestLog::of_format_4();
+    let [open, secret] = [(); 2].map(|()| log.submit(job()).id);
+    let mut submit = SubmitWith { jobs: vec![(job(), vec![after(open), after(secret)])] };
+    submit.withhold(&[secret].into());
+    log.apply(Op::SubmitChecked(SubmitChecked { submit, parents: log.read([open, secret]), lock: None }));
+    log.complete_next("open");
+    log.complete_next("secret");
+    let withheld = FinishedParent { result: None, ..completed(secret, "") };
+    assert_eq!(log.claim_from(&[], &["h"], 9)[0].parents, [completed(open, "open"), withheld]);
+}
+
+/// Group 2 with a running job, and the watch of a job of group 3 for it.
+fn watched_parent() -> (TestLog, Lease, Parcel) {
+    let mut log = TestLog::new();
+    log.machine = Machine::with_id_offset(2 * JobId::PER_GROUP);
+    log.upgrade();
+    let lease = log.running(job());
+    let watch =
+        Message { kind: MessageKind::Watch, parent: lease.job, child: JobId(3 * JobId::PER_GROUP + 1), state: None };
+    (log, lease, Parcel::Commands(vec![watch]))
+}
+
+#[test]
+fn a_parent_that_completes_while_its_watch_arrives_sends_its_result() {
+    let (mut log, parent, watch) = watched_parent();
+    let (op, again) = log.jobs().arrival(watch, 0).op();
+    log.ack(parent, "rows").unwrap();
+    log.apply(op.unwrap());
+    assert!(log.jobs().is_outbox_empty(), "an answer would lack the result");
+    let (op, again) = log.jobs().arrival(again.unwrap(), 0).op();
+    log.apply(op.unwrap());
+    assert_eq!((log.jobs().results.get(parent.job), again), (Some(&"rows".into()), None));
+    assert_eq!(Vec::from_iter(log.jobs().outbox(3).map(|answer| answer.state)), [Some(JobState::Completed)]);
+}
+
+#[test]
+fn the_retry_of_a_parent_takes_back_the_news_of_its_failure() {
+    let (mut log, parent, watch) = watched_parent();
+    log.apply(log.jobs().arrival(watch, 0).op().0.unwrap());
+    log.fail_with(parent, None, true).unwrap();
+    log.resume(parent.job, false).unwrap();
+    assert!(log.jobs().is_outbox_empty());
+    log.complete_next("rows");
+    assert_eq!(Vec::from_iter(log.jobs().outbox(3).map(|answer| answer.state)), [Some(JobState::Completed)]);
+}

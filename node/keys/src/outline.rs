@@ -1,0 +1,109 @@
+//! The reply to a change that returns more keys than a log entry or a session should hold.
+//!
+//! [`Op::Large`](crate::Op::Large) makes the changes, and says only which branches ran and how many keys were deleted. All its changes
+//! have one revision, so the history has the keys that it would have returned: as of the revision before, or as it put them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::{Action, Delete, Done, Found, KeyValue, Put, Range, Span, Txn};
+
+/// A large action that was done, and its reply without keys.
+#[derive(Debug)]
+pub struct Outline {
+    pub action: Action,
+    pub done: Done,
+    /// The revision of the store after it.
+    pub revision: i64,
+}
+
+impl Action {
+    /// The action with the same changes and refusals, and without keys in its reply.
+    pub(crate) fn without_returns(&self) -> Action {
+        let all = |actions: &[Action]| actions.iter().map(Self::without_returns).collect();
+        match self {
+            Self::Range(Range { span, revision, .. }) => {
+                Self::Range(Range { revision: *revision, count_only: true, ..Range::of(Span::one(span.key.clone())) })
+            }
+            Self::Put(put) => Self::Put(Put { returns_previous: false, ..put.clone() }),
+            Self::Delete(delete) => Self::Delete(Delete { returns_previous: false, ..delete.clone() }),
+            Self::Txn(txn) => Self::Txn(Txn {
+                compares: txn.compares.clone(),
+                success: all(&txn.success),
+                failure: all(&txn.failure),
+            }),
+        }
+    }
+}
+
+impl Outline {
+    /// The reads that [`Outline::complete`] needs.
+    pub fn reads(&self) -> Vec<Range> {
+        let mut reads = Vec::new();
+        self.walk(&mut |range| {
+            reads.push(range);
+            Found::default()
+        });
+        reads
+    }
+
+    /// Returns the whole reply. `found` has the result of each of [`Outline::reads`].
+    pub fn complete(&self, found: Vec<Found>) -> Done {
+        let mut found = found.into_iter();
+        self.walk(&mut |_| found.next().expect("a result for each read"))
+    }
+
+    fn walk(&self, read: &mut dyn FnMut(Range) -> Found) -> Done {
+        let (before, after) = (self.revision - i64::from(self.done.has_changed()), self.revision);
+        Walk { read, before, after, put: BTreeSet::new(), deleted: Vec::new() }.complete(&self.action, &self.done)
+    }
+}
+
+/// Goes through the actions that ran, in their order.
+struct Walk<'a> {
+    read: &'a mut dyn FnMut(Range) -> Found,
+    before: i64,
+    after: i64,
+    /// What the actions so far have changed. No key is changed after it was put.
+    put: BTreeSet<Bytes>,
+    deleted: Vec<Span>,
+}
+
+impl Walk<'_> {
+    fn complete(&mut self, action: &Action, done: &Done) -> Done {
+        match (action, done) {
+            (Action::Txn(txn), Done::Txn { succeeded, done }) => {
+                let done = txn.branch(*succeeded).iter().zip(done).map(|(action, done)| self.complete(action, done));
+                Done::Txn { succeeded: *succeeded, done: done.collect() }
+            }
+            (Action::Range(range), _) if range.revision > 0 || self.put.is_empty() && self.deleted.is_empty() => {
+                Done::Range((self.read)(Range { revision: range.revision_or(self.before), ..range.clone() }))
+            }
+            (Action::Range(range), _) => Done::Range(range.select(self.keys(&range.span).iter(), true)),
+            (Action::Put(put), _) => {
+                let previous = put.returns_previous.then(|| self.keys(&Span::one(put.key.clone())).pop()).flatten();
+                self.put.insert(put.key.clone());
+                Done::Put { previous }
+            }
+            (Action::Delete(delete), Done::Deleted { count: count @ 1.., .. }) => {
+                let previous = if delete.returns_previous { self.keys(&delete.span) } else { Vec::new() };
+                self.deleted.push(delete.span.clone());
+                Done::Deleted { count: *count, previous }
+            }
+            (Action::Delete(_) | Action::Txn(_), done) => done.clone(),
+        }
+    }
+
+    /// The keys of a range after the actions so far.
+    fn keys(&mut self, span: &Span) -> Vec<KeyValue> {
+        let mut keys = (self.read)(Range { revision: self.before, ..Range::of(span.clone()) }).keys;
+        keys.retain(|kv| !self.deleted.iter().any(|deleted| deleted.contains(&kv.key)));
+        if span.bounds().is_none_or(|bounds| self.put.range::<[u8], _>(bounds).next().is_none()) {
+            return keys;
+        }
+        let new = (self.read)(Range { revision: self.after, ..Range::of(span.clone()) }).keys;
+        let all = keys.into_iter().chain(new.into_iter().filter(|kv| self.put.contains(&kv.key)));
+        all.map(|kv| (kv.key.clone(), kv)).collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+}

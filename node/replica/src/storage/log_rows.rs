@@ -1,0 +1,105 @@
+//! Which rows of `log.db` hold the log of each group.
+//!
+//! Every row gets a greater key than those before it, whatever its group, so a write only appends to the table. The rows of several groups
+//! then share pages. Those that a compaction leaves behind are deleted later, in the order of their keys, when whole pages can go.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raftdeck_raft::GroupId;
+use tokio_rusqlite::rusqlite::{self, Connection};
+
+/// What a row takes beside its payload.
+const ROW_BYTES: u64 = 64;
+
+/// Most bytes that one transaction deletes late: the log's thread reads every page that it deletes.
+const SWEPT_BYTES_MAX: u64 = 2 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Row {
+    pub(super) key: i64,
+    pub(super) payload_bytes: usize,
+}
+
+impl Row {
+    fn bytes(self) -> u64 {
+        ROW_BYTES + self.payload_bytes as u64
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Rows {
+    /// For each group, the rows of the entries after its start.
+    live: Vec<VecDeque<Row>>,
+    /// The rows before the start of their group.
+    dead: BTreeMap<i64, (GroupId, u64)>,
+    live_bytes: u64,
+    dead_bytes: u64,
+}
+
+impl Rows {
+    pub(super) fn new(groups: usize) -> Rows {
+        Rows { live: vec![VecDeque::new(); groups], dead: BTreeMap::new(), live_bytes: 0, dead_bytes: 0 }
+    }
+
+    pub(super) fn has_several_groups(&self) -> bool {
+        self.live.len() > 1
+    }
+
+    /// The key of the entry that has so many others between the start and itself.
+    pub(super) fn key(&self, group: GroupId, after: u64) -> Option<i64> {
+        Some(self.live[group.position()].get(usize::try_from(after).ok()?)?.key)
+    }
+
+    pub(super) fn push(&mut self, group: GroupId, row: Row) {
+        self.live[group.position()].push_back(row);
+        self.live_bytes += row.bytes();
+    }
+
+    /// The first rows of a group are no longer part of its log.
+    pub(super) fn retire(&mut self, group: GroupId, count: usize) {
+        for row in self.live[group.position()].drain(..count) {
+            self.dead.insert(row.key, (group, row.bytes()));
+            (self.live_bytes, self.dead_bytes) = (self.live_bytes - row.bytes(), self.dead_bytes + row.bytes());
+        }
+    }
+
+    /// Deletes the rows of a group's log, except the first ones.
+    pub(super) fn truncate(&mut self, tx: &Connection, group: GroupId, kept: usize) -> rusqlite::Result<()> {
+        let gone = self.live[group.position()].split_off(kept);
+        self.live_bytes -= gone.iter().map(|row| row.bytes()).sum::<u64>();
+        delete(tx, &Vec::from_iter(gone.iter().map(|row| row.key)))
+    }
+
+    /// Deletes all rows of a group, because its start goes back.
+    pub(super) fn clear(&mut self, tx: &Connection, group: GroupId) -> rusqlite::Result<()> {
+        let gone = Vec::from_iter(self.dead.extract_if(.., |_, (own, _)| *own == group));
+        self.dead_bytes -= gone.iter().map(|(_, (_, bytes))| bytes).sum::<u64>();
+        delete(tx, &Vec::from_iter(gone.into_iter().map(|(key, _)| key)))?;
+        self.truncate(tx, group, 0)
+    }
+
+    /// Deletes the oldest dead rows if they take half as much as the logs. With one group, deletes all.
+    pub(super) fn sweep(&mut self, tx: &Connection) -> rusqlite::Result<()> {
+        let left = match self.live.len() {
+            1 => 0,
+            _ if self.dead_bytes <= self.live_bytes / 2 => return Ok(()),
+            _ => (self.live_bytes / 8 * 3).max(self.dead_bytes.saturating_sub(SWEPT_BYTES_MAX)),
+        };
+        let mut keys = Vec::new();
+        while self.dead_bytes > left
+            && let Some((key, (_, bytes))) = self.dead.pop_first()
+        {
+            self.dead_bytes -= bytes;
+            keys.push(key);
+        }
+        delete(tx, &keys)
+    }
+}
+
+fn delete(tx: &Connection, keys: &[i64]) -> rusqlite::Result<()> {
+    keys.chunk_by(|key, next| key + 1 == *next).try_for_each(|run| {
+        tx.prepare_cached("delete from entries where key between ? and ?")?
+            .execute([run[0], run[run.len() - 1]])
+            .map(drop)
+    })
+}

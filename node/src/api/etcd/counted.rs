@@ -1,0 +1,69 @@
+//! Counts and times the calls of the services, for the metrics that etcd has of them.
+
+use std::{sync::Arc, time::Instant};
+
+use axum::{
+    body::Body,
+    extract::Request,
+    middleware::{Next, from_fn},
+};
+use http_body_util::BodyExt as _;
+use raftdeck_host::telemetry::calls;
+use tonic::{Code, Status, service::Routes};
+
+use super::errors::as_in_go;
+use crate::context::NodeContext;
+
+/// A call that has got its reply, or the beginning of it. It is counted when this is dropped.
+struct Handled {
+    context: Arc<NodeContext>,
+    path: String,
+    code: Code,
+    began: Instant,
+}
+
+impl Drop for Handled {
+    fn drop(&mut self) {
+        self.context.observer.counts.calls.ended(&self.path, self.code, self.began.elapsed());
+    }
+}
+
+pub(super) fn layer(routes: Routes, context: Arc<NodeContext>) -> Routes {
+    let count = move |request: Request, next: Next| {
+        let (context, path, began) = (Arc::clone(&context), request.uri().path().to_owned(), Instant::now());
+        async move {
+            let response = next.run(request).await;
+            let refused = Status::from_header_map(response.headers());
+            let (code, response) = match refused.as_ref().and_then(as_in_go) {
+                Some(status) => (Some(status.code()), status.into_http()),
+                None => (refused.map(|status| status.code()), response),
+            };
+            // Any path may come, and must not become a label.
+            if code == Some(Code::Unimplemented) {
+                return response;
+            }
+            context.observer.counts.calls.began(&path);
+            let is_open = code.is_none() && calls::kind(&path) != calls::UNARY;
+            let mut handled = Handled {
+                context,
+                path,
+                code: if is_open { Code::Cancelled } else { code.unwrap_or(Code::Ok) },
+                began,
+            };
+            if !is_open {
+                return response;
+            }
+            response.map(|body| {
+                Body::new(body.map_frame(move |frame| {
+                    let handled = &mut handled; // The closure owns all of it.
+                    handled.code = frame
+                        .trailers_ref()
+                        .and_then(Status::from_header_map)
+                        .map_or(handled.code, |status| status.code());
+                    frame
+                }))
+            })
+        }
+    };
+    routes.into_axum_router().route_layer(from_fn(count)).into()
+}

@@ -1,0 +1,88 @@
+//! Adds the values that replies and events lack: from the replica, or from the state database on its thread.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use raftdeck_keys::{KeyValue, Outcome, Reply};
+use raftdeck_replica::storage::StateStore;
+use tonic::Status;
+
+use super::errors::stopped;
+use crate::handle::Handle;
+
+/// Most values, and about their most bytes, that are looked up at a time.
+const PART_KEYS: usize = 1_000;
+const PART_BYTES: usize = 4 << 20;
+
+/// The replica keeps the values of a read with at most so many. A list would only push out those that are read often.
+const KEPT_KEYS_MAX: usize = 64;
+
+/// Reads the values at these places, as far as they are stored.
+pub(super) async fn read(handle: &Handle, places: Vec<u64>) -> Result<Vec<(u64, Bytes)>, Status> {
+    Ok(read_changes(handle, places).await?.into_iter().map(|(place, change)| (place, change.value)).collect())
+}
+
+async fn read_changes(handle: &Handle, places: Vec<u64>) -> Result<Vec<(u64, KeyValue)>, Status> {
+    let Some(thread) = handle.state_db.get().filter(|_| !places.is_empty()) else { return Ok(Vec::new()) };
+    let changes = thread.read(move |conn| StateStore::key_changes(conn, &places)).await;
+    changes.map_err(|error| Status::data_loss(error.to_string()))
+}
+
+/// See [`complete`].
+pub(super) async fn complete_reply(handle: &Handle, reply: &mut Reply) -> Result<bool, Status> {
+    let mut absent = Vec::new();
+    if let Ok(Outcome::Done(done)) = &mut reply.outcome {
+        done.for_each_key(&mut |key| absent.extend(key.is_absent().then_some(key)));
+    }
+    complete(handle, absent).await
+}
+
+/// Adds the values that these keys lack. Returns false if a compaction has removed one.
+pub(super) async fn complete(handle: &Handle, mut keys: Vec<&mut KeyValue>) -> Result<bool, Status> {
+    keys.retain(|key| key.is_absent());
+    let (is_kept, mut rest) = (keys.len() <= KEPT_KEYS_MAX, &mut keys[..]);
+    while !rest.is_empty() {
+        let mut bytes = 0;
+        let fits = |key: &&&mut KeyValue| {
+            bytes += key.value_bytes();
+            bytes <= PART_BYTES
+        };
+        let count = rest.iter().take(PART_KEYS).take_while(fits).count().max(1);
+        let part;
+        (part, rest) = rest.split_at_mut(count);
+        if !Box::pin(complete_part(handle, part, is_kept)).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+async fn complete_part(handle: &Handle, keys: &mut [&mut KeyValue], is_kept: bool) -> Result<bool, Status> {
+    let Some(changes) = look_up(handle, keys).await? else { return Ok(false) };
+    let places = changes.iter().filter(|(_, change)| change.is_absent()).map(|(place, _)| *place);
+    let stored = HashMap::<_, _>::from_iter(read_changes(handle, places.collect()).await?);
+    for (key, (place, change)) in keys.iter_mut().zip(&changes) {
+        let stored = stored.get(place).filter(|stored| (&stored.key, stored.modified) == (&key.key, key.modified));
+        let whole = stored.unwrap_or(change);
+        (key.value, key.absent_bytes) = (whole.value.clone(), whole.absent_bytes);
+    }
+    if let Some(at) = keys.iter().position(|key| key.is_absent()) {
+        let revision = keys[at].modified;
+        let missing = Status::data_loss(format!("the state database lacks a value of revision {revision}"));
+        return if look_up(handle, &keys[at..=at]).await?.is_some() { Err(missing) } else { Ok(false) };
+    }
+    if is_kept && !stored.is_empty() {
+        handle.offer(stored.into_iter().map(|(place, change)| (place, change.value)).collect());
+    }
+    Ok(true)
+}
+
+/// The changes that these keys stand for, with their places; `None` if one is gone.
+async fn look_up(handle: &Handle, keys: &[&mut KeyValue]) -> Result<Option<Vec<(u64, KeyValue)>>, Status> {
+    let keys = Vec::from_iter(keys.iter().map(|key| KeyValue::clone(key)));
+    let query = handle.query(move |replica, _| {
+        let store = &replica.machine().service().keys;
+        keys.iter().map(|key| store.stored_as(key).map(|(place, change)| (place, change.clone()))).collect()
+    });
+    query.await.map_err(|_| stopped())
+}

@@ -1,0 +1,155 @@
+"""Locks, as in `shared/src/client/lock.rs`: the oldest keys below `NAME/` hold the lock.
+
+Law: a lease counts from when the request that renewed it was sent. So the holder learns of its loss before another one
+can hold.
+"""
+
+import asyncio
+import math
+import os
+import re
+import secrets
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Self
+
+from grpc import StatusCode as Code
+
+from . import jobs_pb2 as wire
+from . import keys
+from . import keys_pb2 as pb
+from .caller import PAUSE, Caller, Error, Refused
+from .values import process_name
+
+# In seconds.
+WAITER_LOOKS_EVERY = 0.25
+HOLDER_LOOKS_EVERY = 1.0  # for its key, which someone may delete
+
+
+class LockLost(Error):
+    """Another client may hold the lock by now."""
+
+
+class Lock:
+    """One turn at a lock, for `with` or `async with`. If it was lost, the end of the block raises `LockLost`."""
+
+    def __init__(self, caller: Caller, name: str, ttl: int, limit: int, timeout: float | None) -> None:
+        if not name:
+            raise ValueError("expected the name of a lock")
+        for what, value in (("ttl", ttl), ("limit", limit)):
+            if not isinstance(value, int) or value < 1:
+                raise ValueError(f"expected a whole number from 1 as the {what} of a lock, got {value!r}")
+        self.name = name
+        self.token = 0  # fencing token: greater for each later holder
+        self._keys = keys.Keys(caller)
+        self._ttl, self._limit, self._timeout = ttl, limit, timeout
+        self._lease = self._pid = 0
+        self._valid_until = math.inf
+        self._lost = ""
+        self._released = threading.Event()
+
+    @property
+    def fence(self) -> wire.Fence:
+        """For `submit(..., fence=lock.fence)`, which is refused unless this turn still holds the lock."""
+        return wire.Fence(lock=self.name, token=self.token)
+
+    def check(self) -> None:
+        """Raises `LockLost` if the holder must stop its work. Does not wait for the cluster."""
+        if time.monotonic() >= self._valid_until:
+            self._lost = self._lost or "its lease was not renewed in time"
+        if self._lost:
+            raise LockLost(f"the lock {self.name} was lost: {self._lost}")
+
+    def __enter__(self) -> Self:
+        pauses = self._acquire()
+        try:
+            for pause in pauses:
+                time.sleep(pause)
+        except BaseException:
+            self._release()
+            raise
+        return self
+
+    def __exit__(self, failure: object, *_: object) -> None:
+        try:
+            if not failure:
+                self.check()
+        finally:
+            self._release()
+
+    async def __aenter__(self) -> Self:
+        pauses = self._acquire()
+        try:
+            while pause := await asyncio.to_thread(next, pauses, 0.0):
+                await asyncio.sleep(pause)
+        except BaseException:
+            await asyncio.to_thread(self._release)
+            raise
+        return self
+
+    async def __aexit__(self, failure: object, *_: object) -> None:
+        await asyncio.to_thread(self.__exit__, failure)
+
+    @property
+    def _key(self) -> bytes:
+        return f"{self.name}/{self._lease:x}".encode()
+
+    def _acquire(self) -> Iterator[float]:
+        if self._lease:
+            raise RuntimeError("this lock was used before; expected a new one from `lock`")
+        self._lease, self._pid = 1 + secrets.randbelow(2**63 - 1), os.getpid()
+        return self._wait_for_turn()
+
+    def _wait_for_turn(self) -> Iterator[float]:
+        """Takes a place in the queue, and yields each pause until it holds the lock."""
+        deadline, pause = time.monotonic() + (math.inf if self._timeout is None else self._timeout), PAUSE / 4
+        self._keys.find_leader()
+        self._valid_until = time.monotonic() + self._ttl
+        self._keys.grant(self._lease, self._ttl)
+        value = process_name(self._pid) + (f" limit={self._limit}" if self._limit > 1 else "")
+        own = [keys.put(self._key, value.encode(), self._lease), keys.get(self._key)]
+        reply = self._keys.call(pb.TxnRequest(compare=[keys.is_absent(self._key)], success=own, failure=own[1:]))
+        self.token = reply.responses[-1].response_range.kvs[0].create_revision
+        threading.Thread(target=self._keep, name="raftdeck", daemon=True).start()
+        while not self._holds():
+            if time.monotonic() >= deadline:
+                raise TimeoutError(f"the lock {self.name} was not free within {self._timeout:g} s")
+            yield pause
+            pause = min(1.5 * pause, WAITER_LOOKS_EVERY)
+
+    def _holds(self) -> bool:
+        oldest = pb.RangeRequest(**keys.below(self.name.encode()), sort_target="CREATE", limit=self._limit)
+        holders = self._keys.call(oldest).kvs
+        self.check()
+        for plain in (holder.key.decode(errors="replace") for holder in holders if not holder.lease):
+            raise Refused(Code.OUT_OF_RANGE, f"the lock needs all keys below its name, but {plain} is an ordinary key")
+        for first in holders[:1]:
+            if (limit := int(found[1]) if (found := re.search(rb" limit=(\d+)\Z", first.value)) else 1) != self._limit:
+                raise Refused(Code.OUT_OF_RANGE, f"{self.name} is held with the limit {limit}, not {self._limit}")
+        return any(holder.create_revision == self.token for holder in holders)
+
+    def _keep(self) -> None:
+        while not self._released.wait(min(self._ttl / 4, HOLDER_LOOKS_EVERY)):
+            try:
+                self.check()
+                if self._valid_until - (asked := time.monotonic()) < 0.8 * self._ttl:
+                    if self._keys.call(pb.LeaseKeepAliveRequest(ID=self._lease), self._ttl / 2).TTL <= 0:
+                        self._lost = "its lease has ended"
+                    self._valid_until = asked + self._ttl
+                found = self._keys.call(pb.RangeRequest(key=self._key), self._ttl / 4).kvs
+                if [key.create_revision for key in found] != [self.token]:
+                    self._lost = self._lost or "its key was deleted"
+            except LockLost:
+                return
+            except Error:
+                continue  # `check` sees when that has lasted too long.
+
+    def _release(self) -> None:
+        """If that fails, the lease expires. A child of `fork()` leaves the lock to its parent."""
+        if self._pid == os.getpid():
+            self._released.set()
+            self._lost = self._lost or "it was released"
+            with suppress(Error):
+                self._keys.call(pb.LeaseRevokeRequest(ID=self._lease), min(self._ttl, 4))

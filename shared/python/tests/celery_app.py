@@ -1,0 +1,83 @@
+"""An ordinary Celery application. Its URLs come from `CELERY_BROKER_URL` and `CELERY_RESULT_BACKEND`."""
+
+import ctypes
+import os
+import time
+
+from celery import Celery, group
+from celery.exceptions import Reject
+from kombu import Exchange, Queue
+from kombu.common import Broadcast
+
+app = Celery("shop")
+app.conf.update(
+    task_acks_late=True,
+    task_reject_on_worker_lost=True,
+    task_queues=[
+        Queue("celery"),
+        Queue("mail:urgent"),
+        Queue("parts@3"),
+        Queue("video", Exchange("media", "topic"), "video.#"),
+        Broadcast("everyone"),
+    ],
+)
+
+
+def record(name):
+    """Notes a run in the file `RUNS`."""
+    with open(os.environ["RUNS"], "a") as runs:
+        runs.write(f"{name}\n")
+
+
+@app.task(bind=True)
+def add(self, a, b):
+    record(self.request.id)
+    return a + b
+
+
+@app.task(bind=True)
+def total(self, numbers):
+    record(self.request.id)
+    return sum(numbers)
+
+
+@app.task(bind=True, max_retries=5)
+def flaky(self, value):
+    if not self.request.retries:
+        raise self.retry(countdown=0.2)
+    record(self.request.id)
+    return value
+
+
+@app.task(name="sleep")
+def sleep(seconds, holds_gil=False):
+    record(f"sleep {seconds}")
+    (ctypes.PyDLL(None) if holds_gil else time).sleep(seconds)
+    return seconds
+
+
+@app.task(name="größe:note")
+def note(text):
+    record(text)
+    return text
+
+
+@app.task
+def text(size):
+    return "x" * size
+
+
+@app.task
+def reject():
+    raise Reject("never", requeue=False)
+
+
+@app.task(bind=True)
+def grow(self):
+    self.add_to_chord(add.s(10, 10))
+    return 1
+
+
+@app.task(bind=True)
+def replaced(self):
+    return self.replace(group(add.s(1, 1), add.s(2, 2)) | total.s())

@@ -1,0 +1,118 @@
+//! Resumes a pipeline: retries the jobs that the failure of another one has cancelled.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, future::OptionFuture, stream};
+use tonic::Code;
+
+use super::{Client, ClientError};
+use crate::{ids::JobId, wire};
+
+/// Most retries that are in flight at a time.
+const PARALLEL: usize = 32;
+
+/// The names under which jobs wait for a job: its own, and that of its batch.
+fn names(job: &wire::Job) -> Vec<String> {
+    let batch = (!job.batch.is_empty()).then(|| format!("batch {} of queue {}", job.batch, job.queue));
+    [format!("job {}", job.id)].into_iter().chain(batch).collect()
+}
+
+/// What a retry of dependents has done.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Revived {
+    /// The jobs that wait for their parents again.
+    pub retried: Vec<JobId>,
+    /// The jobs that stay cancelled, each with the reason.
+    pub refused: BTreeMap<JobId, String>,
+}
+
+impl Client {
+    /// Retries the jobs that were cancelled because these jobs had failed, then their dependents, and so on. Each waits for its parents
+    /// again; one that still has a failed parent stays cancelled. For a user with limited queues, only the queues of these jobs are
+    /// searched. `within` limits each call.
+    ///
+    /// # Errors
+    /// See [`ClientError`]. Some may have been retried, and the call can be repeated.
+    pub async fn retry_dependents(&self, parents: &[JobId], within: Duration) -> Result<Revived, ClientError> {
+        self.retry_dependents_with(parents, within, |retry| self.call(retry, within)).await
+    }
+
+    /// As [`Client::retry_dependents`]. This client only reads, and `retry` retries one job.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn retry_dependents_with<Retry: Future<Output = Result<wire::RetryReply, ClientError>>>(
+        &self,
+        parents: &[JobId],
+        within: Duration,
+        retry: impl Fn(wire::RetryRequest) -> Retry,
+    ) -> Result<Revived, ClientError> {
+        let (mut waiting, mut own_names) = (BTreeMap::<String, Vec<u64>>::new(), BTreeMap::new());
+        // Blocked jobs count, too: an earlier call may have ended after them.
+        let states = [wire::JobState::Cancelled, wire::JobState::Blocked].map(Into::into).into();
+        let request = wire::ListRequest { states, limit: 1000, allow_empty: true, ..Default::default() };
+        let mut requests = vec![request];
+        while let Some(request) = requests.pop() {
+            let page = match self.list(request.clone(), within).await {
+                Err(ClientError::Refused { code: Code::PermissionDenied, .. }) if request.queue.is_empty() => {
+                    let mut queues = BTreeSet::new();
+                    for id in parents {
+                        queues.extend(self.get(*id, 0, within).await?.job.map(|job| job.queue));
+                    }
+                    requests.extend(queues.into_iter().map(|queue| wire::ListRequest { queue, ..request.clone() }));
+                    continue;
+                }
+                page => page?,
+            };
+            for job in page.jobs {
+                let is_blocked = job.state() == wire::JobState::Blocked;
+                if is_blocked || !job.cancelled_by.is_empty() {
+                    job.waits_for.iter().for_each(|name| waiting.entry(name.clone()).or_default().push(job.id));
+                    own_names.insert(job.id, (is_blocked, names(&job)));
+                }
+            }
+            requests.extend(page.more.then_some(wire::ListRequest { before_id: page.next_before, ..request }));
+        }
+        let mut level = BTreeSet::from_iter(parents.iter().map(|id| format!("job {id}")));
+        if waiting.keys().any(|name| name.starts_with("batch ")) {
+            for id in parents {
+                level.extend(self.get(*id, 0, within).await?.job.iter().flat_map(names));
+            }
+        }
+        let mut revived = Revived::default();
+        while !level.is_empty() {
+            let children = BTreeSet::from_iter(level.iter().filter_map(|name| waiting.get(name)).flatten().copied());
+            let children = Vec::from_iter(children.into_iter().filter_map(|id| Some((id, own_names.get(&id)?.0))));
+            let retries = Vec::from_iter(children.into_iter().map(|(id, is_blocked)| {
+                let retry = OptionFuture::from(
+                    (!is_blocked).then(|| retry(wire::RetryRequest { id, keep_waiting: true, ..Default::default() })),
+                );
+                async move { (id, retry.await) }
+            }));
+            let mut retries = stream::iter(retries).buffered(PARALLEL);
+            level.clear();
+            while let Some((id, reply)) = retries.next().await {
+                match reply {
+                    None => {}
+                    Some(Ok(reply)) if reply.changed => {
+                        revived.refused.remove(&JobId(id));
+                        revived.retried.push(JobId(id));
+                    }
+                    // Its turn comes again if another of its parents is retried.
+                    Some(Ok(reply)) if reply.state() == wire::JobState::Unspecified => {
+                        revived.refused.insert(JobId(id), reply.refused);
+                        continue;
+                    }
+                    // It was retried or deleted meanwhile.
+                    Some(Ok(_) | Err(ClientError::Refused { code: Code::NotFound, .. })) => continue,
+                    Some(Err(error)) => return Err(error),
+                }
+                level.extend(own_names.remove(&id).into_iter().flat_map(|(_, names)| names));
+            }
+        }
+        Ok(revived)
+    }
+}

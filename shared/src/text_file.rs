@@ -1,0 +1,54 @@
+//! Reads text files as people's editors save them.
+
+use std::{fs, io, path::Path};
+
+/// Reads UTF-8, or UTF-16 with a byte order mark, and removes that mark.
+///
+/// # Errors
+/// The file cannot be read, or has another encoding. Then the error names the line.
+pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
+    decode(&fs::read(path)?).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
+}
+
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (units, odd) = rest.as_chunks::<2>();
+        let text = char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>().ok();
+        text.filter(|text| odd.is_empty() && !text.contains('\0'))
+            .ok_or("it is damaged UTF-16; save it as UTF-8".to_owned())
+    };
+    match bytes {
+        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        _ => {
+            let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+            String::from_utf8(bytes.into()).map_err(|error| {
+                let place = error.utf8_error().valid_up_to();
+                let line = bytes[..place].split(|byte| *byte == b'\n').count();
+                format!("line {line} has the byte 0x{:02X}, which is not UTF-8; save the file as UTF-8", bytes[place])
+            })
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_order_mark_names_the_encoding() {
+        let text = "a = \"M\u{fc}ller\"\r\n";
+        let marked = format!("\u{feff}{text}");
+        let utf16 = |unit: fn(u16) -> [u8; 2]| Vec::from_iter(marked.encode_utf16().flat_map(unit));
+        for bytes in [text.into(), marked.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+            assert_eq!(decode(&bytes).as_deref(), Ok(text));
+        }
+    }
+
+    #[test]
+    fn another_encoding_is_refused_with_its_line() {
+        let error = decode(b"a = 1\nb = \"M\xFCller\"").unwrap_err();
+        assert_eq!(error, "line 2 has the byte 0xFC, which is not UTF-8; save the file as UTF-8");
+        assert!(decode(b"\xFF\xFEa").is_err());
+    }
+}

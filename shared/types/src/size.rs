@@ -1,0 +1,26 @@
+//! Sizes as people write them.
+
+use crate::duration::decimal;
+
+const UNITS: [(&str, u64); 9] = [
+    ("b", 1),
+    ("kb", 1_000),
+    ("mb", 1_000_000),
+    ("gb", 1_000_000_000),
+    ("tb", 1_000_000_000_000),
+    ("kib", 1 << 10),
+    ("mib", 1 << 20),
+    ("gib", 1 << 30),
+    ("tib", 1 << 40),
+];
+
+/// Above so many bytes, `f64` does not hold each of them.
+const BYTES_MAX: f64 = (1_u64 << 53) as f64;
+
+/// Parses a number with a unit, in any case, to bytes: `512B`, `1.5 GB`, `16KiB`. `2G` is refused, because it has two meanings.
+pub fn parse(text: &str) -> Option<u64> {
+    let (number, unit) = text.trim().split_at(text.trim().find(|c: char| c.is_ascii_alphabetic())?);
+    let (_, unit_bytes) = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
+    let bytes = (decimal(number.trim_end())? * *unit_bytes as f64).round();
+    (bytes <= BYTES_MAX).then_some(bytes as u64)
+}

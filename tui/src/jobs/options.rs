@@ -1,0 +1,125 @@
+//! The options of a job, which `submit` and `schedule add` share.
+
+use std::time::Duration;
+
+use clap::{Args, builder::NonEmptyStringValueParser};
+use raftdeck_control::{
+    failure::Failure,
+    text::{ms, values},
+};
+use raftdeck_jobs::{IfExists, IfFailed, limits};
+use raftdeck_shared::wire::{After, NewJob, Unique};
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("parents").multiple(true))]
+pub(super) struct JobArgs {
+    /// Queue of the job
+    #[arg(long, default_value = "default")]
+    queue: String,
+    /// Priority: 0 runs first, 9 last
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(0..=i64::from(limits::PRIORITY_MAX)))]
+    priority: u8,
+    /// Discard the job after this many failed attempts
+    #[arg(long, value_name = "N", default_value_t = 25)]
+    max_attempts: u32,
+    /// Fixed delay between attempts [default: longer after each]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    retry_delay: Option<Duration>,
+    /// Time limit of one attempt
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    timeout: Option<Duration>,
+    /// Start no sooner than this from now or its schedule
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    delay: Option<Duration>,
+    /// Unique key: create no new job while another job of the queue holds it
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    pub(super) unique: Option<String>,
+    /// Hold the unique key until the job has finished, or started
+    #[arg(long, value_name = "STATE", default_value = "finished", value_parser = ["finished", "started"], requires = "unique")]
+    unique_until: String,
+    /// Hold the unique key for this long instead, at most 1d
+    #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "unique", conflicts_with = "unique_until")]
+    unique_for: Option<Duration>,
+    /// If a job holds the unique key: return it, reject this one, replace its work, or debounce (replace its time, too)
+    #[arg(long, value_name = "POLICY", default_value = "return", requires = "unique")]
+    if_exists: IfExists,
+    /// Start after these jobs have finished
+    #[arg(long, value_name = "ID", value_delimiter = ',', group = "parents")]
+    after: Vec<u64>,
+    /// Start after all jobs of these batches of the queue have finished
+    #[arg(long, value_name = "NAME", value_delimiter = ',', group = "parents", value_parser = NonEmptyStringValueParser::new())]
+    after_batch: Vec<String>,
+    /// If one of them does not complete: cancel this job, run it, or run it only then (cancel, run, only)
+    #[arg(long, value_name = "POLICY", default_value = "cancel", requires = "parents")]
+    if_failed: IfFailed,
+    /// Start after these events, see `event`
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    after_event: Vec<String>,
+    /// Run the jobs of the queue with this key one at a time, in their order
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    key: Option<String>,
+    /// Let the key take turns with the other keys of the queue, in this proportion (1 to 1000)
+    #[arg(long, value_name = "N", requires = "key")]
+    weight: Option<u32>,
+    /// Add the job to this batch of the queue, see --after-batch
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    batch: Option<String>,
+    /// Run only on a worker with these labels
+    #[arg(long, value_name = "LABEL", value_delimiter = ',')]
+    needs: Vec<String>,
+    /// Discard the job unless it starts within this time
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    expires: Option<Duration>,
+    /// Do not start before `unsuspend`
+    #[arg(long, conflicts_with_all = ["parents", "after_event"])]
+    suspended: bool,
+    /// Accept the job although no worker has registered its handler yet
+    #[arg(long)]
+    allow_unknown_handler: bool,
+}
+
+impl JobArgs {
+    /// Returns the job without its payload. `at_ms` is its own time, if it has one.
+    pub(super) fn job(&self, handler: &str, at_ms: Option<u64>) -> Result<NewJob, Failure> {
+        let waits = self.delay.or(at_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(values::now_ms()))));
+        if let Some(expires) = self.expires.filter(|expires| waits.is_some_and(|waits| waits > *expires)) {
+            let expires = values::format_duration(expires);
+            return Err(Failure::Usage(format!(
+                "the job could never run: --expires {expires} counts from now, and it is due later"
+            )));
+        }
+        Ok(NewJob {
+            handler: handler.to_owned(),
+            queue: self.queue.clone(),
+            priority: Some(self.priority.into()),
+            max_attempts: Some(self.max_attempts),
+            timeout_ms: self.timeout.map(ms),
+            retry_delay_ms: self.retry_delay.map(ms),
+            run_at_ms: at_ms,
+            delay_ms: self.delay.map_or(0, ms),
+            unique: self.unique(),
+            after: self.after(),
+            events: self.after_event.clone(),
+            key: self.key.clone().unwrap_or_default(),
+            weight: self.weight,
+            batch: self.batch.clone().unwrap_or_default(),
+            needs: self.needs.clone(),
+            expires_ms: self.expires.map(ms),
+            suspended: self.suspended,
+            allow_unknown_handler: self.allow_unknown_handler,
+            ..NewJob::default()
+        })
+    }
+
+    fn after(&self) -> Vec<After> {
+        let after = After { if_failed: self.if_failed.as_str().into(), ..After::default() };
+        let batches = self.after_batch.iter().map(|batch| After { batch: batch.clone(), ..after.clone() });
+        self.after.iter().map(|job| After { job: *job, ..after.clone() }).chain(batches).collect()
+    }
+
+    fn unique(&self) -> Option<Unique> {
+        let key = self.unique.clone()?;
+        let until = if self.unique_for.is_some() { String::new() } else { self.unique_until.clone() };
+        Some(Unique { key, until, period_ms: self.unique_for.map_or(0, ms), if_exists: self.if_exists.as_str().into() })
+    }
+}

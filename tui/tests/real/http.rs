@@ -1,0 +1,188 @@
+//! Jobs over HTTP, with curl.
+
+use std::process::{Child, Command};
+
+use raftdeck_shared::identity::Role;
+use raftdeck_test_support::cluster::Cluster;
+use serde_json::{Value, json};
+
+use super::users::add_user;
+
+const JSON: &str = "Content-Type: application/json";
+
+/// Sends `METHOD PATH` to a node. Returns the status and the body.
+fn send(cluster: &Cluster, place: usize, line: &str, headers: &[&str], body: &str) -> (u16, Value) {
+    let (method, path) = line.split_once(' ').unwrap();
+    let node = &cluster.file.nodes[place];
+    let address = if path.starts_with("/v3") { &node.etcd } else { &node.http };
+    let mut curl = Command::new("curl");
+    curl.args(["-sS", "--noproxy", "*", "--max-time", "60", "-w", "\n%{http_code}", "-X", method]);
+    curl.args(headers.iter().flat_map(|header| ["-H", header]));
+    if !body.is_empty() {
+        curl.args(["--data-binary", body]);
+    }
+    let scheme = if cluster.file.tls.is_some() { "https" } else { "http" };
+    curl.env("CURL_CA_BUNDLE", cluster.path("certs/ca.crt"))
+        .arg(format!("{scheme}://{}{path}", address.as_ref().unwrap()));
+    let output = curl.output().expect("curl is installed");
+    let text = String::from_utf8(output.stdout).unwrap();
+    let (body, status) = text.rsplit_once('\n').unwrap();
+    (
+        status.parse().unwrap(),
+        serde_json::from_str(body).unwrap_or_else(|_| panic!("{line}: {text} {:?}", output.stderr)),
+    )
+}
+
+#[test]
+fn every_node_takes_a_job_and_answers_with_its_result() {
+    for groups in [1, 4] {
+        let cluster = Cluster::with_http(&format!("--nodes 3 --groups {groups} --enable-faults"));
+        let (key, body) =
+            ("Idempotency-Key: order-17", r#"{"handler": "echo", "payload": {"n": 12345678901234567890123}}"#);
+        let replies = [0, 1, 2].map(|place| send(&cluster, place, "POST /v1/jobs", &[JSON, key], body));
+        let id = &replies[0].1["id"];
+        assert_eq!(replies.each_ref().map(|(status, job)| (*status, &job["id"])), [(201, id), (200, id), (200, id)]);
+        for place in 0..3 {
+            let (_, job) = send(&cluster, place, &format!("GET /v1/jobs/{id}?wait=30s"), &[], "");
+            assert_eq!(
+                (&job["state"], &job["result"]),
+                (&json!("completed"), &json!(r#"{"n": 12345678901234567890123}"#))
+            );
+            let (_, page) = send(&cluster, place, "GET /v1/jobs?state=completed,running&handler=echo", &[], "");
+            assert_eq!(&page["jobs"][0]["id"], id);
+        }
+        assert_eq!(send(&cluster, 0, "POST /v1/jobs", &[JSON, key], r#"{"handler": "echo"}"#).0, 409);
+        let leader = cluster.call(&["status", "--json"]).json()["leader"].as_str().unwrap().to_owned();
+        cluster.run(&format!("kill {leader}"));
+        let alive = cluster.file.nodes.iter().position(|node| node.name != leader).unwrap();
+        assert_eq!(send(&cluster, alive, "POST /v1/jobs", &[JSON, "Idempotency-Key: next"], body).0 / 100, 2);
+    }
+}
+
+#[test]
+fn an_error_has_its_status_and_names_the_field() {
+    let cluster = Cluster::with_http("--nodes 1");
+    let large = cluster.path("large.json");
+    std::fs::write(&large, json!({ "handler": "echo", "payload": "x".repeat((1 << 20) + 1) }).to_string()).unwrap();
+    for (line, body, status, field) in [
+        ("POST /v1/jobs", "{}", 400, "handler"),
+        ("POST /v1/jobs", r#"{"handler": "nope"}"#, 400, "handler"),
+        ("POST /v1/jobs", r#"{"handler": "echo", "priority": "high"}"#, 400, "priority"),
+        ("POST /v1/jobs", r#"{"handler": "echo", "priority": 10}"#, 400, "priority"),
+        ("POST /v1/jobs", r#"{"handler": "echo", "max_attempts": 0}"#, 400, "max_attempts"),
+        ("POST /v1/jobs", r#"{"handler": "echo", "timeout_ms": 0}"#, 400, "timeout_ms"),
+        ("POST /v1/jobs", r#"{"handler": "echo", "queue": "a b"}"#, 400, "queue"),
+        ("POST /v1/jobs", r#"{"handler": "echo", "dealy_ms": 5}"#, 400, "dealy_ms"),
+        ("POST /v1/jobs", r#"{"handler": "echo", "run_at": 1830000000}"#, 400, "run_at"),
+        ("POST /v1/jobs", r#"{"handler": "echo", "unique": {}}"#, 400, "unique.key"),
+        ("POST /v1/jobs", &format!("@{}", large.display()), 413, "payload"),
+        ("POST /v1/bulks", r#"{"jobs": [{"handler": "echo"}, {"handler": 1}]}"#, 400, "jobs[1].handler"),
+        ("POST /v1/claims", r#"{"worker": "w", "handlers": ["h"], "lease_ms": 1}"#, 400, "lease_ms"),
+        ("PUT /v1/schedules/s", r#"{"cron": "0 25 * * *", "job": {"handler": "echo"}}"#, 400, "cron"),
+        ("GET /v1/jobs?state=done", "", 400, "state"),
+        ("GET /v1/jobs/1?wait=2m", "", 400, "wait"),
+        ("GET /v1/jobs/one", "", 400, "id"),
+        ("GET /v1/jobs/7", "", 404, ""),
+        ("POST /v1/jobs/7/ack", r#"{"token": 1}"#, 409, ""),
+        ("GET /nothing", "", 404, ""),
+        ("GET /v1/nothing", "", 404, ""),
+        ("DELETE /v1/jobs", "", 405, ""),
+    ] {
+        let (got, error) = send(&cluster, 0, line, &[JSON], body);
+        assert_eq!((got, error["field"].as_str().unwrap_or_default()), (status, field), "{line} {body}: {error}");
+    }
+}
+
+#[test]
+fn a_web_page_can_use_neither_the_port_for_jobs_nor_that_of_etcd() {
+    let cluster = Cluster::empty();
+    let cluster = Cluster::with_http(&format!("--nodes 1 --etcd-port {}", cluster.ports.etcd()));
+    for (line, body) in [("POST /v1/jobs", r#"{"handler": "echo"}"#), ("POST /v3/kv/put", r#"{"key": "aw=="}"#)] {
+        assert_eq!(send(&cluster, 0, line, &[JSON, "Origin: https://example.com"], body).0, 403);
+        assert_eq!(send(&cluster, 0, line, &[JSON, "Host: example.com:80"], body).0, 403);
+        assert_eq!(send(&cluster, 0, line, &["Content-Type: text/plain", "User-Agent: Mozilla/5.0"], body).0, 415);
+    }
+    assert_eq!(send(&cluster, 0, "POST /v1/jobs", &[], r#"{"handler": "echo"}"#).0, 415, "curl sends a form");
+    assert_eq!(send(&cluster, 0, "GET /v1/jobs", &["Host: example.com"], "").0, 403);
+    assert_eq!(send(&cluster, 0, "GET /v1/jobs", &[], "").1["jobs"], json!([]));
+    assert_eq!(
+        send(&cluster, 0, "POST /v3/kv/range", &[], r#"{"key": "aw=="}"#).1["kvs"],
+        Value::Null,
+        "etcd takes a form"
+    );
+}
+
+#[test]
+fn each_route_permits_the_roles_that_the_manual_names() {
+    let cluster = Cluster::with_http("--nodes 1 --tls");
+    let tokens = Role::ALL.map(|role| {
+        (role, format!("Authorization: Bearer {}", add_user(&cluster, &format!("a-{role}"), role.as_str(), &[])))
+    });
+    let (_, description) = send(&cluster, 0, "GET /openapi.json", &[], "");
+    let manual = include_str!("../../../docs/guides/http.md");
+    for (path, methods) in description["paths"].as_object().unwrap() {
+        for method in methods.as_object().unwrap().keys() {
+            let line = format!("{} {path}", method.to_uppercase());
+            let row = manual
+                .lines()
+                .find(|row| row.starts_with(&format!("| `{line}`")))
+                .unwrap_or_else(|| panic!("no row for {line}"));
+            let (roles, line) = (row.split('|').nth(3).unwrap(), line.replace("{id}", "7").replace("{name}", "x"));
+            assert_eq!(send(&cluster, 0, &line, &[], "").0, 401, "{line}");
+            assert_eq!(send(&cluster, 0, &line, &["Authorization: Bearer a-admin.guess"], "").0, 401, "{line}");
+            for (role, header) in &tokens {
+                let (status, body) = send(&cluster, 0, &line, &[header], "");
+                let is_permitted = *role == Role::Admin || roles.contains(role.as_str());
+                let expected: &[u16] = if is_permitted { &[200, 400, 404] } else { &[403] };
+                assert!(expected.contains(&status), "{role}: {line}: {status} {body}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_user_with_limited_queues_stays_in_them_on_every_node() {
+    let cluster = Cluster::with_http("--nodes 3 --tls");
+    let alice = format!("Authorization: Bearer {}", add_user(&cluster, "alice", "operator", &["mail"]));
+    cluster.run("submit bench x --queue payroll");
+    for place in 0..3 {
+        let status = |line, body| send(&cluster, place, line, &[JSON, &alice], body).0;
+        assert_eq!(status("POST /v1/jobs", r#"{"handler": "echo", "queue": "mail"}"#), 201);
+        assert_eq!([status("POST /v1/jobs", r#"{"handler": "echo"}"#), status("GET /v1/jobs", "")], [403, 403]);
+        assert_eq!([status("GET /v1/jobs/1", ""), status("POST /v1/jobs/1/cancel", "")], [404, 404]);
+    }
+}
+
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[tokio::test]
+async fn the_worker_of_the_manual_runs_jobs_and_a_schedule() {
+    let cluster = Cluster::with_http("--nodes 3 --groups 3");
+    let script =
+        include_str!("../../../docs/guides/http.md").split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
+    let url = format!("http://{}", cluster.file.nodes[1].http.as_ref().unwrap());
+    let _worker =
+        Running(Command::new("sh").args(["-c", script]).env("RAFTDECK_URL", url).env("no_proxy", "*").spawn().unwrap());
+    cluster.until("workers", "shout").await;
+    for (payload, field, expected) in [("say \"hi\"", "result", "SAY \"HI\""), ("", "error", "nothing to shout")] {
+        let (_, job) = send(
+            &cluster,
+            0,
+            "POST /v1/jobs",
+            &[JSON],
+            &json!({ "handler": "shout", "payload": payload, "max_attempts": 1 }).to_string(),
+        );
+        assert_eq!(send(&cluster, 2, &format!("GET /v1/jobs/{}?wait=30s", job["id"]), &[], "").1[field], expected);
+    }
+    let schedule = r#"{"cron": "@every 1s", "job": {"handler": "shout", "payload": "tick"}}"#;
+    assert_eq!(send(&cluster, 0, "PUT /v1/schedules/s", &[JSON], schedule).1["changed"], true);
+    cluster.until("jobs --handler shout --state completed --json", "\"id\"").await;
+    assert_eq!(send(&cluster, 2, "GET /v1/schedules/s", &[], "").1["upcoming_ms"].as_array().unwrap().len(), 3);
+    assert_eq!([0, 1].map(|_| send(&cluster, 1, "DELETE /v1/schedules/s", &[], "").0), [200, 404]);
+}
