@@ -311,10 +311,15 @@ impl Cluster {
         .await
     }
 
-    /// Waits until all nodes have the same log, commit index and state.
+    /// Waits until all nodes have the same log, commit index and state. Each node compacts by itself, so the logs are compared from
+    /// the first entry that all have.
     pub async fn wait_until_equal(&self) -> Vec<NodeStatus> {
-        let key = |s: &NodeStatus| (s.term, s.last, s.commit, s.applied, s.state_hash, s.log_tail.clone());
         let are_equal = |all: &[NodeStatus]| {
+            let first = all.iter().map(|status| status.first).max();
+            let key = |s: &NodeStatus| {
+                let tail = Vec::from_iter(s.log_tail.iter().filter(|cell| Some(cell.index) >= first).copied());
+                (s.term, s.last, s.commit, s.applied, s.state_hash, tail)
+            };
             all.len() == self.file.nodes.len()
                 && all.iter().all(|status| key(status) == key(&all[0]))
                 && all[0].last == all[0].commit
