@@ -14,8 +14,10 @@ pub const MANY_JOBS: usize = 2_000_000;
 pub const SHORT_QUEUE_JOBS: u64 = 1_000;
 /// Approximate memory of a live job, without its payload.
 pub const JOB_BYTES: u64 = 1000;
-/// The same for a cold one, without its packed record.
-pub const COLD_JOB_BYTES: u64 = 72;
+/// The same for a cold one, without its packed record: its place in an index.
+pub const COLD_JOB_BYTES: u64 = 32;
+/// What a cold job with options takes in further indexes.
+pub const OPTION_INDEX_BYTES: u64 = 64;
 /// A tick ends when it has changed jobs with so many bytes of payloads.
 pub const TICK_BYTES_MAX: u64 = 16 << 20;
 /// Approximate memory of an idempotency key.

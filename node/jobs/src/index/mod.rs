@@ -7,3 +7,4 @@ pub(crate) mod ordering;
 pub(crate) mod paused;
 pub(crate) mod ready;
 pub(crate) mod recent;
+pub(crate) mod sorted;

@@ -7,13 +7,11 @@
 //! depends on the lanes it names and the jobs it gets, not on the jobs that wait. The lanes of a queue that is paused or has
 //! reached a limit are kept up to date, but claims skip them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound,
-};
+use std::collections::BTreeMap;
 
 use raftdeck_types::{JobId, Name};
 
+use super::sorted::Sorted;
 use crate::job::Job;
 
 /// A job's place in the order. Packed, because it is a good part of the memory of a waiting job.
@@ -26,7 +24,7 @@ pub(crate) struct Place {
     pub(crate) id: JobId,
 }
 
-pub(crate) type Lane = BTreeSet<Place>;
+pub(crate) type Lane = Sorted<Place>;
 
 /// The available jobs, in claim order.
 #[derive(Clone, Debug, Default)]
@@ -46,7 +44,7 @@ impl Ready {
         let route = route(job);
         let Some(queues) = self.lanes.get_mut(&route) else { return };
         let Some(lane) = queues.get_mut(&job.queue) else { return };
-        lane.remove(&place(job));
+        lane.remove(place(job));
         if lane.is_empty() {
             queues.remove(&job.queue);
         }
@@ -70,10 +68,7 @@ impl Ready {
 
 /// Looks at the first job of each priority.
 fn oldest_ms(lane: &Lane) -> Option<u64> {
-    let firsts = std::iter::successors(lane.first(), |first| {
-        let last = Place { priority: first.priority, turn: u64::MAX, ..**first };
-        lane.range((Bound::Excluded(last), Bound::Unbounded)).next()
-    });
+    let firsts = std::iter::successors(lane.first(), |first| lane.after(Place { turn: u64::MAX, ..*first }));
     firsts.map(|first| first.run_at_ms).min()
 }
 

@@ -192,7 +192,7 @@ impl Jobs {
     pub fn next_absent(&self, like: &ClaimedJob, most: usize) -> impl Iterator<Item = (JobId, usize)> {
         let route = like.needs.iter().fold(like.handler.clone(), |route, label| route + " " + label);
         let lane = self.ready.lanes.get(&route).and_then(|lanes| lanes.get(&like.queue));
-        let jobs = lane.into_iter().flatten().take(most).map(|place| self.live.of(place.id));
+        let jobs = lane.into_iter().flat_map(|lane| lane.iter()).take(most).map(|place| self.live.of(place.id));
         jobs.filter(|job| job.absent_bytes > 0).map(|job| (job.id, job.payload_bytes()))
     }
 }

@@ -1,7 +1,7 @@
 //! Merges the lanes of available jobs that a claim may take into one order.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, btree_set},
+    collections::{BTreeMap, BTreeSet},
     iter::Peekable,
 };
 
@@ -9,7 +9,10 @@ use raftdeck_types::{JobId, Name};
 
 use super::claim::Claim;
 use crate::{
-    index::ready::{Lane, Place},
+    index::{
+        ready::{Lane, Place},
+        sorted,
+    },
     state::Jobs,
 };
 
@@ -56,7 +59,7 @@ impl Jobs {
 
 /// The jobs that one queue has left for a claim.
 struct Cursor<'a> {
-    lanes: Vec<Peekable<btree_set::Iter<'a, Place>>>,
+    lanes: Vec<Peekable<sorted::Iter<'a, Place>>>,
     /// How many more its limits allow.
     room: u64,
 }

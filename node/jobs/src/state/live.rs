@@ -4,23 +4,18 @@
 //! becomes cold only when the state database has it. Whoever needs the payload then takes it from there: the node that answers a claim,
 //! and storage when it writes the record again.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use raftdeck_types::JobId;
 
+use super::page::{PLACES, Page};
 use crate::{
     job::Job,
-    limits::{COLD_JOB_BYTES, JOB_BYTES},
+    limits::{COLD_JOB_BYTES, JOB_BYTES, OPTION_INDEX_BYTES},
 };
-
-/// Consecutive ids share a page.
-const PAGE_JOBS: u64 = u64::BITS as u64;
 
 /// A longer record is not packed, because each change of a page moves its bytes.
 const PACKED_BYTES_MAX: usize = 1024;
-
-/// The memory of a page without its records.
-const PAGE_BYTES: u64 = 96;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Live {
@@ -43,29 +38,13 @@ struct Unpacked {
     digest: u64,
 }
 
-#[derive(Clone, Debug, Default)]
-struct Page {
-    /// A bit for each id.
-    present: u64,
-    /// The records by id, each behind two bytes with its length.
-    bytes: Vec<u8>,
+fn packed(page: &Page, id: JobId) -> Option<Arc<Job>> {
+    page.get(id.0 % PLACES).map(|record| Arc::new(Job::unpack(&record)))
 }
 
-impl Page {
-    /// Where the record of a job is or would be, with its length.
-    fn place(&self, id: JobId) -> Range<usize> {
-        let next = |at: usize| at + 2 + usize::from(u16::from_le_bytes([self.bytes[at], self.bytes[at + 1]]));
-        let start = (0..(self.present & (bit(id) - 1)).count_ones()).fold(0, |at, _| next(at));
-        start..if self.present & bit(id) == 0 { start } else { next(start) }
-    }
-
-    fn job(&self, id: JobId) -> Option<Arc<Job>> {
-        self.bytes[self.place(id)].get(2..).map(|record| Arc::new(Job::unpack(record)))
-    }
-}
-
-fn bit(id: JobId) -> u64 {
-    1 << (id.0 % PAGE_JOBS)
+/// The memory of a cold job outside of its page.
+fn index_bytes(job: &Job) -> u64 {
+    COLD_JOB_BYTES + if job.options.is_empty() { 0 } else { OPTION_INDEX_BYTES }
 }
 
 fn warm_bytes(job: &Job) -> u64 {
@@ -78,13 +57,12 @@ impl Live {
     }
 
     pub(crate) fn contains_key(&self, id: &JobId) -> bool {
-        self.unpacked.contains_key(id)
-            || self.pages.get(&(id.0 / PAGE_JOBS)).is_some_and(|page| page.present & bit(*id) != 0)
+        self.unpacked.contains_key(id) || self.pages.get(&(id.0 / PLACES)).is_some_and(|page| page.has(id.0 % PLACES))
     }
 
     pub(crate) fn get(&self, id: &JobId) -> Option<Arc<Job>> {
         let unpacked = self.unpacked.get(id).map(|own| Arc::clone(&own.job));
-        unpacked.or_else(|| self.pages.get(&(id.0 / PAGE_JOBS))?.job(*id))
+        unpacked.or_else(|| packed(self.pages.get(&(id.0 / PLACES))?, *id))
     }
 
     /// A job that must be live.
@@ -99,12 +77,12 @@ impl Live {
 
     /// The jobs with a smaller id, the newest first.
     pub(crate) fn before(&self, id: JobId) -> impl Iterator<Item = Arc<Job>> {
-        let pages = self.pages.range(..=id.0 / PAGE_JOBS).rev();
-        let packed = pages.flat_map(move |(number, page)| {
-            let ids = (0..PAGE_JOBS).rev().map(move |place| JobId(number * PAGE_JOBS + place));
-            ids.filter(move |own| *own < id && page.present & bit(*own) != 0).filter_map(|own| page.job(own))
+        let pages = self.pages.range(..=id.0 / PLACES).rev();
+        let cold = pages.flat_map(move |(number, page)| {
+            let ids = (0..PLACES).rev().map(move |place| JobId(number * PLACES + place));
+            ids.filter(move |own| *own < id).filter_map(|own| packed(page, own))
         });
-        newest_first(self.unpacked.range(..id).rev().map(|(_, own)| Arc::clone(&own.job)), packed)
+        newest_first(self.unpacked.range(..id).rev().map(|(_, own)| Arc::clone(&own.job)), cold)
     }
 
     /// Adds a job. `digest` is 0 if it has changed since storage took it.
@@ -122,18 +100,10 @@ impl Live {
         if job.lease.is_some() || record.len() > PACKED_BYTES_MAX {
             return self.insert(Arc::new(job), digest);
         }
-        let page = self.pages.entry(job.id.0 / PAGE_JOBS).or_default();
-        self.cold_bytes += record.len() as u64 + COLD_JOB_BYTES + if page.present == 0 { PAGE_BYTES } else { 0 };
-        let (end, bytes) = (page.bytes.len(), 2 + record.len());
-        let at = if page.present < bit(job.id) { end } else { page.place(job.id).start };
-        if end + bytes > page.bytes.capacity() {
-            // Room for up to eight records, because neighbours mostly come together.
-            page.bytes.reserve_exact(bytes * page.present.count_ones().clamp(1, 8) as usize);
-        }
-        page.bytes.extend((record.len() as u16).to_le_bytes());
-        page.bytes.extend_from_slice(&record);
-        page.bytes[at..].rotate_right(bytes);
-        page.present |= bit(job.id);
+        let page = self.pages.entry(job.id.0 / PLACES).or_default();
+        self.cold_bytes -= page.memory_bytes();
+        page.insert(job.id.0 % PLACES, &record);
+        self.cold_bytes += page.memory_bytes() + index_bytes(&job);
         self.packed_count += 1;
         self.digest = self.digest.wrapping_add(digest);
         self.payload_bytes += job.payload_bytes() as u64;
@@ -153,15 +123,13 @@ impl Live {
     }
 
     fn remove_packed(&mut self, id: JobId) -> Option<Unpacked> {
-        let page = self.pages.get_mut(&(id.0 / PAGE_JOBS))?;
-        let job = page.job(id)?;
-        self.cold_bytes -= page.bytes.drain(page.place(id)).len() as u64 - 2 + COLD_JOB_BYTES;
-        page.present &= !bit(id);
-        if page.present == 0 {
-            self.pages.remove(&(id.0 / PAGE_JOBS));
-            self.cold_bytes -= PAGE_BYTES;
-        } else if page.bytes.len() < page.bytes.capacity() / 2 {
-            page.bytes.shrink_to_fit();
+        let page = self.pages.get_mut(&(id.0 / PLACES))?;
+        let job = packed(page, id)?;
+        self.cold_bytes -= page.memory_bytes() + index_bytes(&job);
+        page.remove(id.0 % PLACES);
+        self.cold_bytes += page.memory_bytes();
+        if page.is_empty() {
+            self.pages.remove(&(id.0 / PLACES));
         }
         self.packed_count -= 1;
         Some(Unpacked { digest: job.digest(), job })

@@ -11,6 +11,7 @@ pub(crate) mod lease;
 mod live;
 pub(crate) mod outbox;
 mod pace;
+mod page;
 pub(crate) mod queue_limits;
 pub(crate) mod results;
 pub(crate) mod statistics;
