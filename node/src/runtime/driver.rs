@@ -6,7 +6,10 @@
 //!
 //! All inputs that are waiting are handled in one call of the replica. While one write of the log is in flight, further
 //! writes are collected and become one transaction (group commit). Changes of the state machine are written to the
-//! state database in the same way, at most four times a second.
+//! state database in the same way, four times a second.
+//!
+//! When the state database is behind, it is written without a pause, and sets the pace: until its write has ended, a leader lets requests
+//! wait, and a follower its log. Otherwise each write would be larger than the last, and would hold up the flushes of the log for seconds.
 
 mod renewal;
 
@@ -52,7 +55,7 @@ use crate::{
 /// Most inputs that are handled in one call.
 const ROUND_MAX: usize = 1024;
 
-/// Most requests that wait while a fault pauses the replica, or for a new leader.
+/// Most requests that wait while a fault pauses the replica, or for a new leader or the state database.
 const DEFERRED_MAX: usize = 4096;
 
 /// Longest time that requests wait for a new leader. A healthy cluster elects one sooner; if this node is cut off, its
@@ -91,8 +94,10 @@ pub struct Driver {
     control_callers: HashMap<Ticket, oneshot::Sender<Result<Index, Refused>>>,
     last_ticket: u64,
     guard: Guard,
-    /// Requests that wait until a fault no longer pauses the replica, or until a new leader is known.
+    /// Requests that wait until a fault no longer pauses the replica, or until a new leader is known, or for the state database.
     deferred: Vec<Request>,
+    /// Further entries wait for the write of the state database.
+    is_throttled: bool,
     /// Since when this node knows no leader, or hands leadership over.
     leaderless_since: Option<Instant>,
     /// Writes that wait for the one in flight.
@@ -161,6 +166,7 @@ impl Driver {
             last_ticket: 0,
             guard: Guard::new(cluster.handlers.keys().cloned(), &cluster.keys),
             deferred: Vec::new(),
+            is_throttled: false,
             leaderless_since: None,
             collected: Vec::new(),
             commits: Commits::default(),
@@ -222,8 +228,8 @@ impl Driver {
                 () = ticks.wait(sleep_ticks) => {}
                 Some(message) = self.inbox.peers.recv() => self.hear(message, &mut inputs),
                 Some(request) = self.inbox.requests.recv() => self.take(request, &mut inputs),
-                // The requests that waited for a leader can be answered now.
-                () = std::future::ready(()), if !self.deferred.is_empty() && !self.awaits_leader() => {}
+                // The requests that waited can be taken now.
+                () = std::future::ready(()), if !self.deferred.is_empty() && !self.defers() => {}
                 () = yield_now(), if self.replica.has_unapplied() => {}
             }
             if let count @ 1.. = ticks.take() {
@@ -249,7 +255,11 @@ impl Driver {
             if self.has_several_groups() && self.ticked_at >= self.placed_at + PLACE_EVERY {
                 self.follow_table(is_disk_idle).await?;
             }
-            if writing.is_none() && !self.collected.is_empty() {
+            self.is_throttled = persisting.is_some() && self.needs_throttle();
+            // A vote does not wait.
+            let holds_log =
+                self.is_throttled && self.known_role == RoleKind::Follower && self.replica.raft().in_touch();
+            if writing.is_none() && !self.collected.is_empty() && !holds_log {
                 writing = Some(self.disk.write(std::mem::take(&mut self.collected)));
             }
             if snapshotting.is_none() {
@@ -264,11 +274,8 @@ impl Driver {
             } else if fetching.is_none() {
                 fetching = Some(self.disk.fetch(self.replica.awaited().to_vec()));
             }
-            let may_persist = persisting.is_none() && !self.snapshots.is_installing();
-            let pause = if self.is_idle() { IDLE_PERSIST_EVERY } else { PERSIST_EVERY };
-            if may_persist && self.persisted_at.elapsed() >= pause {
-                persisting = Some(self.disk.persist(self.replica.take_changes(self.persisted)));
-                self.persisted_at = Instant::now();
+            if persisting.is_none() && !self.snapshots.is_installing() {
+                persisting = self.persist();
             }
         }
         // Writes that were only collected are dropped: nothing in them was acknowledged.
@@ -279,6 +286,17 @@ impl Driver {
             complete(snapshotting).await
         };
         timeout(STATE_WRITTEN_WITHIN, rest).await.unwrap_or(Ok(()))
+    }
+
+    /// Begins a write of the state database, if it is time for one.
+    fn persist(&mut self) -> Option<Persisting> {
+        let pause = if self.is_idle() { IDLE_PERSIST_EVERY } else { PERSIST_EVERY };
+        let is_due = self.persisted_at.elapsed() >= pause;
+        let changes = (is_due || self.replica.is_state_behind()).then(|| self.replica.take_changes(self.persisted))?;
+        (is_due || changes.is_some()).then(|| {
+            self.persisted_at = Instant::now();
+            self.disk.persist(changes)
+        })
     }
 
     /// Gives the replica the values that its next entry waits for.
@@ -355,6 +373,17 @@ impl Driver {
             .is_some_and(|since| since.elapsed() < self.setup.cluster.timing.stretch(NEW_LEADER_WITHIN))
     }
 
+    fn defers(&self) -> bool {
+        self.awaits_leader() || self.is_throttled && self.known_role == RoleKind::Leader
+    }
+
+    /// Whether further entries should wait for a write of the state database. One that waits for a copy may take minutes, so until then
+    /// they use the memory that is free.
+    fn needs_throttle(&self) -> bool {
+        let is_full = || self.known_role != RoleKind::Leader && self.replica.memory_use().reaches_percent(100);
+        self.replica.is_state_behind() && (!self.disk.state.is_copying() || is_full())
+    }
+
     /// Keeps a request for later, or refuses it if too many are waiting.
     fn defer(&mut self, request: Request) {
         if self.deferred.len() < DEFERRED_MAX {
@@ -362,7 +391,7 @@ impl Driver {
         }
         let refused = || {
             Refused::AskAgain(format!(
-                "more than {DEFERRED_MAX} requests are waiting for a leader or the end of a fault"
+                "more than {DEFERRED_MAX} requests are waiting for a leader, the disk or the end of a fault"
             ))
         };
         match request {
@@ -417,7 +446,7 @@ impl Driver {
     /// Takes the inputs that are waiting. Stops after a [`Request::Query`], which may have been slow, so that the other
     /// inputs are handled without more delay.
     fn drain(&mut self, inputs: &mut Vec<Input>) {
-        if !self.awaits_leader() {
+        if !self.defers() {
             for request in std::mem::take(&mut self.deferred) {
                 self.take(request, inputs);
             }
@@ -441,7 +470,8 @@ impl Driver {
             Request::Do(proposal, _) => matches!(proposal.op, raftdeck_replica::group::Op::Jobs(_)),
             other => matches!(other, Request::Control(Control::Read, _)),
         };
-        if is_for_leader && self.awaits_leader() {
+        let is_held = matches!(request, Request::Do(..)) && self.is_throttled && self.known_role == RoleKind::Leader;
+        if is_held || is_for_leader && self.awaits_leader() {
             return self.defer(request);
         }
         match request {

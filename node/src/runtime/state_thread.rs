@@ -5,7 +5,10 @@
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use raftdeck_replica::storage::StorageError;
@@ -18,6 +21,7 @@ type Read = Box<dyn FnOnce(&Connection) + Send>;
 pub struct StateThread {
     thread: tokio_rusqlite::Connection,
     reads: Arc<Mutex<VecDeque<Read>>>,
+    copying: Arc<AtomicBool>,
 }
 
 impl fmt::Debug for StateThread {
@@ -28,7 +32,7 @@ impl fmt::Debug for StateThread {
 
 impl StateThread {
     pub(crate) fn new(conn: Connection) -> StateThread {
-        StateThread { thread: conn.into(), reads: Arc::default() }
+        StateThread { thread: conn.into(), reads: Arc::default(), copying: Arc::default() }
     }
 
     /// Runs after all that was called before.
@@ -45,7 +49,18 @@ impl StateThread {
         work: impl FnOnce(&Connection, &dyn Fn()) -> Result<(), StorageError> + Send + 'static,
     ) -> Result<(), StorageError> {
         let own = self.clone();
-        self.call(move |conn| work(conn, &|| own.serve_reads(conn))).await
+        let copied = self.call(move |conn| {
+            own.copying.store(true, Relaxed);
+            let copied = work(conn, &|| own.serve_reads(conn));
+            own.copying.store(false, Relaxed);
+            copied
+        });
+        copied.await
+    }
+
+    /// Whether a write would wait for a copy.
+    pub(crate) fn is_copying(&self) -> bool {
+        self.copying.load(Relaxed)
     }
 
     /// Sees at least what was written when it was called.

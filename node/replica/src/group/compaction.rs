@@ -7,8 +7,10 @@
 //! Law: an entry is removed only when the state database has its result on disk, and never while a snapshot from before
 //! this entry is being sent. Otherwise the follower could not continue from that snapshot and would need another one,
 //! for ever.
+//!
+//! A snapshot may be as large as the disk. So while memory is free, the log grows for a follower that answers and is merely behind.
 
-use raftdeck_raft::{Index, LogStart, Raft, RoleKind, Sending, SnapshotMeta};
+use raftdeck_raft::{Index, LogStart, PeerView, Raft, RoleKind, Sending, SnapshotMeta};
 
 use super::{
     effects::{Answers, Refused},
@@ -20,6 +22,15 @@ use super::{
 const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: usize = 1 << 20;
 
+/// For a follower that is behind, a log grows by at most this many times its `bytes`.
+const HELD_TIMES: usize = 6;
+
+/// A follower that has been silent for longer is not waited for.
+const SILENT_TICKS: u64 = 100;
+
+/// A smaller write of the state database holds up no other write.
+const BEHIND_BYTES_MIN: usize = 4 << 20;
+
 /// How much of the log and of the backlog is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
@@ -29,6 +40,8 @@ pub struct Retention {
     pub bytes: usize,
     /// Memory for waiting jobs with their payloads, and as much for the values of keys. Further ones are left to the state database.
     pub warm_bytes: u64,
+    /// The state database is *behind* when it has not taken the results of entries with this many bytes.
+    pub(super) behind_bytes: usize,
     /// The state database has everything up to this index on disk.
     pub(super) persisted: Index,
 }
@@ -36,18 +49,19 @@ pub struct Retention {
 impl Retention {
     #[must_use]
     pub fn new(entries: u64, bytes: usize) -> Retention {
-        Retention { entries, bytes, warm_bytes: bytes as u64 / 4, persisted: Index(0) }
+        let behind_bytes = (bytes / 4).max(BEHIND_BYTES_MIN);
+        Retention { entries, bytes, warm_bytes: bytes as u64 / 4, behind_bytes, persisted: Index(0) }
     }
 
-    /// Without memory for payloads and values.
+    /// Without memory for payloads and values, and with little for results that are not written.
     #[must_use]
     pub fn cold(self) -> Retention {
-        Retention { warm_bytes: 0, ..self }
+        Retention { warm_bytes: 0, behind_bytes: 200, ..self }
     }
 
     /// Records that the state database has everything up to `index` on disk, and compacts the log if it is long
-    /// enough.
-    pub(super) fn state_persisted(&mut self, raft: &mut Raft, index: Index) {
+    /// enough. `free_bytes` is the memory that the state leaves.
+    pub(super) fn state_persisted(&mut self, raft: &mut Raft, index: Index, free_bytes: u64) {
         self.persisted = index;
         let log = raft.log();
         let (start, last) = (log.start().index, log.last().0);
@@ -58,7 +72,17 @@ impl Retention {
         let kept_entries = 2 * self.entries - self.entries.min(STEP_ENTRIES);
         let kept_bytes = 2 * self.bytes - self.bytes.min(STEP_BYTES);
         let by_entries = Index(last.0.saturating_sub(kept_entries));
-        raft.compact(by_entries.max(log.first_within(kept_bytes)).min(self.compactable(raft)));
+        let mut by_bytes = log.first_within(kept_bytes);
+        let is_served = |follower: &PeerView| {
+            follower.matched >= start && follower.heard_ticks_ago.is_some_and(|ticks| ticks < SILENT_TICKS)
+        };
+        let needed = raft.followers().map(|(_, follower)| follower).filter(is_served).map(|follower| follower.matched);
+        if let Some(needed) = needed.min().filter(|needed| *needed < by_bytes) {
+            // Half of what is free, so that one follower never makes the leader refuse a write.
+            let held_bytes = (HELD_TIMES * self.bytes).min((free_bytes / 2).try_into().unwrap_or(usize::MAX));
+            by_bytes = needed.max(log.first_within(kept_bytes + held_bytes));
+        }
+        raft.compact(by_entries.max(by_bytes).min(self.compactable(raft)));
     }
 
     /// How much longer the log is than it should be.
@@ -66,10 +90,10 @@ impl Retention {
         raft.log().bytes().saturating_sub(self.bytes.saturating_mul(2)) as u64
     }
 
-    /// Compacts a log that a snapshot has held back. There may be no further write, because its length refuses them.
-    pub(super) fn tick(&mut self, raft: &mut Raft) {
+    /// Compacts a log that a snapshot or a follower has held back. There may be no further write, because its length refuses them.
+    pub(super) fn tick(&mut self, raft: &mut Raft, free_bytes: u64) {
         if self.excess_bytes(raft) > 0 {
-            self.state_persisted(raft, self.persisted);
+            self.state_persisted(raft, self.persisted, free_bytes);
         }
     }
 
@@ -140,7 +164,7 @@ mod tests {
             raft.propose(vec![payload.clone()]).unwrap();
             store(&mut raft);
             let (start, commit) = (raft.log().start().index, raft.commit());
-            retention.state_persisted(&mut raft, commit);
+            retention.state_persisted(&mut raft, commit, u64::MAX);
             raft.log().start().index.0 - start.0
         };
         (0..entries).map(append).filter(|removed| *removed > 0).collect()

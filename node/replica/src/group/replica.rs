@@ -12,7 +12,8 @@
 //! - a request is answered when its entry is applied, and refused as *not done* only when an entry of another leader
 //!   was applied at its index. If this node no longer leads and learns neither soon, its outcome is unknown;
 //! - the state machine learns the time by the leader's stamps alone (`log_time`);
-//! - the state database only ever gets a state that the log on this disk can reproduce.
+//! - the state database only ever gets a state that the log on this disk can reproduce. So while that database is behind, an
+//!   entry is applied only when it is on this disk: otherwise a node that never catches up would never write its state.
 
 mod proposals;
 
@@ -68,6 +69,8 @@ pub struct Replica<S: Service> {
     unapplied: VecDeque<Entry>,
     /// The values that the first of them waits for.
     awaited: Vec<u64>,
+    /// The bytes of the entries that were applied since the state database last took the changes.
+    untaken_bytes: usize,
     /// The state that a snapshot or another replica has replaced.
     replaced: Option<Box<Machine<S>>>,
     held: VecDeque<Held>,
@@ -115,6 +118,7 @@ impl<S: Founded> Replica<S> {
             waiting: BTreeMap::new(),
             unapplied: VecDeque::new(),
             awaited: Vec::new(),
+            untaken_bytes: 0,
             replaced: None,
             held: VecDeque::new(),
             durable: WriteSeq(0),
@@ -162,6 +166,11 @@ impl<S: Founded> Replica<S> {
         MemoryUse { bytes, limit, node }
     }
 
+    /// The memory that the state leaves.
+    fn free_bytes(&self) -> u64 {
+        self.memory_limits.smallest(&self.raft).0.saturating_sub(self.machine.service().memory_bytes())
+    }
+
     /// The memory in use, if there is none for this operation. `proposed` bytes are about to enter the log.
     #[must_use]
     pub fn lacks_memory(&self, op: &S::Op, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
@@ -204,7 +213,8 @@ impl<S: Founded> Replica<S> {
                     self.ticks += 1;
                     self.compare_clocks(now_ms);
                     self.raft.tick();
-                    self.retention.tick(&mut self.raft);
+                    let free_bytes = self.free_bytes();
+                    self.retention.tick(&mut self.raft, free_bytes);
                     self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
                     let (now, limit) = (self.ticks, self.unknown_after_ticks);
                     let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= now).is_some();
@@ -238,7 +248,10 @@ impl<S: Founded> Replica<S> {
                     let waiting = Waiting { ticket, since_tick: self.ticks };
                     self.changes.begin(&mut self.raft, waiting, change, &mut effects.answers);
                 }
-                Input::StatePersisted(index) => self.retention.state_persisted(&mut self.raft, index),
+                Input::StatePersisted(index) => {
+                    let free_bytes = self.free_bytes();
+                    self.retention.state_persisted(&mut self.raft, index, free_bytes);
+                }
                 Input::Compact(ticket) => {
                     self.retention.compact_now(&mut self.raft, ticket, &mut effects.answers);
                 }
@@ -378,7 +391,7 @@ impl<S: Founded> Replica<S> {
         self.unapplied.extend(output.committed);
         let pieces = self.machine.service().pieces_done();
         while self.machine.service().pieces_done() == pieces
-            && self.awaited.is_empty()
+            && self.has_unapplied()
             && let Some(entry) = self.unapplied.pop_front()
         {
             let command = if let EntryKind::Command(bytes) = &entry.kind { Some(Command::decode(bytes)) } else { None };
@@ -440,6 +453,7 @@ impl<S: Founded> Replica<S> {
 
     fn apply(&mut self, entry: &Entry, command: Option<&Command<S::Op>>, effects: &mut Effects<S>) {
         let index = entry.index;
+        self.untaken_bytes += entry.weight_bytes();
         if self.tick_in_flight == Some(index) {
             self.tick_in_flight = None;
         }
@@ -510,6 +524,7 @@ impl<S: Founded> Replica<S> {
         self.replaced = Some(Box::new(std::mem::replace(&mut self.machine, machine)));
         self.unapplied.clear();
         self.awaited.clear();
+        self.untaken_bytes = 0;
         self.raft.set_origin(self.machine.service().origin());
         let passed = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
         let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets).collect();
@@ -521,7 +536,14 @@ impl<S: Founded> Replica<S> {
     /// Whether committed entries wait for the next call of [`Replica::handle`], which needs no input for that.
     #[must_use]
     pub fn has_unapplied(&self) -> bool {
-        !self.unapplied.is_empty() && self.awaited.is_empty()
+        let may_apply = |entry: &Entry| entry.index <= self.raft.log().durable() || !self.is_state_behind();
+        self.unapplied.front().is_some_and(may_apply) && self.awaited.is_empty()
+    }
+
+    /// Whether so much waits for the state database that further entries should wait for it.
+    #[must_use]
+    pub fn is_state_behind(&self) -> bool {
+        self.untaken_bytes > self.retention.behind_bytes
     }
 
     /// The values that must be read from the state database before the next entry is applied.
@@ -585,6 +607,7 @@ impl<S: Founded> Replica<S> {
         }
         let term = log.term_at(applied).expect("what is applied and not persisted is in the log");
         let start = LogStart { index: applied, term, membership: log.membership_at(applied).clone() };
+        self.untaken_bytes = 0;
         Some((self.machine.take_changes(), start))
     }
 

@@ -1,6 +1,6 @@
 //! Another service with the same replica: a number that clients add to and wait for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use raftdeck_machine::{
     Admission, At, DecodeError, Machine, Operation, Persisted, Service, SessionCall, SessionLimits, SessionOwner,
@@ -8,7 +8,7 @@ use raftdeck_machine::{
 };
 use raftdeck_raft::{
     Body, Config, Entry, EntryKind, Envelope, GroupId, HardState, Index, Membership, NodeId, Restart, RoleKind,
-    StorageId, Term,
+    StorageId, Term, WriteSeq,
 };
 use raftdeck_shared::wire::DiskSpace;
 use serde::{Deserialize, Serialize};
@@ -229,6 +229,7 @@ struct Nodes {
     sent: Vec<Envelope>,
     /// Nodes whose hashes have another format than those of the rest.
     old: Vec<NodeId>,
+    retention: Retention,
 }
 
 impl Nodes {
@@ -243,7 +244,7 @@ impl Nodes {
         entries.iter().for_each(|entry| machine.apply_nothing(entry.index.0));
         let hard = HardState { term: Term(terms.last().copied().unwrap_or(0)), voted_for: None, damage: None };
         let found = Restart { hard, applied: Index(entries.len() as u64), entries, ..Restart::default() };
-        self.up.push(Replica::new(GroupId::FIRST, config, found, machine, Retention::default()));
+        self.up.push(Replica::new(GroupId::FIRST, config, found, machine, self.retention));
     }
 
     /// Lets a tick pass, in which the leader gets some requests. Returns the node that finds its state wrong.
@@ -279,6 +280,81 @@ impl Nodes {
     fn wrong(&mut self, ticks: u64, requests: u64) -> Option<NodeId> {
         (0..ticks).find_map(|_| self.tick(requests))
     }
+}
+
+/// Three nodes with a short log. The disk of a follower takes `delay` ticks for a write.
+struct Lagging {
+    nodes: Nodes,
+    leader: usize,
+    slow: usize,
+    delay: usize,
+    writes: VecDeque<Option<WriteSeq>>,
+    persisted: [Index; 3],
+}
+
+impl Lagging {
+    fn new(delay: usize, retention: Retention) -> Lagging {
+        let mut nodes = Nodes { retention, ..Nodes::default() };
+        (0..3).for_each(|_| nodes.start(&[], 0));
+        assert_eq!(nodes.wrong(200, 0), None);
+        let leader = nodes.up.iter().position(|replica| replica.raft().role() == RoleKind::Leader).unwrap();
+        Lagging { nodes, leader, slow: (leader + 1) % 3, delay, writes: VecDeque::new(), persisted: [Index(0); 3] }
+    }
+
+    /// The leader gets a request, and each node writes its state if it can.
+    fn tick(&mut self) {
+        let arrived = std::mem::take(&mut self.nodes.sent);
+        for (place, replica) in self.nodes.up.iter_mut().enumerate() {
+            let messages = arrived.iter().filter(|message| message.to == replica.raft().id()).cloned();
+            let mut inputs = Vec::from_iter(messages.map(Input::Message).chain([Input::Tick]));
+            inputs.extend((place == self.leader).then_some(Input::Request(Ticket(0), Op::Open, None)));
+            if place == self.slow && self.writes.len() >= self.delay {
+                inputs.extend(self.writes.pop_front().flatten().map(Input::Persisted));
+            }
+            if let Some((changes, start)) = replica.take_changes(self.persisted[place]) {
+                replica.persisted(&changes);
+                self.persisted[place] = start.index;
+                inputs.push(Input::StatePersisted(start.index));
+            }
+            while !inputs.is_empty() {
+                let Effects { write, send, .. } = replica.handle(0, inputs.drain(..));
+                self.nodes.sent.extend(send);
+                if place == self.slow {
+                    self.writes.push_back(write.map(|write| write.seq));
+                } else {
+                    inputs.extend(write.map(|write| Input::Persisted(write.seq)));
+                }
+            }
+        }
+    }
+
+    fn log(&self, place: usize) -> &raftdeck_raft::Log {
+        self.nodes.up[place].raft().log()
+    }
+}
+
+#[test]
+fn a_follower_whose_disk_always_lags_writes_its_state() {
+    let mut group = Lagging::new(5, Retention::default().cold());
+    (0..300).for_each(|_| group.tick());
+    let (persisted, last) = (group.persisted[group.slow], group.log(group.slow).last().0);
+    assert!(last.0 > 250 && persisted.0 + 30 > last.0, "the state is as of {persisted}, the log ends at {last}");
+}
+
+#[test]
+fn the_log_grows_for_a_follower_that_is_behind_while_memory_is_free() {
+    let needs_snapshot = |delay, memory_bytes| {
+        let mut group = Lagging::new(delay, Retention::new(10_000, 500));
+        group.nodes.up[group.leader].set_memory_limit(NodeId(group.leader as u64 + 1), memory_bytes);
+        (0..300).any(|_| {
+            group.tick();
+            assert!(group.log(group.leader).bytes() < 10 * 500);
+            group.log(group.leader).start().index > group.log(group.slow).durable()
+        })
+    };
+    assert!(!needs_snapshot(30, 1 << 30));
+    assert!(needs_snapshot(30, 0));
+    assert!(needs_snapshot(1_000, 1 << 30), "a disk that has stopped is not waited for");
 }
 
 #[test]
