@@ -83,6 +83,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     }
     let of = |file: &&FileDescriptorProto| matches!(file.name(), "faults.proto" | "groups.proto" | "observe.proto");
     let messages = set.file.iter().filter(of).flat_map(|file| &file.message_type).map(DescriptorProto::name);
+    let messages = messages.filter(|name| *name != "ForwardFrame"); // Calls are not recorded.
     let members = ["Membership", "Learner", "Binding", "MemberAddress", "DiskSpace"];
     let job_events = ["JobsChanged", "JobIds", "JobsClaimed", "JobsPurged"];
     let statuses = [

@@ -50,7 +50,8 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/raftdeck.v1.Peer/Exchange"
         | "/raftdeck.v1.Jobs/Keys"
         | "/raftdeck.v1.Groups/Deliver"
-        | "/raftdeck.v1.Groups/Forward" => return Some(Callers::Nodes),
+        | "/raftdeck.v1.Groups/Forward"
+        | "/raftdeck.v1.Groups/ForwardCalls" => return Some(Callers::Nodes),
 
         "/etcdserverpb.KV/Range"
         | "/etcdserverpb.Watch/Watch"

@@ -6,16 +6,17 @@
 
 use std::collections::HashMap;
 
+use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Status, Streaming};
 
-use super::jobs;
 use super::token::Channel;
+use super::{FORWARD_BYTES_MAX, jobs};
 use crate::{
     calls::{self, CALLS_MAX},
     ids::GroupId,
-    wire::{self, answer::Outcome, call},
+    wire::{self, Origin, answer::Outcome, call, groups_client::GroupsClient},
 };
 
 /// Most calls in one frame.
@@ -31,7 +32,17 @@ const FRAMES_WAITING_MAX: usize = 2;
 struct Asked {
     group: GroupId,
     request: call::Request,
+    /// The caller for whom a node passes it on.
+    origin: Option<Origin>,
     answer: oneshot::Sender<Result<Outcome, Status>>,
+}
+
+/// Whose calls a stream carries.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Whose {
+    Own,
+    /// Those of the callers of a node.
+    Forwarded,
 }
 
 /// Sends calls to one node. Clones share the stream.
@@ -41,17 +52,30 @@ pub(super) struct CallStream {
 }
 
 impl CallStream {
-    pub(super) fn new(channel: Channel) -> CallStream {
+    pub(super) fn new(channel: Channel, whose: Whose) -> CallStream {
         let (asked, waiting) = mpsc::channel(CALLS_MAX);
-        tokio::spawn(run(channel, waiting));
+        tokio::spawn(run(channel, whose, waiting));
         CallStream { asked }
     }
 
     /// Sends a call and waits for its outcome.
     pub(super) async fn call(&self, group: GroupId, request: call::Request) -> Result<Outcome, Status> {
+        match self.call_as(group, request, None).await? {
+            Outcome::Failure(failure) => Err(calls::status(failure)),
+            outcome => Ok(outcome),
+        }
+    }
+
+    /// Fails only if the node has not answered.
+    pub(super) async fn call_as(
+        &self,
+        group: GroupId,
+        request: call::Request,
+        origin: Option<Origin>,
+    ) -> Result<Outcome, Status> {
         let (answer, answered) = oneshot::channel();
         let ended = || Status::unavailable("the stream of calls ended");
-        self.asked.send(Asked { group, request, answer }).await.map_err(|_| ended())?;
+        self.asked.send(Asked { group, request, origin, answer }).await.map_err(|_| ended())?;
         answered.await.map_err(|_| ended())?
     }
 }
@@ -64,20 +88,17 @@ struct Pending {
 }
 
 impl Pending {
-    fn add(&mut self, Asked { group, request, answer }: Asked) -> wire::Call {
+    fn add(&mut self, frame: &mut wire::ForwardFrame, Asked { group, request, origin, answer }: Asked) {
         self.last += 1;
         self.callers.insert(self.last, answer);
-        wire::Call { number: self.last, group: group.0, request: Some(request) }
+        frame.calls.push(wire::Call { number: self.last, group: group.0, request: Some(request) });
+        frame.origins.extend(origin);
     }
 
     fn answered(&mut self, frame: wire::AnswerFrame) {
         for wire::Answer { number, outcome } in frame.answers {
             let Some(caller) = self.callers.remove(&number) else { continue };
-            let _ = caller.send(match outcome {
-                Some(Outcome::Failure(failure)) => Err(calls::status(failure)),
-                Some(outcome) => Ok(outcome),
-                None => Err(Status::unknown("an answer without an outcome")),
-            });
+            let _ = caller.send(outcome.ok_or_else(|| Status::unknown("an answer without an outcome")));
         }
     }
 
@@ -90,14 +111,20 @@ impl Pending {
 }
 
 /// Keeps a stream open while there are calls, until the client is dropped.
-async fn run(channel: Channel, mut waiting: mpsc::Receiver<Asked>) {
-    let client = jobs(channel);
+async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>) {
     while let Some(first) = waiting.recv().await {
         let mut pending = Pending::default();
         let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
         // Before the stream is opened: a node may accept it only when it has read the first frame.
         let _ = frames.try_send(gather(first, &mut waiting, &mut pending));
-        let status = match client.clone().calls(ReceiverStream::new(outgoing)).await {
+        let (channel, outgoing) = (channel.clone(), ReceiverStream::new(outgoing));
+        let opened = match whose {
+            Whose::Own => jobs(channel).calls(outgoing.map(|frame| wire::CallFrame { calls: frame.calls })).await,
+            Whose::Forwarded => {
+                GroupsClient::new(channel).max_decoding_message_size(FORWARD_BYTES_MAX).forward_calls(outgoing).await
+            }
+        };
+        let status = match opened {
             Ok(answers) => exchange(&mut pending, &mut waiting, frames, answers.into_inner()).await,
             Err(status) => status,
         };
@@ -109,7 +136,7 @@ async fn run(channel: Channel, mut waiting: mpsc::Receiver<Asked>) {
 async fn exchange(
     pending: &mut Pending,
     waiting: &mut mpsc::Receiver<Asked>,
-    frames: mpsc::Sender<wire::CallFrame>,
+    frames: mpsc::Sender<wire::ForwardFrame>,
     mut answers: Streaming<wire::AnswerFrame>,
 ) -> Status {
     loop {
@@ -144,16 +171,17 @@ async fn exchange(
 }
 
 /// Puts the first call and those that wait behind it into a frame.
-fn gather(first: Asked, waiting: &mut mpsc::Receiver<Asked>, pending: &mut Pending) -> wire::CallFrame {
-    let mut bytes = first.request.encoded_len();
-    let mut calls = vec![pending.add(first)];
-    while calls.len() < FRAME_CALLS_MAX && bytes < FRAME_FULL_BYTES {
+fn gather(first: Asked, waiting: &mut mpsc::Receiver<Asked>, pending: &mut Pending) -> wire::ForwardFrame {
+    let bytes_of = |asked: &Asked| asked.request.encoded_len() + asked.origin.as_ref().map_or(0, Origin::encoded_len);
+    let (mut bytes, mut frame) = (bytes_of(&first), wire::ForwardFrame::default());
+    pending.add(&mut frame, first);
+    while frame.calls.len() < FRAME_CALLS_MAX && bytes < FRAME_FULL_BYTES {
         let Ok(next) = waiting.try_recv() else { break };
         if next.answer.is_closed() {
             continue; // Its caller has stopped waiting.
         }
-        bytes += next.request.encoded_len();
-        calls.push(pending.add(next));
+        bytes += bytes_of(&next);
+        pending.add(&mut frame, next);
     }
-    wire::CallFrame { calls }
+    frame
 }

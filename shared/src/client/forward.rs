@@ -1,4 +1,4 @@
-//! The client of a node that passes requests on for its own callers (`Groups.Forward`). Only nodes may do that.
+//! The client of a node that passes requests on for its own callers (`Groups.Forward` and `ForwardCalls`). Only nodes may do that.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,8 +12,10 @@ use super::{
     routes::Route,
     sessions::Sessions,
 };
+use crate::calls;
 use crate::wire::{
-    ForwardRequest, Origin, forward_request::Method, groups_client::GroupsClient, jobs_client::JobsClient,
+    ForwardRequest, Origin, answer::Outcome, call, forward_request::Method, groups_client::GroupsClient,
+    jobs_client::JobsClient,
 };
 
 /// Largest message between nodes: that of a client, and the names of its caller.
@@ -63,6 +65,31 @@ impl Client {
         let reply =
             self.requester.attempt(Deadline::after(within).with_grace(grace), within + grace, repeat, attempt).await?;
         Rep::decode(reply.message).map_err(|error| ClientError::Unknown(format!("the reply cannot be read: {error}")))
+    }
+
+    /// As [`Client::forward`], on a stream that all callers share: the leader does not learn when one goes. It looks for another leader
+    /// after a failure for which `is_not_done` is true; any other is an outcome.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn forward_call(
+        &self,
+        request: &call::Request,
+        (within, grace): (Duration, Duration),
+        is_not_done: fn(&Status) -> bool,
+    ) -> Result<Result<Outcome, Status>, ClientError> {
+        let attempt = |route: Route, _| async move {
+            let origin = self.origin.as_deref().cloned().unwrap_or_default();
+            match route.forwarded.call_as(self.requester.routes.group, request.clone(), Some(origin)).await? {
+                Outcome::Failure(failure) => match calls::status(failure) {
+                    status if is_not_done(&status) => Err(status),
+                    status => Ok(Err(status)),
+                },
+                outcome => Ok(Ok(outcome)),
+            }
+        };
+        let deadline = Deadline::after(within).with_grace(grace);
+        Ok(self.requester.attempt(deadline, within + grace, Repeat::Forbidden, attempt).await?)
     }
 
     /// Reads for the caller of this client.

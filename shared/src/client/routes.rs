@@ -11,7 +11,7 @@ use std::{
 use tonic::Status;
 
 use super::{
-    call_stream::CallStream,
+    call_stream::{CallStream, Whose},
     credentials::Credentials,
     error::{ClientError, LEADER_HEADER, MEMBERS_HEADER},
     token::Channel,
@@ -31,6 +31,7 @@ pub(super) struct Route {
     pub(super) address: Arc<str>,
     pub(super) channel: Channel,
     pub(super) calls: CallStream,
+    pub(super) forwarded: CallStream,
 }
 
 #[derive(Debug)]
@@ -108,8 +109,8 @@ impl Routes {
             return Ok(route.clone());
         }
         let channel = known.credentials.channel(address)?;
-        let calls = CallStream::new(channel.clone());
-        let route = Route { address: address.as_str().into(), channel, calls };
+        let [calls, forwarded] = [Whose::Own, Whose::Forwarded].map(|whose| CallStream::new(channel.clone(), whose));
+        let route = Route { address: address.as_str().into(), channel, calls, forwarded };
         known.open.insert(address.clone(), route.clone());
         Ok(route)
     }

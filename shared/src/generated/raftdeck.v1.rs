@@ -659,874 +659,6 @@ impl FaultEnd {
         }
     }
 }
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ForwardRequest {
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
-    /// absent if the node itself asks
-    #[prost(message, optional, tag = "2")]
-    pub origin: ::core::option::Option<Origin>,
-    #[prost(enumeration = "forward_request::Method", tag = "3")]
-    pub method: i32,
-    #[prost(bytes = "bytes", tag = "4")]
-    pub message: ::prost::bytes::Bytes,
-}
-/// Nested message and enum types in `ForwardRequest`.
-pub mod forward_request {
-    #[derive(serde::Serialize, serde::Deserialize)]
-    #[serde(rename_all = "snake_case")]
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Method {
-        Unspecified = 0,
-        /// a `Call` and its `Answer`
-        Call = 1,
-        /// these six have the messages of their RPCs in `Jobs`
-        AwaitJobs = 2,
-        Get = 3,
-        List = 4,
-        Limits = 5,
-        Workers = 6,
-        Schedules = 7,
-        /// see node/src/api/jobs/across/inquiry.rs
-        Inquiry = 8,
-    }
-    impl Method {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "METHOD_UNSPECIFIED",
-                Self::Call => "METHOD_CALL",
-                Self::AwaitJobs => "METHOD_AWAIT_JOBS",
-                Self::Get => "METHOD_GET",
-                Self::List => "METHOD_LIST",
-                Self::Limits => "METHOD_LIMITS",
-                Self::Workers => "METHOD_WORKERS",
-                Self::Schedules => "METHOD_SCHEDULES",
-                Self::Inquiry => "METHOD_INQUIRY",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "METHOD_UNSPECIFIED" => Some(Self::Unspecified),
-                "METHOD_CALL" => Some(Self::Call),
-                "METHOD_AWAIT_JOBS" => Some(Self::AwaitJobs),
-                "METHOD_GET" => Some(Self::Get),
-                "METHOD_LIST" => Some(Self::List),
-                "METHOD_LIMITS" => Some(Self::Limits),
-                "METHOD_WORKERS" => Some(Self::Workers),
-                "METHOD_SCHEDULES" => Some(Self::Schedules),
-                "METHOD_INQUIRY" => Some(Self::Inquiry),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ForwardReply {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub message: ::prost::bytes::Bytes,
-}
-/// The caller of a forwarded request, as the first node has authenticated it.
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Origin {
-    #[prost(string, tag = "1")]
-    pub address: ::prost::alloc::string::String,
-    /// empty without TLS, and for a node
-    #[prost(string, tag = "2")]
-    pub user: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub role: ::prost::alloc::string::String,
-    /// empty: all
-    #[prost(string, repeated, tag = "4")]
-    pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeliverRequest {
-    /// as in the log
-    #[prost(bytes = "bytes", tag = "1")]
-    pub messages: ::prost::bytes::Bytes,
-}
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeliverReply {}
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PlaceRequest {
-    #[prost(oneof = "place_request::Change", tags = "1, 2, 3, 4")]
-    pub change: ::core::option::Option<place_request::Change>,
-}
-/// Nested message and enum types in `PlaceRequest`.
-pub mod place_request {
-    #[derive(serde::Serialize, serde::Deserialize)]
-    #[serde(rename_all = "snake_case")]
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Change {
-        /// moves all replicas off this node
-        #[prost(uint64, tag = "1")]
-        Drain(u64),
-        /// uses this node again
-        #[prost(uint64, tag = "2")]
-        Undrain(u64),
-        #[prost(message, tag = "3")]
-        Replica(super::ReplicaMove),
-        #[prost(message, tag = "4")]
-        Leader(super::LeaderMove),
-    }
-}
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RecoverRequest {
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
-    /// continues the group
-    #[prost(uint64, tag = "2")]
-    pub node: u64,
-    /// above any that the group has had
-    #[prost(uint32, tag = "3")]
-    pub generation: u32,
-    #[prost(enumeration = "RecoverySource", tag = "4")]
-    pub source: i32,
-    /// the nodes that can hold its other replicas
-    #[prost(uint64, repeated, tag = "5")]
-    pub answering: ::prost::alloc::vec::Vec<u64>,
-    /// for `Recover`: only checks the source, and changes nothing
-    #[prost(bool, tag = "6")]
-    pub trial: bool,
-}
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RecoverReply {
-    /// the last entry of the source
-    #[prost(uint64, tag = "1")]
-    pub last: u64,
-}
-/// After a move by hand, the controller restores the balance with other groups if it can.
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReplicaMove {
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
-    #[prost(uint64, tag = "2")]
-    pub from: u64,
-    #[prost(uint64, tag = "3")]
-    pub to: u64,
-}
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaderMove {
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
-    #[prost(uint64, tag = "2")]
-    pub to: u64,
-}
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PlaceReply {
-    /// in the log of group 1
-    #[prost(uint64, tag = "1")]
-    pub index: u64,
-}
-/// One group as one node sees it.
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GroupStatus {
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// The node's own replica. These fields may be old or empty if the node is not a member.
-    #[prost(uint64, tag = "2")]
-    pub term: u64,
-    /// 0: none known
-    #[prost(uint64, tag = "3")]
-    pub leader: u64,
-    /// it hears its leader or, as the leader, a majority
-    #[prost(bool, tag = "4")]
-    pub in_touch: bool,
-    #[prost(uint64, tag = "5")]
-    pub commit: u64,
-    #[prost(uint64, tag = "6")]
-    pub last: u64,
-    /// in a joint membership, of both sets
-    #[prost(uint64, repeated, tag = "7")]
-    pub voters: ::prost::alloc::vec::Vec<u64>,
-    #[prost(uint64, repeated, tag = "8")]
-    pub learners: ::prost::alloc::vec::Vec<u64>,
-    #[prost(bool, tag = "9")]
-    pub damaged: bool,
-    #[prost(uint64, tag = "10")]
-    pub live_jobs: u64,
-    /// only a leader whose membership is committed: the epoch that the group follows
-    #[prost(uint64, optional, tag = "11")]
-    pub settled_epoch: ::core::option::Option<u64>,
-    /// with settled_epoch: the group has completed the move of that epoch
-    #[prost(bool, tag = "12")]
-    pub has_moved: bool,
-    #[prost(uint64, tag = "13")]
-    pub last_term: u64,
-    /// of this replica: how often the group was recovered
-    #[prost(uint32, tag = "14")]
-    pub generation: u32,
-    /// it has no entries, and may not found the group: its disk is new, or has lost them
-    #[prost(bool, tag = "15")]
-    pub emptied: bool,
-    /// it has halted, because the group was founded before its log began
-    #[prost(bool, tag = "16")]
-    pub second_copy: bool,
-    /// as `QueueStatus.counts`, of all its queues; empty from releases before 0.3.0
-    #[prost(uint64, repeated, tag = "17")]
-    pub job_counts: ::prost::alloc::vec::Vec<u64>,
-    /// The node's copy of the placement table; empty until group 1 has had a leader.
-    #[prost(uint64, tag = "20")]
-    pub epoch: u64,
-    #[prost(uint64, repeated, tag = "21")]
-    pub replicas: ::prost::alloc::vec::Vec<u64>,
-    #[prost(uint64, tag = "22")]
-    pub wanted_leader: u64,
-    #[prost(message, optional, tag = "23")]
-    pub moving: ::core::option::Option<ReplicaMove>,
-    #[prost(uint32, tag = "24")]
-    pub wanted_generation: u32,
-    /// In a joint membership of the node's own replica: the voters that only the new set has, and those that only the old one has.
-    #[prost(uint64, repeated, tag = "30")]
-    pub joining: ::prost::alloc::vec::Vec<u64>,
-    #[prost(uint64, repeated, tag = "31")]
-    pub leaving: ::prost::alloc::vec::Vec<u64>,
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum RecoverySource {
-    /// the node's state, and all entries of its log
-    Replica = 0,
-    /// the files of the group that the node has set aside
-    SetAside = 1,
-    Empty = 2,
-}
-impl RecoverySource {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Replica => "RECOVERY_SOURCE_REPLICA",
-            Self::SetAside => "RECOVERY_SOURCE_SET_ASIDE",
-            Self::Empty => "RECOVERY_SOURCE_EMPTY",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "RECOVERY_SOURCE_REPLICA" => Some(Self::Replica),
-            "RECOVERY_SOURCE_SET_ASIDE" => Some(Self::SetAside),
-            "RECOVERY_SOURCE_EMPTY" => Some(Self::Empty),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod groups_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct GroupsClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl GroupsClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> GroupsClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> GroupsClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            GroupsClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Changes the placement table, and answers when that is committed. The groups then follow it; `Admin.Status` shows their
-        /// progress. The leader of group 1 answers, with the codes of `Admin`.
-        pub async fn place(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PlaceRequest>,
-        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Groups/Place");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Groups", "Place"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
-        /// places the group anew. The leader of group 1 answers.
-        pub async fn announce_recovery(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RecoverRequest>,
-        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Groups/AnnounceRecovery",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Groups", "AnnounceRecovery"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// The second step. The node of the request answers: it continues the group alone. What only other replicas have is lost.
-        pub async fn recover(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RecoverRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Groups/Recover",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Recover"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
-        pub async fn deliver(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeliverRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Groups/Deliver",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Deliver"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Only between nodes: a request to the leader of a group, for a caller that has named no group or for another group.
-        pub async fn forward(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ForwardRequest>,
-        ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Groups/Forward",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Forward"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod groups_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
-    #[async_trait]
-    pub trait Groups: std::marker::Send + std::marker::Sync + 'static {
-        /// Changes the placement table, and answers when that is committed. The groups then follow it; `Admin.Status` shows their
-        /// progress. The leader of group 1 answers, with the codes of `Admin`.
-        async fn place(
-            &self,
-            request: tonic::Request<super::PlaceRequest>,
-        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
-        /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
-        /// places the group anew. The leader of group 1 answers.
-        async fn announce_recovery(
-            &self,
-            request: tonic::Request<super::RecoverRequest>,
-        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
-        /// The second step. The node of the request answers: it continues the group alone. What only other replicas have is lost.
-        async fn recover(
-            &self,
-            request: tonic::Request<super::RecoverRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status>;
-        /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
-        async fn deliver(
-            &self,
-            request: tonic::Request<super::DeliverRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status>;
-        /// Only between nodes: a request to the leader of a group, for a caller that has named no group or for another group.
-        async fn forward(
-            &self,
-            request: tonic::Request<super::ForwardRequest>,
-        ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status>;
-    }
-    #[derive(Debug)]
-    pub struct GroupsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> GroupsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for GroupsServer<T>
-    where
-        T: Groups,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/raftdeck.v1.Groups/Place" => {
-                    #[allow(non_camel_case_types)]
-                    struct PlaceSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::PlaceRequest>
-                    for PlaceSvc<T> {
-                        type Response = super::PlaceReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PlaceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::place(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PlaceSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/raftdeck.v1.Groups/AnnounceRecovery" => {
-                    #[allow(non_camel_case_types)]
-                    struct AnnounceRecoverySvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::RecoverRequest>
-                    for AnnounceRecoverySvc<T> {
-                        type Response = super::PlaceReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RecoverRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::announce_recovery(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AnnounceRecoverySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/raftdeck.v1.Groups/Recover" => {
-                    #[allow(non_camel_case_types)]
-                    struct RecoverSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::RecoverRequest>
-                    for RecoverSvc<T> {
-                        type Response = super::RecoverReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RecoverRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::recover(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RecoverSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/raftdeck.v1.Groups/Deliver" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeliverSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::DeliverRequest>
-                    for DeliverSvc<T> {
-                        type Response = super::DeliverReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeliverRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::deliver(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeliverSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/raftdeck.v1.Groups/Forward" => {
-                    #[allow(non_camel_case_types)]
-                    struct ForwardSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::ForwardRequest>
-                    for ForwardSvc<T> {
-                        type Response = super::ForwardReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ForwardRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::forward(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ForwardSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for GroupsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "raftdeck.v1.Groups";
-    impl<T> tonic::server::NamedService for GroupsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallFrame {
     #[prost(message, repeated, tag = "1")]
@@ -5096,6 +4228,967 @@ pub mod jobs_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "raftdeck.v1.Jobs";
     impl<T> tonic::server::NamedService for JobsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ForwardFrame {
+    #[prost(message, repeated, tag = "1")]
+    pub calls: ::prost::alloc::vec::Vec<Call>,
+    /// one for each call
+    #[prost(message, repeated, tag = "2")]
+    pub origins: ::prost::alloc::vec::Vec<Origin>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForwardRequest {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// absent if the node itself asks
+    #[prost(message, optional, tag = "2")]
+    pub origin: ::core::option::Option<Origin>,
+    #[prost(enumeration = "forward_request::Method", tag = "3")]
+    pub method: i32,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub message: ::prost::bytes::Bytes,
+}
+/// Nested message and enum types in `ForwardRequest`.
+pub mod forward_request {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Method {
+        Unspecified = 0,
+        /// a `Call` that waits, and its `Answer`; it ends when its caller goes
+        Call = 1,
+        /// these six have the messages of their RPCs in `Jobs`
+        AwaitJobs = 2,
+        Get = 3,
+        List = 4,
+        Limits = 5,
+        Workers = 6,
+        Schedules = 7,
+        /// see node/src/api/jobs/across/inquiry.rs
+        Inquiry = 8,
+    }
+    impl Method {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "METHOD_UNSPECIFIED",
+                Self::Call => "METHOD_CALL",
+                Self::AwaitJobs => "METHOD_AWAIT_JOBS",
+                Self::Get => "METHOD_GET",
+                Self::List => "METHOD_LIST",
+                Self::Limits => "METHOD_LIMITS",
+                Self::Workers => "METHOD_WORKERS",
+                Self::Schedules => "METHOD_SCHEDULES",
+                Self::Inquiry => "METHOD_INQUIRY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "METHOD_UNSPECIFIED" => Some(Self::Unspecified),
+                "METHOD_CALL" => Some(Self::Call),
+                "METHOD_AWAIT_JOBS" => Some(Self::AwaitJobs),
+                "METHOD_GET" => Some(Self::Get),
+                "METHOD_LIST" => Some(Self::List),
+                "METHOD_LIMITS" => Some(Self::Limits),
+                "METHOD_WORKERS" => Some(Self::Workers),
+                "METHOD_SCHEDULES" => Some(Self::Schedules),
+                "METHOD_INQUIRY" => Some(Self::Inquiry),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForwardReply {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub message: ::prost::bytes::Bytes,
+}
+/// The caller of a forwarded request, as the first node has authenticated it.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Origin {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// empty without TLS, and for a node
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub role: ::prost::alloc::string::String,
+    /// empty: all
+    #[prost(string, repeated, tag = "4")]
+    pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeliverRequest {
+    /// as in the log
+    #[prost(bytes = "bytes", tag = "1")]
+    pub messages: ::prost::bytes::Bytes,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeliverReply {}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlaceRequest {
+    #[prost(oneof = "place_request::Change", tags = "1, 2, 3, 4")]
+    pub change: ::core::option::Option<place_request::Change>,
+}
+/// Nested message and enum types in `PlaceRequest`.
+pub mod place_request {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        /// moves all replicas off this node
+        #[prost(uint64, tag = "1")]
+        Drain(u64),
+        /// uses this node again
+        #[prost(uint64, tag = "2")]
+        Undrain(u64),
+        #[prost(message, tag = "3")]
+        Replica(super::ReplicaMove),
+        #[prost(message, tag = "4")]
+        Leader(super::LeaderMove),
+    }
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoverRequest {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// continues the group
+    #[prost(uint64, tag = "2")]
+    pub node: u64,
+    /// above any that the group has had
+    #[prost(uint32, tag = "3")]
+    pub generation: u32,
+    #[prost(enumeration = "RecoverySource", tag = "4")]
+    pub source: i32,
+    /// the nodes that can hold its other replicas
+    #[prost(uint64, repeated, tag = "5")]
+    pub answering: ::prost::alloc::vec::Vec<u64>,
+    /// for `Recover`: only checks the source, and changes nothing
+    #[prost(bool, tag = "6")]
+    pub trial: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoverReply {
+    /// the last entry of the source
+    #[prost(uint64, tag = "1")]
+    pub last: u64,
+}
+/// After a move by hand, the controller restores the balance with other groups if it can.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicaMove {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+    #[prost(uint64, tag = "3")]
+    pub to: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaderMove {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub to: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlaceReply {
+    /// in the log of group 1
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+}
+/// One group as one node sees it.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupStatus {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The node's own replica. These fields may be old or empty if the node is not a member.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// 0: none known
+    #[prost(uint64, tag = "3")]
+    pub leader: u64,
+    /// it hears its leader or, as the leader, a majority
+    #[prost(bool, tag = "4")]
+    pub in_touch: bool,
+    #[prost(uint64, tag = "5")]
+    pub commit: u64,
+    #[prost(uint64, tag = "6")]
+    pub last: u64,
+    /// in a joint membership, of both sets
+    #[prost(uint64, repeated, tag = "7")]
+    pub voters: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "8")]
+    pub learners: ::prost::alloc::vec::Vec<u64>,
+    #[prost(bool, tag = "9")]
+    pub damaged: bool,
+    #[prost(uint64, tag = "10")]
+    pub live_jobs: u64,
+    /// only a leader whose membership is committed: the epoch that the group follows
+    #[prost(uint64, optional, tag = "11")]
+    pub settled_epoch: ::core::option::Option<u64>,
+    /// with settled_epoch: the group has completed the move of that epoch
+    #[prost(bool, tag = "12")]
+    pub has_moved: bool,
+    #[prost(uint64, tag = "13")]
+    pub last_term: u64,
+    /// of this replica: how often the group was recovered
+    #[prost(uint32, tag = "14")]
+    pub generation: u32,
+    /// it has no entries, and may not found the group: its disk is new, or has lost them
+    #[prost(bool, tag = "15")]
+    pub emptied: bool,
+    /// it has halted, because the group was founded before its log began
+    #[prost(bool, tag = "16")]
+    pub second_copy: bool,
+    /// as `QueueStatus.counts`, of all its queues; empty from releases before 0.3.0
+    #[prost(uint64, repeated, tag = "17")]
+    pub job_counts: ::prost::alloc::vec::Vec<u64>,
+    /// The node's copy of the placement table; empty until group 1 has had a leader.
+    #[prost(uint64, tag = "20")]
+    pub epoch: u64,
+    #[prost(uint64, repeated, tag = "21")]
+    pub replicas: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "22")]
+    pub wanted_leader: u64,
+    #[prost(message, optional, tag = "23")]
+    pub moving: ::core::option::Option<ReplicaMove>,
+    #[prost(uint32, tag = "24")]
+    pub wanted_generation: u32,
+    /// In a joint membership of the node's own replica: the voters that only the new set has, and those that only the old one has.
+    #[prost(uint64, repeated, tag = "30")]
+    pub joining: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "31")]
+    pub leaving: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RecoverySource {
+    /// the node's state, and all entries of its log
+    Replica = 0,
+    /// the files of the group that the node has set aside
+    SetAside = 1,
+    Empty = 2,
+}
+impl RecoverySource {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Replica => "RECOVERY_SOURCE_REPLICA",
+            Self::SetAside => "RECOVERY_SOURCE_SET_ASIDE",
+            Self::Empty => "RECOVERY_SOURCE_EMPTY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RECOVERY_SOURCE_REPLICA" => Some(Self::Replica),
+            "RECOVERY_SOURCE_SET_ASIDE" => Some(Self::SetAside),
+            "RECOVERY_SOURCE_EMPTY" => Some(Self::Empty),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod groups_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct GroupsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl GroupsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> GroupsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> GroupsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            GroupsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Changes the placement table, and answers when that is committed. The groups then follow it; `Admin.Status` shows their
+        /// progress. The leader of group 1 answers, with the codes of `Admin`.
+        pub async fn place(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PlaceRequest>,
+        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Groups/Place");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Groups", "Place"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
+        /// places the group anew. The leader of group 1 answers.
+        pub async fn announce_recovery(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecoverRequest>,
+        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Groups/AnnounceRecovery",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Groups", "AnnounceRecovery"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The second step. The node of the request answers: it continues the group alone. What only other replicas have is lost.
+        pub async fn recover(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecoverRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Groups/Recover",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Recover"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
+        pub async fn deliver(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeliverRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Groups/Deliver",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Deliver"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Only between nodes: a request to the leader of a group, for a caller that has named no group or for another group.
+        pub async fn forward(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForwardRequest>,
+        ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Groups/Forward",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Forward"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Only between nodes: as `Jobs.Calls`, for the callers of a node. Each call names its group.
+        pub async fn forward_calls(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ForwardFrame>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::AnswerFrame>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Groups/ForwardCalls",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Groups", "ForwardCalls"));
+            self.inner.streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod groups_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
+    #[async_trait]
+    pub trait Groups: std::marker::Send + std::marker::Sync + 'static {
+        /// Changes the placement table, and answers when that is committed. The groups then follow it; `Admin.Status` shows their
+        /// progress. The leader of group 1 answers, with the codes of `Admin`.
+        async fn place(
+            &self,
+            request: tonic::Request<super::PlaceRequest>,
+        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
+        /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
+        /// places the group anew. The leader of group 1 answers.
+        async fn announce_recovery(
+            &self,
+            request: tonic::Request<super::RecoverRequest>,
+        ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
+        /// The second step. The node of the request answers: it continues the group alone. What only other replicas have is lost.
+        async fn recover(
+            &self,
+            request: tonic::Request<super::RecoverRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status>;
+        /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
+        async fn deliver(
+            &self,
+            request: tonic::Request<super::DeliverRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status>;
+        /// Only between nodes: a request to the leader of a group, for a caller that has named no group or for another group.
+        async fn forward(
+            &self,
+            request: tonic::Request<super::ForwardRequest>,
+        ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status>;
+        /// Server streaming response type for the ForwardCalls method.
+        type ForwardCallsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::AnswerFrame, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Only between nodes: as `Jobs.Calls`, for the callers of a node. Each call names its group.
+        async fn forward_calls(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ForwardFrame>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ForwardCallsStream>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct GroupsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> GroupsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for GroupsServer<T>
+    where
+        T: Groups,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/raftdeck.v1.Groups/Place" => {
+                    #[allow(non_camel_case_types)]
+                    struct PlaceSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::PlaceRequest>
+                    for PlaceSvc<T> {
+                        type Response = super::PlaceReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PlaceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::place(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PlaceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Groups/AnnounceRecovery" => {
+                    #[allow(non_camel_case_types)]
+                    struct AnnounceRecoverySvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::RecoverRequest>
+                    for AnnounceRecoverySvc<T> {
+                        type Response = super::PlaceReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecoverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::announce_recovery(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AnnounceRecoverySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Groups/Recover" => {
+                    #[allow(non_camel_case_types)]
+                    struct RecoverSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::RecoverRequest>
+                    for RecoverSvc<T> {
+                        type Response = super::RecoverReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecoverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::recover(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RecoverSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Groups/Deliver" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeliverSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::DeliverRequest>
+                    for DeliverSvc<T> {
+                        type Response = super::DeliverReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeliverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::deliver(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeliverSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Groups/Forward" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForwardSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::ForwardRequest>
+                    for ForwardSvc<T> {
+                        type Response = super::ForwardReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForwardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::forward(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForwardSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Groups/ForwardCalls" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForwardCallsSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::StreamingService<super::ForwardFrame>
+                    for ForwardCallsSvc<T> {
+                        type Response = super::AnswerFrame;
+                        type ResponseStream = T::ForwardCallsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ForwardFrame>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::forward_calls(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForwardCallsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for GroupsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "raftdeck.v1.Groups";
+    impl<T> tonic::server::NamedService for GroupsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -8,9 +8,15 @@ use raftdeck_placement::Op;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::group::Reply;
 use raftdeck_shared::wire::{self, groups_server::Groups, operator_request::Request as Asked, place_request::Change};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
-use super::{call, jobs::service::JobsService};
+use super::{
+    call,
+    jobs::{
+        service::JobsService,
+        stream::{self, Answers},
+    },
+};
 use crate::{access::Caller, context::NodeContext};
 
 #[derive(Debug)]
@@ -23,6 +29,14 @@ pub(super) struct GroupsService {
 
 #[tonic::async_trait]
 impl Groups for GroupsService {
+    type ForwardCallsStream = Answers;
+
+    async fn forward_calls(&self, calls: Request<Streaming<wire::ForwardFrame>>) -> Result<Response<Answers>, Status> {
+        // With a group for the stream, no call is passed on again.
+        let (node, named) = (Caller::of(&calls), Some(GroupId::FIRST));
+        Ok(Response::new(stream::serve(self.jobs.clone(), named, node, calls.into_inner())))
+    }
+
     async fn deliver(&self, request: Request<wire::DeliverRequest>) -> Result<Response<wire::DeliverReply>, Status> {
         let messages =
             decode(&request.get_ref().messages).map_err(|error| Status::invalid_argument(error.to_string()))?;

@@ -16,5 +16,5 @@ mod routing;
 mod rpc;
 mod schedules;
 pub(super) mod service;
-mod stream;
+pub(super) mod stream;
 mod workers;

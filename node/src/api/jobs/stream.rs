@@ -52,7 +52,7 @@ const OUTCOMES_MAX: usize = 2 * CALLS_MAX;
 const LARGE_FRAME_CALLS: usize = 256;
 
 /// The answers of a stream.
-pub(super) type Answers = ReceiverStream<Result<wire::AnswerFrame, Status>>;
+pub(crate) type Answers = ReceiverStream<Result<wire::AnswerFrame, Status>>;
 
 /// Converts the outcome of a call. There is one function for each operation.
 pub(super) type Convert = fn(Details, Applied) -> Result<Outcome, Status>;
@@ -64,14 +64,32 @@ struct Pending {
     convert: Convert,
     deadline: Instant,
     call: Call,
+    caller: Arc<Caller>,
+}
+
+/// The calls of a frame. Only a node names the `origins` of its calls.
+pub(crate) trait Frame: Send + 'static {
+    fn into_parts(self) -> (Vec<wire::Call>, Option<Vec<wire::Origin>>);
+}
+
+impl Frame for wire::CallFrame {
+    fn into_parts(self) -> (Vec<wire::Call>, Option<Vec<wire::Origin>>) {
+        (self.calls, None)
+    }
+}
+
+impl Frame for wire::ForwardFrame {
+    fn into_parts(self) -> (Vec<wire::Call>, Option<Vec<wire::Origin>>) {
+        (self.calls, Some(self.origins))
+    }
 }
 
 /// Serves a stream until its end. `named` is the group in its header.
-pub(super) fn serve(
+pub(crate) fn serve(
     service: JobsService,
     named: Option<GroupId>,
     caller: Caller,
-    calls: Streaming<wire::CallFrame>,
+    calls: Streaming<impl Frame>,
 ) -> Answers {
     let (frames, answers) = mpsc::channel(FRAMES_WAITING_MAX);
     tokio::spawn(async move {
@@ -100,7 +118,7 @@ async fn wait_for_turn(calls: usize) {
 struct CallStream {
     service: JobsService,
     named: Option<GroupId>,
-    caller: Caller,
+    caller: Arc<Caller>,
     pending: BTreeMap<u64, Pending>,
     /// Both ends of the queue over which the replica answers.
     replies: mpsc::Sender<(u64, group::Outcome)>,
@@ -115,7 +133,7 @@ impl CallStream {
     fn new(service: JobsService, named: Option<GroupId>, caller: Caller) -> CallStream {
         let (replies, outcomes) = mpsc::channel(OUTCOMES_MAX);
         let (pending, lookups, ready) = (BTreeMap::new(), FuturesUnordered::new(), Vec::new());
-        CallStream { service, named, caller, pending, replies, outcomes, lookups, ready }
+        CallStream { service, named, caller: Arc::new(caller), pending, replies, outcomes, lookups, ready }
     }
 
     fn pending_count(&self) -> usize {
@@ -124,7 +142,7 @@ impl CallStream {
 
     async fn run(
         mut self,
-        mut calls: Streaming<wire::CallFrame>,
+        mut calls: Streaming<impl Frame>,
         frames: &mpsc::Sender<Result<wire::AnswerFrame, Status>>,
     ) -> Result<(), Status> {
         let mut deadlines = interval(DEADLINES_EVERY);
@@ -137,8 +155,9 @@ impl CallStream {
                 Some((number, outcome)) = self.lookups.next() => self.answer(number, outcome),
                 frame = calls.message(), if is_open && self.pending_count() < CALLS_MAX => match frame? {
                     Some(frame) => {
-                        wait_for_turn(frame.calls.len()).await;
-                        self.take(frame.calls)?;
+                        let (calls, origins) = frame.into_parts();
+                        wait_for_turn(calls.len()).await;
+                        self.take(calls, origins)?;
                     }
                     None => is_open = false,
                 },
@@ -163,15 +182,31 @@ impl CallStream {
         Ok(())
     }
 
+    /// The caller of each call of a frame.
+    fn callers(&self, calls: usize, origins: Option<Vec<wire::Origin>>) -> Result<Vec<Arc<Caller>>, Status> {
+        let Some(origins) = origins else { return Ok(vec![Arc::clone(&self.caller); calls]) };
+        if origins.len() != calls {
+            return Err(Status::invalid_argument(format!("{calls} calls with {} origins", origins.len())));
+        }
+        let mut callers = Vec::with_capacity(calls);
+        for same in origins.chunk_by(|one, other| one == other) {
+            let caller = Arc::new(Caller::clone(&self.caller).on_behalf_of(Some(same[0].clone()))?);
+            callers.extend(std::iter::repeat_n(caller, same.len()));
+        }
+        Ok(callers)
+    }
+
     /// Hands the calls of a frame to the replicas of their groups.
-    fn take(&mut self, mut calls: Vec<wire::Call>) -> Result<(), Status> {
+    fn take(&mut self, calls: Vec<wire::Call>, origins: Option<Vec<wire::Origin>>) -> Result<(), Status> {
         if calls.len() > CALLS_MAX {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
             return Err(Status::invalid_argument(message));
         }
-        calls.retain_mut(|call| {
+        let callers = self.callers(calls.len(), origins)?;
+        let mut calls = Vec::from_iter(calls.into_iter().zip(callers));
+        calls.retain_mut(|(call, caller)| {
             if let Some(request) = self.for_all_groups(call) {
-                let (service, caller, number) = (self.service.clone(), self.caller.clone(), call.number);
+                let (service, caller, number) = (self.service.clone(), Arc::clone(caller), call.number);
                 self.lookups.push(Box::pin(async move { (number, service.fan_out(request, &caller).await) }));
                 return false;
             }
@@ -180,12 +215,12 @@ impl CallStream {
                 call.request.as_mut().map_or(Ok(GroupId::FIRST), |request| self.service.group_for(named, request));
             group.map(|group| call.group = group.0).map_err(|status| self.answer(call.number, Err(status))).is_ok()
         });
-        while let Some(&wire::Call { group, .. }) = calls.first() {
-            let others = calls.extract_if(.., |call| call.group != group).collect();
+        while let Some(&(wire::Call { group, .. }, _)) = calls.first() {
+            let others = calls.extract_if(.., |(call, _)| call.group != group).collect();
             let own = std::mem::replace(&mut calls, others);
             match self.service.in_group(GroupId(group)) {
                 Ok(service) => self.take_for(&Arc::new(service), own),
-                Err(status) => own.into_iter().for_each(|call| self.answer(call.number, Err(status.clone()))),
+                Err(status) => own.into_iter().for_each(|(call, _)| self.answer(call.number, Err(status.clone()))),
             }
         }
         Ok(())
@@ -201,25 +236,25 @@ impl CallStream {
         if self.named.is_some() { None } else { call.request.take_if(names_none) }
     }
 
-    fn take_for(&mut self, service: &Arc<JobsService>, calls: Vec<wire::Call>) {
-        let is_limited = self.caller.principal.queues().is_some();
+    fn take_for(&mut self, service: &Arc<JobsService>, calls: Vec<(wire::Call, Arc<Caller>)>) {
         let now = Instant::now();
         let mut proposals = Vec::with_capacity(calls.len());
-        for wire::Call { number, request, .. } in calls {
+        for (wire::Call { number, request, .. }, caller) in calls {
+            let is_limited = caller.principal.queues().is_some();
             let request = match request {
                 Some(call::Request::Keys(request)) => {
-                    self.pass_to_keys(Arc::clone(service), number, request);
+                    self.pass_to_keys(Arc::clone(service), number, request, &caller);
                     continue;
                 }
                 request => request,
             };
-            match self.prepare(service, number, request) {
+            match self.prepare(service, number, request, &caller) {
                 Err(status) => self.answer(number, Err(status)),
                 // The leader reads something first.
                 Ok((prepared, convert))
                     if service.reads_first(&prepared.proposal.op) || (is_limited && prepared.details.job.is_some()) =>
                 {
-                    let (service, caller, details) = (Arc::clone(service), self.caller.clone(), prepared.details);
+                    let (service, details) = (Arc::clone(service), prepared.details);
                     self.lookups.push(Box::pin(async move {
                         let applied = service.execute(prepared, &caller).await;
                         (number, applied.and_then(|applied| convert(details, applied)))
@@ -227,7 +262,7 @@ impl CallStream {
                 }
                 Ok((Prepared { details, proposal, call }, convert)) => {
                     let (service, deadline) = (Arc::clone(service), now + call.within);
-                    self.pending.insert(number, Pending { service, details, convert, deadline, call });
+                    self.pending.insert(number, Pending { service, details, convert, deadline, call, caller });
                     proposals.push((number, proposal));
                 }
             }
@@ -242,8 +277,8 @@ impl CallStream {
     }
 
     /// Begins an operation on keys, which another node passes on.
-    fn pass_to_keys(&mut self, service: Arc<JobsService>, number: u64, request: wire::KeysRequest) {
-        let is_allowed = self.caller.check("/raftdeck.v1.Jobs/Keys");
+    fn pass_to_keys(&mut self, service: Arc<JobsService>, number: u64, request: wire::KeysRequest, caller: &Caller) {
+        let is_allowed = caller.check("/raftdeck.v1.Jobs/Keys");
         self.lookups.push(Box::pin(async move {
             let outcome = async {
                 is_allowed?;
@@ -258,19 +293,22 @@ impl CallStream {
         service: &JobsService,
         number: u64,
         request: Option<call::Request>,
+        caller: &Caller,
     ) -> Result<(Prepared, Convert), Status> {
         let request = request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
         if self.pending.contains_key(&number) {
             return Err(Status::invalid_argument(format!("call {number} is already pending")));
         }
-        prepare(service, request, &self.caller)
+        prepare(service, request, caller)
     }
 
     /// Answers a call that the replica has decided, unless it was answered at its deadline.
     fn decided(&mut self, number: u64, outcome: group::Outcome) {
-        let Some(Pending { service, details, convert, call, .. }) = self.pending.remove(&number) else { return };
+        let Some(Pending { service, details, convert, call, caller, .. }) = self.pending.remove(&number) else {
+            return;
+        };
         let outcome = outcome.map_err(|refused| service.status(&refused.into()));
-        let mut applied = match call.end(&service.context, &self.caller, outcome) {
+        let mut applied = match call.end(&service.context, &caller, outcome) {
             Ok(applied) => applied,
             Err(status) => return self.answer(number, Err(status)),
         };
@@ -294,7 +332,7 @@ impl CallStream {
         let late: Vec<_> = self.pending.extract_if(.., |_, pending| pending.deadline <= now).collect();
         for (number, pending) in late {
             let outcome = Err(unconfirmed(pending.call.within));
-            let outcome = pending.call.end(&pending.service.context, &self.caller, outcome);
+            let outcome = pending.call.end(&pending.service.context, &pending.caller, outcome);
             self.answer(number, outcome);
         }
     }

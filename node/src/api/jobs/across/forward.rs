@@ -59,14 +59,22 @@ impl JobsService {
         }
         let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
         let grace = self.limit(CHANGE_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
-        let call = wire::Call { number: 0, group: group.0, request: Some(request) };
-        let client = self.client_of(group, Some(caller), wait_ms > 0);
-        match client.forward(Method::Call, &call, self.limit(LEADER_MAX), grace).await {
-            Ok(wire::Answer { outcome: Some(Outcome::Failure(failure)), .. }) => Err(calls::status(failure)),
-            Ok(answer) => answer.outcome.ok_or_else(|| Status::unknown("an answer without an outcome")),
+        let (client, within) = (self.client_of(group, Some(caller), wait_ms > 0), self.limit(LEADER_MAX));
+        let outcome = if wait_ms == 0 {
+            client.forward_call(&request, (within, grace), is_not_done).await
+        } else {
+            let call = wire::Call { number: 0, group: group.0, request: Some(request.clone()) };
+            let answer = Box::pin(client.forward::<wire::Answer>(Method::Call, &call, within, grace)).await;
+            answer.map(|answer| match answer.outcome {
+                Some(Outcome::Failure(failure)) => Err(calls::status(failure)),
+                outcome => outcome.ok_or_else(|| Status::unknown("an answer without an outcome")),
+            })
+        };
+        match outcome {
+            Ok(outcome) => outcome,
             // The leader runs an older release, so the caller must go there itself.
             Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
-                service.call(call.request.expect("it was set above"), caller).await
+                Box::pin(service.call(request, caller)).await
             }
             Err(ClientError::Unknown(reason)) => Err(Status::unknown(format!("group {}: {reason}", group.0))),
             Err(error) => Err(not_done(error)),
