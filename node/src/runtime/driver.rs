@@ -6,11 +6,9 @@
 //!
 //! All inputs that are waiting are handled in one call of the replica. While one write of the log is in flight, further
 //! writes are collected and become one transaction (group commit). Changes of the state machine are written to the
-//! state database in the same way, four times a second.
-//!
-//! When the state database is behind, it is written without a pause, and sets the pace: until its write has ended, a leader lets requests
-//! wait, and a follower its log. Otherwise each write would be larger than the last, and would hold up the flushes of the log for seconds.
+//! state database in the same way, at the times that `pace` chooses.
 
+mod pace;
 mod renewal;
 
 use std::{
@@ -55,24 +53,18 @@ use crate::{
 /// Most inputs that are handled in one call.
 const ROUND_MAX: usize = 1024;
 
-/// Most requests that wait while a fault pauses the replica, or for a new leader or the state database.
+/// Most requests that wait while a fault pauses the replica, or for a new leader.
 const DEFERRED_MAX: usize = 4096;
 
 /// Longest time that requests wait for a new leader. A healthy cluster elects one sooner; if this node is cut off, its
 /// clients should ask another one.
 const NEW_LEADER_WITHIN: Duration = Duration::from_millis(200);
 
-/// Pause between two writes to the state database.
-const PERSIST_EVERY: Duration = Duration::from_millis(250);
-
 /// Time for a node that stops to end its work on the state database. To copy a large one takes seconds.
 const STATE_WRITTEN_WITHIN: Duration = Duration::from_millis(300);
 
-/// With several groups: the pause between two steps towards the placement table, ...
+/// With several groups: the pause between two steps towards the placement table.
 const PLACE_EVERY: Duration = Duration::from_millis(100);
-
-/// ... and between two looks of an idle group for finished jobs to delete.
-const IDLE_PERSIST_EVERY: Duration = Duration::from_secs(3);
 
 /// Runs the replica of one group.
 #[derive(Debug)]
@@ -94,10 +86,9 @@ pub struct Driver {
     control_callers: HashMap<Ticket, oneshot::Sender<Result<Index, Refused>>>,
     last_ticket: u64,
     guard: Guard,
-    /// Requests that wait until a fault no longer pauses the replica, or until a new leader is known, or for the state database.
+    /// Requests that wait until a fault no longer pauses the replica, or until a new leader is known.
     deferred: Vec<Request>,
-    /// Further entries wait for the write of the state database.
-    is_throttled: bool,
+    throttle: pace::Throttle,
     /// Since when this node knows no leader, or hands leadership over.
     leaderless_since: Option<Instant>,
     /// Writes that wait for the one in flight.
@@ -166,7 +157,7 @@ impl Driver {
             last_ticket: 0,
             guard: Guard::new(cluster.handlers.keys().cloned(), &cluster.keys),
             deferred: Vec::new(),
-            is_throttled: false,
+            throttle: pace::Throttle::default(),
             leaderless_since: None,
             collected: Vec::new(),
             commits: Commits::default(),
@@ -228,8 +219,9 @@ impl Driver {
                 () = ticks.wait(sleep_ticks) => {}
                 Some(message) = self.inbox.peers.recv() => self.hear(message, &mut inputs),
                 Some(request) = self.inbox.requests.recv() => self.take(request, &mut inputs),
-                // The requests that waited can be taken now.
-                () = std::future::ready(()), if !self.deferred.is_empty() && !self.defers() => {}
+                // The requests that waited for a leader can be answered now.
+                () = std::future::ready(()), if !self.deferred.is_empty() && !self.awaits_leader() => {}
+                () = std::future::ready(()), if self.throttle.can_release() => {}
                 () = yield_now(), if self.replica.has_unapplied() => {}
             }
             if let count @ 1.. = ticks.take() {
@@ -255,11 +247,8 @@ impl Driver {
             if self.has_several_groups() && self.ticked_at >= self.placed_at + PLACE_EVERY {
                 self.follow_table(is_disk_idle).await?;
             }
-            self.is_throttled = persisting.is_some() && self.needs_throttle();
-            // A vote does not wait.
-            let holds_log =
-                self.is_throttled && self.known_role == RoleKind::Follower && self.replica.raft().in_touch();
-            if writing.is_none() && !self.collected.is_empty() && !holds_log {
+            self.throttle.holds = self.to_hold(persisting.is_some());
+            if writing.is_none() && !self.collected.is_empty() && self.throttle.holds != Some(pace::Held::Log) {
                 writing = Some(self.disk.write(std::mem::take(&mut self.collected)));
             }
             if snapshotting.is_none() {
@@ -286,17 +275,6 @@ impl Driver {
             complete(snapshotting).await
         };
         timeout(STATE_WRITTEN_WITHIN, rest).await.unwrap_or(Ok(()))
-    }
-
-    /// Begins a write of the state database, if it is time for one.
-    fn persist(&mut self) -> Option<Persisting> {
-        let pause = if self.is_idle() { IDLE_PERSIST_EVERY } else { PERSIST_EVERY };
-        let is_due = self.persisted_at.elapsed() >= pause;
-        let changes = (is_due || self.replica.is_state_behind()).then(|| self.replica.take_changes(self.persisted))?;
-        (is_due || changes.is_some()).then(|| {
-            self.persisted_at = Instant::now();
-            self.disk.persist(changes)
-        })
     }
 
     /// Gives the replica the values that its next entry waits for.
@@ -373,17 +351,6 @@ impl Driver {
             .is_some_and(|since| since.elapsed() < self.setup.cluster.timing.stretch(NEW_LEADER_WITHIN))
     }
 
-    fn defers(&self) -> bool {
-        self.awaits_leader() || self.is_throttled && self.known_role == RoleKind::Leader
-    }
-
-    /// Whether further entries should wait for a write of the state database. One that waits for a copy may take minutes, so until then
-    /// they use the memory that is free.
-    fn needs_throttle(&self) -> bool {
-        let is_full = || self.known_role != RoleKind::Leader && self.replica.memory_use().reaches_percent(100);
-        self.replica.is_state_behind() && (!self.disk.state.is_copying() || is_full())
-    }
-
     /// Keeps a request for later, or refuses it if too many are waiting.
     fn defer(&mut self, request: Request) {
         if self.deferred.len() < DEFERRED_MAX {
@@ -391,7 +358,7 @@ impl Driver {
         }
         let refused = || {
             Refused::AskAgain(format!(
-                "more than {DEFERRED_MAX} requests are waiting for a leader, the disk or the end of a fault"
+                "more than {DEFERRED_MAX} requests are waiting for a leader or the end of a fault"
             ))
         };
         match request {
@@ -446,7 +413,10 @@ impl Driver {
     /// Takes the inputs that are waiting. Stops after a [`Request::Query`], which may have been slow, so that the other
     /// inputs are handled without more delay.
     fn drain(&mut self, inputs: &mut Vec<Input>) {
-        if !self.defers() {
+        for request in self.throttle.release() {
+            self.take(request, inputs);
+        }
+        if !self.awaits_leader() {
             for request in std::mem::take(&mut self.deferred) {
                 self.take(request, inputs);
             }
@@ -470,10 +440,10 @@ impl Driver {
             Request::Do(proposal, _) => matches!(proposal.op, raftdeck_replica::group::Op::Jobs(_)),
             other => matches!(other, Request::Control(Control::Read, _)),
         };
-        let is_held = matches!(request, Request::Do(..)) && self.is_throttled && self.known_role == RoleKind::Leader;
-        if is_held || is_for_leader && self.awaits_leader() {
+        if is_for_leader && self.awaits_leader() {
             return self.defer(request);
         }
+        let Some(request) = self.throttle.pass(request, self.setup.budget.uncommitted_bytes()) else { return };
         match request {
             Request::Do(Proposal { op, session, wait, user }, caller) => {
                 let Some(ticket) = self.admit(&op, user.as_deref(), caller) else { return };

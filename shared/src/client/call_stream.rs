@@ -148,23 +148,12 @@ async fn exchange(
                 Ok(None) => return Status::unavailable("the node closed the stream of calls"),
                 Err(status) => return Status::unavailable(format!("the stream of calls broke: {}", status.message())),
             },
-            // A frame is gathered only when the connection can take it: until then, further calls join it.
-            permit = frames.reserve(), if has_room && !waiting.is_empty() => match permit {
-                Ok(permit) => {
-                    if let Ok(first) = waiting.try_recv() {
-                        permit.send(gather(first, waiting, pending));
-                    }
-                }
-                Err(_) => return Status::unavailable("the stream of calls broke"),
-            },
-            first = waiting.recv(), if has_room && waiting.is_empty() => match first {
-                Some(first) => {
-                    let frame = gather(first, waiting, pending);
-                    if frames.send(frame).await.is_err() {
-                        return Status::unavailable("the stream of calls broke");
-                    }
-                }
-                None => return Status::cancelled("the client was dropped"),
+            // A frame is gathered only when the connection can take it: until then, further calls join it. No arm may wait, because a
+            // node reads no calls while its answers are not read.
+            next = async { Some((frames.reserve().await.ok()?, waiting.recv().await?)) }, if has_room => match next {
+                Some((_, first)) if first.answer.is_closed() => {}
+                Some((permit, first)) => permit.send(gather(first, waiting, pending)),
+                None => return Status::unavailable("the stream of calls broke"),
             },
         }
     }

@@ -102,7 +102,7 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
                 if service == "Peer" {
                     continue; // On another port.
                 }
-                if ["Deliver", "Forward"].contains(&method) {
+                if ["Deliver", "Forward", "ForwardCalls"].contains(&method) {
                     for (role, credentials) in &clients {
                         let code = call(credentials, &api, &format!("/raftdeck.v1.Groups/{method}")).await;
                         assert_eq!(code, Code::PermissionDenied, "only nodes may deliver, not a {role}");

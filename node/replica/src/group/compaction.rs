@@ -63,6 +63,11 @@ impl Retention {
     /// enough. `free_bytes` is the memory that the state leaves.
     pub(super) fn state_persisted(&mut self, raft: &mut Raft, index: Index, free_bytes: u64) {
         self.persisted = index;
+        self.shorten(raft, free_bytes, 2 * self.behind_bytes);
+    }
+
+    /// Removes about `most_bytes` at a time of a log that is too long.
+    fn shorten(&self, raft: &mut Raft, free_bytes: u64, most_bytes: usize) {
         let log = raft.log();
         let (start, last) = (log.start().index, log.last().0);
         let (entries, bytes) = (last.0 - start.0, log.bytes());
@@ -72,7 +77,7 @@ impl Retention {
         let kept_entries = 2 * self.entries - self.entries.min(STEP_ENTRIES);
         let kept_bytes = 2 * self.bytes - self.bytes.min(STEP_BYTES);
         let by_entries = Index(last.0.saturating_sub(kept_entries));
-        let mut by_bytes = log.first_within(kept_bytes);
+        let mut by_bytes = log.first_within(kept_bytes.max(bytes.saturating_sub(most_bytes)));
         let is_served = |follower: &PeerView| {
             follower.matched >= start && follower.heard_ticks_ago.is_some_and(|ticks| ticks < SILENT_TICKS)
         };
@@ -80,7 +85,7 @@ impl Retention {
         if let Some(needed) = needed.min().filter(|needed| *needed < by_bytes) {
             // Half of what is free, so that one follower never makes the leader refuse a write.
             let held_bytes = (HELD_TIMES * self.bytes).min((free_bytes / 2).try_into().unwrap_or(usize::MAX));
-            by_bytes = needed.max(log.first_within(kept_bytes + held_bytes));
+            by_bytes = by_bytes.min(needed.max(log.first_within(kept_bytes + held_bytes)));
         }
         raft.compact(by_entries.max(by_bytes).min(self.compactable(raft)));
     }
@@ -91,9 +96,9 @@ impl Retention {
     }
 
     /// Compacts a log that a snapshot or a follower has held back. There may be no further write, because its length refuses them.
-    pub(super) fn tick(&mut self, raft: &mut Raft, free_bytes: u64) {
+    pub(super) fn tick(&self, raft: &mut Raft, free_bytes: u64) {
         if self.excess_bytes(raft) > 0 {
-            self.state_persisted(raft, self.persisted, free_bytes);
+            self.shorten(raft, free_bytes, STEP_BYTES);
         }
     }
 

@@ -14,6 +14,7 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use prost::Message as _;
 use raftdeck_jobs::SessionId;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::{self, Applied};
@@ -50,6 +51,9 @@ const OUTCOMES_MAX: usize = 2 * CALLS_MAX;
 
 /// A frame with more calls takes milliseconds.
 const LARGE_FRAME_CALLS: usize = 256;
+
+/// A frame with more bytes has one answer, because no client reads a message with two of the largest.
+const FRAME_BYTES_MAX: usize = 1 << 20;
 
 /// The answers of a stream.
 pub(crate) type Answers = ReceiverStream<Result<wire::AnswerFrame, Status>>;
@@ -114,6 +118,16 @@ async fn wait_for_turn(calls: usize) {
     }
 }
 
+/// How many of these answers go into the next frame.
+fn fitting(answers: &[wire::Answer]) -> usize {
+    let mut bytes = 0;
+    let fits = |answer: &&wire::Answer| {
+        bytes += answer.encoded_len();
+        bytes <= FRAME_BYTES_MAX
+    };
+    answers.iter().take(FRAME_ANSWERS_MAX).take_while(fits).count().max(1)
+}
+
 /// The server's end of one stream.
 struct CallStream {
     service: JobsService,
@@ -172,7 +186,7 @@ impl CallStream {
                 self.answer(number, outcome);
             }
             while !self.ready.is_empty() {
-                let rest = self.ready.split_off(self.ready.len().min(FRAME_ANSWERS_MAX));
+                let rest = self.ready.split_off(fitting(&self.ready));
                 let answers = std::mem::replace(&mut self.ready, rest);
                 if frames.send(Ok(wire::AnswerFrame { answers })).await.is_err() {
                     return Ok(()); // The client has gone.
@@ -360,4 +374,20 @@ fn prepare_as<O: Serve>(service: &JobsService, request: O, caller: &Caller) -> R
     caller.check(O::PATH)?;
     let prepared = operations::prepare(service, request, caller)?;
     Ok((prepared, |details, applied| operations::answer::<O>(details, applied).map(O::into_outcome)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_large_answers_do_not_share_a_frame() {
+        let answer = |bytes| {
+            let failure = failure(&Status::aborted("x".repeat(bytes)));
+            wire::Answer { number: 1, outcome: Some(Outcome::Failure(failure)) }
+        };
+        assert_eq!(fitting(&[4 << 20, 4 << 20].map(answer)), 1);
+        assert_eq!(fitting(&[1, 1, 4 << 20].map(answer)), 2);
+        assert_eq!(fitting(&[1; 1_000].map(answer)), FRAME_ANSWERS_MAX);
+    }
 }

@@ -1,0 +1,93 @@
+//! When the state database is written, and what waits for it.
+//!
+//! A state database that is behind is written without a pause, and sets the pace: until its write has ended, a leader holds the requests that
+//! add data, and a follower its log. Otherwise each write would be larger than the last, and would hold up the flushes of the log for seconds.
+//! Claims, renewals and results are never held, because their leases run on.
+
+use std::time::Duration;
+
+use raftdeck_machine::Operation as _;
+use raftdeck_raft::RoleKind;
+use tokio::time::Instant;
+
+use super::{DEFERRED_MAX, Driver, Persisting};
+use crate::handle::Request;
+
+/// Pause between two writes to the state database.
+const PERSIST_EVERY: Duration = Duration::from_millis(250);
+
+/// With several groups: the pause between two looks of an idle group for finished jobs to delete.
+const IDLE_PERSIST_EVERY: Duration = Duration::from_secs(3);
+
+/// What waits for a write of the state database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Held {
+    Requests,
+    Log,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Throttle {
+    pub(super) holds: Option<Held>,
+    requests: Vec<Request>,
+    bytes: usize,
+}
+
+impl Throttle {
+    /// Returns a request, or keeps it. Those beyond `bytes_max` pass, and count towards the memory limit of the group.
+    pub(super) fn pass(&mut self, request: Request, bytes_max: usize) -> Option<Request> {
+        let has_room =
+            self.holds == Some(Held::Requests) && self.requests.len() < DEFERRED_MAX && self.bytes < bytes_max;
+        match &request {
+            Request::Do(proposal, _) if has_room && proposal.op.free_space_percent() == 100 => {
+                self.bytes += proposal.op.weight_bytes();
+                self.requests.push(request);
+                None
+            }
+            _ => Some(request),
+        }
+    }
+
+    pub(super) fn can_release(&self) -> bool {
+        self.holds != Some(Held::Requests) && !self.requests.is_empty()
+    }
+
+    /// Takes the requests that need wait no longer, without those whose callers have gone.
+    pub(super) fn release(&mut self) -> Vec<Request> {
+        if !self.can_release() {
+            return Vec::new();
+        }
+        self.bytes = 0;
+        self.requests.retain(|request| !matches!(request, Request::Do(_, caller) if caller.is_gone()));
+        std::mem::take(&mut self.requests)
+    }
+}
+
+impl Driver {
+    /// Begins a write of the state database, if it is time for one.
+    pub(super) fn persist(&mut self) -> Option<Persisting> {
+        let pause = if self.is_idle() { IDLE_PERSIST_EVERY } else { PERSIST_EVERY };
+        let is_due = self.persisted_at.elapsed() >= pause;
+        let changes = (is_due || self.replica.is_state_behind()).then(|| self.replica.take_changes(self.persisted))?;
+        (is_due || changes.is_some()).then(|| {
+            self.persisted_at = Instant::now();
+            self.disk.persist(changes)
+        })
+    }
+
+    /// A write that waits for a copy of the database may take minutes, so entries then use the memory that is free.
+    pub(super) fn to_hold(&self, is_persisting: bool) -> Option<Held> {
+        if !is_persisting || !self.replica.is_state_behind() {
+            return None;
+        }
+        let is_copying = self.disk.state.is_copying();
+        match self.known_role {
+            RoleKind::Leader => (!is_copying).then_some(Held::Requests),
+            // Without a leader, the write may be a vote.
+            RoleKind::Follower if self.replica.raft().in_touch() => {
+                (!is_copying || self.replica.memory_use().reaches_percent(100)).then_some(Held::Log)
+            }
+            _ => None,
+        }
+    }
+}
