@@ -3,6 +3,7 @@
 //! Log entries and table rows outlive the release that wrote them, so a release that meets a version it does not know
 //! says which one it met instead of reading nonsense.
 
+use postcard::ser_flavors::Flavor;
 use serde::{Serialize, de::DeserializeOwned};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -27,6 +28,43 @@ pub enum DecodeError {
     Altered(String),
 }
 
+/// Writes a value at the start of a buffer, and returns its length.
+fn write(value: &impl Serialize, bytes: &mut [u8]) -> postcard::Result<usize> {
+    postcard::serialize_with_flavor(value, Buffer { bytes, length: 0 })
+}
+
+/// As postcard's own, which calls `memmove` for every number, although most take one byte.
+struct Buffer<'a> {
+    bytes: &'a mut [u8],
+    length: usize,
+}
+
+impl Flavor for Buffer<'_> {
+    type Output = usize;
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        *self.bytes.get_mut(self.length).ok_or(postcard::Error::SerializeBufferFull)? = byte;
+        self.length += 1;
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        if bytes.len() <= 10 {
+            return bytes.iter().try_for_each(|byte| self.try_push(*byte));
+        }
+        let place = self.bytes.get_mut(self.length..self.length + bytes.len());
+        place.ok_or(postcard::Error::SerializeBufferFull)?.copy_from_slice(bytes);
+        self.length += bytes.len();
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<usize> {
+        Ok(self.length)
+    }
+}
+
 /// Encodes a value. `size_hint_bytes` is its expected size.
 pub fn encode(value: &impl Serialize, size_hint_bytes: usize) -> Vec<u8> {
     encode_as(FORMAT_VERSION, value, size_hint_bytes)
@@ -36,7 +74,7 @@ pub fn encode(value: &impl Serialize, size_hint_bytes: usize) -> Vec<u8> {
 pub(crate) fn encode_as(version: u8, value: &impl Serialize, size_hint_bytes: usize) -> Vec<u8> {
     let mut bytes = vec![0; 1 + size_hint_bytes];
     bytes[0] = version;
-    match postcard::to_slice(value, &mut bytes[1..]).map(|body| body.len()) {
+    match write(value, &mut bytes[1..]) {
         Ok(length) => {
             bytes.truncate(1 + length);
             bytes
@@ -75,7 +113,7 @@ const SCRATCH_BYTES: usize = 1024;
 pub fn digest(value: &impl Serialize) -> u64 {
     let mut bytes = [0; SCRATCH_BYTES];
     bytes[0] = FORMAT_VERSION;
-    match postcard::to_slice(value, &mut bytes[1..]).map(|body| body.len()) {
+    match write(value, &mut bytes[1..]) {
         Ok(length) => xxh3_64(&bytes[..=length]),
         Err(_) => xxh3_64(&encode(value, 4 * SCRATCH_BYTES)),
     }
@@ -83,8 +121,9 @@ pub fn digest(value: &impl Serialize) -> u64 {
 
 /// Encodes the record of a table row, without a version: the table implies it.
 pub fn encode_record(value: &impl Serialize) -> Vec<u8> {
-    match postcard::to_slice(value, &mut [0; SCRATCH_BYTES]) {
-        Ok(record) => record.to_vec(),
+    let mut bytes = [0; SCRATCH_BYTES];
+    match write(value, &mut bytes) {
+        Ok(length) => bytes[..length].to_vec(),
         Err(_) => postcard::to_allocvec(value).expect("plain values always have an encoding"),
     }
 }
