@@ -51,6 +51,10 @@ impl JobsService {
         Ok(JobsService { context: Arc::clone(&served.context), state_db: served.state_db.clone(), groups, peers })
     }
 
+    pub(super) fn leads(&self) -> bool {
+        self.handle().replica_state().borrow().leads
+    }
+
     /// Redirects unless this node leads the group.
     pub(super) fn must_lead(&self) -> Result<(), Status> {
         let ReplicaState { leads, leader, .. } = *self.handle().replica_state().borrow();

@@ -137,7 +137,7 @@ impl JobsService {
             let left = end.saturating_duration_since(Instant::now());
             let claim = Some(ClaimRequest { wait_ms: left.as_millis() as u64, ..claim.clone() });
             let request = wire::AwaitJobsRequest { claim, after_index };
-            let available = match self.in_group(group).ok().filter(|service| service.must_lead().is_ok()) {
+            let available = match self.in_group(group).ok().filter(|service| service.leads()) {
                 Some(service) => service.until_claimable(request, caller).await.is_ok_and(|available| available),
                 None => {
                     let client = self.client_of(group, Some(caller), true);

@@ -51,7 +51,7 @@ impl JobsService {
         caller: &Caller,
     ) -> Result<Outcome, Status> {
         let service = self.in_group(group)?;
-        if service.must_lead().is_ok() {
+        if service.leads() {
             match service.call(request.clone(), caller).await {
                 Err(status) if is_not_done(&status) => {}
                 outcome => return outcome,

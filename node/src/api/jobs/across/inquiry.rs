@@ -79,7 +79,7 @@ impl JobsService {
     ) -> Result<T, Status> {
         let (inquiry, service, started) = (encode(inquiry, 64), self.in_group(group)?, Instant::now());
         let mut answer = None;
-        if service.must_lead().is_ok() {
+        if service.leads() {
             let here = timeout(within, service.answer_inquiry(&inquiry, caller.unwrap_or(&Caller::nobody()))).await;
             answer = here.ok().filter(|answer| !answer.as_ref().is_err_and(is_not_done));
         }
