@@ -4,10 +4,11 @@
 //! ticks, peers, requests, finished writes ──> inputs ──> Replica::handle ──> write, send, reply, observe
 //! ```
 //!
-//! All inputs that are waiting are handled in one call of the replica. While one write of the log is in flight, further
+//! All inputs that are waiting are handled in one call of the replica; `batch` lets operations wait for others. While one write of the log is in flight, further
 //! writes are collected and become one transaction (group commit). Changes of the state machine are written to the
 //! state database in the same way, at the times that `pace` chooses.
 
+mod batch;
 mod pace;
 mod renewal;
 
@@ -88,6 +89,7 @@ pub struct Driver {
     guard: Guard,
     /// Requests that wait until a fault no longer pauses the replica, or until a new leader is known.
     deferred: Vec<Request>,
+    batch: batch::Batch,
     throttle: pace::Throttle,
     /// Since when this node knows no leader, or hands leadership over.
     leaderless_since: Option<Instant>,
@@ -157,6 +159,7 @@ impl Driver {
             last_ticket: 0,
             guard: Guard::new(cluster.handlers.keys().cloned(), &cluster.keys),
             deferred: Vec::new(),
+            batch: batch::Batch::default(),
             throttle: pace::Throttle::default(),
             leaderless_since: None,
             collected: Vec::new(),
@@ -218,16 +221,20 @@ impl Driver {
                 fetched = finished(&mut fetching) => self.take_fetched(fetched).await?,
                 () = ticks.wait(sleep_ticks) => {}
                 Some(message) = self.inbox.peers.recv() => self.hear(message, &mut inputs),
-                Some(request) = self.inbox.requests.recv() => self.take(request, &mut inputs),
+                Some(request) = self.inbox.requests.recv() => self.gather(request, &mut inputs),
                 // The requests that waited for a leader can be answered now.
                 () = std::future::ready(()), if !self.deferred.is_empty() && !self.awaits_leader() => {}
-                () = std::future::ready(()), if self.throttle.can_release() => {}
+                () = std::future::ready(()), if self.throttle.can_release() || self.is_batch_due() => {}
                 () = yield_now(), if self.replica.has_unapplied() => {}
             }
-            if let count @ 1.. = ticks.take() {
-                self.tick(count, &mut inputs);
+            let passed = ticks.take();
+            if passed > 0 {
+                self.tick(passed, &mut inputs);
             }
             self.drain(&mut inputs);
+            if passed > 0 || self.is_batch_due() {
+                self.take_batch(&mut inputs);
+            }
             if !inputs.is_empty() || self.replica.has_unapplied() {
                 self.round(inputs.drain(..));
                 if self.replica.can_wake() {
@@ -428,7 +435,7 @@ impl Driver {
         while inputs.len() < ROUND_MAX {
             let Ok(request) = self.inbox.requests.try_recv() else { break };
             let looked = matches!(request, Request::Query(..));
-            self.take(request, inputs);
+            self.gather(request, inputs);
             if looked {
                 break;
             }

@@ -47,3 +47,4 @@ pub use self::{
     memory::MemoryUse,
     state::{LOG_FORMAT, Op, Reply, State},
 };
+pub use replica::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};

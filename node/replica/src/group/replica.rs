@@ -26,6 +26,7 @@ use raftdeck_raft::{
     Observed, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
 };
 
+pub use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
 use super::{
     compaction::{Retention, snapshot_taken},
     comparison::Comparison,

@@ -11,8 +11,9 @@ use crate::group::{
 };
 
 /// Most calls that share an entry, and the bytes after which it takes no more. An entry is sent and stored whole.
-const COMMAND_CALLS_MAX: usize = 256;
-const COMMAND_FULL_BYTES: usize = 64 << 10;
+pub const COMMAND_CALLS_MAX: usize = 256;
+/// See [`COMMAND_CALLS_MAX`].
+pub const COMMAND_FULL_BYTES: usize = 64 << 10;
 
 /// An entry that is about to be proposed.
 #[derive(Clone, Debug)]
