@@ -93,11 +93,12 @@ pub use self::{
         waiting::WaitingClaims,
     },
     ops::*,
-    persist::{JobRecords, LiveSummary, Meta, RestoreError},
+    persist::{JobRecords, LiveSummary, Meta, RestoreError, Stored},
     schedule::{CatchUp, ClockChange, Cron, Extras, Fire, Overlap, Schedule, ScheduleState, Timing, Zone},
     state::{
         Jobs,
         batches::Batch,
+        block::Block,
         idempotency::IdempotencyEntry,
         lease::{Lease, LeaseRefusal, Settled, Standing},
         outbox::{Message, MessageKind},

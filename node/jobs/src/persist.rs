@@ -15,6 +15,7 @@ use crate::{
     job::{FinishedJobs, Job},
     state::{
         Jobs,
+        block::Block,
         withdrawn::{FinishedNumbers, Withdrawn},
     },
 };
@@ -29,12 +30,23 @@ pub struct JobRecords {
     pub jobs: Vec<Arc<Job>>,
     /// The digest of each.
     pub digests: Vec<u64>,
+    /// To insert, after those of the jobs above and of `withdrawn` were deleted.
+    pub blocks: Vec<Block>,
     /// Every member reads a state database in which long payloads have rows of their own.
     pub keeps_payloads_apart: bool,
     /// Finished jobs to delete, after the others were written.
     pub deleted: Vec<FinishedJobs>,
     /// Finished records that are no longer true, to delete before the others are written.
     pub withdrawn: Withdrawn,
+}
+
+/// Live jobs as the state database has them.
+#[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "one exists at a time, and a box would cost an allocation for each job")]
+pub enum Stored {
+    Job(Job),
+    /// Stands for the records of its ids.
+    Block(Block),
 }
 
 /// The numbers that belong to no table.
@@ -170,7 +182,10 @@ impl Jobs {
         };
         let (jobs, digests) = changed.into_iter().map(take).unzip();
         let (deleted, withdrawn) = (self.deleted.clone(), self.withdrawals.take());
-        JobRecords { jobs, digests, keeps_payloads_apart: self.has_format_4, deleted, withdrawn }
+        let mut blocks = self.live.take_blocks(self.next_id);
+        // An earlier release would change jobs without deleting their blocks.
+        blocks.retain(|_| self.has_format_4);
+        JobRecords { jobs, digests, blocks, keeps_payloads_apart: self.has_format_4, deleted, withdrawn }
     }
 
     /// The state database has these changes.
@@ -237,7 +252,7 @@ impl Jobs {
     ///
     /// # Errors
     /// The tables do not match each other or the jobs.
-    pub fn complete(&mut self, meta: &Meta, live: impl Iterator<Item = Job>) -> Result<(), RestoreError> {
+    pub fn complete(&mut self, meta: &Meta, live: impl Iterator<Item = Stored>) -> Result<(), RestoreError> {
         self.take_meta(meta)?;
         self.keys.restore();
         self.schedules.restore();
@@ -247,7 +262,14 @@ impl Jobs {
         self.workers.restore();
         self.results.restore();
         let mut found = LiveSummary::default();
-        for job in live {
+        for stored in live {
+            let job = match stored {
+                Stored::Job(job) => job,
+                Stored::Block(block) => {
+                    self.load_block(block, &mut found);
+                    continue;
+                }
+            };
             if job.state.is_final() {
                 return Err(RestoreError::NotLive { job: job.id, state: job.state });
             }
@@ -264,6 +286,19 @@ impl Jobs {
         }
         self.reopen_all();
         self.recount(&found.counts)
+    }
+
+    fn load_block(&mut self, block: Block, found: &mut LiveSummary) {
+        for kind in &block.summary.kinds {
+            let jobs = block.jobs(kind);
+            *found.counts.entry(kind.queue.clone()).or_default().get_mut(kind.state) += jobs.len() as u64;
+            if kind.state == JobState::Available {
+                self.ready.insert_all([&kind.handler, &kind.queue], kind.priority, jobs);
+            } else {
+                self.due.insert_all(jobs);
+            }
+        }
+        self.live.insert_block(block);
     }
 
     /// Like a restore without the live jobs: afterwards the service has the state hash of the database, and is of no other use.

@@ -130,7 +130,7 @@ impl Service for Jobs {
     }
 
     fn restore(&mut self, meta: &Meta, live: JobRecords) -> Result<(), RestoreError> {
-        self.complete(meta, live.jobs.into_iter().map(Arc::unwrap_or_clone))
+        self.complete(meta, live.jobs.into_iter().map(Arc::unwrap_or_clone).map(crate::Stored::Job))
     }
 
     fn take_settings(&mut self, from: &Self) {

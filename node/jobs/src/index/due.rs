@@ -29,6 +29,11 @@ impl Due {
         }
     }
 
+    /// Adds jobs without options that wait for their time.
+    pub(crate) fn insert_all(&mut self, jobs: impl Iterator<Item = (u64, JobId)>) {
+        jobs.for_each(|job| self.waiting.insert(job));
+    }
+
     pub(crate) fn remove(&mut self, job: &Job) {
         if let Some(due_ms) = job.due_ms() {
             self.of(job).remove((due_ms, job.id));

@@ -40,6 +40,17 @@ impl Ready {
         queues.entry(job.queue.clone()).or_default().insert(place(job));
     }
 
+    /// Adds one or more jobs without options.
+    pub(crate) fn insert_all(
+        &mut self,
+        [handler, queue]: [&Name; 2],
+        priority: u8,
+        jobs: impl Iterator<Item = (u64, JobId)>,
+    ) {
+        let lane = self.lanes.entry(handler.clone()).or_default().entry(queue.clone()).or_default();
+        jobs.for_each(|(run_at_ms, id)| lane.insert(Place { priority, turn: 0, run_at_ms, id }));
+    }
+
     pub(crate) fn remove(&mut self, job: &Job) {
         let route = route(job);
         let Some(queues) = self.lanes.get_mut(&route) else { return };

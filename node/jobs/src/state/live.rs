@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use raftdeck_types::JobId;
 
-use super::page::{PLACES, Page};
+use super::{
+    block::{Block, Summary},
+    page::{PLACES, Page},
+};
 use crate::{
     job::Job,
     limits::{COLD_JOB_BYTES, JOB_BYTES, OPTION_INDEX_BYTES},
@@ -17,10 +20,15 @@ use crate::{
 /// A longer record is not packed, because each change of a page moves its bytes.
 const PACKED_BYTES_MAX: usize = 1024;
 
+/// A page gets no block if one of its jobs is neither cold nor finished after so many writes.
+const DRAFT_WRITES_MAX: u32 = 40;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Live {
     unpacked: BTreeMap<JobId, Unpacked>,
     pages: BTreeMap<u64, Page>,
+    /// The pages that are being filled: their jobs so far, and the writes since their last id was given out.
+    drafts: BTreeMap<u64, (Summary, u32)>,
     packed_count: usize,
     /// The sum of the digests of all jobs that have one.
     digest: u64,
@@ -125,6 +133,7 @@ impl Live {
     fn remove_packed(&mut self, id: JobId) -> Option<Unpacked> {
         let page = self.pages.get_mut(&(id.0 / PLACES))?;
         let job = packed(page, id)?;
+        self.drafts.remove(&(id.0 / PLACES));
         self.cold_bytes -= page.memory_bytes() + index_bytes(&job);
         page.remove(id.0 % PLACES);
         self.cold_bytes += page.memory_bytes();
@@ -149,7 +158,30 @@ impl Live {
         if let Some(digest) = own.map(|own| own.digest) {
             self.remove(written.id);
             self.insert_cold(Job::clone(written), digest);
+            if !self.unpacked.contains_key(&written.id) {
+                self.drafts.entry(written.id.0 / PLACES).or_default().0.add(written, digest);
+            }
         }
+    }
+
+    /// Storage takes the pages that will get no further job, and whose live jobs it has as they are.
+    pub(crate) fn take_blocks(&mut self, next_id: JobId) -> Vec<Block> {
+        let is_settled =
+            |number: u64| self.unpacked.range(JobId(number * PLACES)..JobId((number + 1) * PLACES)).next().is_none();
+        let ended = self.drafts.extract_if(..next_id.0 / PLACES, |number, (_, writes)| {
+            *writes += 1;
+            *writes > DRAFT_WRITES_MAX || is_settled(*number)
+        });
+        let settled = ended.filter(|(number, _)| is_settled(*number));
+        settled.filter_map(|(number, (summary, _))| Block::of(number, self.pages.get(&number)?, summary)).collect()
+    }
+
+    pub(crate) fn insert_block(&mut self, Block { number, page, summary }: Block) {
+        self.cold_bytes += page.memory_bytes() + page.len() as u64 * COLD_JOB_BYTES;
+        self.packed_count += page.len();
+        self.digest = self.digest.wrapping_add(summary.digest);
+        self.payload_bytes += summary.payload_bytes;
+        self.pages.insert(number, page);
     }
 
     pub(crate) fn digest(&self) -> u64 {

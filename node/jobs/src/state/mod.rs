@@ -3,6 +3,7 @@
 //! Each other file here is one rule, such as uniqueness or fairness: its table, which [`Jobs`] holds, and the methods that keep it.
 
 pub(crate) mod batches;
+pub(crate) mod block;
 pub(crate) mod dependencies;
 mod fairness;
 mod firing;

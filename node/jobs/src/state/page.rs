@@ -1,9 +1,12 @@
 //! The packed records of up to 64 jobs with consecutive ids.
 //!
 //! Neighbours mostly differ only in their ids, their times and the digests of their payloads. So a page keeps the first record that it got
-//! as its *model*, and of each record the bytes that differ from it. Pages are only in memory: this is no stored format.
+//! as its *model*, and of each record the bytes that differ from it. `block` stores pages as they are, so their bytes are a stored format.
 
 use std::ops::Range;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 /// The places of a page.
 pub(super) const PLACES: u64 = u64::BITS as u64;
@@ -14,7 +17,8 @@ const EMPTY_BYTES: u64 = 96;
 /// The bytes of a record that share a mask.
 const GROUP: usize = u8::BITS as usize;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "(u64, Bytes)", into = "(u64, Bytes)")]
 pub(super) struct Page {
     /// A bit for each place.
     present: u64,
@@ -22,7 +26,23 @@ pub(super) struct Page {
     bytes: Vec<u8>,
 }
 
+impl From<(u64, Bytes)> for Page {
+    fn from((present, bytes): (u64, Bytes)) -> Page {
+        Page { present, bytes: bytes.into() }
+    }
+}
+
+impl From<Page> for (u64, Bytes) {
+    fn from(page: Page) -> (u64, Bytes) {
+        (page.present, page.bytes.into())
+    }
+}
+
 impl Page {
+    pub(super) fn len(&self) -> usize {
+        self.present.count_ones() as usize
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.present == 0
     }

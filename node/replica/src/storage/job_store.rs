@@ -11,6 +11,7 @@ use tokio_rusqlite::rusqlite::{self, Connection, types::Value};
 use super::{
     STATE, deletion,
     error::StorageError,
+    job_blocks,
     job_rows::{self, read_job, read_whole},
     sqlite::{Inserts, read_with},
 };
@@ -129,6 +130,7 @@ pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
          ) strict;
          create index if not exists finished_badly on finished (state, id) where state > {COMPLETED};"
     ))?;
+    conn.execute_batch(job_blocks::SCHEMA)?;
     if conn.table_exists(None, "jobs")? {
         // Builds before release 0.1.0 had all jobs in one table.
         conn.execute_batch(&format!(
@@ -146,6 +148,7 @@ pub(super) fn write(tx: &Connection, records: &JobRecords) -> Result<(), Storage
     let purging = || records.deleted.iter().try_for_each(|which| deletion::begin_purge(tx, which));
     withdraw(tx, &records.withdrawn)?;
     write_jobs(tx, records)?;
+    job_blocks::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     purging().map_err(StorageError::sqlite(STATE))
 }
 

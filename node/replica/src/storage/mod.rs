@@ -33,6 +33,7 @@ mod directory;
 mod error;
 mod generation;
 mod group_files;
+mod job_blocks;
 mod job_rows;
 mod job_store;
 mod log_read;

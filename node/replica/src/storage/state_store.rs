@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{Job, JobId, LiveSummary, Meta};
+use raftdeck_jobs::{Job, JobId, LiveSummary, Meta, Stored};
 use raftdeck_keys::{CHANGE_TABLE, KeyValue, VALUE_TABLE};
 use raftdeck_machine::{DecodeError, Key, KeyKind, Persisted, Schema, TableChanges};
 use raftdeck_raft::{Index, LogStart, Membership, Term};
@@ -28,6 +28,7 @@ use super::{
     STATE, deletion,
     directory::{Files, put_aside},
     error::StorageError,
+    job_blocks,
     job_store::{self, JobFilter, JobPart},
     sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, prepare, read_with, set_cache},
 };
@@ -109,6 +110,17 @@ fn make_tables(conn: &Connection) -> Result<(), StorageError> {
 
 /// As [`read`], but does not change the file.
 pub(super) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError> {
+    if job_blocks::has_any(conn) {
+        // Blocks only repeat the records, and the state hash shows whether they do.
+        match read_machine(conn, true) {
+            Err(error) if error.is_damage() => warn!("{error}; reading the record of each job instead"),
+            read => return read,
+        }
+    }
+    read_machine(conn, false)
+}
+
+fn read_machine(conn: &Connection, uses_blocks: bool) -> Result<StateRead, StorageError> {
     let mut machine = Machine::new();
     let Some(Head { owner, applied, position, meta }) = read_head(conn)? else {
         return Ok(StateRead { owner: None, position: None, machine });
@@ -116,12 +128,17 @@ pub(super) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError
     for table in machine.tables().into_iter().filter(|table| table.is_loaded()) {
         read_table(conn, table, |table, key, record| table.load(key, record))?;
     }
-    let machine = job_store::read_live(conn, |live| {
+    let restore = |live: &mut dyn Iterator<Item = Stored>| {
         machine.restore_with(applied, &meta, |state| {
             state.keys.restore();
             state.jobs.complete(&meta, live)
         })
-    })?;
+    };
+    let machine = if uses_blocks {
+        job_blocks::read_live(conn, restore)?
+    } else {
+        job_store::read_live(conn, |jobs| restore(&mut jobs.map(Stored::Job)))?
+    };
     let mut machine = machine.map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
     supply(conn, &mut machine, |machine| machine.service().keys.absent_in_flight())?;
     Ok(StateRead { owner: Some(owner), position, machine })
@@ -324,7 +341,7 @@ impl StateStore {
     /// # Errors
     /// As [`StateStore::persist`].
     pub fn scrub(&self, conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
-        check_records(conn).or_else(|error| fail(conn, files, error)).map(drop)
+        check_records(conn).and_then(|_| job_blocks::check(conn)).or_else(|error| fail(conn, files, error))
     }
 
     /// Writes all changes as one transaction, and where a log that continues from them begins. Durable when it returns.
