@@ -230,6 +230,7 @@ impl Driver {
             let passed = ticks.take();
             if passed > 0 {
                 self.tick(passed, &mut inputs);
+                self.take_batch_before_ticks(&mut inputs);
             }
             self.drain(&mut inputs);
             if passed > 0 || self.is_batch_due() {
@@ -338,6 +339,7 @@ impl Driver {
     /// Waits while a fault pauses the replica. Requests wait too, but the state of the replica can still be read.
     async fn wait_while_paused(&mut self, stop: &mut watch::Receiver<bool>) {
         let mut changed = self.faults.changed();
+        self.batch.take().into_iter().for_each(|request| self.defer(request));
         while self.faults.holds_replica() {
             tokio::select! {
                 biased;

@@ -77,7 +77,7 @@ impl Retention {
         let kept_entries = 2 * self.entries - self.entries.min(STEP_ENTRIES);
         let kept_bytes = 2 * self.bytes - self.bytes.min(STEP_BYTES);
         let by_entries = Index(last.0.saturating_sub(kept_entries));
-        let mut by_bytes = log.first_within(kept_bytes.max(bytes.saturating_sub(most_bytes)));
+        let mut by_bytes = log.first_within(kept_bytes);
         let is_served = |follower: &PeerView| {
             follower.matched >= start && follower.heard_ticks_ago.is_some_and(|ticks| ticks < SILENT_TICKS)
         };
@@ -85,9 +85,10 @@ impl Retention {
         if let Some(needed) = needed.min().filter(|needed| *needed < by_bytes) {
             // Half of what is free, so that one follower never makes the leader refuse a write.
             let held_bytes = (HELD_TIMES * self.bytes).min((free_bytes / 2).try_into().unwrap_or(usize::MAX));
-            by_bytes = by_bytes.min(needed.max(log.first_within(kept_bytes + held_bytes)));
+            by_bytes = needed.max(log.first_within(kept_bytes + held_bytes));
         }
-        raft.compact(by_entries.max(by_bytes).min(self.compactable(raft)));
+        let step = log.first_within(bytes.saturating_sub(most_bytes));
+        raft.compact(by_entries.max(by_bytes).min(step).min(self.compactable(raft)));
     }
 
     /// How much longer the log is than it should be.

@@ -1,7 +1,7 @@
 //! Gathers operations while an entry of this leader is not committed, so that they share the next one.
 //!
-//! Most of the cost of an operation is that of its round: messages, flushes and wake-ups. A single client never waits here. Nor does a full
-//! entry, and none waits beyond the next tick, so distant or slow members do not limit the rate.
+//! Most of the cost of an operation is that of its round: messages, flushes and wake-ups. An idle leader lets nothing wait. Nor does a full
+//! entry wait, and none beyond the next tick, so distant or slow members do not limit the rate.
 
 use raftdeck_machine::Operation as _;
 use raftdeck_raft::RoleKind;
@@ -14,6 +14,15 @@ use crate::handle::Request;
 pub(super) struct Batch {
     requests: Vec<Request>,
     bytes: usize,
+}
+
+impl Batch {
+    /// Leaves out long polls whose clients have gone: they must get no job.
+    pub(super) fn take(&mut self) -> Vec<Request> {
+        let mut requests = std::mem::take(self).requests;
+        requests.retain(|request| !matches!(request, Request::Do(op, caller) if op.wait.is_some() && caller.is_gone()));
+        requests
+    }
 }
 
 impl Driver {
@@ -33,8 +42,13 @@ impl Driver {
     }
 
     pub(super) fn take_batch(&mut self, inputs: &mut Vec<Input>) {
-        let mut requests = std::mem::take(&mut self.batch).requests;
-        requests.drain(..).for_each(|request| self.take(request, inputs));
-        self.batch.requests = requests;
+        self.batch.take().into_iter().for_each(|request| self.take(request, inputs));
+    }
+
+    /// A renewal that came in time must not follow the tick that ends its lease.
+    pub(super) fn take_batch_before_ticks(&mut self, inputs: &mut Vec<Input>) {
+        let later = inputs.split_off(inputs.iter().position(|input| matches!(input, Input::Tick)).unwrap_or(0));
+        self.take_batch(inputs);
+        inputs.extend(later);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A state database that is behind is written without a pause, and sets the pace: until its write has ended, a leader holds the requests that
 //! add data, and a follower its log. Otherwise each write would be larger than the last, and would hold up the flushes of the log for seconds.
-//! Claims, renewals and results are never held, because their leases run on.
+//! A leader does not hold claims, renewals and results, because their leases run on.
 
 use std::time::Duration;
 
@@ -19,6 +19,8 @@ const PERSIST_EVERY: Duration = Duration::from_millis(250);
 /// With several groups: the pause between two looks of an idle group for finished jobs to delete.
 const IDLE_PERSIST_EVERY: Duration = Duration::from_secs(3);
 
+const HELD_BYTES_MAX: usize = 32 << 20;
+
 /// What waits for a write of the state database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Held {
@@ -34,8 +36,10 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// Returns a request, or keeps it. Those beyond `bytes_max` pass, and count towards the memory limit of the group.
-    pub(super) fn pass(&mut self, request: Request, bytes_max: usize) -> Option<Request> {
+    /// Returns a request, or keeps it. Those that are kept enter the log together, and must leave room there for
+    /// renewals. Further ones pass, and count towards the memory limit of the group.
+    pub(super) fn pass(&mut self, request: Request, uncommitted_bytes_max: usize) -> Option<Request> {
+        let bytes_max = (uncommitted_bytes_max / 2).min(HELD_BYTES_MAX);
         let has_room =
             self.holds == Some(Held::Requests) && self.requests.len() < DEFERRED_MAX && self.bytes < bytes_max;
         match &request {
