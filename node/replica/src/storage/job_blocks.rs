@@ -62,9 +62,11 @@ pub(super) fn read_live<T>(
         let sql = "select record, crc from live where id >= ? and id < ? order by id limit 16";
         let bounds = vec![Value::Integer(from), Value::Integer(until)];
         let found = if from < until { read_with(conn, sql, bounds, read_job)? } else { Vec::new() };
+        if found.iter().any(|job| !(from..until).contains(&job.id.0.cast_signed())) {
+            return Err(StorageError::Damaged(format!("{STATE}: the record of a job is in the row of another")));
+        }
         if let Some(last) = found.last() {
-            // It only grows, also in a damaged file.
-            from = from.max(last.id.0.cast_signed()).saturating_add(1);
+            from = last.id.0.cast_signed() + 1;
             jobs = found.into_iter();
             continue;
         }
@@ -183,6 +185,10 @@ mod tests {
             own.conn.execute(damage, []).unwrap();
             assert_eq!(own.restored().state_hash(), own.machine.state_hash(), "{damage}");
         }
+        let mut own = filled();
+        own.conn.execute("update live set id = 1 << 40 where id = 400", []).unwrap();
+        assert_eq!(state_store::read(&mut own.conn).unwrap().machine.state_hash(), own.machine.state_hash());
+        assert_eq!(own.blocks(), 0, "the next start does not try them again");
         let mut own = filled();
         own.conn.execute_batch("create temp table old as select * from blocks").unwrap();
         own.step(claim(5));

@@ -78,6 +78,7 @@ pub(super) struct StateRead {
     /// `None` if it was never written, or by a build before release 0.1.0.
     pub(super) position: Option<Position>,
     pub(super) machine: Machine,
+    uses_blocks: bool,
 }
 
 /// Reads the machine that the database holds; a new machine if it is new.
@@ -87,7 +88,11 @@ pub(super) struct StateRead {
 pub(super) fn read(conn: &mut Connection) -> Result<StateRead, StorageError> {
     prepare(conn, STATE, "FULL")?;
     make_tables(conn)?;
-    read_prepared(conn)
+    let read = read_prepared(conn)?;
+    if !read.uses_blocks && job_blocks::has_any(conn) {
+        conn.execute("delete from blocks", []).map_err(StorageError::sqlite(STATE))?;
+    }
+    Ok(read)
 }
 
 fn make_tables(conn: &Connection) -> Result<(), StorageError> {
@@ -123,7 +128,7 @@ pub(super) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError
 fn read_machine(conn: &Connection, uses_blocks: bool) -> Result<StateRead, StorageError> {
     let mut machine = Machine::new();
     let Some(Head { owner, applied, position, meta }) = read_head(conn)? else {
-        return Ok(StateRead { owner: None, position: None, machine });
+        return Ok(StateRead { owner: None, position: None, machine, uses_blocks });
     };
     for table in machine.tables().into_iter().filter(|table| table.is_loaded()) {
         read_table(conn, table, |table, key, record| table.load(key, record))?;
@@ -141,7 +146,7 @@ fn read_machine(conn: &Connection, uses_blocks: bool) -> Result<StateRead, Stora
     };
     let mut machine = machine.map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
     supply(conn, &mut machine, |machine| machine.service().keys.absent_in_flight())?;
-    Ok(StateRead { owner: Some(owner), position, machine })
+    Ok(StateRead { owner: Some(owner), position, machine, uses_blocks })
 }
 
 /// Gives a machine the values of keys that it lacks.
