@@ -42,7 +42,6 @@ pub struct JobRecords {
 
 /// Live jobs as the state database has them.
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "one exists at a time, and a box would cost an allocation for each job")]
 pub enum Stored {
     Job(Job),
     /// Stands for the records of its ids.

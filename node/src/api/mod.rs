@@ -67,7 +67,8 @@ pub(crate) async fn serve(
         let admin = AdminServer::new(admin::AdminService::new(Arc::clone(context), state_db.clone(), keys.clone()))
             .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
-        let placement = groups::GroupsService { context: Arc::clone(&first.context), jobs: first.clone() };
+        let placement =
+            groups::GroupsService { context: Arc::clone(&first.context), jobs: first.clone(), stop: stop.clone() };
         etcd::services(keys)
             .add_service(health.clone())
             .add_service(reflection.clone())

@@ -144,6 +144,8 @@ async fn exchange(
         tokio::select! {
             biased;
             frame = answers.message() => match frame {
+                // The node stops. Further calls wait for the next stream, and so learn that they were not sent.
+                Ok(Some(frame)) if frame.answers.is_empty() => break,
                 Ok(Some(frame)) => pending.answered(frame),
                 Ok(None) => return Status::unavailable("the node closed the stream of calls"),
                 Err(status) => return Status::unavailable(format!("the stream of calls broke: {}", status.message())),
@@ -157,6 +159,11 @@ async fn exchange(
             },
         }
     }
+    drop(frames);
+    while let Ok(Some(frame)) = answers.message().await {
+        pending.answered(frame);
+    }
+    Status::unavailable("the node has stopped")
 }
 
 /// Puts the first call and those that wait behind it into a frame.

@@ -1,6 +1,9 @@
 //! Jobs over HTTP, with curl.
 
-use std::process::{Child, Command};
+use std::{
+    io::{BufRead as _, BufReader, Write as _},
+    process::{Child, Command},
+};
 
 use raftdeck_shared::identity::Role;
 use raftdeck_test_support::cluster::Cluster;
@@ -185,4 +188,14 @@ async fn the_worker_of_the_manual_runs_jobs_and_a_schedule() {
     cluster.until("jobs --handler shout --state completed --json", "\"id\"").await;
     assert_eq!(send(&cluster, 2, "GET /v1/schedules/s", &[], "").1["upcoming_ms"].as_array().unwrap().len(), 3);
     assert_eq!([0, 1].map(|_| send(&cluster, 1, "DELETE /v1/schedules/s", &[], "").0), [200, 404]);
+}
+
+#[test]
+fn a_refusal_before_the_body_says_that_the_connection_ends() {
+    let cluster = Cluster::with_http("--nodes 1");
+    let address = cluster.file.nodes[0].http.as_ref().unwrap().to_string();
+    let mut stream = std::net::TcpStream::connect(&address).unwrap();
+    write!(stream, "POST /v1/nothing HTTP/1.1\r\nHost: {address}\r\n{JSON}\r\nContent-Length: 2\r\n\r\n").unwrap();
+    let head = Vec::from_iter(BufReader::new(stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()));
+    assert!(head[0].contains("404") && head.contains(&"connection: close".into()), "{head:?}");
 }

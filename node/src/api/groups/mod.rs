@@ -25,6 +25,8 @@ pub(super) struct GroupsService {
     pub(super) context: std::sync::Arc<NodeContext>,
     /// Takes what other nodes send about jobs.
     pub(super) jobs: JobsService,
+    /// True when the listener takes no more connections.
+    pub(super) stop: tokio::sync::watch::Receiver<bool>,
 }
 
 #[tonic::async_trait]
@@ -34,7 +36,7 @@ impl Groups for GroupsService {
     async fn forward_calls(&self, calls: Request<Streaming<wire::ForwardFrame>>) -> Result<Response<Answers>, Status> {
         // With a group for the stream, no call is passed on again.
         let (node, named) = (Caller::of(&calls), Some(GroupId::FIRST));
-        Ok(Response::new(stream::serve(self.jobs.clone(), named, node, calls.into_inner())))
+        Ok(Response::new(stream::serve(self.jobs.clone(), named, node, calls.into_inner(), Some(self.stop.clone()))))
     }
 
     async fn deliver(&self, request: Request<wire::DeliverRequest>) -> Result<Response<wire::DeliverReply>, Status> {

@@ -89,7 +89,7 @@ macro_rules! serve {
 
             async fn calls(&self, calls: Request<Streaming<wire::CallFrame>>) -> Result<Response<Answers>, Status> {
                 let caller = Caller::of(&calls);
-                Ok(Response::new(stream::serve(self.clone(), self.named(&calls), caller, calls.into_inner())))
+                Ok(Response::new(stream::serve(self.clone(), self.named(&calls), caller, calls.into_inner(), None)))
             }
 
             async fn open_session(

@@ -24,7 +24,7 @@ use raftdeck_shared::{
     wire::{self, answer::Outcome, call},
 };
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     time::{MissedTickBehavior, interval},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -88,19 +88,28 @@ impl Frame for wire::ForwardFrame {
     }
 }
 
-/// Serves a stream until its end. `named` is the group in its header.
+/// Serves a stream until its end. `named` is the group in its header. When `stop` is true, a frame without answers asks the client to end it.
 pub(crate) fn serve(
     service: JobsService,
     named: Option<GroupId>,
     caller: Caller,
     calls: Streaming<impl Frame>,
+    stop: Option<watch::Receiver<bool>>,
 ) -> Answers {
     let (frames, answers) = mpsc::channel(FRAMES_WAITING_MAX);
     tokio::spawn(async move {
+        let ask_to_end = async {
+            if let Some(mut stop) = stop {
+                let _ = stop.wait_for(|stop| *stop).await; // Fails if the node has stopped.
+                let _ = frames.send(Ok(wire::AnswerFrame::default())).await; // Fails if the client has gone.
+            }
+            std::future::pending().await
+        };
         let ended = tokio::select! {
             biased;
             status = caller.changed() => Err(status),
             ended = CallStream::new(service, named, caller.clone()).run(calls, &frames) => ended,
+            never = ask_to_end => never,
         };
         if let Err(status) = ended {
             let _ = frames.send(Err(status)).await; // Fails if the client has gone.

@@ -12,8 +12,11 @@ use tonic::{
     Code, Status,
     body::Body,
     codegen::{
-        Service,
-        http::{Request, Response, header::CONTENT_TYPE},
+        Body as _, Service,
+        http::{
+            HeaderValue, Request, Response, Version,
+            header::{CONNECTION, CONTENT_TYPE},
+        },
     },
     service::Routes,
 };
@@ -49,8 +52,19 @@ impl Service<Request<Body>> for Counted {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let is_grpc =
             request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        let has_http1_body = request.version() < Version::HTTP_2 && !request.body().is_end_stream();
         let reply = self.begin(request);
-        if is_grpc { reply } else { Box::pin(async { reply.await.map(without_grpc) }) }
+        if is_grpc {
+            return reply;
+        }
+        Box::pin(async move {
+            let mut reply = without_grpc(reply.await?);
+            // A refusal may come before the body is read. The connection then ends, and the client must not use it again.
+            if has_http1_body && !reply.status().is_success() {
+                reply.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            Ok(reply)
+        })
     }
 }
 
