@@ -41,8 +41,12 @@ async fn the_terminal_is_restored_however_the_console_ends() {
                     terminal.resize(size);
                     terminal.keys(&["z", "Tab"]);
                 }
-                terminal.resize((100, 30));
-                terminal.until("the console in its first size", |screen| screen.contains("quit"));
+                // A new width shows that the last change was handled: crossterm reads a key that comes with one only after the next key.
+                terminal.resize((104, 30));
+                let is_border = |line: &str| line.chars().count() == 104 && line.ends_with('┐');
+                terminal.until("the console in its last size", |screen| {
+                    screen.contains("quit") && screen.lines().any(is_border)
+                });
                 terminal.assert_responds();
                 terminal.keys(&["q"]);
             }
