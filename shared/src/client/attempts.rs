@@ -167,7 +167,9 @@ impl Requester {
             }
             if !pause.is_zero() {
                 attempts.report_wait();
-                tokio::time::sleep(pause.min(deadline.left())).await;
+                // For the same reason, no attempt begins in the last moments.
+                let left = deadline.left();
+                tokio::time::sleep(if left < pause + PAUSE / 2 { left } else { pause }).await;
             }
         }
     }
