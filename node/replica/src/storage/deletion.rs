@@ -18,7 +18,7 @@ use tokio_rusqlite::{
     rusqlite::{self, Connection, OptionalExtension as _},
 };
 
-use super::retention;
+use super::{retention, sqlite::delete_rows};
 
 /// A step looks at so many jobs more than have just finished, so deletion keeps up with any rate.
 const STEP_JOBS: usize = 2_000;
@@ -218,10 +218,8 @@ impl Sweep<'_> {
 
 /// Deletes jobs, given by their place, id and digest.
 fn delete(tx: &Connection, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()> {
-    for (seq, job, _) in gone {
-        tx.prepare_cached("delete from finished where id = ?")?.execute([job])?;
-        tx.prepare_cached("delete from finish_order where seq = ?")?.execute([seq])?;
-    }
+    delete_rows(tx, "finished", gone.iter().map(|(_, job, _)| *job).collect())?;
+    delete_rows(tx, "finish_order", gone.iter().map(|(seq, _, _)| *seq).collect())?;
     let digest = gone.iter().fold(0, |sum: u64, (_, _, digest)| sum.wrapping_add(*digest));
     count_deleted(tx, gone.len() as u64, digest)
 }

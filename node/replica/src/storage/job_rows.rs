@@ -23,6 +23,10 @@ const PLAIN: u8 = 0;
 /// Smaller records save too little for the time that it takes.
 const COMPRESSED_FROM_BYTES: usize = 1024;
 
+/// A live job with at least this payload has a row for it: neither a start nor a change of the job reads it then. Smaller payloads are not
+/// looked for there, so a larger limit would need a migration.
+pub(super) const APART_FROM_BYTES: usize = 512;
+
 /// The record of a job with its payload.
 pub(super) fn whole_record(tx: &Connection, job: &Job) -> Result<Vec<u8>, StorageError> {
     let record = whole(tx, job)?.encode();
@@ -49,7 +53,11 @@ fn whole<'a>(tx: &Connection, job: &'a Job) -> Result<Cow<'a, Job>, StorageError
         return Ok(Cow::Borrowed(job));
     }
     let id = || vec![Value::Integer(job.id.0.cast_signed())];
-    let whole = match read_with(tx, "select bytes from payloads where id = ?", id(), read_payload)?.pop() {
+    let apart = match job.payload_bytes() {
+        ..APART_FROM_BYTES => None,
+        _ => read_with(tx, "select bytes from payloads where id = ?", id(), read_payload)?.pop(),
+    };
+    let whole = match apart {
         Some(payload) => job.with_payload(payload),
         None => {
             let stored = read_with(tx, "select record, crc from live where id = ?", id(), read_job)?.pop();

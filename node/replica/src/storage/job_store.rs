@@ -12,8 +12,8 @@ use super::{
     STATE, deletion,
     error::StorageError,
     job_blocks,
-    job_rows::{self, read_job, read_whole},
-    sqlite::{Inserts, read_with},
+    job_rows::{self, APART_FROM_BYTES, read_job, read_whole},
+    sqlite::{Inserts, delete_rows, read_with},
 };
 
 /// Most finished jobs are completed: only the others have an index by state.
@@ -21,9 +21,6 @@ const COMPLETED: u8 = JobState::Completed.number();
 
 /// Most finished jobs that are looked at in one go, because a write may wait meanwhile.
 const LOOKED_AT_MAX: usize = 2_000;
-
-/// A live job with at least this payload has a row for it: neither a start nor a change of the job reads it then.
-const APART_FROM_BYTES: usize = 512;
 
 /// Which jobs a list contains. An empty field matches every job.
 #[derive(Clone, Debug, Default)]
@@ -174,8 +171,7 @@ fn write_jobs(tx: &Connection, records: &JobRecords) -> Result<(), StorageError>
         prepare("select (select max(id) from live), (select max(id) from payloads)")?
             .query_row([], |row| row.try_into())
             .map_err(&error)?;
-    let (mut live_gone, mut payload_gone) =
-        (prepare("delete from live where id = ?")?, prepare("delete from payloads where id = ?")?);
+    let (mut live_gone, mut payload_gone) = (Vec::new(), prepare("delete from payloads where id = ?")?);
     let [mut live, mut finished, mut order] = ["live", "finished", "finish_order"].map(|table| Inserts::new(tx, table));
     for (job, digest) in records.jobs.iter().zip(&records.digests) {
         let id = job.id.0.cast_signed();
@@ -192,7 +188,7 @@ fn write_jobs(tx: &Connection, records: &JobRecords) -> Result<(), StorageError>
         let (crc, record) = (crc32fast::hash(&record).into(), Value::Blob(record));
         if job.state.is_final() {
             if Some(id) <= last_live {
-                live_gone.execute([id]).map_err(&error)?;
+                live_gone.push(id);
             }
             let [queue, handler] = [&job.queue, &job.handler].map(|name| Value::Text(name.to_string()));
             finished.add([id.into(), job.state.number().into(), queue, handler, record, crc]).map_err(&error)?;
@@ -203,6 +199,7 @@ fn write_jobs(tx: &Connection, records: &JobRecords) -> Result<(), StorageError>
             live.add([id.into(), record, crc]).map_err(&error)?;
         }
     }
+    delete_rows(tx, "live", live_gone).map_err(&error)?;
     [live, finished, order].into_iter().try_for_each(Inserts::finish).map_err(&error)
 }
 

@@ -128,6 +128,17 @@ pub(super) fn blob<'a>(row: &'a Row<'_>, column: usize) -> Result<&'a [u8], Stor
     value.as_blob().map_err(|error| StorageError::Damaged(format!("{STATE}: {error}")))
 }
 
+/// Deletes the rows with these row ids, each run of consecutive ones with one statement.
+pub(super) fn delete_rows(tx: &Connection, table: &str, mut ids: Vec<i64>) -> rusqlite::Result<()> {
+    if ids.is_empty() {
+        return Ok(());
+    }
+    ids.sort_unstable();
+    let mut delete = tx.prepare_cached(&format!("delete from {table} where rowid between ? and ?"))?;
+    ids.chunk_by(|one, next| next.abs_diff(*one) <= 1)
+        .try_for_each(|run| delete.execute([run[0], run[run.len() - 1]]).map(drop))
+}
+
 /// Inserts or replaces rows of a table, many with one statement.
 pub(super) struct Inserts<'a> {
     tx: &'a Connection,
@@ -171,5 +182,20 @@ impl<'a> Inserts<'a> {
         self.values.clear();
         (self.rows, self.bytes) = (0, 0);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_between_the_deleted_ones_stay() {
+        let conn = Connection::open_in_memory().unwrap();
+        conn.execute_batch("create table t (id integer primary key)").unwrap();
+        (1..=9).for_each(|id| drop(conn.execute("insert into t values (?)", [id])));
+        delete_rows(&conn, "t", vec![8, 3, 1, 2, 2, 5, 7, 11]).unwrap();
+        let left: String = conn.query_row("select group_concat(id) from t", [], |row| row.get(0)).unwrap();
+        assert_eq!(left, "4,6,9");
     }
 }
