@@ -221,6 +221,8 @@ class ClientTest(unittest.TestCase):
         for given in ({"token_file": token}, {"token": token.read_text("utf-8")}):
             with Client(address, ca=ca, **given) as client:
                 self.assertEqual(client.get(client.submit("echo", "hi").id).payload, b"hi")
+                with mock.patch.object(client, "_exchange", side_effect=AssertionError("not on the stream")):
+                    client.submit("echo", "hi")
         for files, error in [
             ({"ca": f"{ca}.absent"}, "cannot read the ca file: No such file.*ca.crt.absent"),
             ({"ca": ca, "token_file": secure.folder}, "cannot read the token file: Is a directory"),

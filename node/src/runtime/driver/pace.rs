@@ -95,3 +95,42 @@ impl Driver {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_jobs::{NewJob, Op, Submit};
+    use raftdeck_replica::group::{Outcome, Reply};
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::handle::{Proposal, Waiter};
+
+    const UNCOMMITTED_BYTES_MAX: usize = 5_000;
+
+    fn submit() -> Op {
+        Op::Submit(Submit { jobs: vec![NewJob { payload: vec![0; 1_000].into(), ..NewJob::default() }] })
+    }
+
+    /// Returns the end of the caller if the request is held.
+    fn held(throttle: &mut Throttle, op: Op) -> Option<oneshot::Receiver<Outcome<Reply>>> {
+        let (answer, answered) = oneshot::channel();
+        let request = Request::Do(Proposal::of(op.into()), Waiter::One(answer));
+        throttle.pass(request, UNCOMMITTED_BYTES_MAX).is_none().then_some(answered)
+    }
+
+    #[test]
+    fn only_requests_that_add_data_are_held_and_only_up_to_half_of_the_room_in_the_log() {
+        let mut throttle = Throttle::default();
+        assert!(held(&mut throttle, submit()).is_none());
+        for _ in 0..2 {
+            throttle.holds = Some(Held::Requests);
+            assert!(held(&mut throttle, Op::Tick).is_none());
+            let mut callers = Vec::from_iter((0..10).filter_map(|_| held(&mut throttle, submit())));
+            assert_eq!(callers.len(), 3);
+            assert!(throttle.release().is_empty());
+            callers.pop();
+            throttle.holds = None;
+            assert_eq!(throttle.release().len(), 2, "the caller of the third has gone");
+        }
+    }
+}
