@@ -1,13 +1,13 @@
 //! The stream of calls to one node, shared by all callers of a client.
 //!
 //! The first call opens the stream, also after it broke. Calls that arrive while a frame is being sent go into the next
-//! frame, so frames grow with the load and no call waits for others. A caller that stops waiting does not cancel its call:
-//! the answer is ignored when it comes.
+//! frame, so frames grow with the load and no call waits for others. A caller that stops waiting cancels only a forwarded claim;
+//! the answer to any other call is ignored when it comes.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use prost::Message as _;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Status, Streaming};
 
@@ -49,13 +49,31 @@ pub(super) enum Whose {
 #[derive(Clone, Debug)]
 pub(super) struct CallStream {
     asked: mpsc::Sender<Asked>,
+    /// Notified when the caller of a forwarded claim has gone.
+    gone: Arc<Notify>,
+}
+
+/// Waits for an outcome. If it is dropped before that, it notifies `gone`.
+struct Awaited<'a> {
+    answered: oneshot::Receiver<Result<Outcome, Status>>,
+    gone: Option<&'a Notify>,
+}
+
+impl Drop for Awaited<'_> {
+    fn drop(&mut self) {
+        if let Some(gone) = self.gone.filter(|_| !self.answered.is_terminated()) {
+            self.answered.close();
+            gone.notify_one();
+        }
+    }
 }
 
 impl CallStream {
     pub(super) fn new(channel: Channel, whose: Whose) -> CallStream {
         let (asked, waiting) = mpsc::channel(CALLS_MAX);
-        tokio::spawn(run(channel, whose, waiting));
-        CallStream { asked }
+        let gone = Arc::default();
+        tokio::spawn(run(channel, whose, waiting, Arc::clone(&gone)));
+        CallStream { asked, gone }
     }
 
     /// Sends a call and waits for its outcome.
@@ -74,9 +92,11 @@ impl CallStream {
         origin: Option<Origin>,
     ) -> Result<Outcome, Status> {
         let (answer, answered) = oneshot::channel();
+        let is_forwarded_claim = origin.is_some() && matches!(request, call::Request::Claim(_));
+        let mut awaited = Awaited { answered, gone: is_forwarded_claim.then_some(&self.gone) };
         let ended = || Status::unavailable("the stream of calls ended");
         self.asked.send(Asked { group, request, origin, answer }).await.map_err(|_| ended())?;
-        answered.await.map_err(|_| ended())?
+        (&mut awaited.answered).await.map_err(|_| ended())?
     }
 }
 
@@ -102,6 +122,12 @@ impl Pending {
         }
     }
 
+    /// Forgets the calls whose callers have gone, and returns the frame that says so.
+    fn cancel(&mut self) -> wire::ForwardFrame {
+        let gone = self.callers.extract_if(|_, caller| caller.is_closed());
+        wire::ForwardFrame { cancelled: gone.map(|(number, _)| number).collect(), ..Default::default() }
+    }
+
     /// Fails all pending calls because the stream broke.
     fn broken(&mut self, status: &Status) {
         for (_, caller) in self.callers.drain() {
@@ -111,7 +137,7 @@ impl Pending {
 }
 
 /// Keeps a stream open while there are calls, until the client is dropped.
-async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>) {
+async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>, gone: Arc<Notify>) {
     while let Some(first) = waiting.recv().await {
         let mut pending = Pending::default();
         let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
@@ -125,7 +151,7 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>)
             }
         };
         let status = match opened {
-            Ok(answers) => exchange(&mut pending, &mut waiting, frames, answers.into_inner()).await,
+            Ok(answers) => exchange(&mut pending, &mut waiting, &gone, frames, answers.into_inner()).await,
             Err(status) => status,
         };
         pending.broken(&status);
@@ -136,9 +162,11 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>)
 async fn exchange(
     pending: &mut Pending,
     waiting: &mut mpsc::Receiver<Asked>,
+    gone: &Notify,
     frames: mpsc::Sender<wire::ForwardFrame>,
     mut answers: Streaming<wire::AnswerFrame>,
 ) -> Status {
+    let mut must_cancel = false;
     loop {
         let has_room = pending.callers.len() < CALLS_MAX;
         tokio::select! {
@@ -150,6 +178,11 @@ async fn exchange(
                 Ok(None) => return Status::unavailable("the node closed the stream of calls"),
                 Err(status) => return Status::unavailable(format!("the stream of calls broke: {}", status.message())),
             },
+            () = gone.notified() => must_cancel = true,
+            Ok(permit) = frames.reserve(), if must_cancel => {
+                must_cancel = false;
+                permit.send(pending.cancel());
+            }
             // A frame is gathered only when the connection can take it: until then, further calls join it. No arm may wait, because a
             // node reads no calls while its answers are not read.
             next = async { Some((frames.reserve().await.ok()?, waiting.recv().await?)) }, if has_room => match next {

@@ -67,8 +67,8 @@ impl Client {
         Rep::decode(reply.message).map_err(|error| ClientError::Unknown(format!("the reply cannot be read: {error}")))
     }
 
-    /// As [`Client::forward`], on a stream that all callers share: the leader does not learn when one goes. It looks for another leader
-    /// after a failure for which `is_not_done` is true; any other is an outcome.
+    /// As [`Client::forward`], on a stream that all callers share. It looks for another leader after a failure for which
+    /// `is_not_done` is true; any other is an outcome.
     ///
     /// # Errors
     /// See [`ClientError`].

@@ -4238,6 +4238,9 @@ pub struct ForwardFrame {
     /// one for each call
     #[prost(message, repeated, tag = "2")]
     pub origins: ::prost::alloc::vec::Vec<Origin>,
+    /// earlier calls whose callers have gone; of these, a claim that waits gets no job
+    #[prost(uint64, repeated, tag = "3")]
+    pub cancelled: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

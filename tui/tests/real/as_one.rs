@@ -126,6 +126,43 @@ async fn a_worker_for_one_group_works_through_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn forwarded_claims_that_wait_hold_up_no_other_call_and_end_with_their_callers() {
+    let cluster = start(3, 1);
+    ready(&cluster).await;
+    let statuses = cluster.statuses().await;
+    let other = statuses.iter().find(|status| status.groups[1].voters != [status.node]).unwrap();
+    let mut plain = cluster.jobs(&other.name);
+    let claim = |wait_ms| wire::ClaimRequest { queues: vec![queue(2)], ..claim(wait_ms, None) };
+    let submit = wire::SubmitRequest { job: Some(job("own", 2)), session: None };
+
+    // More than one stream has room for. The submit behind them shows that they have arrived, and one of them takes its job.
+    let mut streams = Vec::new();
+    for _ in 0..2 {
+        let requests =
+            (0..520).map(|_| call::Request::Claim(claim(50_000))).chain([call::Request::Submit(submit.clone())]);
+        let calls =
+            (1..).zip(requests).map(|(number, request)| wire::Call { number, group: 0, request: Some(request) });
+        let frame = wire::CallFrame { calls: calls.collect() };
+        let mut answers = plain.calls(tokio_stream::iter([frame])).await.unwrap().into_inner();
+        let is_submit = |answer: &wire::Answer| matches!(answer.outcome, Some(Outcome::Submit(_)));
+        let submitted = async { while !answers.message().await.unwrap().unwrap().answers.iter().any(is_submit) {} };
+        tokio::time::timeout(WITHIN, submitted).await.expect("the submit waits behind the claims");
+        streams.push(answers);
+    }
+
+    drop(streams);
+    let mut taken = 0;
+    wait_for("a job that no claim takes whose caller has gone", WITHIN, async || {
+        plain.submit(submit.clone()).await?;
+        let jobs = plain.claim(claim(0)).await?.into_inner().jobs;
+        taken += usize::from(jobs.is_empty());
+        wanted(jobs, |jobs| !jobs.is_empty())
+    })
+    .await;
+    assert!(taken < 100, "{taken} jobs went to callers that had gone");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_forwarded_call_keeps_its_user_role_and_queues() {
     let cluster = Cluster::with_options("--tls --nodes 3 --groups 4 --replicas 1");
     let (own, other) = ([queue(2), queue(3), queue(4)], "other");

@@ -8,7 +8,8 @@ use std::{
 
 use raftdeck_jobs::Name;
 use raftdeck_raft::GroupId;
-use raftdeck_shared::client::Client;
+use raftdeck_shared::{calls::CALLS_MAX, client::Client};
+use tokio::sync::Semaphore;
 
 /// What the job services of all groups of a node share.
 #[derive(Debug)]
@@ -16,6 +17,8 @@ pub(super) struct Peers {
     pub(super) client: Client,
     /// For requests that wait for jobs. They have connections of their own, so that they cannot take all streams.
     pub(super) waiting: Client,
+    /// Places for claims that wait on the streams of `client`, where they must leave room for other calls.
+    pub(super) waiting_on_stream: Semaphore,
     /// The groups that did not answer their last request: since when, and when they were last probed.
     silent: Mutex<BTreeMap<GroupId, (Instant, Instant)>>,
     /// The schedules that this node is adding, see `schedule_names`.
@@ -25,7 +28,8 @@ pub(super) struct Peers {
 impl Peers {
     pub(super) fn new(client: &Client, groups: usize) -> Peers {
         let (client, waiting) = (client.for_node(groups), client.for_node(groups));
-        Peers { client, waiting, silent: Mutex::default(), naming: Mutex::default() }
+        let waiting_on_stream = Semaphore::new(CALLS_MAX / 4);
+        Peers { client, waiting, waiting_on_stream, silent: Mutex::default(), naming: Mutex::default() }
     }
 
     fn silent(&self) -> MutexGuard<'_, BTreeMap<GroupId, (Instant, Instant)>> {

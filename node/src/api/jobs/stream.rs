@@ -13,7 +13,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use futures_util::{
+    FutureExt as _, StreamExt as _,
+    future::{AbortHandle, BoxFuture, abortable},
+    stream::FuturesUnordered,
+};
 use prost::Message as _;
 use raftdeck_jobs::SessionId;
 use raftdeck_raft::GroupId;
@@ -71,29 +75,35 @@ struct Pending {
     caller: Arc<Caller>,
 }
 
-/// The calls of a frame. Only a node names the `origins` of its calls.
+/// A frame of a client, or of a node. Only a node names the origins of its calls, and cancels them.
 pub(crate) trait Frame: Send + 'static {
-    fn into_parts(self) -> (Vec<wire::Call>, Option<Vec<wire::Origin>>);
+    const IS_FORWARDED: bool;
+
+    fn into_parts(self) -> wire::ForwardFrame;
 }
 
 impl Frame for wire::CallFrame {
-    fn into_parts(self) -> (Vec<wire::Call>, Option<Vec<wire::Origin>>) {
-        (self.calls, None)
+    const IS_FORWARDED: bool = false;
+
+    fn into_parts(self) -> wire::ForwardFrame {
+        wire::ForwardFrame { calls: self.calls, ..Default::default() }
     }
 }
 
 impl Frame for wire::ForwardFrame {
-    fn into_parts(self) -> (Vec<wire::Call>, Option<Vec<wire::Origin>>) {
-        (self.calls, Some(self.origins))
+    const IS_FORWARDED: bool = true;
+
+    fn into_parts(self) -> wire::ForwardFrame {
+        self
     }
 }
 
 /// Serves a stream until its end. `named` is the group in its header. When `stop` is true, a frame without answers asks the client to end it.
-pub(crate) fn serve(
+pub(crate) fn serve<F: Frame>(
     service: JobsService,
     named: Option<GroupId>,
     caller: Caller,
-    calls: Streaming<impl Frame>,
+    calls: Streaming<F>,
     stop: Option<watch::Receiver<bool>>,
 ) -> Answers {
     let (frames, answers) = mpsc::channel(FRAMES_WAITING_MAX);
@@ -108,7 +118,7 @@ pub(crate) fn serve(
         let ended = tokio::select! {
             biased;
             status = caller.changed() => Err(status),
-            ended = CallStream::new(service, named, caller.clone()).run(calls, &frames) => ended,
+            ended = CallStream::new(service, named, caller.clone(), F::IS_FORWARDED).run(calls, &frames) => ended,
             never = ask_to_end => never,
         };
         if let Err(status) = ended {
@@ -142,21 +152,25 @@ struct CallStream {
     service: JobsService,
     named: Option<GroupId>,
     caller: Arc<Caller>,
+    is_forwarded: bool,
     pending: BTreeMap<u64, Pending>,
     /// Both ends of the queue over which the replica answers.
     replies: mpsc::Sender<(u64, group::Outcome)>,
     outcomes: mpsc::Receiver<(u64, group::Outcome)>,
     /// Calls and answers that need a look into the state database, or other groups.
     lookups: FuturesUnordered<BoxFuture<'static, (u64, Result<Outcome, Status>)>>,
+    /// Those of the lookups that are forwarded claims which wait.
+    cancellable: BTreeMap<u64, AbortHandle>,
     /// Answers to send.
     ready: Vec<wire::Answer>,
 }
 
 impl CallStream {
-    fn new(service: JobsService, named: Option<GroupId>, caller: Caller) -> CallStream {
+    fn new(service: JobsService, named: Option<GroupId>, caller: Caller, is_forwarded: bool) -> CallStream {
         let (replies, outcomes) = mpsc::channel(OUTCOMES_MAX);
         let (pending, lookups, ready) = (BTreeMap::new(), FuturesUnordered::new(), Vec::new());
-        CallStream { service, named, caller: Arc::new(caller), pending, replies, outcomes, lookups, ready }
+        let (caller, cancellable) = (Arc::new(caller), BTreeMap::new());
+        CallStream { service, named, caller, is_forwarded, pending, replies, outcomes, lookups, cancellable, ready }
     }
 
     fn pending_count(&self) -> usize {
@@ -178,7 +192,8 @@ impl CallStream {
                 Some((number, outcome)) = self.lookups.next() => self.answer(number, outcome),
                 frame = calls.message(), if is_open && self.pending_count() < CALLS_MAX => match frame? {
                     Some(frame) => {
-                        let (calls, origins) = frame.into_parts();
+                        let wire::ForwardFrame { calls, origins, cancelled } = frame.into_parts();
+                        cancelled.iter().filter_map(|number| self.cancellable.get(number)).for_each(AbortHandle::abort);
                         wait_for_turn(calls.len()).await;
                         self.take(calls, origins)?;
                     }
@@ -206,8 +221,10 @@ impl CallStream {
     }
 
     /// The caller of each call of a frame.
-    fn callers(&self, calls: usize, origins: Option<Vec<wire::Origin>>) -> Result<Vec<Arc<Caller>>, Status> {
-        let Some(origins) = origins else { return Ok(vec![Arc::clone(&self.caller); calls]) };
+    fn callers(&self, calls: usize, origins: Vec<wire::Origin>) -> Result<Vec<Arc<Caller>>, Status> {
+        if !self.is_forwarded {
+            return Ok(vec![Arc::clone(&self.caller); calls]);
+        }
         if origins.len() != calls {
             return Err(Status::invalid_argument(format!("{calls} calls with {} origins", origins.len())));
         }
@@ -220,7 +237,7 @@ impl CallStream {
     }
 
     /// Hands the calls of a frame to the replicas of their groups.
-    fn take(&mut self, calls: Vec<wire::Call>, origins: Option<Vec<wire::Origin>>) -> Result<(), Status> {
+    fn take(&mut self, calls: Vec<wire::Call>, origins: Vec<wire::Origin>) -> Result<(), Status> {
         if calls.len() > CALLS_MAX {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
             return Err(Status::invalid_argument(message));
@@ -273,15 +290,19 @@ impl CallStream {
             };
             match self.prepare(service, number, request, &caller) {
                 Err(status) => self.answer(number, Err(status)),
+                // The replica sees that the caller has gone when this future is dropped.
+                Ok((prepared, convert)) if self.is_forwarded && prepared.proposal.wait > Some(Duration::ZERO) => {
+                    let (outcome, cancel) = abortable(execute(Arc::clone(service), prepared, convert, caller));
+                    self.cancellable.insert(number, cancel);
+                    let cancelled = |_| Err(Status::cancelled("the caller has gone"));
+                    self.lookups.push(Box::pin(async move { (number, outcome.await.unwrap_or_else(cancelled)) }));
+                }
                 // The leader reads something first.
                 Ok((prepared, convert))
                     if service.reads_first(&prepared.proposal.op) || (is_limited && prepared.details.job.is_some()) =>
                 {
-                    let (service, details) = (Arc::clone(service), prepared.details);
-                    self.lookups.push(Box::pin(async move {
-                        let applied = service.execute(prepared, &caller).await;
-                        (number, applied.and_then(|applied| convert(details, applied)))
-                    }));
+                    let outcome = execute(Arc::clone(service), prepared, convert, caller);
+                    self.lookups.push(Box::pin(async move { (number, outcome.await) }));
                 }
                 Ok((Prepared { details, proposal, call }, convert)) => {
                     let (service, deadline) = (Arc::clone(service), now + call.within);
@@ -345,6 +366,7 @@ impl CallStream {
     }
 
     fn answer(&mut self, number: u64, outcome: Result<Outcome, Status>) {
+        self.cancellable.remove(&number);
         let outcome = outcome.unwrap_or_else(|status| Outcome::Failure(failure(&status)));
         self.ready.push(wire::Answer { number, outcome: Some(outcome) });
     }
@@ -359,6 +381,15 @@ impl CallStream {
             self.answer(number, outcome);
         }
     }
+}
+
+async fn execute(
+    service: Arc<JobsService>,
+    prepared: Prepared,
+    convert: Convert,
+    caller: Arc<Caller>,
+) -> Result<Outcome, Status> {
+    convert(prepared.details, service.execute(prepared, &caller).await?)
 }
 
 macro_rules! prepare {

@@ -59,8 +59,10 @@ impl JobsService {
         }
         let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
         let grace = self.limit(CHANGE_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
-        let (client, within) = (self.client_of(group, Some(caller), wait_ms > 0), self.limit(LEADER_MAX));
-        let outcome = if wait_ms == 0 {
+        let place = (wait_ms > 0).then(|| self.peers.waiting_on_stream.try_acquire());
+        let is_on_stream = !matches!(place, Some(Err(_)));
+        let (client, within) = (self.client_of(group, Some(caller), !is_on_stream), self.limit(LEADER_MAX));
+        let outcome = if is_on_stream {
             client.forward_call(&request, (within, grace), is_not_done).await
         } else {
             let call = wire::Call { number: 0, group: group.0, request: Some(request.clone()) };
