@@ -25,6 +25,9 @@ const FRAME_CALLS_MAX: usize = 256;
 /// Bytes after which a frame is full. With one more call of the largest size, it still fits a message.
 const FRAME_FULL_BYTES: usize = 1 << 20;
 
+/// Most calls without an answer. With one more, the node would read no frame, and so no cancellation.
+const PENDING_MAX: usize = CALLS_MAX - 1;
+
 /// Most frames that wait for the connection.
 const FRAMES_WAITING_MAX: usize = 2;
 
@@ -122,10 +125,14 @@ impl Pending {
         }
     }
 
-    /// Forgets the calls whose callers have gone, and returns the frame that says so.
-    fn cancel(&mut self) -> wire::ForwardFrame {
-        let gone = self.callers.extract_if(|_, caller| caller.is_closed());
-        wire::ForwardFrame { cancelled: gone.map(|(number, _)| number).collect(), ..Default::default() }
+    fn has_room(&self) -> bool {
+        self.callers.len() < PENDING_MAX
+    }
+
+    /// The frame that cancels the calls whose callers have gone. They keep their places until the node answers.
+    fn cancel(&self) -> wire::ForwardFrame {
+        let gone = self.callers.iter().filter(|(_, caller)| caller.is_closed());
+        wire::ForwardFrame { cancelled: gone.map(|(number, _)| *number).collect(), ..Default::default() }
     }
 
     /// Fails all pending calls because the stream broke.
@@ -139,6 +146,9 @@ impl Pending {
 /// Keeps a stream open while there are calls, until the client is dropped.
 async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>, gone: Arc<Notify>) {
     while let Some(first) = waiting.recv().await {
+        if first.answer.is_closed() {
+            continue;
+        }
         let mut pending = Pending::default();
         let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
         // Before the stream is opened: a node may accept it only when it has read the first frame.
@@ -166,14 +176,13 @@ async fn exchange(
     frames: mpsc::Sender<wire::ForwardFrame>,
     mut answers: Streaming<wire::AnswerFrame>,
 ) -> Status {
-    let mut must_cancel = false;
-    loop {
-        let has_room = pending.callers.len() < CALLS_MAX;
+    let (mut must_cancel, mut is_stopping) = (false, false);
+    while !(is_stopping && pending.callers.is_empty()) {
+        let takes_calls = pending.has_room() || is_stopping;
         tokio::select! {
             biased;
             frame = answers.message() => match frame {
-                // The node stops. Further calls wait for the next stream, and so learn that they were not sent.
-                Ok(Some(frame)) if frame.answers.is_empty() => break,
+                Ok(Some(frame)) if frame.answers.is_empty() => is_stopping = true,
                 Ok(Some(frame)) => pending.answered(frame),
                 Ok(None) => return Status::unavailable("the node closed the stream of calls"),
                 Err(status) => return Status::unavailable(format!("the stream of calls broke: {}", status.message())),
@@ -185,18 +194,20 @@ async fn exchange(
             }
             // A frame is gathered only when the connection can take it: until then, further calls join it. No arm may wait, because a
             // node reads no calls while its answers are not read.
-            next = async { Some((frames.reserve().await.ok()?, waiting.recv().await?)) }, if has_room => match next {
+            next = async { Some((frames.reserve().await.ok()?, waiting.recv().await?)) }, if takes_calls => match next {
                 Some((_, first)) if first.answer.is_closed() => {}
+                Some((_, first)) if is_stopping => drop(first.answer.send(Err(stopping()))),
                 Some((permit, first)) => permit.send(gather(first, waiting, pending)),
                 None => return Status::unavailable("the stream of calls broke"),
             },
         }
     }
-    drop(frames);
-    while let Ok(Some(frame)) = answers.message().await {
-        pending.answered(frame);
-    }
-    Status::unavailable("the node has stopped")
+    stopping()
+}
+
+/// Says that the call was not sent, and that another node may take it.
+fn stopping() -> Status {
+    Status::failed_precondition("the node is stopping")
 }
 
 /// Puts the first call and those that wait behind it into a frame.
@@ -204,7 +215,7 @@ fn gather(first: Asked, waiting: &mut mpsc::Receiver<Asked>, pending: &mut Pendi
     let bytes_of = |asked: &Asked| asked.request.encoded_len() + asked.origin.as_ref().map_or(0, Origin::encoded_len);
     let (mut bytes, mut frame) = (bytes_of(&first), wire::ForwardFrame::default());
     pending.add(&mut frame, first);
-    while frame.calls.len() < FRAME_CALLS_MAX && bytes < FRAME_FULL_BYTES {
+    while frame.calls.len() < FRAME_CALLS_MAX && bytes < FRAME_FULL_BYTES && pending.has_room() {
         let Ok(next) = waiting.try_recv() else { break };
         if next.answer.is_closed() {
             continue; // Its caller has stopped waiting.

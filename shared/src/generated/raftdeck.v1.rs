@@ -4274,7 +4274,7 @@ pub mod forward_request {
     #[repr(i32)]
     pub enum Method {
         Unspecified = 0,
-        /// a `Call` that waits, and its `Answer`; it ends when its caller goes
+        /// a `Call` that waits and has no place on the stream, and its `Answer`; it ends when its caller goes
         Call = 1,
         /// these six have the messages of their RPCs in `Jobs`
         AwaitJobs = 2,
@@ -4736,7 +4736,8 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("raftdeck.v1.Groups", "Forward"));
             self.inner.unary(req, path, codec).await
         }
-        /// Only between nodes: as `Jobs.Calls`, for the callers of a node. Each call names its group.
+        /// Only between nodes: as `Jobs.Calls`, for the callers of a node. Each call names its group. A frame without answers says that
+        /// the node is stopping: send no further call, and end the stream when all have their answers.
         pub async fn forward_calls(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ForwardFrame>,
@@ -4809,7 +4810,8 @@ pub mod groups_server {
             >
             + std::marker::Send
             + 'static;
-        /// Only between nodes: as `Jobs.Calls`, for the callers of a node. Each call names its group.
+        /// Only between nodes: as `Jobs.Calls`, for the callers of a node. Each call names its group. A frame without answers says that
+        /// the node is stopping: send no further call, and end the stream when all have their answers.
         async fn forward_calls(
             &self,
             request: tonic::Request<tonic::Streaming<super::ForwardFrame>>,

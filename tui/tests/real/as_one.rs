@@ -135,7 +135,7 @@ async fn forwarded_claims_that_wait_hold_up_no_other_call_and_end_with_their_cal
     let claim = |wait_ms| wire::ClaimRequest { queues: vec![queue(2)], ..claim(wait_ms, None) };
     let submit = wire::SubmitRequest { job: Some(job("own", 2)), session: None };
 
-    // More than one stream has room for. The submit behind them shows that they have arrived, and one of them takes its job.
+    // More than one stream has room for. One of them takes the job of the submit behind them.
     let mut streams = Vec::new();
     for _ in 0..2 {
         let requests =
@@ -159,7 +159,35 @@ async fn forwarded_claims_that_wait_hold_up_no_other_call_and_end_with_their_cal
         wanted(jobs, |jobs| !jobs.is_empty())
     })
     .await;
-    assert!(taken < 100, "{taken} jobs went to callers that had gone");
+    assert!(taken < 100, "{taken} jobs went to the 256 claims on the stream, long after their callers had gone");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_planned_stop_of_a_leader_leaves_no_forwarded_call_undecided() {
+    let cluster = std::sync::Arc::new(start(3, 3));
+    ready(&cluster).await;
+    let statuses = cluster.statuses().await;
+    let (leader, others): (Vec<_>, Vec<_>) = statuses.iter().partition(|status| status.groups[1].leader == status.node);
+    let (plain, restart) = (cluster.jobs(&others[0].name), format!("restart {}", leader[0].name));
+    let restarted = tokio::task::spawn_blocking({
+        let cluster = std::sync::Arc::clone(&cluster);
+        move || cluster.run(&restart)
+    });
+    let work = async || {
+        let (mut worker, mut submitter, mut jobs) = (plain.clone(), plain.clone(), 0);
+        while !restarted.is_finished() {
+            let claim = wire::ClaimRequest { queues: vec![queue(2)], ..claim(1_000, None) };
+            let submit = wire::SubmitRequest { job: Some(job("own", 2)), session: None };
+            let (claimed, submitted) = tokio::join!(worker.claim(claim), submitter.submit(submit));
+            for status in [claimed.as_ref().err(), submitted.as_ref().err()].into_iter().flatten() {
+                assert_eq!(status.code(), Code::FailedPrecondition, "{status:?}");
+            }
+            jobs += claimed.map_or(0, |claimed| claimed.into_inner().jobs.len());
+        }
+        jobs
+    };
+    assert!(join_all((0..8).map(|_| work())).await.iter().sum::<usize>() > 0);
+    restarted.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

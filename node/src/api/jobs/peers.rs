@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 #[derive(Debug)]
 pub(super) struct Peers {
     pub(super) client: Client,
-    /// For requests that wait for jobs. They have connections of their own, so that they cannot take all streams.
+    /// For requests that wait for jobs, each with an RPC of its own. They have connections of their own, so that they cannot take all streams.
     pub(super) waiting: Client,
     /// Places for claims that wait on the streams of `client`, where they must leave room for other calls.
     pub(super) waiting_on_stream: Semaphore,

@@ -1,10 +1,10 @@
 //! Calls on a stream: many operations share one connection, one queue and one task.
 //!
-//! The calls of a frame are checked and handed to the replica in one go, and its replies come back over one queue. No
-//! task, timer or channel is made for a single call. Answers that are ready at the same time leave as one frame.
+//! The calls of a frame are checked and handed to the replica in one go, and its replies come back over one queue. Most
+//! calls need no task, timer or channel of their own. Answers that are ready at the same time leave as one frame.
 //!
 //! Laws:
-//! - every call is answered once, unless the stream breaks: by its outcome or, at its deadline, by "unknown";
+//! - every call is answered once, unless the stream breaks: by its outcome, by "cancelled" or, at its deadline, by "unknown";
 //! - at most [`CALLS_MAX`] calls are pending; until there is room, no further frame is read.
 
 use std::{
@@ -157,7 +157,7 @@ struct CallStream {
     /// Both ends of the queue over which the replica answers.
     replies: mpsc::Sender<(u64, group::Outcome)>,
     outcomes: mpsc::Receiver<(u64, group::Outcome)>,
-    /// Calls and answers that need a look into the state database, or other groups.
+    /// Calls and answers that need a look into the state database or other groups, or can be cancelled.
     lookups: FuturesUnordered<BoxFuture<'static, (u64, Result<Outcome, Status>)>>,
     /// Those of the lookups that are forwarded claims which wait.
     cancellable: BTreeMap<u64, AbortHandle>,

@@ -29,9 +29,9 @@ impl JobsService {
         self.peers.client.on_behalf_of(caller.origin())
     }
 
-    /// Returns a client of one group. It first asks the node that this one takes for the leader.
-    pub(crate) fn client_of(&self, group: GroupId, caller: Option<&Caller>, waits: bool) -> Client {
-        let client = if waits { &self.peers.waiting } else { &self.peers.client };
+    /// Returns a client of one group. It first asks the node that this one takes for the leader. `is_apart` selects the connections for RPCs that wait.
+    pub(crate) fn client_of(&self, group: GroupId, caller: Option<&Caller>, is_apart: bool) -> Client {
+        let client = if is_apart { &self.peers.waiting } else { &self.peers.client };
         let client = caller
             .map_or_else(|| client.in_group(group), |caller| client.on_behalf_of(caller.origin()).in_group(group));
         if let Some(served) = self.groups.get(group.position()) {
