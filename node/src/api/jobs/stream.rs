@@ -195,7 +195,7 @@ impl CallStream {
                         let wire::ForwardFrame { calls, origins, cancelled } = frame.into_parts();
                         cancelled.iter().filter_map(|number| self.cancellable.get(number)).for_each(AbortHandle::abort);
                         wait_for_turn(calls.len()).await;
-                        self.take(calls, origins)?;
+                        self.take(calls, &origins)?;
                     }
                     None => is_open = false,
                 },
@@ -221,7 +221,7 @@ impl CallStream {
     }
 
     /// The caller of each call of a frame.
-    fn callers(&self, calls: usize, origins: Vec<wire::Origin>) -> Result<Vec<Arc<Caller>>, Status> {
+    fn callers(&self, calls: usize, origins: &[wire::Origin]) -> Result<Vec<Arc<Caller>>, Status> {
         if !self.is_forwarded {
             return Ok(vec![Arc::clone(&self.caller); calls]);
         }
@@ -237,7 +237,7 @@ impl CallStream {
     }
 
     /// Hands the calls of a frame to the replicas of their groups.
-    fn take(&mut self, calls: Vec<wire::Call>, origins: Vec<wire::Origin>) -> Result<(), Status> {
+    fn take(&mut self, calls: Vec<wire::Call>, origins: &[wire::Origin]) -> Result<(), Status> {
         if calls.len() > CALLS_MAX {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
             return Err(Status::invalid_argument(message));
