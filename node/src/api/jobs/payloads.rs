@@ -10,10 +10,8 @@ use tonic::Status;
 
 use super::service::JobsService;
 
-/// The jobs of one lane that are read ahead, by the size of a claim. They must last while the state database is written.
-fn ahead_jobs(claimed: usize) -> usize {
-    (8 * claimed).clamp(1024, 8192)
-}
+/// Most jobs of one lane that are read ahead.
+const AHEAD_JOBS: usize = 1024;
 
 /// Records that were read before their claims. One may be outdated, which the digest of its payload shows.
 #[derive(Debug, Default)]
@@ -62,7 +60,7 @@ impl JobsService {
             (missed, reads_ahead)
         };
         if let Some(last) = jobs.last().filter(|_| reads_ahead) {
-            tokio::spawn(self.clone().read_ahead(last.clone(), ahead_jobs(jobs.len())));
+            tokio::spawn(self.clone().read_ahead(last.clone()));
         }
         if !missed.is_empty() {
             // The claim is done. Its client asks again, and another leader may be able to read the payloads.
@@ -76,7 +74,7 @@ impl JobsService {
     }
 
     /// Reads the jobs that follow one in its lane. They may take half of the room, so that two lanes fit.
-    async fn read_ahead(self, like: ClaimedJob, most: usize) {
+    async fn read_ahead(self, like: ClaimedJob) {
         let room = self.state_db.store.cache_bytes / 2;
         let next = self.read_jobs(move |jobs, _| {
             let mut bytes = 0;
@@ -84,7 +82,7 @@ impl JobsService {
                 bytes += size(*payload_bytes);
                 bytes <= room / 2
             };
-            Vec::from_iter(jobs.next_absent(&like, most).take_while(fits).map(|(id, _)| id))
+            Vec::from_iter(jobs.next_absent(&like, AHEAD_JOBS).take_while(fits).map(|(id, _)| id))
         });
         let mut ids = next.await.unwrap_or_default();
         let until_next = ids.len().max(2) / 2;
