@@ -172,6 +172,7 @@ fn command(words: &[&str]) -> Result<Statement, String> {
         ["free", names @ ..] => act(NodeAction::Free, names)?,
         ["fail", names @ ..] => act(NodeAction::Fail, names)?,
         ["tear", names @ ..] => act(NodeAction::Tear, names)?,
+        ["corrupt", names @ ..] => act(NodeAction::Corrupt, names)?,
         ["wipe", names @ ..] => act(NodeAction::Wipe, names)?,
         ["lose", names @ ..] => act(NodeAction::Lose, names)?,
         ["join", names @ ..] => act(NodeAction::Join, names)?,

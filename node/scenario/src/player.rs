@@ -199,7 +199,9 @@ impl Statement {
             Statement::Age(..) => Some(ActionKind::Kill),
             Statement::Heal | Statement::Unclog(..) => Some(ActionKind::Repair),
             Statement::Do(act, _) => Some(match act {
-                NodeAction::Crash | NodeAction::Tear | NodeAction::Wipe | NodeAction::Lose => ActionKind::Kill,
+                NodeAction::Crash | NodeAction::Tear | NodeAction::Corrupt | NodeAction::Wipe | NodeAction::Lose => {
+                    ActionKind::Kill
+                }
                 NodeAction::Reset | NodeAction::Pause | NodeAction::Hold | NodeAction::Fill | NodeAction::Fail => {
                     ActionKind::Fault
                 }

@@ -157,6 +157,8 @@ pub enum NodeAction {
     Fail,
     /// It crashes, and its log loses what was not checkpointed into its database.
     Tear,
+    /// It crashes, and a page of its state database becomes corrupt that a start does not read: that of the finished jobs.
+    Corrupt,
     /// It crashes, and its data directory is emptied. The storage id beside the directory stays.
     Wipe,
     /// It crashes and gets a new disk.

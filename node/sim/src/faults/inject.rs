@@ -4,14 +4,17 @@
 use std::ops::Range;
 
 use raftdeck_raft::NodeId;
-use raftdeck_replica::group::Change;
+use raftdeck_replica::{group::Change, storage::STATE};
 use raftdeck_scenario::messages::{Forgery, Traffic};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::plan::{Kind, Plan};
 use crate::{
     cluster::{Cluster, Steer},
-    disk::vfs::{Drive, Operation},
+    disk::{
+        corruption,
+        vfs::{Drive, Operation},
+    },
     violation::Violation,
 };
 
@@ -138,13 +141,14 @@ fn drive(cluster: &Cluster, node: NodeId, work: impl FnOnce(&Drive)) {
     }
 }
 
-/// Damages a disk while its node is down. The node finds the damage when it starts.
+/// Damages a disk while its node is down. The node finds the damage when it starts, or when it reads that part.
 fn damage(cluster: &mut Cluster, kind: Kind, node: NodeId, rng: &mut StdRng) {
     let Some(drive) = cluster.damage(node, matches!(kind, Kind::CorruptDisk | Kind::CutFile)) else { return };
     let files: Vec<(String, usize)> =
         drive.save().into_iter().map(|(name, bytes)| (name, bytes.len())).filter(|(_, len)| *len > 0).collect();
     let Some((name, len)) = files.into_iter().choose(rng) else { return };
     match kind {
+        Kind::CorruptDisk if name == STATE => corruption::flip_used_bit(drive, rng),
         Kind::CorruptDisk => {
             drive.flip(&name, rng.random_range(0..len), rng.random_range(0..8));
         }

@@ -15,7 +15,10 @@ use raftdeck_shared::cluster::Timing;
 use super::programs::{Executor, SimulatedHost};
 use crate::{
     cluster::{Cluster, Options, Steer, event::ClusterEvent, transcript},
-    disk::vfs::{Drive, Operation},
+    disk::{
+        corruption,
+        vfs::{Drive, Operation},
+    },
     violation::Violation,
 };
 
@@ -169,6 +172,9 @@ impl Simulated {
                 self.drive(node).fail_nth(Operation::Sync, 1);
             }
             NodeAction::Tear => self.damaged(node).shorten("log.db-wal", 0),
+            NodeAction::Corrupt => {
+                corruption::break_finished_jobs(self.cluster.damage(node, true).expect("the node exists"));
+            }
             NodeAction::Wipe => self.damaged(node).wipe(),
             NodeAction::Lose => self.damaged(node).lose(),
         }

@@ -240,7 +240,7 @@ impl Real {
             NodeAction::Fill => self.inject(all(Fault::LowDisk(wire::LowDiskFault {}))),
             NodeAction::Free => self.heal(nodes, |fault| matches!(fault, Fault::LowDisk(_))),
             NodeAction::Fail => self.inject(all(Fault::FailedFsync(wire::FailedFsyncFault {}))),
-            NodeAction::Reset | NodeAction::Join | NodeAction::Tear => {
+            NodeAction::Reset | NodeAction::Join | NodeAction::Tear | NodeAction::Corrupt => {
                 Err(unexpected("only the simulator can do this"))
             }
         }

@@ -35,7 +35,9 @@ fn why_not(command: &Statement) -> Option<&'static str> {
         Statement::Run(..RUN_US_MIN) => Some("only the simulator can stop between two messages"),
         Statement::Clog(..) | Statement::Unclog(..) | Statement::Forge(..) | Statement::Age(..) => Some(ONLY_SIMULATED),
         Statement::Network(Condition::Replay(_)) | Statement::Clock(_, ClockSetting::Rate(_)) => Some(ONLY_SIMULATED),
-        Statement::Do(NodeAction::Reset | NodeAction::Tear | NodeAction::Join, _) => Some(ONLY_SIMULATED),
+        Statement::Do(NodeAction::Reset | NodeAction::Tear | NodeAction::Corrupt | NodeAction::Join, _) => {
+            Some(ONLY_SIMULATED)
+        }
         Statement::Ask(_, Request::Voters(_)) => Some("real nodes are added and removed one at a time"),
         _ => None,
     }

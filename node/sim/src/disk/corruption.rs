@@ -1,0 +1,38 @@
+//! Corrupts the state database of a node that is down.
+//!
+//! A simulated database is so small that nearly all of it is in its write-ahead log, whose frames have checksums. The pages of a
+//! real one have none. So these functions make a checkpoint first.
+
+use raftdeck_replica::storage::STATE;
+use rand::{Rng, RngExt as _, seq::IteratorRandom as _};
+use tokio_rusqlite::rusqlite::{self, Connection};
+
+use super::vfs::Drive;
+
+/// Flips a bit of a byte that is in use: the free part of a page is zero.
+pub(crate) fn flip_used_bit(drive: &Drive, rng: &mut impl Rng) {
+    // A full disk, or one that is corrupt already, stays without a checkpoint.
+    let _ = after_checkpoint(drive, |_| Ok(()));
+    let bytes = drive.save().remove(STATE).unwrap_or_default();
+    if let Some(byte) = (0..bytes.len()).filter(|byte| bytes[*byte] != 0).choose(rng) {
+        drive.flip(STATE, byte, rng.random_range(0..8));
+    }
+}
+
+/// Gives the first page of the finished jobs a type that SQLite does not know.
+pub(crate) fn break_finished_jobs(drive: &Drive) {
+    let sql = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = 'finished'";
+    if let Ok(byte) = after_checkpoint(drive, |conn| conn.query_row(sql, [], |row| row.get::<_, u32>(0))) {
+        drive.flip(STATE, byte as usize, 7);
+    }
+}
+
+fn after_checkpoint<T>(drive: &Drive, read: impl FnOnce(&Connection) -> rusqlite::Result<T>) -> rusqlite::Result<T> {
+    drive.reopen();
+    let read = drive.connect(STATE).and_then(|conn| {
+        conn.execute_batch("pragma locking_mode = exclusive; pragma wal_checkpoint(truncate)")?;
+        read(&conn)
+    });
+    drive.kill();
+    read
+}
