@@ -4,7 +4,7 @@
 //! frame, so frames grow with the load and no call waits for others. A caller that stops waiting cancels only a forwarded claim;
 //! the answer to any other call is ignored when it comes.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, error::Error as _, sync::Arc};
 
 use prost::Message as _;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -185,6 +185,8 @@ async fn exchange(
                 Ok(Some(frame)) if frame.answers.is_empty() => is_stopping = true,
                 Ok(Some(frame)) => pending.answered(frame),
                 Ok(None) => return Status::unavailable("the node closed the stream of calls"),
+                // A status with a source was made by the transport, not by the node.
+                Err(status) if status.source().is_some() => return Status::unavailable("the connection was lost"),
                 Err(status) => return Status::unavailable(format!("the stream of calls broke: {}", status.message())),
             },
             () = gone.notified() => must_cancel = true,
