@@ -2717,8 +2717,8 @@ pub mod jobs_client {
         /// Carries many of the calls above on one stream. Each has a number of the caller's choice and is answered when it is
         /// done, in any order. Much cheaper than a request for each call, because calls that wait at the same time share a frame.
         /// At most 1024 calls may be pending; more are not read until some are answered.
-        /// A fast worker sends its Ack and its next Claim in one frame, in that order, and reads the answer to the Ack when it comes: both then
-        /// take one round of the log. All workers of a process should share one stream.
+        /// A fast worker sends its Ack and its next Claim in one frame, in that order, and reads the answer to the Ack when it comes: they then
+        /// mostly share one round of the log. All workers of a process should share one stream.
         pub async fn calls(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::CallFrame>,
@@ -2899,8 +2899,8 @@ pub mod jobs_server {
         /// Carries many of the calls above on one stream. Each has a number of the caller's choice and is answered when it is
         /// done, in any order. Much cheaper than a request for each call, because calls that wait at the same time share a frame.
         /// At most 1024 calls may be pending; more are not read until some are answered.
-        /// A fast worker sends its Ack and its next Claim in one frame, in that order, and reads the answer to the Ack when it comes: both then
-        /// take one round of the log. All workers of a process should share one stream.
+        /// A fast worker sends its Ack and its next Claim in one frame, in that order, and reads the answer to the Ack when it comes: they then
+        /// mostly share one round of the log. All workers of a process should share one stream.
         async fn calls(
             &self,
             request: tonic::Request<tonic::Streaming<super::CallFrame>>,
