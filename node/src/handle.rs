@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use raftdeck_access::Users;
-use raftdeck_jobs::{Op, SessionCall};
+use raftdeck_jobs::{JobId, Op, SessionCall};
 use raftdeck_keys::Auth;
 use raftdeck_placement::Table;
 use raftdeck_raft::{Envelope, Index, NodeId};
@@ -40,6 +40,8 @@ pub(crate) enum Request {
     Control(Control, oneshot::Sender<Result<Index, Refused>>),
     /// The replica first keeps these values of keys, by their places.
     Query(Vec<(u64, Bytes)>, Query),
+    /// The payloads of these jobs could not be read for a claim.
+    CheckJobs(Vec<JobId>),
 }
 
 /// An operation as it is requested, by default one on jobs.
@@ -173,6 +175,7 @@ impl std::fmt::Debug for Request {
             Request::Do(proposal, _) => f.debug_tuple("Do").field(proposal).finish(),
             Request::Control(control, _) => f.debug_tuple("Control").field(control).finish(),
             Request::Query(..) => f.write_str("Look"),
+            Request::CheckJobs(ids) => f.debug_tuple("CheckJobs").field(ids).finish(),
         }
     }
 }
@@ -255,6 +258,11 @@ impl Handle {
     /// Offers the replica values of keys that may be read again soon.
     pub(crate) fn offer(&self, values: Vec<(u64, Bytes)>) {
         let _ = self.send(Request::Query(values, Box::new(|_, _| ()))); // A busy replica can do without.
+    }
+
+    /// Reports jobs whose payloads could not be read. If the state database is damaged, the process ends.
+    pub(crate) async fn check_jobs(&self, ids: Vec<JobId>) {
+        let _ = self.requests.send(Request::CheckJobs(ids)).await; // Fails only when the node stops.
     }
 
     /// Delivers a message of a peer, with the time that its clock showed. Waits while the queue is full.

@@ -138,6 +138,36 @@ async fn a_follower_receives_a_snapshot_over_a_link_that_breaks() {
     assert!(!cluster.log_of(follower).contains("damaged"), "{}", cluster.log_of(follower));
 }
 
+/// Neither a start nor a claim's write reads a large payload. Each claim at this leader would use up an attempt of the job.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_with_a_corrupt_payload_leaves_the_job_to_the_others() {
+    let mut cluster = start(4).await;
+    let (leader, client) = (leader_of(&cluster).await, cluster.client(None));
+    submit(&cluster, 8, LARGE).await;
+    until(&cluster, leader, "compacted beyond the first job", |s| s.first + 7 > s.last).await;
+    cluster.kill(leader);
+    let state = tokio_rusqlite::rusqlite::Connection::open(cluster.data(leader).join("state.db")).unwrap();
+    assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes)) where id = 1", []), Ok(1));
+    drop(state);
+    cluster.spawn(leader);
+    wait_for("that node as the leader", WITHIN, async || {
+        let _ = client.transfer_leadership(leader as u64 + 1, WITHIN).await;
+        wanted(cluster.leader().await.map(|status| status.node), |node| *node == Some(leader as u64 + 1))
+    })
+    .await;
+
+    let handlers = vec!["echo".into()];
+    let claim =
+        wire::ClaimRequest { worker: "w".into(), handlers, max_jobs: 1, lease_ms: 60_000, ..Default::default() };
+    let jobs = client.claim(claim).await.unwrap().jobs;
+    assert_eq!((jobs[0].id, jobs[0].attempt), (1, 1));
+    assert!(jobs[0].payload == raftdeck_test_support::noise(LARGE), "another payload");
+    assert!(cluster.log_of(leader).contains("the payload of job 1 is missing or altered"));
+    cluster.kill(leader);
+    cluster.spawn(leader);
+    equal(&cluster, leader_of(&cluster).await, leader).await;
+}
+
 /// A snapshot becomes corrupt while it is being sent. The leader stops sending it and makes another one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_that_becomes_corrupt_is_taken_again() {

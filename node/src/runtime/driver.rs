@@ -26,6 +26,7 @@ use raftdeck_host::{
     faults::Faults,
     telemetry::{latency::Commits, observer::Observer},
 };
+use raftdeck_jobs::JobId;
 use raftdeck_placement::{Epoch, Steward, Table};
 use raftdeck_raft::{GroupId, Index, NodeId, RoleKind, Term, Write};
 use raftdeck_replica::{
@@ -112,6 +113,8 @@ pub struct Driver {
     started_at: Instant,
     /// The state of this node is wrong as of this entry.
     diverged: Option<Index>,
+    /// Jobs whose payloads could not be read for a claim.
+    unreadable: Vec<JobId>,
     /// An operator's order that waits until the disk is idle.
     recovery: Option<(Order, oneshot::Sender<Result<Index, Refused>>)>,
     known_second_copy: bool,
@@ -173,6 +176,7 @@ impl Driver {
             ticked_at: Instant::now(),
             started_at: Instant::now(),
             diverged: None,
+            unreadable: Vec::new(),
             recovery: None,
             known_second_copy: false,
         }
@@ -252,6 +256,9 @@ impl Driver {
             if let Some((order, answer)) = self.recovery.take_if(|_| is_disk_idle && self.collected.is_empty()) {
                 let _ = answer.send(self.recover(order).await?); // The caller may have given up.
             }
+            if !self.unreadable.is_empty() && !self.snapshots.is_installing() {
+                self.check_unreadable().await?;
+            }
             if self.has_several_groups() && self.ticked_at >= self.placed_at + PLACE_EVERY {
                 self.follow_table(is_disk_idle).await?;
             }
@@ -294,6 +301,11 @@ impl Driver {
         }
         let files = Arc::clone(&self.disk.files);
         self.disk.state.call(move |conn| StateStore::lacks_value(conn, &*files, values.err())).await
+    }
+
+    async fn check_unreadable(&mut self) -> Result<(), StorageError> {
+        let (ids, files) = (std::mem::take(&mut self.unreadable), Arc::clone(&self.disk.files));
+        self.disk.state.call(move |conn| StateStore::check_jobs(conn, &*files, &ids)).await
     }
 
     fn answer(&mut self, values: &[(u64, Bytes)], query: Query) {
@@ -374,6 +386,7 @@ impl Driver {
             Request::Do(_, caller) => caller.answer(Err(refused())),
             Request::Control(_, answer) => drop(answer.send(Err(refused()))), // The caller may have given up.
             Request::Query(values, query) => self.answer(&values, query),
+            Request::CheckJobs(ids) => self.unreadable = ids,
         }
     }
 
@@ -476,6 +489,7 @@ impl Driver {
                 self.control_callers.insert(ticket, answer);
             }
             Request::Query(values, query) => self.answer(&values, query),
+            Request::CheckJobs(ids) => self.unreadable = ids,
         }
     }
 

@@ -340,8 +340,8 @@ impl StateStore {
     }
 
     /// Checks everything, and puts a damaged database aside as [`StateStore::persist`] does. Only tests and the
-    /// simulator call this. A node keeps using a database with a corrupt record, because it may be the only one left
-    /// with the others.
+    /// simulator call this. A node keeps using a database with a corrupt record that it does not need, because it may be
+    /// the only one left with the others.
     ///
     /// # Errors
     /// As [`StateStore::persist`].
@@ -398,6 +398,15 @@ impl StateStore {
     /// As [`StateStore::job`].
     pub fn jobs(&self, conn: &Connection, ids: &[JobId]) -> Result<Vec<Job>, StorageError> {
         job_store::find_all(conn, ids)
+    }
+
+    /// Reads jobs again that could not be read for a claim, and puts a damaged database aside as [`StateStore::persist`] does.
+    /// Otherwise their claims would use up their attempts, although other nodes have the payloads.
+    ///
+    /// # Errors
+    /// As [`StateStore::persist`].
+    pub fn check_jobs(conn: &mut Connection, files: &dyn Files, ids: &[JobId]) -> Result<(), StorageError> {
+        job_store::find_all(conn, ids).map(drop).or_else(|error| fail(conn, files, error))
     }
 
     /// The changes of keys at these places, as far as they are there.

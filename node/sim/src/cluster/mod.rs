@@ -136,6 +136,8 @@ struct Up {
     stuck: bool,
     persisted: Index,
     persisted_at: u64,
+    /// Jobs whose payloads could not be read for a claim.
+    unreadable: Vec<raftdeck_jobs::JobId>,
     /// Unanswered operations of the state machine.
     tickets: BTreeSet<Ticket>,
     /// Unanswered `Steer` requests.
@@ -364,6 +366,7 @@ impl Cluster {
             self.sync_mark(node);
             self.persist_state(node)?;
             self.fetch_values(node)?;
+            self.check_unreadable(node);
         }
         Ok(())
     }

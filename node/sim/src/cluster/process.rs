@@ -107,6 +107,7 @@ impl Cluster {
             gathered: Vec::new(),
             in_flight: Vec::new(),
             stuck: false,
+            unreadable: Vec::new(),
             persisted,
             persisted_at: self.now_us,
             tickets: BTreeSet::new(),

@@ -80,9 +80,13 @@ impl Cluster {
                 continue;
             }
             let mut reply = reply.map(Applied::of_jobs);
-            if let Ok(Applied { reply: Reply::Claimed(jobs), .. }) = &mut reply {
-                let added = self.add_payloads(id, jobs);
-                reply = added.map_err(|_| Refused::Unknown).and(reply);
+            if let Ok(Applied { reply: Reply::Claimed(jobs), .. }) = &mut reply
+                && self.add_payloads(id, jobs).is_err()
+            {
+                if let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) {
+                    up.unreadable = jobs.iter().map(|job| job.id).collect();
+                }
+                reply = Err(Refused::Unknown);
             }
             self.check_reply(&reply)?;
             self.happened(ClusterEvent::Answered(ticket, Some(reply)));

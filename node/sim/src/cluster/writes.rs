@@ -89,6 +89,15 @@ impl Cluster {
         Ok(())
     }
 
+    /// Reads jobs again that could not be read for a claim. If the state database is damaged, the process ends.
+    pub(super) fn check_unreadable(&mut self, id: NodeId) {
+        let Some(node) = self.nodes.get_mut(&id).filter(|node| !node.is_installing) else { return };
+        let Some(up) = node.up.as_mut().filter(|up| !up.unreadable.is_empty()) else { return };
+        if let Err(error) = node.disk.check_jobs(&std::mem::take(&mut up.unreadable)) {
+            self.state_failed(id, &error);
+        }
+    }
+
     /// Adds an absent value, as a node does for a client. Returns false if it cannot.
     pub(crate) fn add_value(&self, id: NodeId, key: &mut KeyValue) -> bool {
         let keys = self.replica(id).map(|replica| &replica.machine().service().keys);

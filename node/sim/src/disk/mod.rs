@@ -197,6 +197,12 @@ impl Disk {
         open.state.job(&open.state_conn, id)
     }
 
+    /// See [`StateStore::check_jobs`].
+    pub(crate) fn check_jobs(&mut self, ids: &[JobId]) -> Result<(), StorageError> {
+        let open = self.open.as_mut().expect("the node is up");
+        StateStore::check_jobs(&mut open.state_conn, &self.drive, ids)
+    }
+
     /// The values of keys at these places.
     pub(crate) fn values(&self, places: &[u64]) -> Result<Vec<(u64, bytes::Bytes)>, StorageError> {
         let changes = StateStore::key_changes(&self.open.as_ref().expect("the node is up").state_conn, places)?;

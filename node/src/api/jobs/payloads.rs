@@ -64,13 +64,21 @@ impl JobsService {
         }
         if !missed.is_empty() {
             // The claim is done. Its client asks again, and another leader may be able to read the payloads.
-            let stored = self.read_state_db(move |conn, store| store.jobs(conn, &missed)).await;
-            let stored = stored.map_err(|status| Status::unknown(status.message()))?;
+            let stored = self.read_payloads(missed).await.map_err(|status| Status::unknown(status.message()))?;
             let stored = HashMap::<_, _>::from_iter(stored.iter().map(|job| (job.id, job)));
             jobs.iter_mut().for_each(|job| stored.get(&job.id).into_iter().for_each(|stored| job.take_payload(stored)));
         }
         jobs.retain(|job| job.absent.is_none());
         Ok(())
+    }
+
+    async fn read_payloads(&self, ids: Vec<JobId>) -> Result<Vec<Job>, Status> {
+        let wanted = ids.clone();
+        let stored = self.read_state_db(move |conn, store| store.jobs(conn, &wanted)).await;
+        if stored.is_err() {
+            self.handle().check_jobs(ids).await;
+        }
+        stored
     }
 
     /// Reads the jobs that follow one in its lane. They may take half of the room, so that two lanes fit.
@@ -87,8 +95,7 @@ impl JobsService {
         let mut ids = next.await.unwrap_or_default();
         let until_next = ids.len().max(2) / 2;
         ids.retain(|id| !self.state_db.ahead.lock().jobs.contains_key(id));
-        // A claim of these jobs meets the error again.
-        let stored = self.read_state_db(move |conn, store| store.jobs(conn, &ids)).await.unwrap_or_default();
+        let stored = self.read_payloads(ids).await.unwrap_or_default();
         let bytes: u64 = stored.iter().map(|job| size(job.payload.len())).sum();
         let mut ahead = self.state_db.ahead.lock();
         if ahead.bytes + bytes > room {
