@@ -243,6 +243,19 @@ fn a_node_without_its_mark_is_a_new_member() {
 }
 
 #[test]
+fn a_state_with_an_altered_storage_id_is_rebuilt_and_that_of_another_directory_is_refused() {
+    let reopened = |id: &str| {
+        let (home, mut opened) = with_entries(3);
+        persist(&mut opened, 2, 3);
+        assert_eq!(opened.state.execute(&format!("update meta set storage_id = {id}"), []), Ok(1));
+        drop(opened);
+        home.open_as(1).map(|opened| (opened.machine.applied(), opened.found.entries.len()))
+    };
+    assert_eq!(reopened("'x' || substr(storage_id, 2)").unwrap(), (0, 3));
+    assert!(matches!(reopened("lower(hex(randomblob(16)))"), Err(StorageError::Replaced(_))));
+}
+
+#[test]
 fn a_replaced_directory_is_refused() {
     let (home, opened) = with_entries(3);
     drop(opened);

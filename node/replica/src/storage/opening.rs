@@ -309,10 +309,18 @@ pub(super) fn open_state(files: &dyn Files, id: &str) -> Result<State, StorageEr
     let mut conn = files.connect(STATE)?;
     match state_store::read(&mut conn) {
         Ok(read) if read.owner.as_deref().is_none_or(|owner| owner == id) => Ok(State::Sound(conn, Box::new(read))),
+        Ok(read) if read.owner.as_deref().is_some_and(|owner| differs_in_one_byte(owner, id)) => {
+            Ok(State::Corrupt(format!("{STATE}: its storage id is altered")))
+        }
         Ok(_) => Err(StorageError::Replaced(format!("{STATE} belongs to another storage id than log.db"))),
         Err(error) if error.is_damage() => Ok(State::Corrupt(error.to_string())),
         Err(error) => Err(error),
     }
+}
+
+/// The storage id in a state database has no checksum. But ids are random, so that of another directory differs in most places.
+fn differs_in_one_byte(one: &str, other: &str) -> bool {
+    one.len() == other.len() && one.bytes().zip(other.bytes()).filter(|(one, other)| one != other).count() == 1
 }
 
 /// Decides how to start, by the table at the head of this file.
