@@ -260,7 +260,7 @@ impl Handle {
         let _ = self.send(Request::Query(values, Box::new(|_, _| ()))); // A busy replica can do without.
     }
 
-    /// Reports jobs whose payloads could not be read. If the state database is damaged, the process ends.
+    /// Reports jobs whose payloads could not be read. If a second read fails too, the process ends.
     pub(crate) async fn check_jobs(&self, ids: Vec<JobId>) {
         let _ = self.requests.send(Request::CheckJobs(ids)).await; // Fails only when the node stops.
     }

@@ -143,6 +143,7 @@ async fn a_follower_receives_a_snapshot_over_a_link_that_breaks() {
 async fn a_leader_with_a_corrupt_payload_leaves_the_job_to_the_others() {
     let mut cluster = start(4).await;
     let (leader, client) = (leader_of(&cluster).await, cluster.client(None));
+    cluster.wait_until_equal().await; // Payloads get rows of their own when the leader knows the formats of all nodes.
     submit(&cluster, 8, LARGE).await;
     until(&cluster, leader, "compacted beyond the first job", |s| s.first + 7 > s.last).await;
     cluster.kill(leader);
@@ -159,7 +160,8 @@ async fn a_leader_with_a_corrupt_payload_leaves_the_job_to_the_others() {
     let handlers = vec!["echo".into()];
     let claim =
         wire::ClaimRequest { worker: "w".into(), handlers, max_jobs: 1, lease_ms: 60_000, ..Default::default() };
-    let jobs = client.claim(claim).await.unwrap().jobs;
+    // The wait gives the call time for an election.
+    let jobs = client.claim(wire::ClaimRequest { wait_ms: 10_000, ..claim }).await.unwrap().jobs;
     assert_eq!((jobs[0].id, jobs[0].attempt), (1, 1));
     assert!(jobs[0].payload == raftdeck_test_support::noise(LARGE), "another payload");
     assert!(cluster.log_of(leader).contains("the payload of job 1 is missing or altered"));

@@ -256,7 +256,7 @@ impl Driver {
             if let Some((order, answer)) = self.recovery.take_if(|_| is_disk_idle && self.collected.is_empty()) {
                 let _ = answer.send(self.recover(order).await?); // The caller may have given up.
             }
-            if !self.unreadable.is_empty() && !self.snapshots.is_installing() {
+            if !self.unreadable.is_empty() && !self.snapshots.is_installing() && !self.disk.state.is_copying() {
                 self.check_unreadable().await?;
             }
             if self.has_several_groups() && self.ticked_at >= self.placed_at + PLACE_EVERY {
@@ -303,8 +303,12 @@ impl Driver {
         self.disk.state.call(move |conn| StateStore::lacks_value(conn, &*files, values.err())).await
     }
 
+    /// The only voter keeps its database: nobody could refill it, and its other jobs can still run.
     async fn check_unreadable(&mut self) -> Result<(), StorageError> {
         let (ids, files) = (std::mem::take(&mut self.unreadable), Arc::clone(&self.disk.files));
+        if self.replica.raft().membership().voters.len() < 2 {
+            return Ok(());
+        }
         self.disk.state.call(move |conn| StateStore::check_jobs(conn, &*files, &ids)).await
     }
 
@@ -386,7 +390,7 @@ impl Driver {
             Request::Do(_, caller) => caller.answer(Err(refused())),
             Request::Control(_, answer) => drop(answer.send(Err(refused()))), // The caller may have given up.
             Request::Query(values, query) => self.answer(&values, query),
-            Request::CheckJobs(ids) => self.unreadable = ids,
+            Request::CheckJobs(ids) => self.unreadable.extend(ids),
         }
     }
 
@@ -489,7 +493,7 @@ impl Driver {
                 self.control_callers.insert(ticket, answer);
             }
             Request::Query(values, query) => self.answer(&values, query),
-            Request::CheckJobs(ids) => self.unreadable = ids,
+            Request::CheckJobs(ids) => self.unreadable.extend(ids),
         }
     }
 
