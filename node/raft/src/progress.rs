@@ -2,8 +2,8 @@
 //!
 //! A leader *probes* a follower until it knows where their logs agree: it sends one batch and waits for the answer.
 //! Then it *replicates*: it sends batches without waiting, as long as the window of unanswered ones has room in number
-//! and in bytes. When an answer is overdue or the link breaks, the leader probes again from the last agreement. A
-//! follower that needs compacted entries gets a *snapshot*, one chunk for each request.
+//! and in bytes. When an answer is overdue or the link breaks, the leader probes again from the last agreement, or
+//! repeats its probe. A follower that needs compacted entries gets a *snapshot*, one chunk for each request.
 //!
 //! A chunk is large and a link may be slow, so the time that a chunk takes is measured, as TCP does it (RFC 6298). A
 //! chunk is overdue after twice the time that the one before it took, and that limit doubles each time it is sent
@@ -320,11 +320,12 @@ impl Progress {
         true
     }
 
-    /// Takes everything unanswered for lost and goes back to the last agreement.
+    /// Takes everything unanswered for lost and goes back to the last agreement. A probe is only repeated: a new leader knows
+    /// of no agreement, and to begin at the start of a compacted log would cost a snapshot.
     pub(crate) fn probe_again(&mut self) {
         match &mut self.mode {
-            Mode::Snapshot { asked_at, .. } => *asked_at = None,
-            Mode::Probing { .. } | Mode::Replicating { .. } => {
+            Mode::Probing { asked_at } | Mode::Snapshot { asked_at, .. } => *asked_at = None,
+            Mode::Replicating { .. } => {
                 self.next = self.matched.next();
                 self.mode = Mode::Probing { asked_at: None };
             }

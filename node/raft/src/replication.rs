@@ -90,7 +90,7 @@ impl Leader {
         self.confirm_reads(node);
     }
 
-    /// Takes everything unanswered for lost, and begins again at the last agreement with a follower.
+    /// Takes everything unanswered for lost, and probes the follower again.
     pub(crate) fn resend(&mut self, node: &mut Node, peer: NodeId) {
         let Some(progress) = self.followers.get_mut(&peer) else { return };
         let before = progress.sending();

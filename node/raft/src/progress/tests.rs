@@ -32,6 +32,14 @@ fn a_late_rejection_changes_nothing() {
     assert_eq!((p.matched(), p.next()), (Index(7), Index(8)));
 }
 
+#[test]
+fn a_lost_probe_is_repeated_at_its_place() {
+    let mut p = Progress::new(Index(9), 0);
+    p.sent(Index(9), 0, 1);
+    p.probe_again();
+    assert_eq!((p.next(), p.in_flight()), (Index(10), 0));
+}
+
 /// A follower that reports a damaged disk gets the lost entries again.
 #[test]
 fn a_damaged_follower_may_have_less_than_it_acknowledged() {
