@@ -20,6 +20,10 @@ const LARGE: usize = 400 << 10;
 
 /// Starts three nodes that keep only a short log, and waits for a leader.
 async fn start(keep_entries: u64) -> Cluster {
+    start_nodes(3, keep_entries).await
+}
+
+async fn start_nodes(nodes: usize, keep_entries: u64) -> Cluster {
     let mut cluster = Cluster::of_file(|ports| {
         let file = ClusterFile {
             cluster_id: "refill".into(),
@@ -28,12 +32,12 @@ async fn start(keep_entries: u64) -> Cluster {
             timing: Timing { election_min_ms: 1000, election_max_ms: 1500, ..Default::default() },
             log: LogSettings { keep_entries, keep_bytes: 1 << 20 },
             executor: ExecutorSettings { concurrency: 0, ..Default::default() },
-            nodes: (1..=3).map(|id| ports.node(id)).collect(),
+            nodes: (1..=nodes as u16).map(|id| ports.node(id)).collect(),
             ..ClusterFile::default()
         };
         file.to_toml()
     });
-    (0..3).for_each(|node| cluster.spawn(node));
+    (0..nodes).for_each(|node| cluster.spawn(node));
     cluster.wait_for_leader().await;
     cluster
 }
@@ -138,14 +142,12 @@ async fn a_follower_receives_a_snapshot_over_a_link_that_breaks() {
     assert!(!cluster.log_of(follower).contains("damaged"), "{}", cluster.log_of(follower));
 }
 
-/// Neither a start nor a claim's write reads a large payload. Each claim at this leader would use up an attempt of the job.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_a_corrupt_payload_leaves_the_job_to_the_others() {
-    let mut cluster = start(4).await;
-    let (leader, client) = (leader_of(&cluster).await, cluster.client(None));
+/// Submits jobs, and corrupts the payload of the first at the leader. Returns the place of that node, which leads again.
+async fn corrupt_first_payload(cluster: &mut Cluster) -> usize {
+    let (leader, client) = (leader_of(cluster).await, cluster.client(None));
     cluster.wait_until_equal().await; // Payloads get rows of their own when the leader knows the formats of all nodes.
-    submit(&cluster, 8, LARGE).await;
-    until(&cluster, leader, "compacted beyond the first job", |s| s.first + 7 > s.last).await;
+    submit(cluster, 8, LARGE).await;
+    until(cluster, leader, "compacted beyond the first job", |s| s.first + 7 > s.last).await;
     cluster.kill(leader);
     let state = tokio_rusqlite::rusqlite::Connection::open(cluster.data(leader).join("state.db")).unwrap();
     assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes)) where id = 1", []), Ok(1));
@@ -156,18 +158,38 @@ async fn a_leader_with_a_corrupt_payload_leaves_the_job_to_the_others() {
         wanted(cluster.leader().await.map(|status| status.node), |node| *node == Some(leader as u64 + 1))
     })
     .await;
+    leader
+}
 
+async fn claim(cluster: &Cluster, max_jobs: u32) -> Vec<wire::ClaimedJob> {
     let handlers = vec!["echo".into()];
-    let claim =
-        wire::ClaimRequest { worker: "w".into(), handlers, max_jobs: 1, lease_ms: 60_000, ..Default::default() };
+    let claim = wire::ClaimRequest { worker: "w".into(), handlers, max_jobs, lease_ms: 60_000, ..Default::default() };
     // The wait gives the call time for an election.
-    let jobs = client.claim(wire::ClaimRequest { wait_ms: 10_000, ..claim }).await.unwrap().jobs;
+    cluster.client(None).claim(wire::ClaimRequest { wait_ms: 10_000, ..claim }).await.unwrap().jobs
+}
+
+/// Neither a start nor a claim's write reads a large payload. Each claim at this leader would use up an attempt of the job.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_with_a_corrupt_payload_leaves_the_job_to_the_others() {
+    let mut cluster = start(4).await;
+    let leader = corrupt_first_payload(&mut cluster).await;
+    let jobs = claim(&cluster, 1).await;
     assert_eq!((jobs[0].id, jobs[0].attempt), (1, 1));
     assert!(jobs[0].payload == raftdeck_test_support::noise(LARGE), "another payload");
     assert!(cluster.log_of(leader).contains("the payload of job 1 is missing or altered"));
     cluster.kill(leader);
     cluster.spawn(leader);
     equal(&cluster, leader_of(&cluster).await, leader).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_node_runs_the_jobs_beside_a_corrupt_payload() {
+    let mut cluster = start_nodes(1, 4).await;
+    corrupt_first_payload(&mut cluster).await;
+    let jobs = claim(&cluster, 3).await;
+    assert_eq!(Vec::from_iter(jobs.iter().map(|job| (job.id, job.attempt))), [(2, 1), (3, 1)]);
+    assert!(jobs.iter().all(|job| job.payload == raftdeck_test_support::noise(LARGE)), "another payload");
+    assert!(cluster.log_of(0).contains("job 1 cannot run: damaged"), "{}", cluster.log_of(0));
 }
 
 /// A snapshot becomes corrupt while it is being sent. The leader stops sending it and makes another one.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_raft::{GroupId, Index, Learner, Membership, NodeId, Raft, RoleKind, Term};
 
-use crate::{Group, Move, Placement, Report};
+use crate::{Epoch, Group, Move, Placement, Report};
 
 /// A new leader keeps its leadership for so long: the wanted leader may just have handed over because it stops.
 const LEADS_AT_LEAST_MS: u64 = 2_000;
@@ -34,13 +34,15 @@ pub struct Steward {
     silent_ticks: u64,
     term: Term,
     transfer_after_ms: u64,
+    /// The row that the group followed when this term began.
+    inherited: Option<Epoch>,
     /// The commit index at the last step. A follower that has reached it keeps up.
     commit: Index,
 }
 
 impl Steward {
     pub fn new(group: GroupId, silent_ticks: u64) -> Steward {
-        Steward { group, silent_ticks, term: Term(0), transfer_after_ms: 0, commit: Index(0) }
+        Steward { group, silent_ticks, term: Term(0), transfer_after_ms: 0, inherited: None, commit: Index(0) }
     }
 
     /// Returns the next step, which must be taken before the replica handles anything else. Call it a few times a second.
@@ -53,14 +55,16 @@ impl Steward {
         }
         if std::mem::replace(&mut self.term, raft.term()) != raft.term() {
             self.transfer_after_ms = self.transfer_after_ms.max(now_ms + LEADS_AT_LEAST_MS);
+            self.inherited = own.followed().map(|followed| followed.epoch);
         }
         let Some(row) = own.followed().filter(|followed| followed.epoch >= row.epoch) else {
             return Some(Step::Follow(row.clone()));
         };
-        let ready = raft.followers().filter(|(_, view)| {
-            let is_heard = view.heard_ticks_ago.is_some_and(|ticks| ticks <= self.silent_ticks);
-            is_heard && !view.damaged && view.matched >= previous_commit.max(raft.log().membership_index())
-        });
+        let silent_ticks = self.silent_ticks;
+        let heard =
+            || raft.followers().filter(|(_, view)| view.heard_ticks_ago.is_some_and(|ticks| ticks <= silent_ticks));
+        let ready = heard()
+            .filter(|(_, view)| !view.damaged && view.matched >= previous_commit.max(raft.log().membership_index()));
         let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect();
         let current = raft.membership();
         let wanted = wanted_voters(row, current);
@@ -69,8 +73,11 @@ impl Steward {
         let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
         let is_able = |node: &&NodeId| [&wanted, &ready, &current.voters].iter().all(|set| set.contains(node));
         let successor = [&row.leader].into_iter().chain(others).find(is_able).filter(|node| **node != raft.id());
+        // Only a new row interrupts a snapshot. The wanted leader may have handed over because it cannot make one.
+        let sends_snapshot = heard().any(|(_, view)| view.next <= raft.log().start().index);
+        let stays = sends_snapshot && self.inherited == Some(row.epoch) && next.voters.contains(&raft.id());
         match successor {
-            Some(&node) if now_ms >= self.transfer_after_ms => {
+            Some(&node) if now_ms >= self.transfer_after_ms && !stays => {
                 self.transfer_after_ms = now_ms + TRANSFER_EVERY_MS;
                 Some(Step::Transfer(node))
             }
@@ -137,8 +144,51 @@ pub fn report(raft: &Raft, own: &Placement) -> Option<Report> {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_raft::{Config, Restart, StorageId};
+
     use super::*;
-    use crate::Epoch;
+    use crate::Op;
+
+    /// Runs the nodes for some ticks, with instant disks and links. No snapshot is ever made.
+    fn run(nodes: &mut [Raft], ticks: usize) {
+        for _ in 0..ticks {
+            let mut messages = Vec::new();
+            for raft in nodes.iter_mut() {
+                raft.tick();
+                let output = raft.take_output();
+                output.write.inspect(|write| raft.persisted(write.seq));
+                messages.extend(output.send_now.into_iter().chain(output.send_durable));
+            }
+            for message in messages {
+                if let Some(raft) = nodes.iter_mut().find(|raft| raft.id() == message.to) {
+                    raft.receive(message);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_new_row_interrupts_a_snapshot() {
+        let ids = [1, 2, 3].map(NodeId);
+        let config = |id: NodeId| Config::new(id, StorageId(id.0.into()), Membership::of(ids), id.0);
+        let mut nodes = ids.map(|id| Raft::new(config(id), Restart::default()));
+        nodes[1..].iter_mut().for_each(|raft| raft.let_others_campaign(true));
+        run(&mut nodes, 200);
+        nodes[0].propose(vec![vec![0].into()]).unwrap();
+        nodes[0].link_lost(ids[2]);
+        run(&mut nodes[..2], 20);
+        nodes[0].compact(nodes[0].commit());
+        run(&mut nodes, 100);
+
+        let (mut steward, mut own) = (Steward::new(GroupId(2), 50), Placement::default());
+        let mut step = |epoch, now_ms| {
+            let row = Group { replicas: ids.into(), leader: ids[1], moving: None, is_pinned: false, epoch };
+            own.apply(&Op::Follow(row.clone())).unwrap();
+            steward.step(&nodes[0], &own, &row, now_ms)
+        };
+        assert_eq!([step(Epoch(1), 0), step(Epoch(1), 60_000)], [None, None]);
+        assert_eq!(step(Epoch(2), 60_001), Some(Step::Transfer(ids[1])));
+    }
 
     #[test]
     fn a_move_that_was_abandoned_too_late_survives_the_loss_of_the_new_disk() {

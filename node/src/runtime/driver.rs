@@ -256,8 +256,13 @@ impl Driver {
             if let Some((order, answer)) = self.recovery.take_if(|_| is_disk_idle && self.collected.is_empty()) {
                 let _ = answer.send(self.recover(order).await?); // The caller may have given up.
             }
-            if !self.unreadable.is_empty() && !self.snapshots.is_installing() && !self.disk.state.is_copying() {
-                self.check_unreadable().await?;
+            if !self.unreadable.is_empty()
+                && !self.snapshots.is_installing()
+                && !self.disk.state.is_copying()
+                && let Err(error) = self.check_unreadable().await
+            {
+                // If a write has set the database aside before, it has the reason.
+                return complete(persisting).await.and(Err(error));
             }
             if self.has_several_groups() && self.ticked_at >= self.placed_at + PLACE_EVERY {
                 self.follow_table(is_disk_idle).await?;
@@ -303,12 +308,8 @@ impl Driver {
         self.disk.state.call(move |conn| StateStore::lacks_value(conn, &*files, values.err())).await
     }
 
-    /// The only voter keeps its database: nobody could refill it, and its other jobs can still run.
     async fn check_unreadable(&mut self) -> Result<(), StorageError> {
         let (ids, files) = (std::mem::take(&mut self.unreadable), Arc::clone(&self.disk.files));
-        if self.replica.raft().membership().voters.len() < 2 {
-            return Ok(());
-        }
         self.disk.state.call(move |conn| StateStore::check_jobs(conn, &*files, &ids)).await
     }
 

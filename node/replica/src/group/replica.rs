@@ -30,6 +30,7 @@ pub use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
 use super::{
     compaction::{Retention, snapshot_taken},
     comparison::Comparison,
+    corruption::FailedSnapshots,
     disk_space::DiskSpaces,
     effects::{Applied, Details, Effects, Event, Refused},
     formats::Formats,
@@ -97,6 +98,7 @@ pub struct Replica<S: Service> {
     retention: Retention,
     comparison: Comparison,
     disk_spaces: DiskSpaces,
+    failed_snapshots: FailedSnapshots,
     formats: Formats,
     memory_limits: MemoryLimits,
 }
@@ -109,6 +111,7 @@ impl<S: Founded> Replica<S> {
         let unknown_after_ticks = 4 * u64::from(config.election_ticks_max);
         let deposed_after_ticks = u64::from(config.heartbeat_ticks);
         let disk_spaces = DiskSpaces::new(config.election_ticks_max);
+        let failed_snapshots = FailedSnapshots::new(config.election_ticks_max);
         let log_time = LogTime::new(machine.now_ms(), config.election_ticks_max);
         let mut raft = Raft::new(config, found);
         raft.set_origin(machine.service().origin());
@@ -138,6 +141,7 @@ impl<S: Founded> Replica<S> {
             retention,
             comparison: Comparison::default(),
             disk_spaces,
+            failed_snapshots,
             formats: Formats::default(),
             memory_limits: MemoryLimits::default(),
         }
@@ -256,7 +260,7 @@ impl<S: Founded> Replica<S> {
                 Input::Compact(ticket) => {
                     self.retention.compact_now(&mut self.raft, ticket, &mut effects.answers);
                 }
-                Input::SnapshotTaken(taken) => snapshot_taken(&mut self.raft, taken),
+                Input::SnapshotTaken(taken) => self.snapshot_taken(taken, now_ms),
                 Input::SnapshotLost(id) => self.raft.snapshot_lost(id),
                 Input::ChunkRead(to, chunk) => self.raft.chunk_read(to, chunk),
                 Input::ChunkStored(id, bytes) => self.raft.chunk_stored(id, bytes),
@@ -349,6 +353,15 @@ impl<S: Founded> Replica<S> {
         self.log_time.compare(&self.raft, now_ms);
         self.raft.let_others_campaign(self.log_time.lets_others_lead());
         if let Some(successor) = self.log_time.successor(&self.raft, now_ms) {
+            self.changes.hand_over(&mut self.raft, successor);
+        }
+    }
+
+    fn snapshot_taken(&mut self, taken: Option<(Index, u64, u128)>, now_ms: u64) {
+        snapshot_taken(&mut self.raft, taken);
+        if taken.is_none()
+            && let Some(successor) = self.failed_snapshots.successor(&self.raft, now_ms)
+        {
             self.changes.hand_over(&mut self.raft, successor);
         }
     }

@@ -71,7 +71,8 @@ impl StorageError {
 
     /// Whether the content of a file is damaged. Other errors are failures of the disk, or concern the files of another
     /// node.
-    pub(super) fn is_damage(&self) -> bool {
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
         match self {
             StorageError::Damaged(_) => true,
             StorageError::Sqlite { source, .. } => says_damage(source),

@@ -233,9 +233,13 @@ impl Disk {
         Ok(match task {
             SnapshotTask::Take { .. } => {
                 open.sealed = None;
-                snapshot::copy(&open.state_conn, files, &|| ())?;
-                let sealed = open.sealed.insert(snapshot::seal(files, CHUNK_BYTES)?);
-                Some(Input::SnapshotTaken(Some((sealed.id.index, sealed.bytes, sealed.id.checksum))))
+                match snapshot::copy(&open.state_conn, files, &|| ()).and_then(|()| snapshot::seal(files, CHUNK_BYTES))
+                {
+                    Err(error) if error.is_damage() => {}
+                    sealed => open.sealed = Some(sealed?),
+                }
+                let taken = open.sealed.as_ref().map(|sealed| (sealed.id.index, sealed.bytes, sealed.id.checksum));
+                Some(Input::SnapshotTaken(taken))
             }
             SnapshotTask::Read { to, id, offset } => match open.sealed.as_ref().filter(|sealed| sealed.id == id) {
                 Some(sealed) => Some(match snapshot::read_chunk(files, sealed, offset) {

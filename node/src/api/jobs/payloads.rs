@@ -6,7 +6,9 @@ use std::{
 };
 
 use raftdeck_jobs::{ClaimedJob, Job, JobId, Reply, limits::JOB_BYTES};
+use raftdeck_replica::group::corruption::can_be_refilled;
 use tonic::Status;
+use tracing::warn;
 
 use super::service::JobsService;
 
@@ -75,10 +77,18 @@ impl JobsService {
     async fn read_payloads(&self, ids: Vec<JobId>) -> Result<Vec<Job>, Status> {
         let wanted = ids.clone();
         let stored = self.read_state_db(move |conn, store| store.jobs(conn, &wanted)).await;
-        if stored.is_err() {
-            self.handle().check_jobs(ids).await;
+        if stored.is_ok() {
+            return stored;
         }
-        stored
+        if self.handle().query(|replica, _| can_be_refilled(replica.raft())).await.unwrap_or(true) {
+            self.handle().check_jobs(ids).await;
+            return stored;
+        }
+        self.read_state_db(move |conn, store| {
+            let read = |id| store.job(conn, id).inspect_err(|error| warn!("job {id} cannot run: {error}")).ok()?;
+            Ok(ids.into_iter().filter_map(read).collect())
+        })
+        .await
     }
 
     /// Reads the jobs that follow one in its lane. They may take half of the room, so that two lanes fit.
