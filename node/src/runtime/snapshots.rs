@@ -118,7 +118,9 @@ impl Snapshots {
     /// Removes the snapshot if this node is low on disk space and no follower needs it: it is as large as the state database.
     fn discard_unused(&mut self, replica: &Replica) -> Option<Work> {
         let is_low = self.sealed.is_some() && self.free_space.low().is_some();
-        if !is_low || replica.raft().followers().any(|(_, follower)| follower.sending == Sending::Snapshot) {
+        let raft = replica.raft();
+        let is_current = self.sealed.as_ref().is_some_and(|sealed| sealed.id.index >= raft.log().start().index);
+        if !is_low || (is_current && raft.followers().any(|(_, follower)| follower.sending == Sending::Snapshot)) {
             return None;
         }
         let (id, files) = (self.sealed.take()?.id, Arc::clone(&self.files));

@@ -5,12 +5,12 @@
 //! the state database as a snapshot.
 //!
 //! Law: an entry is removed only when the state database has its result on disk, and never while a snapshot from before
-//! this entry is being sent. Otherwise the follower could not continue from that snapshot and would need another one,
-//! for ever.
+//! this entry is being made or sent. Otherwise the follower could not continue from that snapshot and would need another one,
+//! for ever. A follower that falls silent during its snapshot is waited for only while memory is free.
 //!
 //! A snapshot may be as large as the disk. So while memory is free, the log grows for a follower that answers and is merely behind.
 
-use raftdeck_raft::{Index, LogStart, PeerView, Raft, RoleKind, Sending, SnapshotMeta};
+use raftdeck_raft::{Index, LogStart, PeerView, Raft, Sending, SnapshotMeta};
 
 use super::{
     effects::{Answers, Refused},
@@ -44,13 +44,15 @@ pub struct Retention {
     pub(super) behind_bytes: usize,
     /// The state database has everything up to this index on disk.
     pub(super) persisted: Index,
+    /// A snapshot is being made, as of this index or a later one.
+    pub(super) taking_from: Option<Index>,
 }
 
 impl Retention {
     #[must_use]
     pub fn new(entries: u64, bytes: usize) -> Retention {
         let behind_bytes = (bytes / 4).max(BEHIND_BYTES_MIN);
-        Retention { entries, bytes, warm_bytes: bytes as u64 / 4, behind_bytes, persisted: Index(0) }
+        Retention { entries, bytes, warm_bytes: bytes as u64 / 4, behind_bytes, persisted: Index(0), taking_from: None }
     }
 
     /// Without memory for payloads and values, and with little for results that are not written.
@@ -78,17 +80,16 @@ impl Retention {
         let kept_bytes = 2 * self.bytes - self.bytes.min(STEP_BYTES);
         let by_entries = Index(last.0.saturating_sub(kept_entries));
         let mut by_bytes = log.first_within(kept_bytes);
-        let is_served = |follower: &PeerView| {
-            follower.matched >= start && follower.heard_ticks_ago.is_some_and(|ticks| ticks < SILENT_TICKS)
-        };
+        // Half of what is free, so that one follower never makes the leader refuse a write.
+        let held_bytes = (HELD_TIMES * self.bytes).min((free_bytes / 2).try_into().unwrap_or(usize::MAX));
+        let is_served = |follower: &PeerView| follower.matched >= start && is_heard(follower);
         let needed = raft.followers().map(|(_, follower)| follower).filter(is_served).map(|follower| follower.matched);
         if let Some(needed) = needed.min().filter(|needed| *needed < by_bytes) {
-            // Half of what is free, so that one follower never makes the leader refuse a write.
-            let held_bytes = (HELD_TIMES * self.bytes).min((free_bytes / 2).try_into().unwrap_or(usize::MAX));
             by_bytes = needed.max(log.first_within(kept_bytes + held_bytes));
         }
         let step = log.first_within(bytes.saturating_sub(most_bytes));
-        raft.compact(by_entries.max(by_bytes).min(step).min(self.compactable(raft)));
+        let compactable = self.compactable(raft, self.excess_bytes(raft) <= held_bytes as u64);
+        raft.compact(by_entries.max(by_bytes).min(step).min(compactable));
     }
 
     /// How much longer the log is than it should be.
@@ -104,18 +105,19 @@ impl Retention {
     }
 
     /// The last entry that may be removed.
-    fn compactable(&self, raft: &Raft) -> Index {
-        let is_sent = raft.followers().any(|(_, p)| p.sending == Sending::Snapshot && p.heard_ticks_ago.is_some());
-        let bound = match raft.snapshot() {
-            Some(meta) if is_sent && raft.role() == RoleKind::Leader => meta.start.index,
-            Some(_) | None => Index(u64::MAX),
-        };
+    fn compactable(&self, raft: &Raft, waits_for_silent: bool) -> Index {
+        let start = raft.log().start().index;
+        let is_waited_for =
+            |p: &PeerView| waits_for_silent && p.sending == Sending::Snapshot && p.heard_ticks_ago.is_some();
+        let is_sent = raft.followers().any(|(_, p)| (p.next <= start && is_heard(&p)) || is_waited_for(&p));
+        let sent = raft.snapshot().map(|meta| meta.start.index).filter(|index| is_sent && *index >= start);
+        let bound = sent.into_iter().chain(self.taking_from).min().unwrap_or(Index(u64::MAX));
         self.persisted.min(bound)
     }
 
     /// Compacts the log as far as possible.
     pub(super) fn compact_now(&self, raft: &mut Raft, ticket: Ticket, answers: &mut Answers) {
-        let upto = self.compactable(raft);
+        let upto = self.compactable(raft, true);
         if upto > raft.log().start().index {
             raft.compact(upto);
             answers.push((ticket, Ok(raft.log().start().index)));
@@ -124,6 +126,10 @@ impl Retention {
             answers.push((ticket, Err(Refused::NotNow(format!("the log begins after {start} already")))));
         }
     }
+}
+
+fn is_heard(follower: &PeerView) -> bool {
+    follower.heard_ticks_ago.is_some_and(|ticks| ticks < SILENT_TICKS)
 }
 
 impl Default for Retention {
@@ -149,7 +155,7 @@ pub(super) fn snapshot_taken(raft: &mut Raft, taken: Option<(Index, u64, u128)>)
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use raftdeck_raft::{Config, Membership, NodeId, Restart, StorageId};
+    use raftdeck_raft::{Config, Membership, NodeId, Restart, RoleKind, StorageId};
 
     use super::*;
 

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use raftdeck_machine::{Answer, Call, Changes, Command, Machine, Operation as _, Service};
 use raftdeck_raft::{
     Body, Cause, Config, Entry, EntryKind, Envelope, GroupId, Index, LogStart, MessageRefusal, NodeId, Observation,
-    Observed, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
+    Observed, Raft, Restart, RoleKind, SnapshotMeta, SnapshotTask, StateHash, Term, WriteSeq,
 };
 
 pub use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
@@ -358,6 +358,7 @@ impl<S: Founded> Replica<S> {
     }
 
     fn snapshot_taken(&mut self, taken: Option<(Index, u64, u128)>, now_ms: u64) {
+        self.retention.taking_from = None;
         snapshot_taken(&mut self.raft, taken);
         if taken.is_none()
             && let Some(successor) = self.failed_snapshots.successor(&self.raft, now_ms)
@@ -379,6 +380,9 @@ impl<S: Founded> Replica<S> {
         let output = self.raft.take_output();
         effects.write = output.write;
         effects.send = output.send_now;
+        if output.snapshots.iter().any(|task| matches!(task, SnapshotTask::Take { .. })) {
+            self.retention.taking_from = Some(self.retention.persisted);
+        }
         effects.snapshots = output.snapshots;
         let is_cut_off = output.observations.iter().any(|observed| {
             matches!(observed.what, Observation::Became { role: RoleKind::Follower, cause: Cause::MajoritySilent })

@@ -328,6 +328,31 @@ impl Lagging {
         }
     }
 
+    /// Ticks in which the slow node is cut off.
+    fn tick_without_slow(&mut self, ticks: usize) {
+        let slow = self.nodes.up[self.slow].raft().id();
+        for _ in 0..ticks {
+            self.nodes.sent.retain(|message| message.to != slow && message.from != slow);
+            self.tick();
+        }
+    }
+
+    /// Three nodes whose leader has begun to make a snapshot, and the index that it will have.
+    fn making_a_snapshot() -> (Lagging, Index) {
+        let mut group = Lagging::new(0, Retention::new(5, 500));
+        group.tick_without_slow(100);
+        (0..50).for_each(|_| group.tick());
+        assert!(group.log(group.leader).start().index > group.log(group.slow).last().0);
+        let index = group.persisted[group.leader];
+        (group, index)
+    }
+
+    fn snapshot_taken(&mut self, index: Index) -> Option<Index> {
+        let leader = &mut self.nodes.up[self.leader];
+        self.nodes.sent.extend(leader.handle(0, [Input::SnapshotTaken(Some((index, 1, 0)))]).send);
+        leader.raft().snapshot().map(|meta| meta.start.index)
+    }
+
     fn log(&self, place: usize) -> &raftdeck_raft::Log {
         self.nodes.up[place].raft().log()
     }
@@ -355,6 +380,23 @@ fn the_log_grows_for_a_follower_that_is_behind_while_memory_is_free() {
     assert!(!needs_snapshot(30, 1 << 30));
     assert!(needs_snapshot(30, 0));
     assert!(needs_snapshot(1_000, 1 << 30), "a disk that has stopped is not waited for");
+}
+
+#[test]
+fn the_log_stays_for_a_snapshot_that_is_being_made() {
+    let (mut group, index) = Lagging::making_a_snapshot();
+    (0..100).for_each(|_| group.tick());
+    assert_eq!(group.snapshot_taken(index), Some(index));
+}
+
+#[test]
+fn a_follower_that_dies_during_its_snapshot_does_not_hold_the_log_for_ever() {
+    let (mut group, index) = Lagging::making_a_snapshot();
+    assert_eq!(group.snapshot_taken(index), Some(index));
+    group.tick_without_slow(50);
+    assert_eq!(group.log(group.leader).start().index, index);
+    group.tick_without_slow(1_000);
+    assert!(group.log(group.leader).bytes() < 3 * 500, "{} bytes", group.log(group.leader).bytes());
 }
 
 #[test]
