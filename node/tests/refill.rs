@@ -190,6 +190,15 @@ async fn the_only_node_runs_the_jobs_beside_a_corrupt_payload() {
     assert_eq!(Vec::from_iter(jobs.iter().map(|job| (job.id, job.attempt))), [(2, 1), (3, 1)]);
     assert!(jobs.iter().all(|job| job.payload == raftdeck_test_support::noise(LARGE)), "another payload");
     assert!(cluster.log_of(0).contains("job 1 cannot run: damaged"), "{}", cluster.log_of(0));
+
+    // The record of a finished job has its payload, so this write needs it too.
+    cluster.client(None).cancel(raftdeck_jobs::JobId(1), WITHIN).await.unwrap();
+    let cancelled = cluster.status(0).await.unwrap().applied;
+    submit(&cluster, 8, LARGE).await;
+    until(&cluster, 0, "compacted beyond the cancellation", |s| s.first > cancelled).await;
+    cluster.kill(0);
+    cluster.spawn(0);
+    assert_eq!(claim(&cluster, 1).await[0].id, 4);
 }
 
 /// A snapshot becomes corrupt while it is being sent. The leader stops sending it and makes another one.

@@ -36,13 +36,23 @@ pub struct Steward {
     transfer_after_ms: u64,
     /// The row that the group followed when this term began.
     inherited: Option<Epoch>,
+    /// The followers that have needed a snapshot, until they are ready or silent.
+    refilled: BTreeSet<NodeId>,
     /// The commit index at the last step. A follower that has reached it keeps up.
     commit: Index,
 }
 
 impl Steward {
     pub fn new(group: GroupId, silent_ticks: u64) -> Steward {
-        Steward { group, silent_ticks, term: Term(0), transfer_after_ms: 0, inherited: None, commit: Index(0) }
+        Steward {
+            group,
+            silent_ticks,
+            term: Term(0),
+            transfer_after_ms: 0,
+            inherited: None,
+            refilled: BTreeSet::new(),
+            commit: Index(0),
+        }
     }
 
     /// Returns the next step, which must be taken before the replica handles anything else. Call it a few times a second.
@@ -73,9 +83,12 @@ impl Steward {
         let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
         let is_able = |node: &&NodeId| [&wanted, &ready, &current.voters].iter().all(|set| set.contains(node));
         let successor = [&row.leader].into_iter().chain(others).find(is_able).filter(|node| **node != raft.id());
-        // Only a new row interrupts a snapshot. The wanted leader may have handed over because it cannot make one.
-        let sends_snapshot = heard().any(|(_, view)| view.next <= raft.log().start().index);
-        let stays = sends_snapshot && self.inherited == Some(row.epoch) && next.voters.contains(&raft.id());
+        // Only a new row interrupts a refill. The wanted leader may have handed over because it cannot make a snapshot.
+        let refilled = heard().filter(|(node, view)| {
+            view.next <= raft.log().start().index || (self.refilled.contains(node) && !ready.contains(node))
+        });
+        self.refilled = refilled.map(|(node, _)| node).collect();
+        let stays = !self.refilled.is_empty() && self.inherited == Some(row.epoch) && next.voters.contains(&raft.id());
         match successor {
             Some(&node) if now_ms >= self.transfer_after_ms && !stays => {
                 self.transfer_after_ms = now_ms + TRANSFER_EVERY_MS;

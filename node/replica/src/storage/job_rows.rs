@@ -44,7 +44,11 @@ pub(super) fn write_head(tx: &Connection, job: &Job) -> Result<Vec<u8>, StorageE
         let insert = tx.prepare_cached("insert or replace into payloads values (?, ?, ?)");
         insert.and_then(|mut insert| insert.execute(params![id, digest, bytes])).map_err(&error)?;
     }
-    Ok([&[HEAD], &job.encode_head()[..]].concat())
+    Ok(head(job))
+}
+
+pub(super) fn head(job: &Job) -> Vec<u8> {
+    [&[HEAD], &job.encode_head()[..]].concat()
 }
 
 /// Completes a job whose payload is absent from what was written of it before.

@@ -141,10 +141,11 @@ pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
     deletion::make_tables(conn)
 }
 
-pub(super) fn write(tx: &Connection, records: &JobRecords) -> Result<(), StorageError> {
+/// With `keeps_corrupt`, a job whose payload is corrupt is written without it, and stays unreadable until it is deleted.
+pub(super) fn write(tx: &Connection, records: &JobRecords, keeps_corrupt: bool) -> Result<(), StorageError> {
     let purging = || records.deleted.iter().try_for_each(|which| deletion::begin_purge(tx, which));
     withdraw(tx, &records.withdrawn)?;
-    write_jobs(tx, records)?;
+    write_jobs(tx, records, keeps_corrupt)?;
     job_blocks::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     purging().map_err(StorageError::sqlite(STATE))
 }
@@ -163,7 +164,7 @@ fn withdraw(tx: &Connection, withdrawn: &Withdrawn) -> Result<(), StorageError> 
     deletion::withdraw(tx, &records, withdrawn).map_err(StorageError::sqlite(STATE))
 }
 
-fn write_jobs(tx: &Connection, records: &JobRecords) -> Result<(), StorageError> {
+fn write_jobs(tx: &Connection, records: &JobRecords, keeps_corrupt: bool) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
     let prepare = |sql| tx.prepare_cached(sql).map_err(&error);
     // Most jobs of a short queue finish before they are written, and most payloads are short.
@@ -177,13 +178,17 @@ fn write_jobs(tx: &Connection, records: &JobRecords) -> Result<(), StorageError>
         let id = job.id.0.cast_signed();
         let record = if records.keeps_payloads_apart && !job.state.is_final() && job.payload_bytes() >= APART_FROM_BYTES
         {
-            job_rows::write_head(tx, job)?
+            job_rows::write_head(tx, job)
         } else {
-            let record = job_rows::whole_record(tx, job)?;
+            let record = job_rows::whole_record(tx, job);
             if Some(id) <= last_payload {
                 payload_gone.execute([id]).map_err(&error)?;
             }
             record
+        };
+        let record = match record {
+            Err(error) if keeps_corrupt && error.is_damage() => job_rows::head(job),
+            record => record?,
         };
         let (crc, record) = (crc32fast::hash(&record).into(), Value::Blob(record));
         if job.state.is_final() {
@@ -359,7 +364,7 @@ mod tests {
             let index = machine.applied() + 1;
             machine.apply(index, &Command { elapsed_ms, ..Command::of(10 * index, op, None) });
             let changes = machine.take_changes();
-            write(&conn, &changes.records).unwrap();
+            write(&conn, &changes.records, false).unwrap();
             machine.persisted(&changes);
             machine.leave_to_disk(&changes, 0);
         };
@@ -387,7 +392,7 @@ mod tests {
         machine.apply(1, &Command::of(1, Op::Submit(Submit { jobs: jobs.into() }), None));
         let records = machine.take_changes().records;
         make_tables(&conn).unwrap();
-        write(&conn, &records).unwrap();
+        write(&conn, &records, false).unwrap();
         let bytes = |id: u32| {
             conn.query_row("select length(record) from live where id = ?", [id], |row| row.get::<_, u32>(0)).unwrap()
         };

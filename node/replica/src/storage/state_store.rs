@@ -359,7 +359,7 @@ impl StateStore {
         // The connection is replaced with each snapshot.
         set_cache(conn, self.cache_bytes).map_err(&error)?;
         let tx = conn.transaction().map_err(&error)?;
-        job_store::write(&tx, &changes.records)?;
+        job_store::write(&tx, &changes.records, !crate::group::corruption::can_refill(&start.membership))?;
         changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;
         self.write_meta(&tx, changes).map_err(&error)?;
         let shrinks =

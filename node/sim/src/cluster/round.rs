@@ -113,9 +113,9 @@ impl Cluster {
 
     /// Reads the payloads of cold jobs. As the server does, leaves out a job that has none.
     fn add_payloads(&self, id: NodeId, jobs: &mut Vec<ClaimedJob>) -> Result<(), StorageError> {
-        let is_alone = self.replica(id).is_some_and(|replica| !corruption::can_be_refilled(replica.raft()));
+        let keeps = self.replica(id).is_some_and(|replica| !corruption::can_refill(replica.raft().membership()));
         for job in jobs.iter_mut().filter(|job| job.absent.is_some()) {
-            let stored = self.nodes[&id].disk.job(job.id).or_else(|error| if is_alone { Ok(None) } else { Err(error) });
+            let stored = self.nodes[&id].disk.job(job.id).or_else(|error| if keeps { Ok(None) } else { Err(error) });
             stored?.iter().for_each(|stored| job.take_payload(stored));
         }
         jobs.retain(|job| job.absent.is_none());
