@@ -102,10 +102,10 @@ fn watches_hold_their_laws() {
 }
 
 #[test]
-#[ignore = "8 runs of three groups"]
+#[ignore = "9 runs of three groups"]
 fn replicas_move_although_the_controller_fails() {
     let options = SwarmOptions { seconds: 12, nodes: None, groups: 3, only: None, transcript: false };
-    let outcomes = [2, 3, 4, 5, 6, 7, 8].map(|seed| run_seed(seed, &options));
+    let outcomes = [2, 3, 4, 5, 6, 7, 8, 10].map(|seed| run_seed(seed, &options));
     for outcome in &outcomes {
         assert_eq!(outcome.violation, None, "raftdeck sim --groups 3 --seed {} --seconds 12", outcome.seed);
     }
