@@ -161,7 +161,8 @@ impl Links {
     /// An empty error: the link was closed because the peer is no longer a member.
     pub(super) fn disconnected(&self, peer: NodeId, error: String) {
         if self.set(peer, false) {
-            info!("disconnected from {peer}: {error}");
+            let why = if error.is_empty() { "this node has closed the link" } else { &error };
+            info!("disconnected from {peer}: {why}");
             self.observer.record(What::PeerDisconnected(PeerDisconnected { peer: peer.0, error }));
         }
     }
