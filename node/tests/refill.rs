@@ -6,6 +6,8 @@ use std::{
     path::Path,
 };
 
+use raftdeck_raft::GroupId;
+use raftdeck_replica::storage::{Directory, set_aside};
 use raftdeck_shared::{
     cluster::{ClusterFile, ExecutorSettings, LogSettings, Timing},
     wire::{self, NodeStatus, fault_spec::Fault},
@@ -180,6 +182,9 @@ async fn a_leader_with_a_corrupt_payload_leaves_the_job_to_the_others() {
     cluster.kill(leader);
     cluster.spawn(leader);
     equal(&cluster, leader_of(&cluster).await, leader).await;
+    let [data, copy] = [cluster.data(leader), cluster.path("copy")].map(|path| Directory::open(&path).unwrap());
+    let kept = set_aside::export(&data, GroupId::FIRST, &copy).unwrap().expect("the state was set aside");
+    assert_eq!((kept.machine.service().jobs.live_count(), kept.corrupt_jobs), (7, vec![raftdeck_jobs::JobId(1)]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -300,7 +305,10 @@ async fn with_old_copy() -> (Cluster, [usize; 3], u64) {
     equal(&cluster, leader, restored).await;
     cluster.kill(leader);
     submit(&cluster, 2, 1).await;
-    let term = cluster.status(misled).await.unwrap().term;
+    let NodeStatus { term, applied, .. } = until(&cluster, misled, "all jobs", |s| s.live_jobs == 3).await;
+    // After a restart, a node knows only of the entries in its state database that they are committed. A backup waits for that.
+    let backup = cluster.admin(misled).backup(wire::BackupRequest { min_index: applied, with_log: false }).await;
+    backup.unwrap().into_inner().message().await.unwrap();
     cluster.kill(restored);
     cluster.kill(misled);
     fs::remove_dir_all(&data).unwrap();

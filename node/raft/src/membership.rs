@@ -104,6 +104,12 @@ impl Membership {
         holds(&self.voters) && (!self.is_joint() || holds(&self.outgoing))
     }
 
+    /// Whether there is a majority without any one voter, which could refill that voter if it lost its data.
+    #[must_use]
+    pub fn can_refill(&self) -> bool {
+        self.voters.iter().all(|voter| self.majority_of(|node| node != *voter))
+    }
+
     /// The highest value that a majority of the voters has reached; in a joint membership, a majority of each set.
     #[must_use]
     pub fn reached<T: Ord + Copy>(&self, value_of: impl Fn(NodeId) -> T) -> T {
@@ -162,6 +168,11 @@ mod tests {
     use crate::{Index, model::always_meet};
 
     const NODES: u64 = 5;
+
+    #[test]
+    fn it_takes_three_voters_to_refill_one() {
+        assert_eq!([1, 2, 3].map(|count| Membership::of((1..=count).map(NodeId)).can_refill()), [false, false, true]);
+    }
 
     fn set(of: impl Strategy<Value = usize>) -> impl Strategy<Value = BTreeSet<NodeId>> {
         of.prop_flat_map(|size| btree_set((1..=NODES).prop_map(NodeId), size))

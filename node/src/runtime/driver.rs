@@ -30,7 +30,7 @@ use raftdeck_jobs::JobId;
 use raftdeck_placement::{Epoch, Steward, Table};
 use raftdeck_raft::{GroupId, Index, NodeId, RoleKind, Term, Write};
 use raftdeck_replica::{
-    group::{Effects, Guard, Input, Op, Refused, Replica, Ticket, corruption, founding::Standing, recovery::Order},
+    group::{Effects, Guard, Input, Op, Refused, Replica, Ticket, founding::Standing, recovery::Order},
     storage::{StateStore, StorageError},
 };
 use raftdeck_shared::wire::{ClockCompared, observation::What};
@@ -310,7 +310,7 @@ impl Driver {
 
     async fn check_unreadable(&mut self) -> Result<(), StorageError> {
         let (ids, files) = (std::mem::take(&mut self.unreadable), Arc::clone(&self.disk.files));
-        if !corruption::can_refill(self.replica.raft().membership()) {
+        if !self.replica.raft().membership().can_refill() {
             return Ok(()); // The group has shrunk since the read.
         }
         self.disk.state.call(move |conn| StateStore::check_jobs(conn, &*files, &ids)).await

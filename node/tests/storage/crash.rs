@@ -19,10 +19,10 @@ use super::{
 
 /// A drive on which a write of the mark fails. Earlier writes are kept.
 #[derive(Debug)]
-struct Failing {
-    files: Directory,
+pub(super) struct Failing {
+    pub(super) files: Directory,
     /// The number of writes of the mark that succeed.
-    left: Arc<AtomicUsize>,
+    pub(super) left: Arc<AtomicUsize>,
 }
 
 #[derive(Debug)]

@@ -10,6 +10,7 @@ mod old_copy;
 mod paused;
 mod release;
 mod sessions;
+mod set_aside;
 mod snapshots;
 
 use std::{fs, os::unix::fs::FileExt as _};

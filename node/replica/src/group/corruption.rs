@@ -1,16 +1,9 @@
 //! What a replica does when it cannot use its own copy of the state, and others may have a good one.
 
-use raftdeck_raft::{Membership, NodeId, PeerView, Raft};
+use raftdeck_raft::{NodeId, PeerView, Raft};
 
 /// Pause between transfers, because the next leader may fail too, and the group takes no writes during a transfer.
 const HAND_OVER_EVERY_MS: u64 = 30_000;
-
-/// Whether the group has a majority without any one voter. If not, nobody could refill a node that sets its state database
-/// aside. So it keeps one with a corrupt payload, and only that job cannot run.
-#[must_use]
-pub fn can_refill(membership: &Membership) -> bool {
-    membership.voters.iter().all(|voter| membership.majority_of(|node| node != *voter))
-}
 
 /// A leader that cannot make a snapshot hands over, or its follower would never catch up.
 #[derive(Clone, Debug)]
@@ -39,15 +32,5 @@ impl FailedSnapshots {
         self.tried = Some(able.map(|(node, _)| *node).min_by_key(|node| (*node <= previous, *node))?);
         self.hand_over_after_ms = now_ms + HAND_OVER_EVERY_MS;
         self.tried
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn it_takes_three_voters_to_refill_one() {
-        assert_eq!([1, 2, 3].map(|count| can_refill(&Membership::of((1..=count).map(NodeId)))), [false, false, true]);
     }
 }

@@ -5,7 +5,7 @@
 
 mod compaction;
 mod comparison;
-pub mod corruption;
+mod corruption;
 mod disk_space;
 mod effects;
 mod formats;

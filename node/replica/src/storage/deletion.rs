@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{FinishedJobs, Job, JobState, Kept, Meta, TRIM_MAX, Trim, Withdrawn};
+use raftdeck_jobs::{FinishedJobs, Job, JobId, JobState, Kept, Meta, TRIM_MAX, Trim, Withdrawn};
 use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::{
     params,
@@ -91,6 +91,19 @@ pub(super) fn withdraw(tx: &Connection, jobs: &[Job], withdrawn: &Withdrawn) -> 
         |job: &Job| (job.end.finish_seq.unwrap_or_default().cast_signed(), job.id.0.cast_signed(), job.digest());
     delete(tx, &jobs.iter().map(place).collect::<Vec<_>>())?;
     count_deleted(tx, withdrawn.unwritten, withdrawn.unwritten_digest)
+}
+
+/// Deletes finished jobs without reading their records. `jobs` are in order.
+pub(super) fn delete_unread(tx: &Connection, jobs: &[JobId]) -> rusqlite::Result<()> {
+    let mut select = tx.prepare("select seq, job, digest from finish_order")?;
+    let (mut rows, mut gone) = (select.query([])?, Vec::new());
+    while let Some(row) = rows.next()? {
+        let (seq, job, digest): (i64, i64, i64) = row.try_into()?;
+        if jobs.binary_search(&JobId(job.cast_unsigned())).is_ok() {
+            gone.push((seq, job, digest.cast_unsigned()));
+        }
+    }
+    delete(tx, &gone)
 }
 
 /// Enters jobs that are to be deleted. They are no longer found from now on.

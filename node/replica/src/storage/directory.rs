@@ -308,22 +308,6 @@ impl Files for Directory {
     }
 }
 
-/// Renames a database or the mark to `NAME.damaged`, for inspection.
-///
-/// The database is renamed before its write-ahead log. A crash in between leaves a write-ahead log without a database,
-/// which SQLite deletes. In the other order it would leave a database without its write-ahead log, which looks
-/// complete.
-pub(super) fn put_aside(files: &dyn Files, name: &str) -> Result<(), StorageError> {
-    let error = StorageError::io("data directory");
-    for suffix in ["", "-wal"] {
-        let (from, to) = (format!("{name}{suffix}"), format!("{name}.damaged{suffix}"));
-        if files.size(&from).map_err(&error)?.is_some() {
-            files.rename(&from, &to).map_err(&error)?;
-        }
-    }
-    files.remove(&format!("{name}-journal")).map_err(error)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -251,6 +251,22 @@ pub(super) fn check(conn: &Connection) -> Result<(LiveSummary, u64, u64), Storag
     Ok((live, finished, digest))
 }
 
+/// The jobs, live or finished, whose record or payload is corrupt.
+pub(super) fn find_corrupt(conn: &Connection) -> Result<Vec<JobId>, StorageError> {
+    let (error, mut corrupt) = (StorageError::sqlite(STATE), Vec::new());
+    let sql = "select record, crc, id from live union all select record, crc, id from finished";
+    let mut statement = conn.prepare(sql).map_err(&error)?;
+    let mut rows = statement.query([]).map_err(&error)?;
+    while let Some(row) = rows.next().map_err(&error)? {
+        match read_whole(conn, row) {
+            Err(why) if why.is_damage() => corrupt.push(JobId(row.get::<_, i64>(2).map_err(&error)?.cast_unsigned())),
+            read => drop(read?),
+        }
+    }
+    corrupt.sort_unstable();
+    Ok(corrupt)
+}
+
 /// Calls `look` with one job after the other, because all of them may not fit into memory, until it returns false.
 fn for_each_job(
     conn: &Connection,

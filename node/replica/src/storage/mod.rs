@@ -28,6 +28,7 @@
 
 pub mod backup;
 mod checksum;
+mod damaged_files;
 mod deletion;
 mod directory;
 mod error;

@@ -20,7 +20,7 @@
 //!
 //! All groups share the log file, the mark and the storage id, so the last two rows concern them all. The others are decided for each group.
 //!
-//! A file that is replaced is kept as `NAME.damaged`, the newest of each name ([`super::set_aside`]).
+//! A file that is replaced is kept as `NAME.damaged`, the newest of each name that has data ([`super::set_aside`]).
 //!
 //! Before the node answers any request, it writes the files that it found once more and syncs them. They may exist only
 //! in the page cache: after a failed fsync the pages count as clean, so the next process reads them as if they were on
@@ -36,7 +36,8 @@ use tracing::warn;
 
 use super::{
     GENERATION, Identity, LOG, MARK, STATE,
-    directory::{Directory, Files, put_aside},
+    damaged_files::{damaged, put_aside, put_aside_unless_empty},
+    directory::{Directory, Files},
     error::StorageError,
     generation::{advance_generation, is_old_copy},
     group_files::GroupFiles,
@@ -169,13 +170,13 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
             } else {
                 drop(log);
                 let why = if reading == Reading::Absent { "the mark is missing" } else { "the mark cannot be read" };
-                return start_anew(files, groups, identity, id, why);
+                return start_anew(files, &reads, identity, id, why);
             }
         }
     };
     let Some(id) = id.or_else(|| is_first_start.then(new_id)) else {
         drop(log);
-        return start_anew(files, groups, identity, None, "no file has the storage id of this directory");
+        return start_anew(files, &reads, identity, None, "no file has the storage id of this directory");
     };
     let states: Vec<State> =
         GroupFiles::all(files, groups).map(|files| open_state(&files, &id)).collect::<Result<_, _>>()?;
@@ -190,7 +191,7 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
             "the data directory is an old copy; if all nodes are to go back in time, restore it again and {KEEP_OLD_COPY}"
         );
         drop((log, states));
-        return start_anew(files, groups, identity, Some(id), "the data directory is an old copy");
+        return start_anew(files, &reads, identity, Some(id), "the data directory is an old copy");
     }
     for (group, plan) in GroupId::all(groups).zip(&plans) {
         match &plan.why {
@@ -224,7 +225,7 @@ fn carry_out_state(
         Some(State::Sound(conn, read)) if plan.keeps_state => (conn, read.machine),
         state => {
             if state.map(drop).is_some() {
-                put_aside(files, STATE)?;
+                put_state_aside(files)?;
             }
             let mut conn = files.connect(STATE)?;
             let machine = state_store::read(&mut conn)?.machine;
@@ -235,6 +236,15 @@ fn carry_out_state(
     let Plan { beginning: Beginning { start, .. }, entries, hard, .. } = plan;
     let found = Found { storage_id: owner.storage_id.clone(), hard, start, entries, joins: owner.joins };
     Ok(OpenedGroup { state, state_store: StateStore::new(&owner.storage_id), found, machine })
+}
+
+fn put_state_aside(files: &dyn Files) -> Result<(), StorageError> {
+    put_aside_unless_empty(files, STATE, || state_store::is_empty(files))
+}
+
+/// Sets the log aside for the sake of these groups.
+fn put_log_aside<'a>(files: &dyn Files, mut reads: impl Iterator<Item = &'a LogRead>) -> Result<(), StorageError> {
+    put_aside_unless_empty(files, LOG, || reads.all(|read| read.entries.is_empty() && read.trouble.is_none()))
 }
 
 /// Returns the state machine of a group before its first entry.
@@ -258,7 +268,7 @@ fn write_id_file(files: &dyn Files, id: &str) -> Result<(), StorageError> {
 
 /// The names of files that an earlier start has replaced.
 fn replaced_names() -> impl Iterator<Item = String> {
-    [LOG, STATE, MARK].into_iter().map(|name| format!("{name}.damaged"))
+    [LOG, STATE, MARK].into_iter().map(damaged)
 }
 
 impl Directory {
@@ -446,7 +456,7 @@ fn carry_out_log(
         Some(conn) if !plans.iter().any(|plan| plan.replaces_log) => (conn, reads[0].owner.is_none()),
         log => {
             drop(log);
-            put_aside(files, LOG)?;
+            put_log_aside(files, reads.iter().zip(plans).filter(|(_, plan)| plan.replaces_log).map(|(read, _)| read))?;
             let mut conn = files.connect(LOG)?;
             read_logs(&mut conn, 1, &owner.identity)?; // Makes the tables.
             (conn, true)
@@ -516,7 +526,7 @@ pub fn give_up(files: &dyn Files, index: Index) -> StorageError {
 /// Puts all files aside and starts as a new member, because the votes and acknowledgements of this node are unknown.
 fn start_anew(
     files: &dyn Files,
-    groups: usize,
+    reads: &[LogRead],
     identity: &Identity,
     before: Option<String>,
     why: &str,
@@ -527,9 +537,10 @@ fn start_anew(
         "damaged: {why}: the earlier votes of this node are unknown; it starts as a new member with storage id {}",
         owner.storage_id
     );
-    GroupFiles::all(files, groups).try_for_each(|files| put_aside(&files, STATE))?;
+    let groups = reads.len();
+    GroupFiles::all(files, groups).try_for_each(|files| put_state_aside(&files))?;
     put_aside(files, MARK)?;
-    put_aside(files, LOG)?;
+    put_log_aside(files, reads.iter())?;
     let (mark, _) = Mark::open(files.mark()?, groups)?;
     let mut log = files.connect(LOG)?;
     read_logs(&mut log, 1, identity)?; // Makes the tables.

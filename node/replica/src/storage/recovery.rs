@@ -7,6 +7,7 @@ use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
     GroupFiles, INSTALLING,
+    damaged_files::remove,
     directory::Files,
     error::StorageError,
     set_aside::{self, Merged, Tail},
@@ -78,7 +79,7 @@ pub fn install(
     });
     let prepared = prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.to_string())));
     if prepared.is_err() || order.is_trial {
-        set_aside::remove(files, INSTALLING).and_then(|()| set_aside::remove(files, set_aside::ASIDE))?;
+        remove(files, INSTALLING).and_then(|()| remove(files, set_aside::ASIDE))?;
     } else {
         snapshot::put_in_place(conn, files)?;
         // Only now, because it may take the place of the source.
@@ -95,7 +96,7 @@ fn prepare(
     Before { tail, term, storage, .. }: Before,
 ) -> Result<Result<Recovered, Refused>, StorageError> {
     let group = order.recovery.group;
-    set_aside::remove(files, INSTALLING)?;
+    remove(files, INSTALLING)?;
     let mut merged = match order.source {
         Source::Replica => {
             snapshot::copy_to(conn, files, INSTALLING, &|| ())?;

@@ -3,21 +3,25 @@
 //! A node that starts as a new member sets aside its log and all state databases as they are. A single replica that is replaced
 //! leaves one state database, with its log applied. Both are only read through copies, because SQLite writes to what it opens.
 
+use raftdeck_jobs::{ChangeJob, JobChange, JobId, Op};
 use raftdeck_raft::{Entry, GroupId, Index, LogStart, Membership, Raft, Term};
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
     BACKUP, GroupFiles, LOG, STATE,
+    damaged_files::{copy, damaged, remove},
+    deletion,
     directory::Files,
     error::StorageError,
+    job_store,
     log_read::{LogRead, read_any_log},
     opening::new_machine,
     restore::{KEEP_ALL, apply},
-    snapshot::{self, CHUNK_BYTES},
+    snapshot,
     sqlite::close,
     state_store::{self, StateStore},
 };
-use crate::group::Machine;
+use crate::group::{Command, Machine};
 
 /// A copy that is about to be set aside, or one of the log that was.
 pub(super) const ASIDE: &str = "aside.db";
@@ -73,12 +77,33 @@ impl Merged {
         Ok(Merged { conn, machine, end })
     }
 
-    /// Writes the state to the copy, as the snapshot of a directory. Durable when it returns.
-    pub(super) fn close(mut self, storage_id: &str) -> Result<Machine, StorageError> {
+    /// Terminates and deletes the jobs that cannot be read, because a backup must be sound. Returns their ids.
+    fn drop_corrupt_jobs(&mut self) -> Result<Vec<JobId>, StorageError> {
+        self.write("")?;
+        let corrupt = job_store::find_corrupt(&self.conn)?;
+        for job in &corrupt {
+            self.end.index = self.end.index.next();
+            let terminate = Op::ChangeJob(ChangeJob { job: *job, change: JobChange::Terminate });
+            let _ = self.machine.apply(self.end.index.0, &Command::of(0, terminate, None));
+        }
+        if !corrupt.is_empty() {
+            self.write("")?;
+            deletion::delete_unread(&self.conn, &corrupt).map_err(StorageError::sqlite(STATE))?;
+        }
+        Ok(corrupt)
+    }
+
+    fn write(&mut self, storage_id: &str) -> Result<(), StorageError> {
         let (mut store, changes) = (StateStore::new(storage_id), self.machine.take_changes());
-        store.retention = KEEP_ALL.into();
+        (store.retention, store.keeps_corrupt) = (KEEP_ALL.into(), true);
         store.write(&mut self.conn, &changes, &self.end)?;
         self.machine.persisted(&changes);
+        Ok(())
+    }
+
+    /// Writes the state to the copy, as the snapshot of a directory. Durable when it returns.
+    pub(super) fn close(mut self, storage_id: &str) -> Result<Machine, StorageError> {
+        self.write(storage_id)?;
         state_store::adopt(&self.conn, storage_id, &self.end)?;
         // One file, as every other copy.
         self.conn.execute_batch("pragma journal_mode = delete").map_err(StorageError::sqlite(STATE))?;
@@ -134,19 +159,29 @@ pub fn has(directory: &dyn Files, group: GroupId) -> Result<bool, StorageError> 
     Ok(exists(group, STATE).map_err(&io)?.is_some() || exists(GroupId::FIRST, LOG).map_err(&io)?.is_some())
 }
 
+/// What [`export`] has copied.
+#[derive(Debug)]
+pub struct Exported {
+    pub machine: Machine,
+    /// The last entry that was set aside.
+    pub end: LogStart,
+    /// The jobs that the copy lacks.
+    pub corrupt_jobs: Vec<JobId>,
+}
+
 /// Copies what a data directory has set aside of a group to `to`, as the database of a backup ([`super::backup::seal`]).
-/// Returns the state and its last entry, or `None` if there are no entries.
+/// Returns `None` if there are no entries.
 ///
 /// # Errors
 /// The state database is damaged and the log does not replace it, or a file operation failed.
-pub fn export(
-    directory: &dyn Files,
-    group: GroupId,
-    to: &dyn Files,
-) -> Result<Option<(Machine, LogStart)>, StorageError> {
-    let merged = unpack(&GroupFiles { files: directory, group }, group, (to, BACKUP))?;
+pub fn export(directory: &dyn Files, group: GroupId, to: &dyn Files) -> Result<Option<Exported>, StorageError> {
+    let mut merged = unpack(&GroupFiles { files: directory, group }, group, (to, BACKUP))?;
     let end = merged.end.clone();
-    if end.index == Index(0) { Ok(None) } else { Ok(Some((merged.close("")?, end))) }
+    if end.index == Index(0) {
+        return Ok(None);
+    }
+    let corrupt_jobs = merged.drop_corrupt_jobs()?;
+    Ok(Some(Exported { machine: merged.close("")?, end, corrupt_jobs }))
 }
 
 pub(super) fn unpack(
@@ -175,26 +210,4 @@ fn tail_after(log: &LogRead, owner: Option<&str>, end: &LogStart) -> Tail {
         return Tail::default();
     }
     Tail { entries: log.entries.clone(), members: log.membership().clone() }
-}
-
-fn damaged(name: &str) -> String {
-    format!("{name}.damaged")
-}
-
-/// Copies a database, if it exists, with its write-ahead log.
-fn copy(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str)) -> Result<(), StorageError> {
-    remove(to, copy)?;
-    let io = StorageError::io("a file that was set aside");
-    for suffix in ["", "-wal"] {
-        let (name, copy) = (format!("{name}{suffix}"), format!("{copy}{suffix}"));
-        for at in (0..from.size(&name).map_err(&io)?.unwrap_or(0)).step_by(CHUNK_BYTES) {
-            from.read_at(&name, at, CHUNK_BYTES).and_then(|bytes| to.write_at(&copy, at, &bytes)).map_err(&io)?;
-        }
-    }
-    Ok(())
-}
-
-pub(super) fn remove(files: &dyn Files, name: &str) -> Result<(), StorageError> {
-    let mut names = ["", "-wal", "-journal"].into_iter().map(|suffix| format!("{name}{suffix}"));
-    names.try_for_each(|name| files.remove(&name)).map_err(StorageError::io("data directory"))
 }

@@ -20,13 +20,15 @@ use raftdeck_shared::cluster::JobSettings;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio_rusqlite::{
     params,
-    rusqlite::{self, Connection, OptionalExtension as _, types::Value},
+    rusqlite::{self, Connection, OptionalExtension as _, config::DbConfig, types::Value},
 };
 use tracing::warn;
 
 use super::{
-    STATE, deletion,
-    directory::{Files, put_aside},
+    STATE,
+    damaged_files::put_aside,
+    deletion,
+    directory::Files,
     error::StorageError,
     job_blocks,
     job_store::{self, JobFilter, JobPart},
@@ -51,6 +53,8 @@ pub struct StateStore {
     pub returns_all_pages: bool,
     /// Memory for pages of the database.
     pub cache_bytes: u64,
+    /// Write a job without its payload if that is corrupt, even if other voters could refill this database.
+    pub(super) keeps_corrupt: bool,
 }
 
 /// The position of the state database in the log.
@@ -195,6 +199,16 @@ struct Head {
     meta: Meta,
 }
 
+/// Whether a closed database has no state, for certain. Does not change it.
+pub(super) fn is_empty(files: &dyn Files) -> bool {
+    let ask = |conn: Connection| {
+        conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+        conn.execute_batch("pragma locking_mode = exclusive")?;
+        Ok(!conn.table_exists(None, "meta")? || !conn.prepare("select 1 from meta where applied > 0")?.exists([])?)
+    };
+    files.connect(STATE).is_ok_and(|conn| ask(conn).unwrap_or_else(|_: rusqlite::Error| false))
+}
+
 /// `None` if the database was never written.
 fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError> {
     let error = StorageError::sqlite(STATE);
@@ -296,7 +310,13 @@ impl StateStore {
     /// The state database of this directory.
     pub(super) fn new(storage_id: &str) -> StateStore {
         let (storage_id, retention) = (storage_id.into(), Arc::default());
-        StateStore { storage_id, retention, returns_all_pages: false, cache_bytes: STATE_CACHE_BYTES_MAX }
+        StateStore {
+            storage_id,
+            retention,
+            returns_all_pages: false,
+            cache_bytes: STATE_CACHE_BYTES_MAX,
+            keeps_corrupt: false,
+        }
     }
 
     pub(super) fn storage_id(&self) -> &str {
@@ -359,7 +379,7 @@ impl StateStore {
         // The connection is replaced with each snapshot.
         set_cache(conn, self.cache_bytes).map_err(&error)?;
         let tx = conn.transaction().map_err(&error)?;
-        job_store::write(&tx, &changes.records, !crate::group::corruption::can_refill(&start.membership))?;
+        job_store::write(&tx, &changes.records, self.keeps_corrupt || !start.membership.can_refill())?;
         changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;
         self.write_meta(&tx, changes).map_err(&error)?;
         let shrinks =

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use raftdeck_jobs::ClaimedJob;
 use raftdeck_jobs::Reply;
 use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observation, Observed, Term};
-use raftdeck_replica::group::{Applied, Effects, Event as ReplicaEvent, Input, Refused, Replica, corruption};
+use raftdeck_replica::group::{Applied, Effects, Event as ReplicaEvent, Input, Refused, Replica};
 use raftdeck_replica::storage::StorageError;
 use raftdeck_scenario::messages::Traffic;
 
@@ -113,7 +113,7 @@ impl Cluster {
 
     /// Reads the payloads of cold jobs. As the server does, leaves out a job that has none.
     fn add_payloads(&self, id: NodeId, jobs: &mut Vec<ClaimedJob>) -> Result<(), StorageError> {
-        let keeps = self.replica(id).is_some_and(|replica| !corruption::can_refill(replica.raft().membership()));
+        let keeps = self.replica(id).is_some_and(|replica| !replica.raft().membership().can_refill());
         for job in jobs.iter_mut().filter(|job| job.absent.is_some()) {
             let stored = self.nodes[&id].disk.job(job.id).or_else(|error| if keeps { Ok(None) } else { Err(error) });
             stored?.iter().for_each(|stored| job.take_payload(stored));

@@ -6,7 +6,6 @@ use std::{
 };
 
 use raftdeck_jobs::{ClaimedJob, Job, JobId, Reply, limits::JOB_BYTES};
-use raftdeck_replica::group::corruption::can_refill;
 use tonic::Status;
 use tracing::warn;
 
@@ -80,7 +79,7 @@ impl JobsService {
         if stored.is_ok() {
             return stored;
         }
-        if self.handle().query(|replica, _| can_refill(replica.raft().membership())).await.unwrap_or(true) {
+        if self.handle().query(|replica, _| replica.raft().membership().can_refill()).await.unwrap_or(true) {
             self.handle().check_jobs(ids).await;
             return stored;
         }

@@ -11,7 +11,10 @@ use raftdeck_control::{
     failure::Failure,
     text::{count, now_ms},
 };
-use raftdeck_replica::storage::{BACKUP, Directory, backup, set_aside};
+use raftdeck_replica::storage::{
+    BACKUP, Directory, backup,
+    set_aside::{self, Exported},
+};
 use raftdeck_shared::{
     cluster::ClusterFile,
     ids::GroupId,
@@ -80,11 +83,14 @@ pub(super) fn run(
 }
 
 fn describe(directory: &Directory, group: GroupId, copy: &Directory) -> anyhow::Result<Option<(Value, BackupHeader)>> {
-    let Some((machine, end)) = set_aside::export(directory, group, copy)? else { return Ok(None) };
+    let Some(Exported { machine, end, corrupt_jobs }) = set_aside::export(directory, group, copy)? else {
+        return Ok(None);
+    };
     let (header, state) = (backup::seal(copy)?.1, machine.service());
     let row = json!({
         "group": group.0, "last": end.index.0, "term": end.term.0, "generation": state.placement.origin().generation,
         "jobs": header.jobs, "live_jobs": state.jobs.live_count(),
+        "corrupt_jobs": Vec::from_iter(corrupt_jobs.iter().map(|job| job.0)),
     });
     Ok(Some((row, header)))
 }
@@ -112,5 +118,12 @@ fn line(row: &Value) -> String {
     };
     let [group, last, term, generation, jobs, live] =
         ["group", "last", "term", "generation", "jobs", "live_jobs"].map(|field| &row[field]);
-    format!("group {group}: up to index {last} of term {term}, generation {generation}; {jobs} jobs, {live} unfinished")
+    let corrupt = match row["corrupt_jobs"].as_array().map_or(&[][..], Vec::as_slice) {
+        [] => String::new(),
+        [job] => format!("; job {job} is corrupt and left out"),
+        all => format!("; {} more jobs are corrupt and left out: --json lists them", all.len()),
+    };
+    format!(
+        "group {group}: up to index {last} of term {term}, generation {generation}; {jobs} jobs, {live} unfinished{corrupt}"
+    )
 }

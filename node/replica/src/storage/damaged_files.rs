@@ -1,0 +1,60 @@
+//! Keeps a file that a node gives up as `NAME.damaged`, the newest of each name. [`super::set_aside`] reads them.
+
+use super::{directory::Files, error::StorageError};
+
+/// Bytes that are copied at a time.
+const COPIED_BYTES: usize = 1 << 20;
+
+pub(super) fn damaged(name: &str) -> String {
+    format!("{name}.damaged")
+}
+
+/// Sets a database or the mark aside, if it exists.
+///
+/// The write-ahead log is copied before the database is renamed. So a crash leaves neither the old name nor the new one with a
+/// database that lacks its write-ahead log, and would look complete.
+pub(super) fn put_aside(files: &dyn Files, name: &str) -> Result<(), StorageError> {
+    let (io, kept) = (StorageError::io("data directory"), damaged(name));
+    if files.size(name).map_err(&io)?.is_some() {
+        remove(files, &kept)?;
+        copy_file(files, &wal(name), (files, &wal(&kept)))?;
+        files.rename(name, &kept).map_err(&io)?;
+    }
+    remove(files, name)
+}
+
+/// As [`put_aside`], but an empty database is removed if it would replace an earlier one, which may be the last copy.
+pub(super) fn put_aside_unless_empty(
+    files: &dyn Files,
+    name: &str,
+    is_empty: impl FnOnce() -> bool,
+) -> Result<(), StorageError> {
+    let has_earlier = files.size(&damaged(name)).map_err(StorageError::io("data directory"))?.is_some();
+    if has_earlier && is_empty() { remove(files, name) } else { put_aside(files, name) }
+}
+
+/// Copies a database, if it exists, with its write-ahead log. Durable when it returns.
+pub(super) fn copy(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str)) -> Result<(), StorageError> {
+    remove(to, copy)?;
+    copy_file(from, name, (to, copy))?;
+    copy_file(from, &wal(name), (to, &wal(copy)))
+}
+
+fn copy_file(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str)) -> Result<(), StorageError> {
+    let io = StorageError::io("a file that was set aside");
+    let bytes = from.size(name).map_err(&io)?.unwrap_or(0);
+    for at in (0..bytes).step_by(COPIED_BYTES) {
+        from.read_at(name, at, COPIED_BYTES).and_then(|bytes| to.write_at(copy, at, &bytes)).map_err(&io)?;
+    }
+    if bytes > 0 { to.sync(copy).map_err(io) } else { Ok(()) }
+}
+
+/// Removes a database with its journals.
+pub(super) fn remove(files: &dyn Files, name: &str) -> Result<(), StorageError> {
+    let mut names = ["", "-wal", "-journal"].into_iter().map(|suffix| format!("{name}{suffix}"));
+    names.try_for_each(|name| files.remove(&name)).map_err(StorageError::io("data directory"))
+}
+
+fn wal(name: &str) -> String {
+    format!("{name}-wal")
+}
