@@ -13,16 +13,27 @@ use raftdeck_replica::storage::{Directory, Files, MarkFile, StorageError, open};
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
-    home::{entries, entry, identity, persist, start, with_entries, write},
+    home::{Home, entries, entry, identity, persist, start, with_entries, write},
     snapshots::{install, taken},
 };
 
-/// A drive on which a write of the mark fails. Earlier writes are kept.
+/// A drive that fails after some steps: writes of the mark, and renames and removals of files. Earlier steps are kept.
 #[derive(Debug)]
 pub(super) struct Failing {
-    pub(super) files: Directory,
-    /// The number of writes of the mark that succeed.
+    files: Directory,
+    /// The number of steps that succeed.
     pub(super) left: Arc<AtomicUsize>,
+}
+
+impl Failing {
+    pub(super) fn after(home: &Home, steps: usize) -> Failing {
+        Failing { files: Directory::open(&home.data()).unwrap(), left: Arc::new(AtomicUsize::new(steps)) }
+    }
+}
+
+fn step(left: &AtomicUsize) -> io::Result<()> {
+    let left = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+    left.map(drop).map_err(|_| io::Error::other("the drive fails"))
 }
 
 #[derive(Debug)]
@@ -34,8 +45,7 @@ impl MarkFile for FailingMark {
     }
 
     fn write(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {
-        let left = self.1.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
-        left.map_err(|_| io::Error::other("the drive fails"))?;
+        step(&self.1)?;
         self.0.write(offset, bytes)
     }
 
@@ -74,10 +84,14 @@ impl Files for Failing {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        step(&self.left)?;
         self.files.rename(from, to)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        if self.files.size(name)?.is_some() {
+            step(&self.left)?;
+        }
         self.files.remove(name)
     }
 
@@ -117,8 +131,7 @@ fn an_interrupted_write_is_not_reported_as_damage() {
         for fails_at in 0.. {
             let (home, opened) = with_entries(10);
             drop(opened);
-            let left = Arc::new(AtomicUsize::new(usize::MAX));
-            let files = Failing { files: Directory::open(&home.data()).unwrap(), left: Arc::clone(&left) };
+            let files = Failing::after(&home, usize::MAX);
             let mut opened = open(&files, &identity(1)).unwrap();
             match &write.start {
                 Some(start) if start.term.0 == 9 => {
@@ -127,7 +140,7 @@ fn an_interrupted_write_is_not_reported_as_damage() {
                 }
                 Some(_) | None => persist(&mut opened, 6, 3),
             }
-            left.store(fails_at, Ordering::Relaxed);
+            files.left.store(fails_at, Ordering::Relaxed);
             let written = opened.log_store.append(&mut opened.log, std::slice::from_ref(&write));
             drop((opened, files));
             let found = home.open().found;

@@ -1,20 +1,26 @@
 //! What a node has set aside stays whole, whatever its next starts find.
 
-use std::{
-    fs,
-    sync::{Arc, atomic::AtomicUsize},
-};
+use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, sync::atomic::Ordering};
 
 use raftdeck_jobs::{Cancel, Claim, JobId, NewJob, Op, Submit};
-use raftdeck_raft::{Entry, EntryKind, GroupId, Write};
+use raftdeck_placement::Recovery;
+use raftdeck_raft::{Config, Entry, EntryKind, GroupId, Index, Membership, NodeId, Raft, Restart, StorageId, Write};
 use raftdeck_replica::{
-    group::Command,
-    storage::{Directory, GroupFiles, StateStore, backup, open_groups, set_aside},
+    group::{
+        Command,
+        recovery::{Order, Source},
+    },
+    storage::{
+        Directory, Files, GroupFiles, Opened, StateStore, StorageError, backup, open, open_groups,
+        recovery::{self, Before, Recovered},
+        set_aside, snapshot,
+    },
 };
+use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
     crash::Failing,
-    home::{Home, append, entries, entry, identity, persist, start, with_entries, write},
+    home::{Home, append, entries, entry, hard, identity, persist, start, with_entries, write},
 };
 
 /// The last entry of what a group has set aside, and the number of jobs in a backup of it.
@@ -63,20 +69,86 @@ fn a_state_found_corrupt_while_the_node_runs_is_kept_by_the_next_starts() {
 
 #[test]
 fn an_interrupted_start_keeps_the_log_that_it_has_set_aside() {
-    let before_the_mark = ended();
-    let files =
-        Failing { files: Directory::open(&before_the_mark.data()).unwrap(), left: Arc::new(AtomicUsize::new(0)) };
-    open_groups(&files, 3, &identity(1)).unwrap_err();
-    drop(files);
+    for steps in 0.. {
+        let home = ended();
+        let is_done = open_groups(&Failing::after(&home, steps), 3, &identity(1)).is_ok();
+        restart(&home);
+        assert_eq!(kept(&home, 3), Some((10, 9)), "after {steps} steps");
+        if is_done {
+            break;
+        }
+    }
 
     let before_the_entries = ended();
     let log = before_the_entries.data().join("log.db");
     fs::rename(&log, log.with_extension("db.damaged")).unwrap();
     fs::write(log, []).unwrap();
+    restart(&before_the_entries);
+    assert_eq!(kept(&before_the_entries, 3), Some((10, 9)));
+}
 
-    for home in [before_the_mark, before_the_entries] {
-        restart(&home);
-        assert_eq!(kept(&home, 3), Some((10, 9)));
+#[test]
+fn the_log_of_other_groups_is_not_removed_for_a_group_without_entries() {
+    let interrupted = |steps| {
+        let home = ended();
+        open_groups(&Failing::after(&home, steps), 3, &identity(1)).unwrap_err();
+        home
+    };
+    // The start ends with a new log, before the mark agrees with it.
+    let has_new_log = |home: &Home| ["log.db", "log.db.damaged"].iter().all(|name| home.data().join(name).exists());
+    let home = (0..).map(interrupted).find(has_new_log).unwrap();
+    fs::hard_link(home.data().join("log.db"), home.data().join("link")).unwrap();
+    let node = open_groups(&Directory::open(&home.data()).unwrap(), 3, &identity(1)).unwrap();
+    assert_eq!((node.groups[0].found.entries.len(), node.groups[0].found.hard.damage), (10, None));
+    assert_eq!(node.groups[2].found.hard.damage.map(|damage| damage.until), Some(Index(10)));
+    assert_eq!(fs::metadata(home.data().join("log.db")).unwrap().nlink(), 2, "it is the same file");
+}
+
+#[test]
+fn a_state_without_its_first_row_is_not_taken_for_empty() {
+    let (home, mut opened) = with_entries(10);
+    persist(&mut opened, 6, 3);
+    opened.state.execute("delete from meta", []).unwrap();
+    drop(opened);
+    fs::write(home.data().join("state.db.damaged"), "older").unwrap();
+    home.remove("mark");
+    home.open();
+    let kept = Connection::open(home.data().join("state.db.damaged")).unwrap();
+    assert_eq!(kept.query_row("select count(*) from live", [], |row| row.get(0)), Ok(5));
+}
+
+/// Continues from what was set aside, on a node whose log has these entries.
+fn recover(files: &dyn Files, opened: &mut Opened, entries: Vec<Entry>) -> Result<Option<Recovered>, StorageError> {
+    let (group, node) = (GroupId::FIRST, NodeId(1));
+    let found = Restart { hard: hard(4), entries, ..Restart::default() };
+    let raft = Raft::new(Config::new(node, StorageId(1), Membership::default(), 1), found);
+    let recovery = Recovery { group, node, generation: 1, silent: BTreeSet::new() };
+    let order = Order { recovery, source: Source::SetAside, unix_ms: 1, is_trial: false };
+    let files = GroupFiles { files, group };
+    recovery::install(&mut opened.state, &files, &opened.state_store, &order, Before::of(&raft, Index(0)))
+        .map(Result::ok)
+}
+
+#[test]
+fn an_interrupted_recovery_loses_neither_its_source_nor_the_replica_that_it_replaces() {
+    for steps in 0.. {
+        let (home, mut opened) = with_entries(10);
+        persist(&mut opened, 6, 3);
+        drop(opened);
+        home.remove("mark");
+        let files = Failing::after(&home, usize::MAX);
+        let mut opened = open(&files, &identity(1)).unwrap();
+        append(&mut opened, &[write(4, entries(1..=4, 4), 1)]);
+        files.left.store(steps, Ordering::Relaxed);
+        let is_done = matches!(recover(&files, &mut opened, entries(1..=4, 4)), Ok(Some(_)));
+        drop((opened, files));
+        let opened = home.open();
+        let found = (opened.machine.service().jobs.live_count(), opened.found.entries.len(), kept(&home, 1));
+        let (before, after) = ((0, 4, Some((10, 9))), (9, 0, Some((4, 3))));
+        assert!(found == after || (found == before && !is_done), "after {steps} steps: {found:?}");
+        if is_done {
+            break;
+        }
     }
 }
 
@@ -111,9 +183,9 @@ fn newer_data_replaces_the_older_with_its_write_ahead_log() {
     assert_eq!(kept(&home, 1), Some((14, 13)));
 }
 
-/// Job 1 waits, job 2 runs, job 3 has finished, and job 4 is cancelled by an entry that only the log has.
-#[test]
-fn jobs_with_corrupt_payloads_do_not_keep_the_others_from_being_saved() {
+/// A node that has set aside 10 jobs, 4 of them corrupt. Job 1 waits, job 2 runs, job 3 has finished, and job 4 is cancelled by an
+/// entry that only the log has.
+fn with_corrupt_jobs(is_compacted: bool) -> Home {
     let cancel = |job| Op::Cancel(Cancel { job: JobId(job) });
     let job = NewJob { handler: "echo".into(), payload: raftdeck_test_support::noise(600).into(), ..NewJob::default() };
     let claim =
@@ -133,11 +205,35 @@ fn jobs_with_corrupt_payloads_do_not_keep_the_others_from_being_saved() {
     }
     assert!(opened.machine.service().jobs.job(JobId(2)).unwrap().lease.is_some());
     opened.state_store.write(&mut opened.state, &opened.machine.take_changes(), &start(3, 3)).unwrap();
+    if is_compacted {
+        append(&mut opened, &[Write { start: Some(start(2, 3)), ..write(3, vec![], 5) }]);
+    }
     assert_eq!(opened.state.execute("update payloads set bytes = x'00ff' where id <= 4", []), Ok(3));
     assert_eq!(opened.state.execute("update finished set crc = crc + 1", []), Ok(1));
     drop(opened);
     home.remove("mark");
     home.open();
+    home
+}
+
+#[test]
+fn a_whole_log_replaces_corrupt_jobs() {
+    assert_eq!(kept(&with_corrupt_jobs(false), 1), Some((4, 10)));
+}
+
+#[test]
+fn a_group_continues_without_its_corrupt_jobs() {
+    let home = with_corrupt_jobs(true);
+    let (files, mut opened) = (Directory::open(&home.data()).unwrap(), home.open());
+    let recovered = recover(&files, &mut opened, vec![]).unwrap().unwrap();
+    assert_eq!((recovered.last, recovered.machine.service().jobs.live_count()), (Index(4), 6));
+    snapshot::copy(&opened.state, &files, &|| ()).unwrap();
+    snapshot::seal(&files, snapshot::CHUNK_BYTES).expect("other nodes can get the group");
+}
+
+#[test]
+fn jobs_with_corrupt_payloads_do_not_keep_the_others_from_being_saved() {
+    let home = with_corrupt_jobs(true);
     assert_eq!(kept(&home, 1), Some((4, 6)));
     let copy = Home::new();
     let [from, to] = [&home, &copy].map(|home| Directory::open(&home.data()).unwrap());

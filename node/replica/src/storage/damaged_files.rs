@@ -10,17 +10,8 @@ pub(super) fn damaged(name: &str) -> String {
 }
 
 /// Sets a database or the mark aside, if it exists.
-///
-/// The write-ahead log is copied before the database is renamed. So a crash leaves neither the old name nor the new one with a
-/// database that lacks its write-ahead log, and would look complete.
 pub(super) fn put_aside(files: &dyn Files, name: &str) -> Result<(), StorageError> {
-    let (io, kept) = (StorageError::io("data directory"), damaged(name));
-    if files.size(name).map_err(&io)?.is_some() {
-        remove(files, &kept)?;
-        copy_file(files, &wal(name), (files, &wal(&kept)))?;
-        files.rename(name, &kept).map_err(&io)?;
-    }
-    remove(files, name)
+    if exists(files, name)? { put_aside_as(files, name, name) } else { remove(files, name) }
 }
 
 /// As [`put_aside`], but an empty database is removed if it would replace an earlier one, which may be the last copy.
@@ -29,8 +20,23 @@ pub(super) fn put_aside_unless_empty(
     name: &str,
     is_empty: impl FnOnce() -> bool,
 ) -> Result<(), StorageError> {
-    let has_earlier = files.size(&damaged(name)).map_err(StorageError::io("data directory"))?.is_some();
-    if has_earlier && is_empty() { remove(files, name) } else { put_aside(files, name) }
+    if exists(files, &damaged(name))? && is_empty() { remove(files, name) } else { put_aside(files, name) }
+}
+
+/// Lets a file take the place of what was set aside under a name.
+///
+/// The write-ahead log is copied before the database is renamed. So a crash leaves neither the old name nor the new one with a
+/// database that lacks its write-ahead log, and would look complete.
+pub(super) fn put_aside_as(files: &dyn Files, file: &str, name: &str) -> Result<(), StorageError> {
+    let (io, kept) = (StorageError::io("data directory"), damaged(name));
+    remove(files, &kept)?;
+    copy_file(files, &wal(file), (files, &wal(&kept)))?;
+    files.rename(file, &kept).map_err(io)?;
+    remove(files, file)
+}
+
+pub(super) fn exists(files: &dyn Files, name: &str) -> Result<bool, StorageError> {
+    files.size(name).map(|size| size.is_some()).map_err(StorageError::io("data directory"))
 }
 
 /// Copies a database, if it exists, with its write-ahead log. Durable when it returns.

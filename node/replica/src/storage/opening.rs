@@ -36,7 +36,7 @@ use tracing::warn;
 
 use super::{
     GENERATION, Identity, LOG, MARK, STATE,
-    damaged_files::{damaged, put_aside, put_aside_unless_empty},
+    damaged_files::{damaged, exists, put_aside, put_aside_unless_empty},
     directory::{Directory, Files},
     error::StorageError,
     generation::{advance_generation, is_old_copy},
@@ -44,7 +44,7 @@ use super::{
     log_read::{Beginning, LogRead, Owner, newest_membership, read_logs},
     log_store::{Found, LogStore},
     mark::{LogEnd, Mark, Reading},
-    snapshot,
+    recovery, snapshot,
     state_store::{self, StateRead, StateStore},
 };
 use crate::group::Machine;
@@ -156,7 +156,8 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
             )));
         }
     }
-    GroupFiles::all(files, groups).try_for_each(|files| snapshot::sweep(&files))?;
+    GroupFiles::all(files, groups)
+        .try_for_each(|files| recovery::settle(&files).and_then(|()| snapshot::sweep(&files)))?;
     let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).or(known_id.clone());
     let (marked, is_first_start) = match reading {
         Reading::Found(ends) => (ends, false),
@@ -242,9 +243,8 @@ fn put_state_aside(files: &dyn Files) -> Result<(), StorageError> {
     put_aside_unless_empty(files, STATE, || state_store::is_empty(files))
 }
 
-/// Sets the log aside for the sake of these groups.
-fn put_log_aside<'a>(files: &dyn Files, mut reads: impl Iterator<Item = &'a LogRead>) -> Result<(), StorageError> {
-    put_aside_unless_empty(files, LOG, || reads.all(|read| read.entries.is_empty() && read.trouble.is_none()))
+fn put_log_aside(files: &dyn Files, reads: &[LogRead]) -> Result<(), StorageError> {
+    put_aside_unless_empty(files, LOG, || reads.iter().all(|read| read.entries.is_empty() && read.trouble.is_none()))
 }
 
 /// Returns the state machine of a group before its first entry.
@@ -452,11 +452,16 @@ fn carry_out_log(
     owner: &Owner,
     plans: &[Plan],
 ) -> Result<(Connection, LogStore), StorageError> {
+    // An earlier start may have made this log, and ended before it wrote the mark. What it has set aside must stay.
+    let has_earlier = exists(files, &damaged(LOG))?;
+    let stays = |(read, plan): (&LogRead, &Plan)| {
+        !plan.replaces_log || (has_earlier && read.entries.is_empty() && read.beginning == plan.beginning)
+    };
     let (mut conn, is_empty) = match log {
-        Some(conn) if !plans.iter().any(|plan| plan.replaces_log) => (conn, reads[0].owner.is_none()),
+        Some(conn) if reads.iter().zip(plans).all(stays) => (conn, reads[0].owner.is_none()),
         log => {
             drop(log);
-            put_log_aside(files, reads.iter().zip(plans).filter(|(_, plan)| plan.replaces_log).map(|(read, _)| read))?;
+            put_log_aside(files, reads)?;
             let mut conn = files.connect(LOG)?;
             read_logs(&mut conn, 1, &owner.identity)?; // Makes the tables.
             (conn, true)
@@ -540,7 +545,7 @@ fn start_anew(
     let groups = reads.len();
     GroupFiles::all(files, groups).try_for_each(|files| put_state_aside(&files))?;
     put_aside(files, MARK)?;
-    put_log_aside(files, reads.iter())?;
+    put_log_aside(files, reads)?;
     let (mark, _) = Mark::open(files.mark()?, groups)?;
     let mut log = files.connect(LOG)?;
     read_logs(&mut log, 1, identity)?; // Makes the tables.

@@ -4,13 +4,14 @@
 
 use raftdeck_raft::{HardState, Index, Raft, Restart, StorageId, Term, Write, WriteSeq};
 use tokio_rusqlite::rusqlite::Connection;
+use tracing::warn;
 
 use super::{
-    GroupFiles, INSTALLING,
-    damaged_files::remove,
+    GroupFiles, INSTALLING, STATE,
+    damaged_files::{exists, put_aside_as, remove},
     directory::Files,
     error::StorageError,
-    set_aside::{self, Merged, Tail},
+    set_aside::{self, ASIDE, Merged, Tail},
     snapshot,
     state_store::StateStore,
 };
@@ -18,6 +19,9 @@ use crate::group::{
     Machine, Refused,
     recovery::{Order, Source},
 };
+
+/// The complete copy of a replica that is being replaced. It is set aside only afterwards, because it may take the place of the source.
+const REPLACED: &str = "replaced.db";
 
 /// What the storage must know of the replica that is replaced.
 #[derive(Clone, Debug)]
@@ -79,13 +83,21 @@ pub fn install(
     });
     let prepared = prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.to_string())));
     if prepared.is_err() || order.is_trial {
-        remove(files, INSTALLING).and_then(|()| remove(files, set_aside::ASIDE))?;
+        remove(files, INSTALLING).and_then(|()| remove(files, ASIDE))?;
     } else {
+        replaced.map_or(Ok(()), |_| files.rename(ASIDE, REPLACED)).map_err(StorageError::io(STATE))?;
         snapshot::put_in_place(conn, files)?;
-        // Only now, because it may take the place of the source.
-        replaced.map_or(Ok(()), |_| set_aside::name_copy(files))?;
+        settle(files)?;
     }
     Ok(prepared)
+}
+
+/// Ends an installation, also one that a crash has interrupted: sets the copy of the old replica aside if the new one is in place.
+pub(super) fn settle(files: &dyn Files) -> Result<(), StorageError> {
+    if !exists(files, REPLACED)? {
+        return Ok(());
+    }
+    if exists(files, INSTALLING)? { remove(files, REPLACED) } else { put_aside_as(files, REPLACED, STATE) }
 }
 
 fn prepare(
@@ -108,6 +120,10 @@ fn prepare(
     let last = merged.end.index;
     if order.source == Source::SetAside && last == Index(0) {
         return Ok(Err(Refused::NotNow(format!("this node has set aside nothing of group {}", group.0))));
+    }
+    let corrupt = if order.source == Source::SetAside { merged.drop_corrupt_jobs()? } else { Vec::new() };
+    if let Some(first) = corrupt.first().filter(|_| !order.is_trial) {
+        warn!("group {} continues without {} corrupt jobs; the first is job {first}", group.0, corrupt.len());
     }
     let start = match order.begin(&mut merged.machine, &merged.end, (term, storage)) {
         Ok(start) => start,

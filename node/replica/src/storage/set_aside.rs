@@ -9,7 +9,7 @@ use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
     BACKUP, GroupFiles, LOG, STATE,
-    damaged_files::{copy, damaged, remove},
+    damaged_files::{copy, damaged, exists, put_aside_as, remove},
     deletion,
     directory::Files,
     error::StorageError,
@@ -77,8 +77,8 @@ impl Merged {
         Ok(Merged { conn, machine, end })
     }
 
-    /// Terminates and deletes the jobs that cannot be read, because a backup must be sound. Returns their ids.
-    fn drop_corrupt_jobs(&mut self) -> Result<Vec<JobId>, StorageError> {
+    /// Terminates and deletes the jobs that cannot be read, because a backup or snapshot must be sound. Returns their ids.
+    pub(super) fn drop_corrupt_jobs(&mut self) -> Result<Vec<JobId>, StorageError> {
         self.write("")?;
         let corrupt = job_store::find_corrupt(&self.conn)?;
         for job in &corrupt {
@@ -123,14 +123,14 @@ pub fn keep(
     tail: Tail,
 ) -> Result<(), StorageError> {
     match copy_aside(conn, files, store, group, tail) {
-        Ok(()) => name_copy(files),
         // Other tools may still read a part of it.
-        Err(error) if error.is_damage() => copy(files, STATE, (files, &damaged(STATE))),
-        Err(error) => Err(error),
+        Err(error) if error.is_damage() => copy(files, STATE, (files, ASIDE))?,
+        copied => copied?,
     }
+    put_aside_as(files, ASIDE, STATE)
 }
 
-/// The first half of [`keep`].
+/// Makes the copy for [`keep`], as [`ASIDE`].
 pub(super) fn copy_aside(
     conn: &Connection,
     files: &dyn Files,
@@ -143,20 +143,12 @@ pub(super) fn copy_aside(
     Merged::open(files, (group, ASIDE), |_, _| tail)?.close(store.storage_id()).map(drop)
 }
 
-/// The second half: replaces what was set aside before.
-pub(super) fn name_copy(files: &dyn Files) -> Result<(), StorageError> {
-    let kept = damaged(STATE);
-    files.remove(&format!("{kept}-wal")).and_then(|()| files.rename(ASIDE, &kept)).map_err(StorageError::io(STATE))
-}
-
 /// Whether a data directory has files that may hold data of a group.
 ///
 /// # Errors
 /// The directory cannot be read.
 pub fn has(directory: &dyn Files, group: GroupId) -> Result<bool, StorageError> {
-    let exists = |group, name| GroupFiles { files: directory, group }.size(&damaged(name));
-    let io = StorageError::io("data directory");
-    Ok(exists(group, STATE).map_err(&io)?.is_some() || exists(GroupId::FIRST, LOG).map_err(&io)?.is_some())
+    Ok(exists(&GroupFiles { files: directory, group }, &damaged(STATE))? || exists(directory, &damaged(LOG))?)
 }
 
 /// What [`export`] has copied.
@@ -194,13 +186,23 @@ pub(super) fn unpack(
     remove(to, ASIDE)?;
     let log = log?;
     copy(from, &damaged(STATE), (to, name))?;
-    match Merged::open(to, (group, name), |owner, end| tail_after(&log, owner, end)) {
-        Err(error) if error.is_damage() && log.beginning.start.index == Index(0) && !log.entries.is_empty() => {
-            remove(to, name)?;
-            Merged::open(to, (group, name), |owner, end| tail_after(&log, owner, end))
-        }
-        merged => merged,
+    let is_whole = log.beginning.start.index == Index(0) && !log.entries.is_empty();
+    let mut has_same_entries = false;
+    let merged = Merged::open(to, (group, name), |owner, end| {
+        let tail = tail_after(&log, owner, end);
+        has_same_entries = !tail.entries.is_empty();
+        tail
+    });
+    let is_log_better = match &merged {
+        Ok(merged) => is_whole && has_same_entries && !job_store::find_corrupt(&merged.conn)?.is_empty(),
+        Err(error) => is_whole && error.is_damage(),
+    };
+    if !is_log_better {
+        return merged;
     }
+    drop(merged);
+    remove(to, name)?;
+    Merged::open(to, (group, name), |owner, end| tail_after(&log, owner, end))
 }
 
 /// The entries of a log, if it continues a state: the two files may have been set aside at different times.

@@ -201,12 +201,23 @@ struct Head {
 
 /// Whether a closed database has no state, for certain. Does not change it.
 pub(super) fn is_empty(files: &dyn Files) -> bool {
-    let ask = |conn: Connection| {
+    let ask = |conn: Connection| -> rusqlite::Result<bool> {
         conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         conn.execute_batch("pragma locking_mode = exclusive")?;
-        Ok(!conn.table_exists(None, "meta")? || !conn.prepare("select 1 from meta where applied > 0")?.exists([])?)
+        let mut tables = conn.prepare("select name from sqlite_schema where type = 'table'")?;
+        for table in tables.query_map([], |row| row.get::<_, String>(0))? {
+            let sql = match table?.as_str() {
+                "position" => continue,
+                "meta" => "select 1 from meta where applied > 0".to_owned(),
+                table => format!("select 1 from \"{table}\""),
+            };
+            if conn.prepare(&sql)?.exists([])? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     };
-    files.connect(STATE).is_ok_and(|conn| ask(conn).unwrap_or_else(|_: rusqlite::Error| false))
+    files.connect(STATE).is_ok_and(|conn| ask(conn).unwrap_or(false))
 }
 
 /// `None` if the database was never written.
