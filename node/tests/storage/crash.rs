@@ -1,23 +1,23 @@
 //! A crash between any two steps of a write leaves the state before or after the write.
 
 use std::{
-    io,
+    fs, io,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
-use raftdeck_raft::{LogStart, Write};
-use raftdeck_replica::storage::{Directory, Files, MarkFile, StorageError, open};
+use raftdeck_raft::{GroupId, HardState, LogStart, Write};
+use raftdeck_replica::storage::{Directory, Files, MarkFile, StorageError, open, open_groups};
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
-    home::{Home, entries, entry, identity, persist, start, with_entries, write},
-    snapshots::{install, taken},
+    home::{Home, damage, entries, entry, hard, identity, persist, start, with_entries, write},
+    snapshots::{install, install_in, taken},
 };
 
-/// A drive that fails after some steps: writes of the mark, and renames and removals of files. Earlier steps are kept.
+/// A drive that fails after some steps: writes and syncs of the mark, and renames and removals of files. Earlier steps are kept.
 #[derive(Debug)]
 pub(super) struct Failing {
     files: Directory,
@@ -50,6 +50,7 @@ impl MarkFile for FailingMark {
     }
 
     fn sync(&self) -> io::Result<()> {
+        step(&self.1)?;
         self.0.sync()
     }
 }
@@ -112,7 +113,7 @@ impl Files for Failing {
     }
 }
 
-/// Each kind of write is interrupted before each of its writes of the mark.
+/// Each kind of write is interrupted at each of its steps.
 #[test]
 fn an_interrupted_write_is_not_reported_as_damage() {
     let replaced = |at| [entries(1..=at - 1, 3), entries(at..=at + 1, 4)].concat();
@@ -144,13 +145,42 @@ fn an_interrupted_write_is_not_reported_as_damage() {
             let written = opened.log_store.append(&mut opened.log, std::slice::from_ref(&write));
             drop((opened, files));
             let found = home.open().found;
-            assert_eq!(found.hard.damage, None, "{what}, without write {fails_at} of the mark");
+            assert_eq!(found.hard.damage, None, "{what}, after {fails_at} steps");
             let found = (found.start, found.entries);
             if written.is_ok() {
                 assert_eq!(found, outcomes[1], "{what}");
                 break;
             }
-            assert!(outcomes.contains(&found), "{what}, without write {fails_at} of the mark: {found:?}");
+            assert!(outcomes.contains(&found), "{what}, after {fails_at} steps: {found:?}");
+        }
+    }
+}
+
+/// Only the mark has the last write of group 2. Group 1 has installed a snapshot, so its start lowers the mark of all groups.
+#[test]
+fn an_interrupted_start_keeps_what_only_the_mark_knows() {
+    let (_leader, _open, source, meta) = taken(8);
+    for (entries_lost, damaged) in [(vec![], None), (entries(1..=3, 5), damage(3, 5))] {
+        let home = Home::new();
+        let files = Directory::open(&home.data()).unwrap();
+        let mut node = open_groups(&files, 2, &identity(1)).unwrap();
+        node.log_store.append(&mut node.log, &[write(3, entries(1..=10, 3), 1)]).unwrap();
+        let first = &mut node.groups[0];
+        install_in(&source, &meta, &files, (&mut first.state, &first.state_store));
+        let before = home.copy();
+        node.log_store.append_groups(&mut node.log, &[(GroupId(2), [write(5, entries_lost, 1)])]).unwrap();
+        fs::copy(home.data().join("mark"), before.data().join("mark")).unwrap();
+        fs::write(before.data().join("log.db.damaged"), "older").unwrap();
+
+        for steps in 0.. {
+            let home = before.copy();
+            let is_done = open_groups(&Failing::after(&home, steps), 2, &identity(1)).is_ok();
+            let node = open_groups(&Directory::open(&home.data()).unwrap(), 2, &identity(1)).unwrap();
+            assert_eq!(node.groups[0].found.start, start(8, 9), "after {steps} steps");
+            assert_eq!(node.groups[1].found.hard, HardState { damage: damaged, ..hard(5) }, "after {steps} steps");
+            if is_done {
+                break;
+            }
         }
     }
 }

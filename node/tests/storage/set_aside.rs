@@ -222,6 +222,20 @@ fn a_whole_log_replaces_corrupt_jobs() {
 }
 
 #[test]
+fn a_whole_log_replaces_a_corrupt_page() {
+    let (home, mut opened) = with_entries(10);
+    persist(&mut opened, 6, 3);
+    let sql = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = 'finished_badly'";
+    let at: i64 = opened.state.query_row(sql, [], |row| row.get(0)).unwrap();
+    drop(opened);
+    home.remove("mark");
+    home.open();
+    let files = Directory::open(&home.data()).unwrap();
+    files.write_at("state.db.damaged", at.cast_unsigned(), &[0xa5; 100]).unwrap();
+    assert_eq!(kept(&home, 1), Some((10, 9)));
+}
+
+#[test]
 fn a_group_continues_without_its_corrupt_jobs() {
     let home = with_corrupt_jobs(true);
     let (files, mut opened) = (Directory::open(&home.data()).unwrap(), home.open());

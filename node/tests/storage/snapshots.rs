@@ -4,9 +4,10 @@ use std::fs;
 
 use raftdeck_raft::{Chunk, SnapshotMeta, Write};
 use raftdeck_replica::storage::{
-    Directory, Files, Opened,
+    Directory, Files, Opened, StateStore,
     snapshot::{self, Sealed},
 };
+use tokio_rusqlite::rusqlite::Connection;
 
 use super::home::{Home, append, entries, entry, finish_jobs, persist, start, with_entries, write};
 
@@ -48,11 +49,20 @@ fn send(from: &Source, to: &dyn Files, chunks: std::ops::Range<u64>) {
 
 /// Replaces the state database of another directory with the snapshot.
 pub(crate) fn install(source: &Source, meta: &SnapshotMeta, files: &dyn Files, opened: &mut Opened) {
+    install_in(source, meta, files, (&mut opened.state, &opened.state_store));
+}
+
+pub(crate) fn install_in(
+    source: &Source,
+    meta: &SnapshotMeta,
+    files: &dyn Files,
+    (state, store): (&mut Connection, &StateStore),
+) {
     snapshot::begin(files, meta, snapshot::CHUNK_BYTES).unwrap();
     send(source, files, 0..chunks_of(meta));
-    let machine = snapshot::make_ready(files, &opened.state_store, meta).unwrap().unwrap();
+    let machine = snapshot::make_ready(files, store, meta).unwrap().unwrap();
     assert_eq!(machine.applied(), meta.start.index.0);
-    snapshot::put_in_place(&mut opened.state, files).unwrap();
+    snapshot::put_in_place(state, files).unwrap();
 }
 
 fn chunks_of(meta: &SnapshotMeta) -> u64 {

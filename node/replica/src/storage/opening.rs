@@ -472,19 +472,23 @@ fn carry_out_log(
         let store = LogStore::begin(&mut conn, mark, owner, logs)?;
         return Ok((conn, store));
     }
-    let (mut store, mut writes) = (LogStore::resume(mark, reads), Vec::new());
+    let (mut store, mut hards, mut starts) = (LogStore::resume(mark, reads), Vec::new(), Vec::new());
     for (group, (read, Plan { beginning, entries, hard, .. })) in GroupId::all(plans.len()).zip(reads.iter().zip(plans))
     {
-        let moved = *beginning != read.beginning;
-        if moved || read.hard.unwrap_or_default() != *hard {
-            let end = entries.last().map_or(beginning.start.index, |e| e.index);
-            let start = moved.then(|| beginning.start.clone());
-            writes
-                .push((group, [Write { seq: WriteSeq(0), hard: *hard, start, from: end.next(), entries: Vec::new() }]));
+        let write = |start, end: Index| {
+            (group, [Write { seq: WriteSeq(0), hard: *hard, start, from: end.next(), entries: Vec::new() }])
+        };
+        if read.hard.unwrap_or_default() != *hard {
+            hards.push(write(None, read.end().last));
+        }
+        if *beginning != read.beginning {
+            starts
+                .push(write(Some(beginning.start.clone()), entries.last().map_or(beginning.start.index, |e| e.index)));
         }
     }
-    if !writes.is_empty() {
-        store.append_groups(&mut conn, &writes)?;
+    // A new start may lower the mark of all groups to what the log has. So the log must first get what only the mark knows.
+    for writes in [hards, starts].iter().filter(|writes| !writes.is_empty()) {
+        store.append_groups(&mut conn, writes)?;
     }
     store.set_mark()?;
     Ok((conn, store))

@@ -194,7 +194,7 @@ pub(super) fn unpack(
         tail
     });
     let is_log_better = match &merged {
-        Ok(merged) => is_whole && has_same_entries && !job_store::find_corrupt(&merged.conn)?.is_empty(),
+        Ok(merged) => is_whole && has_same_entries && state_store::check(&merged.conn).is_err_and(|e| e.is_damage()),
         Err(error) => is_whole && error.is_damage(),
     };
     if !is_log_better {
