@@ -173,6 +173,27 @@ async fn the_only_group_continues_and_takes_its_old_voters_back() {
 }
 
 #[tokio::test]
+async fn a_recovery_from_older_data_names_the_replica_that_has_more() {
+    let cluster = Cluster::start(3, "");
+    submit(&cluster, 1, "old");
+    cluster.wait_until_equal().await;
+    cluster.run("kill n3 --hard");
+    fs::remove_file(cluster.path("n3").join(storage::MARK)).unwrap();
+    cluster.run("restart n3");
+    submit(&cluster, 1, "new");
+    cluster.node_until(3, "a refill", |status| status.live_jobs == 2 && !status.damaged).await;
+    cluster.run("kill n1 --hard");
+    cluster.run("kill n2 --hard");
+    let plan = async |line: &str| {
+        let arguments = Vec::from_iter(line.split(' '));
+        wait_for("a plan", WITHIN, async || wanted(cluster.call(&arguments), |output| !output.out.is_empty())).await.out
+    };
+    let older = plan("recover n3 --set-aside --group 1").await;
+    assert!(older.contains("not used: the log of n3") && older.contains("2 unfinished jobs"), "{older}");
+    assert!(!plan("recover --group 1").await.contains("not used"));
+}
+
+#[tokio::test]
 async fn a_replica_with_another_origin_keeps_its_data_and_halts() {
     let cluster = Cluster::start(3, "");
     let stop = async || {

@@ -40,6 +40,7 @@ const NOT_SHOWN: &[&str] = &[
     "recover file",
     "recover generation",
     "recover group",
+    "recover passed_over",
     "recover recovered",
     "recover set_aside[]",
     "recover source",

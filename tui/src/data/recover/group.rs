@@ -36,6 +36,8 @@ struct Plan {
     own: GroupStatus,
     /// The replicas that may have more.
     lost: Vec<String>,
+    /// The running replica with the newest log, if the group is to continue from something else.
+    passed_over: Option<(String, GroupStatus)>,
 }
 
 pub(super) async fn run(target: &Target, args: &Recover, out: Out) -> Result<(), Failure> {
@@ -105,7 +107,13 @@ fn plan(view: &View, id: GroupId, args: &Recover) -> Result<Plan, Failure> {
     };
     let lost = group.replicas.iter().filter(|node| !is_covered(node.0)).map(|node| view.name_of(node.0)).collect();
     let api = view.row(&name)?.member.api.clone();
-    Ok(Plan { request, name, api, own: own.clone(), lost })
+    let passed_over = replicas()
+        .filter(|(_, its)| {
+            its.last > 0 && !its.second_copy && (source != RecoverySource::Replica || end(its) > end(own))
+        })
+        .max_by_key(|(status, its)| rank(group, status, its))
+        .map(|(status, its)| (view.name_of(status.node), its.clone()));
+    Ok(Plan { request, name, api, own: own.clone(), lost, passed_over })
 }
 
 /// As in an election, the newest log has most of what was committed.
@@ -161,12 +169,13 @@ async fn until(
 
 /// Prints what the group continues with, and what may be missing.
 fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure> {
-    let Plan { request, name, own, lost, .. } = plan;
+    let Plan { request, name, own, lost, passed_over, .. } = plan;
     let (group, source) = (request.group, request.source());
     let holds_jobs = group > 1 || own.replicas.is_empty(); // A single group has no table.
     let json = json!({
         "group": group, "node": name, "generation": request.generation, "last": last, "lost_members": lost,
         "recovered": is_done,
+        "passed_over": passed_over.as_ref().map(|(node, its)| json!({ "node": node, "last": its.last })),
         "source": match source {
             RecoverySource::Replica => "replica",
             RecoverySource::SetAside => "set aside",
@@ -176,16 +185,19 @@ fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure
     out.print(&json, || {
         let continues = if is_done { "continues" } else { "would continue" };
         let up_to = format!(" up to index {last}");
+        let jobs = |its: &GroupStatus| {
+            if holds_jobs {
+                format!(" (about {})", count(its.live_jobs as usize, "unfinished job"))
+            } else {
+                String::new()
+            }
+        };
         let (with, missing) = match source {
             RecoverySource::Replica => {
-                let jobs = format!(" (about {})", count(own.live_jobs as usize, "unfinished job"));
-                (
-                    format!("with its log{up_to}{}", if holds_jobs { &jobs } else { "" }),
-                    format!("what only {} had", lost.join(", ")),
-                )
+                (format!("with its log{up_to}{}", jobs(own)), format!("what only {} had", lost.join(", ")))
             }
             RecoverySource::SetAside => {
-                (format!("with the files that it set aside{up_to}"), "all that came later".into())
+                (format!("with the files that it set aside{up_to}"), "corrupt jobs, and all that came later".into())
             }
             RecoverySource::Empty => ("empty".to_owned(), "everything that the group had".into()),
         };
@@ -197,6 +209,14 @@ fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure
         ];
         if own.damaged && source == RecoverySource::Replica {
             lines.push(format!("  the disk of {name} has lost entries, too"));
+        }
+        if let Some((node, its)) = passed_over {
+            let how = if is_done {
+                format!("`raftdeck recover {node} --set-aside` reads it")
+            } else {
+                format!("`raftdeck recover --group {group}` continues from that")
+            };
+            lines.push(format!("  not used: the log of {node} up to index {}{}; {how}", its.last, jobs(its)));
         }
         lines.extend(is_done.then(|| "  make a new backup now: an older one would give out lower tokens".into()));
         lines.join("\n")
