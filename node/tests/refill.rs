@@ -307,7 +307,7 @@ async fn with_old_copy() -> (Cluster, [usize; 3], u64) {
     submit(&cluster, 2, 1).await;
     let NodeStatus { term, applied, .. } = until(&cluster, misled, "all jobs", |s| s.live_jobs == 3).await;
     // After a restart, a node knows only of the entries in its state database that they are committed. A backup waits for that.
-    let backup = cluster.admin(misled).backup(wire::BackupRequest { min_index: applied, with_log: false }).await;
+    let backup = cluster.admin(misled).backup(wire::BackupRequest { min_index: applied, ..Default::default() }).await;
     backup.unwrap().into_inner().message().await.unwrap();
     cluster.kill(restored);
     cluster.kill(misled);

@@ -7279,6 +7279,9 @@ pub struct BackupRequest {
     /// of them may have been acknowledged.
     #[prost(bool, tag = "2")]
     pub with_log: bool,
+    /// Only with `with_log`: a corrupt job is left out. Without this, the call fails with DATA_LOSS.
+    #[prost(bool, tag = "3")]
+    pub without_corrupt_jobs: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupPart {
@@ -7341,6 +7344,12 @@ pub struct BackupHeader {
     /// only with group 1: the settings with which the node runs, as TOML; empty before release 0.3.0
     #[prost(string, tag = "15")]
     pub cluster_file: ::prost::alloc::string::String,
+    /// how many jobs were left out because they cannot be read
+    #[prost(uint64, tag = "16")]
+    pub corrupt_jobs: u64,
+    /// the first 1,000 of them
+    #[prost(uint64, repeated, tag = "17")]
+    pub corrupt_ids: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MembersRequest {}

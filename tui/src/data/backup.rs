@@ -6,7 +6,8 @@
 //! Several groups are copied one after the other, each as of its own index.
 //!
 //! A backup takes what there is. A group without a quorum is copied from the replica with the newest log, and a group without
-//! a replica is left out. The file records both, so that `restore` reports them, too.
+//! a replica is left out. If no such replica is sound, its corrupt jobs are left out. The file records all this, so that
+//! `restore` reports it, too.
 
 use std::{
     cmp::Reverse,
@@ -92,11 +93,19 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
         match header.source() {
             BackupSource::Quorum | BackupSource::Etcd => {}
             BackupSource::Replica => {
-                json.push(json!({ "group": id, "left_out": false, "node": node, "index": index }));
+                let mut gap = json!({ "group": id, "left_out": false, "node": node, "index": index });
                 lines += &format!(
-                    "\n{group} had no quorum: the backup has the log of {node} up to index {index}; \
+                    "\n{group} was copied without a quorum: the backup has the log of {node} up to index {index}; \
                      what only other replicas have is missing"
                 );
+                if header.corrupt_jobs > 0 {
+                    (gap["corrupt_jobs"], gap["corrupt_ids"]) = (json!(header.corrupt_jobs), json!(header.corrupt_ids));
+                    lines += &match header.corrupt_ids[..] {
+                        [job] => format!("\n  job {job} is corrupt and left out"),
+                        _ => format!("\n  {} jobs are corrupt and left out: --json names them", header.corrupt_jobs),
+                    };
+                }
+                json.push(gap);
             }
             BackupSource::None => {
                 json.push(json!({ "group": id, "left_out": true, "node": null, "index": null }));
@@ -147,7 +156,7 @@ async fn copy_all(target: &Target, file: &mut File) -> Result<(), Failure> {
         }
         has_copy |= is_copied;
     }
-    if has_copy { Ok(()) } else { Err("no node that answers has any data to copy".into()) }
+    if has_copy { Ok(()) } else { Err("no node that answers has sound data to copy".into()) }
 }
 
 /// A node to copy from, and what to ask it for.
@@ -161,7 +170,7 @@ struct Source {
 async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Result<bool, Failure> {
     let sources = match target.client_of_caller()?.members(quorum_within).await {
         Ok(members) => {
-            let request = BackupRequest { min_index: members.index, with_log: false };
+            let request = BackupRequest { min_index: members.index, ..BackupRequest::default() };
             let source = |member: &Member| Source { name: name(member), api: member.api.clone(), request };
             in_order(&members).into_iter().map(source).collect()
         }
@@ -172,12 +181,18 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
     };
     let (start, mut whys, mut is_lost) = (file.stream_position()?, Vec::new(), true);
     for source in &sources {
+        if source.request.without_corrupt_jobs && !is_lost {
+            break; // A replica that failed for another reason may be sound.
+        }
         let Err(why) = copy_from(target, source, file).await else { return Ok(true) };
         file.set_len(start)?;
         file.seek(SeekFrom::Start(start))?;
         let status = why.downcast_ref::<Status>();
         is_lost &= source.request.with_log && status.is_some_and(|status| status.code() == Code::DataLoss);
-        whys.push(format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::why)));
+        let why = format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::why));
+        if !whys.contains(&why) {
+            whys.push(why);
+        }
     }
     if !is_lost {
         return Err(format!("no node can make a backup: {}", whys.join("; ")).into());
@@ -187,16 +202,19 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
 }
 
 /// The nodes that have entries of a group, the one with the newest log first: as in an election, it has most of what was committed.
+/// Then the same nodes again, for a copy without its corrupt jobs.
 fn replicas(view: &View) -> Vec<Source> {
     let mut rows: Vec<_> = view.rows.iter().filter_map(|row| Some((row, row.status.as_ref()?))).collect();
     rows.retain(|(_, status)| status.last > 0 && !status.second_copy);
     rows.sort_by_key(|(_, status)| Reverse((status.generation, log_end(status))));
-    let sources = rows.into_iter().map(|(row, status)| Source {
-        name: row.name(),
-        api: row.member.api.clone(),
-        request: BackupRequest { min_index: status.commit.max(1), with_log: true },
-    });
-    sources.collect()
+    let sources = |without_corrupt_jobs| {
+        rows.iter().map(move |(row, status)| Source {
+            name: row.name(),
+            api: row.member.api.clone(),
+            request: BackupRequest { min_index: status.commit.max(1), with_log: true, without_corrupt_jobs },
+        })
+    };
+    sources(false).chain(sources(true)).collect()
 }
 
 /// Appends an empty database for a group.

@@ -20,6 +20,7 @@ use raftdeck_test_support::{
     cluster::{CallOutput, Cluster, kill_9, node_program},
     wait::{wait_for, wanted},
 };
+use serde_json::json;
 
 const WITHIN: Duration = Duration::from_secs(20);
 
@@ -216,5 +217,31 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
     new.spawn(0);
     for id in ids {
         assert_eq!(client.get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap().state(), JobState::Available);
+    }
+}
+
+#[tokio::test]
+async fn a_corrupt_job_in_the_last_replica_costs_no_other() {
+    let cluster = Cluster::start(2, "");
+    cluster.wait_until_equal().await; // Payloads get rows of their own when the leader knows the formats of all nodes.
+    let payloads = ["a", "b", "c"].map(|letter| letter.repeat(600));
+    payloads.iter().for_each(|payload| drop(cluster.run(&format!("submit echo {payload} --delay 1h"))));
+    let last = cluster.wait_until_equal().await[0].last;
+    cluster.statuses_until("the state databases", |all| all.iter().all(|status| status.remembered >= last)).await;
+    cluster.run("down");
+    let state = tokio_rusqlite::rusqlite::Connection::open(cluster.path("n1").join("state.db")).unwrap();
+    assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes)) where id = 2", []), Ok(1));
+    drop(state);
+    cluster.run("restart n1");
+
+    let file = cluster.path("backup").display().to_string();
+    let gaps = &cluster.call(&["backup", &file, "--json"]).json()["incomplete_groups"];
+    assert_eq!((&gaps[0]["corrupt_jobs"], &gaps[0]["corrupt_ids"]), (&json!(1), &json!([2])));
+    let mut restored = Cluster::empty();
+    assert!(restored.run(&format!("restore {file}")).contains("job 2 is corrupt and left out"));
+    restored.reload();
+    restored.up();
+    for id in [1, 3] {
+        assert_eq!(job(&restored, id).await.payload, payloads[id as usize - 1]);
     }
 }

@@ -16,6 +16,7 @@
 use std::io::{self, Read};
 
 use prost::Message as _;
+use raftdeck_jobs::JobId;
 use raftdeck_keys::Keys;
 use raftdeck_machine::SessionLimits;
 use raftdeck_raft::{GroupId, Index, LogStart, Membership, Term};
@@ -42,6 +43,9 @@ const FORMAT: u8 = 2;
 
 /// Most bytes of a header.
 const HEADER_BYTES_MAX: usize = 8 << 20;
+
+/// Most ids of corrupt jobs in a header.
+const CORRUPT_IDS_MAX: usize = 1_000;
 
 /// More ids than a group gives out on average, and few enough for the ids of a group to last for centuries.
 const LOST_IDS_PER_MS: u64 = 10;
@@ -86,6 +90,23 @@ pub fn copy(conn: &Connection, files: &dyn Files, between: &dyn Fn()) -> Result<
 /// The copy is damaged or cannot be written, or the entries do not continue it.
 pub fn add_entries(files: &dyn Files, store: &StateStore, group: GroupId, tail: Tail) -> Result<(), StorageError> {
     Merged::open(files, (group, BACKUP), |_, _| tail)?.close(store.storage_id()).map(drop)
+}
+
+/// As [`add_entries`], but also removes the jobs that cannot be read from the copy. Returns their ids.
+///
+/// # Errors
+/// As for [`add_entries`].
+pub fn salvage(files: &dyn Files, store: &StateStore, group: GroupId, tail: Tail) -> Result<Vec<JobId>, StorageError> {
+    let mut merged = Merged::open(files, (group, BACKUP), |_, _| tail)?;
+    let corrupt = merged.drop_corrupt_jobs()?;
+    merged.close(store.storage_id()).map(|_| corrupt)
+}
+
+/// Records in a header which jobs its copy lacks.
+#[must_use]
+pub fn lacking(header: BackupHeader, corrupt: &[JobId]) -> BackupHeader {
+    let corrupt_ids = corrupt.iter().take(CORRUPT_IDS_MAX).map(|job| job.0).collect();
+    BackupHeader { corrupt_jobs: corrupt.len() as u64, corrupt_ids, ..header }
 }
 
 /// Makes a copy for a group of which nothing is left at the time `at_ms`. `known` is the highest index of another group.

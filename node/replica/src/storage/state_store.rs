@@ -312,7 +312,7 @@ fn fail<T>(conn: &mut Connection, files: &dyn Files, error: StorageError) -> Res
         let placeholder = Connection::open_in_memory().map_err(StorageError::sqlite(STATE))?;
         drop(std::mem::replace(conn, placeholder));
         put_aside(files, STATE)?;
-        warn!("{error}; the next start rebuilds the state database");
+        warn!("{error}; at the next start, the state database is rebuilt or refilled");
     }
     Err(error)
 }

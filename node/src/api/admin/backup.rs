@@ -5,6 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_host::clock::wall_ms;
+use raftdeck_jobs::JobId;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::storage::{
     BACKUP, Files, STATE, StorageError, backup,
@@ -74,7 +75,8 @@ impl Backup {
         }
     }
 
-    async fn make_and_send(&self, BackupRequest { min_index, with_log }: BackupRequest) -> Result<(), Status> {
+    async fn make_and_send(&self, request: BackupRequest) -> Result<(), Status> {
+        let BackupRequest { min_index, with_log, without_corrupt_jobs } = request;
         let mut replica_state = self.context.handle.replica_state();
         let caught_up = async {
             replica_state.wait_for(|replica_state| with_log || replica_state.persisted >= min_index).await.is_ok()
@@ -88,7 +90,11 @@ impl Backup {
             let (mb, space) = (bytes / MB, self.context.free_space.now());
             return Err(Status::resource_exhausted(format!("no disk space for a copy of {mb} MB: {space}")));
         }
-        if with_log { self.copy_with_log().await } else { self.copy().await }?;
+        let corrupt = if with_log {
+            self.copy_with_log(without_corrupt_jobs).await?
+        } else {
+            self.copy().await.map(|()| Vec::new())?
+        };
         let (sealed, header) = self.on_disk(|files| backup::seal(files)).await?;
         if header.index < min_index {
             return Err(Status::unavailable("its replica has moved away"));
@@ -99,7 +105,7 @@ impl Backup {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             at_ms: wall_ms(),
             source: if with_log { BackupSource::Replica } else { BackupSource::Quorum }.into(),
-            ..header
+            ..backup::lacking(header, &corrupt)
         };
         if self.context.group == GroupId::FIRST {
             header.cluster_file = self.context.cluster.to_toml();
@@ -120,13 +126,17 @@ impl Backup {
         copied.map_err(|error| failed(&error))
     }
 
-    /// The log is read first: the state database only advances, so there is no gap between the two.
-    async fn copy_with_log(&self) -> Result<(), Status> {
+    /// The log is read first: the state database only advances, so there is no gap between the two. Returns the jobs that are
+    /// left out.
+    async fn copy_with_log(&self, without_corrupt_jobs: bool) -> Result<Vec<JobId>, Status> {
         let tail = self.context.handle.query(|replica, persisted| Tail::of(replica.raft(), persisted)).await;
         let tail = tail.map_err(|error| Status::unavailable(error.to_string()))?;
         self.copy().await?;
         let (store, group) = (self.state_db.store.clone(), self.context.group);
-        self.on_disk(move |files| backup::add_entries(files, &store, group, tail)).await
+        if without_corrupt_jobs {
+            return self.on_disk(move |files| backup::salvage(files, &store, group, tail)).await;
+        }
+        self.on_disk(move |files| backup::add_entries(files, &store, group, tail).map(|()| Vec::new())).await
     }
 
     async fn send_database(&self, sealed: Arc<Sealed>) -> Result<(), Status> {

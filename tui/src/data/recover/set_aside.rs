@@ -92,7 +92,7 @@ fn describe(directory: &Directory, group: GroupId, copy: &Directory) -> anyhow::
         "jobs": header.jobs, "live_jobs": state.jobs.live_count(),
         "corrupt_jobs": Vec::from_iter(corrupt_jobs.iter().map(|job| job.0)),
     });
-    Ok(Some((row, header)))
+    Ok(Some((row, backup::lacking(header, &corrupt_jobs))))
 }
 
 fn of_cluster(file: &ClusterFile, group: GroupId, header: BackupHeader) -> BackupHeader {
