@@ -6,7 +6,7 @@
 //! Several groups are copied one after the other, each as of its own index.
 //!
 //! A backup takes what there is. A group without a quorum is copied from the replica with the newest log, and a group without
-//! a replica is left out. If no such replica is sound, its corrupt jobs are left out. The file records all this, so that
+//! a replica is left out. If that log has no sound replica, corrupt jobs are left out. The file records all this, so that
 //! `restore` reports it, too.
 
 use std::{
@@ -52,7 +52,7 @@ const NO_QUORUM_WITHIN: Duration = Duration::from_millis(500);
 pub struct Backup {
     /// File to write
     file: PathBuf,
-    /// Replace the file if it exists, unless a group must be left out
+    /// Replace the file if it exists, unless a group or a corrupt job must be left out
     #[arg(long)]
     force: bool,
 }
@@ -88,7 +88,8 @@ pub async fn run(target: &Target, args: &Backup, out: Out) -> Result<(), Failure
 pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
     let (mut json, mut lines) = (Vec::new(), String::new());
     for (header, id) in headers.iter().zip(1..) {
-        let (node, index) = (plain(&header.node), header.index);
+        // The copy has one more entry for each corrupt job, which terminates it.
+        let (node, index) = (plain(&header.node), header.index.saturating_sub(header.corrupt_jobs));
         let group = if headers.len() > 1 { format!("group {id}") } else { "the cluster".to_owned() };
         match header.source() {
             BackupSource::Quorum | BackupSource::Etcd => {}
@@ -101,8 +102,13 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
                 if header.corrupt_jobs > 0 {
                     (gap["corrupt_jobs"], gap["corrupt_ids"]) = (json!(header.corrupt_jobs), json!(header.corrupt_ids));
                     lines += &match header.corrupt_ids[..] {
-                        [job] => format!("\n  job {job} is corrupt and left out"),
-                        _ => format!("\n  {} jobs are corrupt and left out: --json names them", header.corrupt_jobs),
+                        [job] => {
+                            format!("\n  job {job} is corrupt and left out; jobs that wait for it see it as cancelled")
+                        }
+                        _ => format!(
+                            "\n  {} jobs are corrupt and left out (--json has ids); jobs that wait for them see them as cancelled",
+                            header.corrupt_jobs
+                        ),
                     };
                 }
                 json.push(gap);
@@ -110,7 +116,7 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
             BackupSource::None => {
                 json.push(json!({ "group": id, "left_out": true, "node": null, "index": null }));
                 let what = if id == 1 { "users and keys" } else { "jobs" };
-                lines += &format!("\n{group} had no replica to copy and is left out: its {what} are missing");
+                lines += &format!("\n{group} had no sound replica to copy and is left out: its {what} are missing");
             }
         }
     }
@@ -126,8 +132,10 @@ pub(super) fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
 fn put_in_place(draft: NamedTempFile, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
     draft.as_file().sync_all()?;
     let headers = backup::read(draft.reopen()?, |_, _, _| Ok(()))?;
-    if let Some(place) = headers.iter().position(|header| header.source() == BackupSource::None) {
-        let why = format!("group {} has no replica to copy, so this file is not replaced; name a new one", place + 1);
+    let is_partial = |header: &BackupHeader| header.source() == BackupSource::None || header.corrupt_jobs > 0;
+    if let Some(place) = headers.iter().position(is_partial) {
+        let why =
+            format!("group {} has no sound replica to copy, so this file is not replaced; name a new one", place + 1);
         anyhow::ensure!(!args.file.exists(), why);
     }
     let folder = draft.path().parent().map(File::open).transpose()?;
@@ -180,15 +188,21 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
         Err(_) => replicas(&View::gather_within(target, STATUS_WITHIN).await.reached()?),
     };
     let (start, mut whys, mut is_lost) = (file.stream_position()?, Vec::new(), true);
+    let mut may_be_sound = false;
     for source in &sources {
-        if source.request.without_corrupt_jobs && !is_lost {
-            break; // A replica that failed for another reason may be sound.
+        if source.request.without_corrupt_jobs && may_be_sound {
+            continue;
         }
-        let Err(why) = copy_from(target, source, file).await else { return Ok(true) };
+        let Err(why) = copy_from(target, source, file).await else {
+            whys.iter().filter(|_| source.request.with_log).for_each(|why: &String| print_to_stderr(why));
+            return Ok(true);
+        };
         file.set_len(start)?;
         file.seek(SeekFrom::Start(start))?;
         let status = why.downcast_ref::<Status>();
-        is_lost &= source.request.with_log && status.is_some_and(|status| status.code() == Code::DataLoss);
+        let is_corrupt = status.is_some_and(|status| status.code() == Code::DataLoss);
+        is_lost &= source.request.with_log && is_corrupt;
+        may_be_sound |= !source.request.without_corrupt_jobs && !is_corrupt;
         let why = format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::why));
         if !whys.contains(&why) {
             whys.push(why);
@@ -202,19 +216,19 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
 }
 
 /// The nodes that have entries of a group, the one with the newest log first: as in an election, it has most of what was committed.
-/// Then the same nodes again, for a copy without its corrupt jobs.
+/// Those with equal logs are asked for a whole copy, and then for one without corrupt jobs, before an older log is taken.
 fn replicas(view: &View) -> Vec<Source> {
     let mut rows: Vec<_> = view.rows.iter().filter_map(|row| Some((row, row.status.as_ref()?))).collect();
     rows.retain(|(_, status)| status.last > 0 && !status.second_copy);
-    rows.sort_by_key(|(_, status)| Reverse((status.generation, log_end(status))));
-    let sources = |without_corrupt_jobs| {
-        rows.iter().map(move |(row, status)| Source {
-            name: row.name(),
-            api: row.member.api.clone(),
-            request: BackupRequest { min_index: status.commit.max(1), with_log: true, without_corrupt_jobs },
-        })
-    };
-    sources(false).chain(sources(true)).collect()
+    let mut asked =
+        Vec::from_iter(rows.into_iter().flat_map(|(row, status)| [(row, status, false), (row, status, true)]));
+    asked.sort_by_key(|(_, status, is_partial)| (Reverse((status.generation, log_end(status))), *is_partial));
+    let sources = asked.into_iter().map(|(row, status, without_corrupt_jobs)| Source {
+        name: row.name(),
+        api: row.member.api.clone(),
+        request: BackupRequest { min_index: status.commit.max(1), with_log: true, without_corrupt_jobs },
+    });
+    sources.collect()
 }
 
 /// Appends an empty database for a group.

@@ -221,22 +221,27 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
 }
 
 #[tokio::test]
-async fn a_corrupt_job_in_the_last_replica_costs_no_other() {
-    let cluster = Cluster::start(2, "");
+async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
+    let cluster = Cluster::start(5, "");
     cluster.wait_until_equal().await; // Payloads get rows of their own when the leader knows the formats of all nodes.
+    cluster.run("kill n2 --hard"); // Its replica is sound, but has no job.
     let payloads = ["a", "b", "c"].map(|letter| letter.repeat(600));
     payloads.iter().for_each(|payload| drop(cluster.run(&format!("submit echo {payload} --delay 1h"))));
-    let last = cluster.wait_until_equal().await[0].last;
-    cluster.statuses_until("the state databases", |all| all.iter().all(|status| status.remembered >= last)).await;
+    let last = cluster.node_until(1, "all jobs", |status| status.live_jobs == 3).await.last;
+    cluster.node_until(1, "its state database", |status| status.remembered >= last).await;
     cluster.run("down");
     let state = tokio_rusqlite::rusqlite::Connection::open(cluster.path("n1").join("state.db")).unwrap();
     assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes)) where id = 2", []), Ok(1));
     drop(state);
     cluster.run("restart n1");
+    cluster.run("restart n2");
 
     let file = cluster.path("backup").display().to_string();
     let gaps = &cluster.call(&["backup", &file, "--json"]).json()["incomplete_groups"];
     assert_eq!((&gaps[0]["corrupt_jobs"], &gaps[0]["corrupt_ids"]), (&json!(1), &json!([2])));
+    assert_eq!(gaps[0]["index"], cluster.status(0).await.unwrap().last);
+    let output = cluster.call(&["backup", &file, "--force"]);
+    assert!(output.code == 1 && output.err.contains("is not replaced"), "{output:?}");
     let mut restored = Cluster::empty();
     assert!(restored.run(&format!("restore {file}")).contains("job 2 is corrupt and left out"));
     restored.reload();

@@ -212,7 +212,7 @@ fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure
         }
         if let Some((node, its)) = passed_over {
             let how = if is_done {
-                format!("`raftdeck recover {node} --set-aside` reads it")
+                format!("`raftdeck recover {node} --set-aside` reads it once {node} has set it aside")
             } else {
                 format!("`raftdeck recover --group {group}` continues from that")
             };
