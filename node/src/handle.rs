@@ -15,7 +15,10 @@ use raftdeck_jobs::{JobId, Op, SessionCall};
 use raftdeck_keys::Auth;
 use raftdeck_placement::Table;
 use raftdeck_raft::{Envelope, Index, NodeId};
-use raftdeck_replica::group::{self, Applied, Change, Outcome, Refused, Replica, Reply};
+use raftdeck_replica::{
+    group::{self, Applied, Change, Outcome, Refused, Replica, Reply, recovery::Order},
+    storage::recovery::Kept,
+};
 use raftdeck_shared::wire::DiskSpace;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -38,6 +41,7 @@ pub type SharedTable = watch::Sender<Option<Table>>;
 pub(crate) enum Request {
     Do(Proposal<group::Op>, Waiter),
     Control(Control, oneshot::Sender<Result<Index, Refused>>),
+    Recover(Box<Order>, oneshot::Sender<Result<Kept, Refused>>),
     /// The replica first keeps these values of keys, by their places.
     Query(Vec<(u64, Bytes)>, Query),
     /// The payloads of these jobs could not be read for a claim.
@@ -103,8 +107,6 @@ pub enum Control {
     Change(Change),
     /// Compact the log as far as possible.
     Compact,
-    /// Continue the group from this node.
-    Recover(Box<group::recovery::Order>),
 }
 
 /// An event of the transport.
@@ -174,6 +176,7 @@ impl std::fmt::Debug for Request {
         match self {
             Request::Do(proposal, _) => f.debug_tuple("Do").field(proposal).finish(),
             Request::Control(control, _) => f.debug_tuple("Control").field(control).finish(),
+            Request::Recover(order, _) => f.debug_tuple("Recover").field(order).finish(),
             Request::Query(..) => f.write_str("Look"),
             Request::CheckJobs(ids) => f.debug_tuple("CheckJobs").field(ids).finish(),
         }
@@ -220,6 +223,13 @@ impl Handle {
     pub async fn control(&self, control: Control) -> Result<Index, RequestError> {
         let (answer, answered) = oneshot::channel();
         self.send(Request::Control(control, answer))?;
+        answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
+    }
+
+    /// Continues the group from this node.
+    pub(crate) async fn recover(&self, order: Order) -> Result<Kept, RequestError> {
+        let (answer, answered) = oneshot::channel();
+        self.send(Request::Recover(Box::new(order), answer))?;
         answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
     }
 

@@ -31,7 +31,7 @@ use raftdeck_placement::{Epoch, Steward, Table};
 use raftdeck_raft::{GroupId, Index, NodeId, RoleKind, Term, Write};
 use raftdeck_replica::{
     group::{Effects, Guard, Input, Op, Refused, Replica, Ticket, founding::Standing, recovery::Order},
-    storage::{StateStore, StorageError},
+    storage::{StateStore, StorageError, recovery::Kept},
 };
 use raftdeck_shared::wire::{ClockCompared, observation::What};
 use tokio::{
@@ -116,7 +116,7 @@ pub struct Driver {
     /// Jobs whose payloads could not be read for a claim.
     unreadable: Vec<JobId>,
     /// An operator's order that waits until the disk is idle.
-    recovery: Option<(Order, oneshot::Sender<Result<Index, Refused>>)>,
+    recovery: Option<(Order, oneshot::Sender<Result<Kept, Refused>>)>,
     known_second_copy: bool,
     /// The memory that each node has for the jobs and keys of all its replicas.
     state_bytes: BTreeMap<NodeId, u64>,
@@ -393,6 +393,7 @@ impl Driver {
         match request {
             Request::Do(_, caller) => caller.answer(Err(refused())),
             Request::Control(_, answer) => drop(answer.send(Err(refused()))), // The caller may have given up.
+            Request::Recover(_, answer) => drop(answer.send(Err(refused()))),
             Request::Query(values, query) => self.answer(&values, query),
             Request::CheckJobs(ids) => self.unreadable.extend(ids),
         }
@@ -492,10 +493,10 @@ impl Driver {
                     Control::Transfer(target) => Input::Transfer(ticket, target),
                     Control::Change(change) => Input::Change(ticket, change),
                     Control::Compact => Input::Compact(ticket),
-                    Control::Recover(order) => return self.recovery = Some((*order, answer)),
                 });
                 self.control_callers.insert(ticket, answer);
             }
+            Request::Recover(order, answer) => self.recovery = Some((*order, answer)),
             Request::Query(values, query) => self.answer(&values, query),
             Request::CheckJobs(ids) => self.unreadable.extend(ids),
         }

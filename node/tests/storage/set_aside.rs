@@ -240,7 +240,7 @@ fn a_group_continues_without_its_corrupt_jobs() {
     let home = with_corrupt_jobs(true);
     let (files, mut opened) = (Directory::open(&home.data()).unwrap(), home.open());
     let recovered = recover(&files, &mut opened, vec![]).unwrap().unwrap();
-    assert_eq!((recovered.last, recovered.machine.service().jobs.live_count()), (Index(4), 6));
+    assert_eq!((recovered.kept.last, recovered.machine.service().jobs.live_count()), (Index(4), 6));
     snapshot::copy(&opened.state, &files, &|| ()).unwrap();
     snapshot::seal(&files, snapshot::CHUNK_BYTES).expect("other nodes can get the group");
 }

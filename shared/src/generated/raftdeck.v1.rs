@@ -4404,11 +4404,17 @@ pub struct RecoverRequest {
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverReply {
     /// the last entry of the source
     #[prost(uint64, tag = "1")]
     pub last: u64,
+    /// how many jobs are left out because they cannot be read
+    #[prost(uint64, tag = "2")]
+    pub corrupt_jobs: u64,
+    /// the first 1,000 of them
+    #[prost(uint64, repeated, tag = "3")]
+    pub corrupt_ids: ::prost::alloc::vec::Vec<u64>,
 }
 /// After a move by hand, the controller restores the balance with other groups if it can.
 #[derive(serde::Serialize, serde::Deserialize)]

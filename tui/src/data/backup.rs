@@ -48,6 +48,9 @@ const STATUS_WITHIN: Duration = Duration::from_secs(3);
 /// A group that seems to have no quorum gets this time to show that it has one.
 const NO_QUORUM_WITHIN: Duration = Duration::from_millis(500);
 
+/// Most ids of corrupt jobs in a line.
+const IDS_SHOWN: usize = 5;
+
 #[derive(Debug, Args)]
 pub struct Backup {
     /// File to write
@@ -101,15 +104,7 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
                 );
                 if header.corrupt_jobs > 0 {
                     (gap["corrupt_jobs"], gap["corrupt_ids"]) = (json!(header.corrupt_jobs), json!(header.corrupt_ids));
-                    lines += &match header.corrupt_ids[..] {
-                        [job] => {
-                            format!("\n  job {job} is corrupt and left out; jobs that wait for it see it as cancelled")
-                        }
-                        _ => format!(
-                            "\n  {} jobs are corrupt and left out (--json has ids); jobs that wait for them see them as cancelled",
-                            header.corrupt_jobs
-                        ),
-                    };
+                    lines += &format!("\n  {}", corrupt_line(header.corrupt_jobs, &header.corrupt_ids));
                 }
                 json.push(gap);
             }
@@ -121,6 +116,15 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
         }
     }
     (json, lines)
+}
+
+/// Names the corrupt jobs that a copy lacks. `ids` are the first of them.
+pub(super) fn corrupt_line(jobs: u64, ids: &[u64]) -> String {
+    let named = Vec::from_iter(ids.iter().take(IDS_SHOWN).map(u64::to_string)).join(", ");
+    let more = jobs.saturating_sub(IDS_SHOWN as u64);
+    let more = if more > 0 { format!(" and {more} more (see --json)") } else { String::new() };
+    let (jobs, them) = if jobs == 1 { ("job", "it") } else { ("jobs", "them") };
+    format!("corrupt and left out: {jobs} {named}{more}; other jobs see {them} as cancelled")
 }
 
 /// Creates a file in the same folder, which only its owner can read.

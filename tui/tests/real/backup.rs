@@ -243,10 +243,16 @@ async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
     let output = cluster.call(&["backup", &file, "--force"]);
     assert!(output.code == 1 && output.err.contains("is not replaced"), "{output:?}");
     let mut restored = Cluster::empty();
-    assert!(restored.run(&format!("restore {file}")).contains("job 2 is corrupt and left out"));
+    assert!(restored.run(&format!("restore {file}")).contains("corrupt and left out: job 2;"));
     restored.reload();
     restored.up();
     for id in [1, 3] {
         assert_eq!(job(&restored, id).await.payload, payloads[id as usize - 1]);
     }
+
+    let plan = cluster.call(&["recover", "--group", "1"]);
+    assert!(plan.out.contains("corrupt and left out: job 2;"), "{plan:?}");
+    cluster.run("recover --group 1 --accept-data-loss");
+    cluster.node_until(2, "a refill", |status| status.generation == 1 && status.live_jobs == 2).await;
+    assert_eq!(job(&cluster, 3).await.payload, payloads[2]);
 }

@@ -37,6 +37,8 @@ const NOT_SHOWN: &[&str] = &[
     "purge purged",
     "purge unfinished",
     "queues queues[].handlers[]",
+    "recover corrupt_ids[]",
+    "recover corrupt_jobs",
     "recover file",
     "recover generation",
     "recover group",

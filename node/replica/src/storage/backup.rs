@@ -44,8 +44,8 @@ const FORMAT: u8 = 2;
 /// Most bytes of a header.
 const HEADER_BYTES_MAX: usize = 8 << 20;
 
-/// Most ids of corrupt jobs in a header.
-const CORRUPT_IDS_MAX: usize = 1_000;
+/// Most ids of corrupt jobs in a header or a reply.
+pub const CORRUPT_IDS_MAX: usize = 1_000;
 
 /// More ids than a group gives out on average, and few enough for the ids of a group to last for centuries.
 const LOST_IDS_PER_MS: u64 = 10;

@@ -2,6 +2,7 @@
 //!
 //! The new database is installed like a snapshot. So a crash leaves the old replica or the new one.
 
+use raftdeck_jobs::JobId;
 use raftdeck_raft::{HardState, Index, Raft, Restart, StorageId, Term, Write, WriteSeq};
 use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
@@ -45,8 +46,16 @@ impl Before {
 pub struct Recovered {
     pub found: Restart,
     pub machine: Machine,
-    /// The last entry of its source.
+    pub kept: Kept,
+}
+
+/// What a new generation has of its source.
+#[derive(Debug)]
+pub struct Kept {
+    /// The last entry of the source.
     pub last: Index,
+    /// The jobs that are left out.
+    pub corrupt_jobs: Vec<JobId>,
 }
 
 impl Recovered {
@@ -121,7 +130,9 @@ fn prepare(
     if order.source == Source::SetAside && last == Index(0) {
         return Ok(Err(Refused::NotNow(format!("this node has set aside nothing of group {}", group.0))));
     }
-    let corrupt = if order.source == Source::SetAside { merged.drop_corrupt_jobs()? } else { Vec::new() };
+    // With a corrupt job, the new leader could make no snapshot, and so the group would keep a single replica.
+    let needs_repair = order.source == Source::SetAside || merged.has_corrupt_jobs();
+    let corrupt = if needs_repair { merged.drop_corrupt_jobs()? } else { Vec::new() };
     if let Some(first) = corrupt.first().filter(|_| !order.is_trial) {
         warn!("group {} continues without {} corrupt jobs; the first is job {first}", group.0, corrupt.len());
     }
@@ -132,5 +143,9 @@ fn prepare(
     merged.end = start.clone();
     let machine = merged.close(store.storage_id())?;
     let hard = HardState { term: start.term, voted_for: None, damage: None };
-    Ok(Ok(Recovered { found: Restart { hard, applied: start.index, start, entries: Vec::new() }, machine, last }))
+    Ok(Ok(Recovered {
+        found: Restart { hard, applied: start.index, start, entries: Vec::new() },
+        machine,
+        kept: Kept { last, corrupt_jobs: corrupt },
+    }))
 }

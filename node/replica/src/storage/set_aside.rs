@@ -77,6 +77,11 @@ impl Merged {
         Ok(Merged { conn, machine, end })
     }
 
+    /// Whether some jobs cannot be read, while the tables themselves can.
+    pub(super) fn has_corrupt_jobs(&self) -> bool {
+        job_store::find_corrupt(&self.conn).is_ok_and(|corrupt| !corrupt.is_empty())
+    }
+
     /// Terminates and deletes the jobs that cannot be read, because a backup or snapshot must be sound. Returns their ids.
     pub(super) fn drop_corrupt_jobs(&mut self) -> Result<Vec<JobId>, StorageError> {
         self.write("")?;

@@ -3,12 +3,15 @@
 use raftdeck_host::clock::wall_ms;
 use raftdeck_placement::Recovery;
 use raftdeck_raft::{GroupId, NodeId};
-use raftdeck_replica::group::recovery::{Order, Source};
+use raftdeck_replica::{
+    group::recovery::{Order, Source},
+    storage::{backup::CORRUPT_IDS_MAX, recovery::Kept},
+};
 use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
 use tonic::Status;
 
 use super::GroupsService;
-use crate::{api::call::refusal::refused, handle::Control};
+use crate::api::call::refusal::refused;
 
 impl GroupsService {
     pub(super) fn recovery_of(&self, request: &RecoverRequest) -> Result<Recovery, Status> {
@@ -35,14 +38,9 @@ impl GroupsService {
             Err(_) => return Err(Status::invalid_argument(format!("source {}: expected 0 to 2", request.source))),
         };
         let handle = &self.context.handles[recovery.group.position()];
-        let last = handle
-            .control(Control::Recover(Box::new(Order {
-                recovery,
-                source,
-                unix_ms: wall_ms(),
-                is_trial: request.trial,
-            })))
-            .await;
-        Ok(RecoverReply { last: last.map_err(|error| refused(&self.context, &error))?.0 })
+        let kept = handle.recover(Order { recovery, source, unix_ms: wall_ms(), is_trial: request.trial }).await;
+        let Kept { last, corrupt_jobs } = kept.map_err(|error| refused(&self.context, &error))?;
+        let corrupt_ids = corrupt_jobs.iter().take(CORRUPT_IDS_MAX).map(|job| job.0).collect();
+        Ok(RecoverReply { last: last.0, corrupt_jobs: corrupt_jobs.len() as u64, corrupt_ids })
     }
 }

@@ -100,8 +100,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Continues the group from this node. Returns the last entry of the source.
-    pub(super) async fn recover(&mut self, order: Order) -> Result<Result<Index, Refused>, StorageError> {
+    /// Continues the group from this node.
+    pub(super) async fn recover(&mut self, order: Order) -> Result<Result<recovery::Kept, Refused>, StorageError> {
         if let Err(refused) = order.check(&self.replica, &self.setup.standing.borrow().lineage) {
             return Ok(Err(refused));
         }
@@ -115,12 +115,12 @@ impl Driver {
         });
         let recovered = match installing.await? {
             Ok(recovered) if !is_trial => recovered,
-            other => return Ok(other.map(|tried| tried.last)),
+            other => return Ok(other.map(|tried| tried.kept)),
         };
         self.disk.write(vec![recovered.write()]).await?;
         self.renew(recovered.found, recovered.machine);
-        warn!("continues as generation {generation}, with what this node had up to entry {}", recovered.last);
-        Ok(Ok(recovered.last))
+        warn!("continues as generation {generation}, with what this node had up to entry {}", recovered.kept.last);
+        Ok(Ok(recovered.kept))
     }
 
     fn renew(&mut self, found: Restart, machine: Machine) {

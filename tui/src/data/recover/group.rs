@@ -14,12 +14,15 @@ use raftdeck_control::{
 };
 use raftdeck_shared::{
     ids::GroupId,
-    wire::{GroupStatus, NodeStatus, RecoverRequest, RecoverySource, groups_client::GroupsClient},
+    wire::{GroupStatus, NodeStatus, RecoverReply, RecoverRequest, RecoverySource, groups_client::GroupsClient},
 };
 use serde_json::json;
 
 use super::Recover;
-use crate::{Out, data::backup::patiently};
+use crate::{
+    Out,
+    data::backup::{corrupt_line, patiently},
+};
 
 /// A busy node may have the newest log, so it gets more time than for `status`.
 const STATUS_WITHIN: Duration = Duration::from_secs(3);
@@ -50,18 +53,18 @@ pub(super) async fn run(target: &Target, args: &Recover, out: Out) -> Result<(),
         return Err("group 1 cannot commit, and must record the recovery: add it, as in --group 1,N".into());
     }
     // An announcement cannot be taken back, so all sources are tried first.
-    let mut ends = Vec::new();
+    let mut trials = Vec::new();
     for plan in &plans {
         until(target, plan, "still hears a leader", |own| !own.in_touch).await?;
-        ends.push(ask_node(target, plan, true).await?);
+        trials.push(ask_node(target, plan, true).await?);
     }
-    for (plan, mut last) in plans.iter().zip(ends) {
+    for (plan, mut kept) in plans.iter().zip(trials) {
         if args.accept_data_loss {
             let group = plan.request.group;
             let halted = |why: Failure| format!("{}; group {group} may be halted until it is recovered", why.message());
-            last = execute(target, plan).await.map_err(halted)?;
+            kept = execute(target, plan).await.map_err(halted)?;
         }
-        report(plan, last, args.accept_data_loss, out)?;
+        report(plan, &kept, args.accept_data_loss, out)?;
     }
     if args.accept_data_loss { Ok(()) } else { Err("nothing was changed; to continue, add --accept-data-loss".into()) }
 }
@@ -126,25 +129,24 @@ fn end(own: &GroupStatus) -> (u32, u64, u64) {
     (own.generation, own.last_term, own.last)
 }
 
-/// Returns the last entry of the source.
-async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<u64, Failure> {
+async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<RecoverReply, Failure> {
     let (Plan { name, api, .. }, request) = (plan, RecoverRequest { trial, ..plan.request.clone() });
     let mut groups = GroupsClient::new(target.credentials.channel(api)?);
     let reply = patiently(&format!("{name} copies its state"), groups.recover(request)).await;
-    Ok(reply.map_err(|status| format!("{name}: {}", one_node::why(&status)))?.into_inner().last)
+    Ok(reply.map_err(|status| format!("{name}: {}", one_node::why(&status)))?.into_inner())
 }
 
-/// Returns the last entry of the source, when the group can commit again.
-async fn execute(target: &Target, plan: &Plan) -> Result<u64, Failure> {
+/// Returns when the group can commit again.
+async fn execute(target: &Target, plan: &Plan) -> Result<RecoverReply, Failure> {
     let request = &plan.request;
     if GroupId(request.group) != GroupId::FIRST {
         target.client_of_caller()?.announce_recovery(request.clone(), CALL_WITHIN).await?;
         until(target, plan, "has not learned of the recovery", |own| own.wanted_generation >= request.generation)
             .await?;
     }
-    let last = ask_node(target, plan, false).await?;
+    let kept = ask_node(target, plan, false).await?;
     until(target, plan, "does not lead the new generation yet", |own| own.in_touch && own.commit == own.last).await?;
-    Ok(last)
+    Ok(kept)
 }
 
 /// Waits for the replica on the chosen node.
@@ -168,13 +170,14 @@ async fn until(
 }
 
 /// Prints what the group continues with, and what may be missing.
-fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure> {
+fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: Out) -> Result<(), Failure> {
+    let RecoverReply { last, corrupt_jobs, corrupt_ids } = kept;
     let Plan { request, name, own, lost, passed_over, .. } = plan;
     let (group, source) = (request.group, request.source());
     let holds_jobs = group > 1 || own.replicas.is_empty(); // A single group has no table.
     let json = json!({
         "group": group, "node": name, "generation": request.generation, "last": last, "lost_members": lost,
-        "recovered": is_done,
+        "recovered": is_done, "corrupt_jobs": corrupt_jobs, "corrupt_ids": corrupt_ids,
         "passed_over": passed_over.as_ref().map(|(node, its)| json!({ "node": node, "last": its.last })),
         "source": match source {
             RecoverySource::Replica => "replica",
@@ -197,7 +200,7 @@ fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure
                 (format!("with its log{up_to}{}", jobs(own)), format!("what only {} had", lost.join(", ")))
             }
             RecoverySource::SetAside => {
-                (format!("with the files that it set aside{up_to}"), "corrupt jobs, and all that came later".into())
+                (format!("with the files that it set aside{up_to}"), "all that came later".into())
             }
             RecoverySource::Empty => ("empty".to_owned(), "everything that the group had".into()),
         };
@@ -210,11 +213,12 @@ fn report(plan: &Plan, last: u64, is_done: bool, out: Out) -> Result<(), Failure
         if own.damaged && source == RecoverySource::Replica {
             lines.push(format!("  the disk of {name} has lost entries, too"));
         }
+        lines.extend((*corrupt_jobs > 0).then(|| format!("  {}", corrupt_line(*corrupt_jobs, corrupt_ids))));
         if let Some((node, its)) = passed_over {
             let how = if is_done {
                 format!("`raftdeck recover {node} --set-aside` reads it once {node} has set it aside")
             } else {
-                format!("`raftdeck recover --group {group}` continues from that")
+                "without a node, --set-aside and --empty, the group continues from that".to_owned()
             };
             lines.push(format!("  not used: the log of {node} up to index {}{}; {how}", its.last, jobs(its)));
         }
