@@ -72,7 +72,7 @@ pub async fn run(target: &Target, args: &Backup, out: Out) -> Result<(), Failure
     signals.or("backup", copy_all(target, draft.as_file_mut())).await?;
     let headers = put_in_place(draft, args).with_context(|| path.clone())?;
     let (jobs, bytes): (u64, u64) = (headers.iter().map(|h| h.jobs).sum(), headers.iter().map(|h| h.bytes).sum());
-    let BackupHeader { index, groups, node, cluster_id, .. } = &headers[0];
+    let (BackupHeader { groups, node, cluster_id, .. }, index) = (&headers[0], source_index(&headers[0]));
     let (node, cluster, took_ms) = (plain(node), plain(cluster_id), ms(start.elapsed()));
     let (gaps, lines) = gaps(&headers);
     let json = json!({
@@ -87,12 +87,16 @@ pub async fn run(target: &Target, args: &Backup, out: Out) -> Result<(), Failure
     })
 }
 
+/// The last entry of what was copied. The copy has one more for each corrupt job, which terminates it.
+pub(super) fn source_index(header: &BackupHeader) -> u64 {
+    header.index.saturating_sub(header.corrupt_jobs)
+}
+
 /// Describes the groups of a backup that may lack something: as JSON, and as lines that follow a text.
 pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
     let (mut json, mut lines) = (Vec::new(), String::new());
     for (header, id) in headers.iter().zip(1..) {
-        // The copy has one more entry for each corrupt job, which terminates it.
-        let (node, index) = (plain(&header.node), header.index.saturating_sub(header.corrupt_jobs));
+        let (node, index) = (plain(&header.node), source_index(header));
         let group = if headers.len() > 1 { format!("group {id}") } else { "the cluster".to_owned() };
         match header.source() {
             BackupSource::Quorum | BackupSource::Etcd => {}
@@ -104,7 +108,7 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
                 );
                 if header.corrupt_jobs > 0 {
                     (gap["corrupt_jobs"], gap["corrupt_ids"]) = (json!(header.corrupt_jobs), json!(header.corrupt_ids));
-                    lines += &format!("\n  {}", corrupt_line(header.corrupt_jobs, &header.corrupt_ids));
+                    lines += &format!("\n  {}", corrupt_line(header.corrupt_jobs, &header.corrupt_ids, false));
                 }
                 json.push(gap);
             }
@@ -118,13 +122,14 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
     (json, lines)
 }
 
-/// Names the corrupt jobs that a copy lacks. `ids` are the first of them.
-pub(super) fn corrupt_line(jobs: u64, ids: &[u64]) -> String {
-    let named = Vec::from_iter(ids.iter().take(IDS_SHOWN).map(u64::to_string)).join(", ");
-    let more = jobs.saturating_sub(IDS_SHOWN as u64);
-    let more = if more > 0 { format!(" and {more} more (see --json)") } else { String::new() };
+/// Names the corrupt jobs that a copy lacks. `ids` are the first of them; all are shown if the command cannot be repeated.
+pub(super) fn corrupt_line(jobs: u64, ids: &[u64], is_final: bool) -> String {
+    let ids = if is_final { ids } else { &ids[..ids.len().min(IDS_SHOWN)] };
+    let named = Vec::from_iter(ids.iter().map(u64::to_string)).join(", ");
+    let more = jobs.saturating_sub(ids.len() as u64);
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let (jobs, them) = if jobs == 1 { ("job", "it") } else { ("jobs", "them") };
-    format!("corrupt and left out: {jobs} {named}{more}; other jobs see {them} as cancelled")
+    format!("corrupt and left out: {jobs} {named}{more}; jobs that wait for {them} see a cancellation")
 }
 
 /// Creates a file in the same folder, which only its owner can read.
@@ -138,8 +143,7 @@ fn put_in_place(draft: NamedTempFile, args: &Backup) -> anyhow::Result<Vec<Backu
     let headers = backup::read(draft.reopen()?, |_, _, _| Ok(()))?;
     let is_partial = |header: &BackupHeader| header.source() == BackupSource::None || header.corrupt_jobs > 0;
     if let Some(place) = headers.iter().position(is_partial) {
-        let why =
-            format!("group {} has no sound replica to copy, so this file is not replaced; name a new one", place + 1);
+        let why = format!("the copy lacks data of group {}, so this file is not replaced; name a new one", place + 1);
         anyhow::ensure!(!args.file.exists(), why);
     }
     let folder = draft.path().parent().map(File::open).transpose()?;
@@ -192,13 +196,14 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
         Err(_) => replicas(&View::gather_within(target, STATUS_WITHIN).await.reached()?),
     };
     let (start, mut whys, mut is_lost) = (file.stream_position()?, Vec::new(), true);
-    let mut may_be_sound = false;
+    let mut corrupt = Vec::new();
     for source in &sources {
-        if source.request.without_corrupt_jobs && may_be_sound {
+        if source.request.without_corrupt_jobs && !corrupt.contains(&&source.name) {
             continue;
         }
         let Err(why) = copy_from(target, source, file).await else {
-            whys.iter().filter(|_| source.request.with_log).for_each(|why: &String| print_to_stderr(why));
+            let is_of_other = |why: &&String| !why.starts_with(&format!("{}: ", source.name));
+            whys.iter().filter(|why| source.request.with_log && is_of_other(why)).for_each(|why| print_to_stderr(why));
             return Ok(true);
         };
         file.set_len(start)?;
@@ -206,7 +211,7 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
         let status = why.downcast_ref::<Status>();
         let is_corrupt = status.is_some_and(|status| status.code() == Code::DataLoss);
         is_lost &= source.request.with_log && is_corrupt;
-        may_be_sound |= !source.request.without_corrupt_jobs && !is_corrupt;
+        corrupt.extend(is_corrupt.then_some(&source.name));
         let why = format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::why));
         if !whys.contains(&why) {
             whys.push(why);

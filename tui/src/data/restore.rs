@@ -96,7 +96,7 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let (cluster, folder) = (plan.file.cluster_id.clone(), plan.folder.clone());
     blocking("the state is written for each node", move || plan.execute(&backup)).await?;
-    let (index, jobs) = (header.index, headers.iter().map(|header| header.jobs).sum::<u64>());
+    let (index, jobs) = (super::backup::source_index(header), headers.iter().map(|header| header.jobs).sum::<u64>());
     let (gaps, mut lines) = gaps(&headers);
     lines.extend(notes.iter().map(|note| format!("\n{note}")));
     let took_ms = ms(start.elapsed());

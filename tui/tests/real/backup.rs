@@ -220,6 +220,11 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
     }
 }
 
+fn corrupt(cluster: &Cluster, node: &str, job: u32) {
+    let state = tokio_rusqlite::rusqlite::Connection::open(cluster.path(node).join("state.db")).unwrap();
+    assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes)) where id = ?", [job]), Ok(1));
+}
+
 #[tokio::test]
 async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
     let cluster = Cluster::start(5, "");
@@ -230,9 +235,7 @@ async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
     let last = cluster.node_until(1, "all jobs", |status| status.live_jobs == 3).await.last;
     cluster.node_until(1, "its state database", |status| status.remembered >= last).await;
     cluster.run("down");
-    let state = tokio_rusqlite::rusqlite::Connection::open(cluster.path("n1").join("state.db")).unwrap();
-    assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes)) where id = 2", []), Ok(1));
-    drop(state);
+    corrupt(&cluster, "n1", 2);
     cluster.run("restart n1");
     cluster.run("restart n2");
 
@@ -255,4 +258,24 @@ async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
     cluster.run("recover --group 1 --accept-data-loss");
     cluster.node_until(2, "a refill", |status| status.generation == 1 && status.live_jobs == 2).await;
     assert_eq!(job(&cluster, 3).await.payload, payloads[2]);
+    assert!(cluster.run("recover n1 --set-aside").contains("group 1: up to index"));
+}
+
+#[tokio::test]
+async fn a_recovery_takes_the_sound_one_of_two_equal_replicas() {
+    let cluster = Cluster::start(5, "");
+    cluster.wait_until_equal().await;
+    let payload = "a".repeat(600);
+    cluster.run(&format!("submit echo {payload} --delay 1h"));
+    let last = cluster.wait_until_equal().await[0].last;
+    cluster.statuses_until("the state databases", |all| all.iter().all(|status| status.remembered >= last)).await;
+    // Without a quorum, the two logs stay as they are.
+    kill_9(cluster.statuses().await.iter().map(|status| status.pid));
+    cluster.run("down");
+    corrupt(&cluster, "n2", 1);
+    cluster.run("restart n1");
+    cluster.run("restart n2");
+    assert!(cluster.call(&["recover", "n2", "--group", "1"]).out.contains("corrupt and left out: job 1;"));
+    assert!(cluster.run("recover --group 1 --accept-data-loss").contains("continues on n1"));
+    assert_eq!(job(&cluster, 1).await.payload, payload);
 }

@@ -74,6 +74,7 @@ impl Recovered {
 }
 
 /// Replaces the state database of a group. Runs on its thread. After a refusal or a trial, the replica is as it was.
+/// Otherwise it is set aside, unless the new one has all its data.
 ///
 /// # Errors
 /// The new database could not be put in place: the process must end.
@@ -84,10 +85,11 @@ pub fn install(
     order: &Order,
     before: Before,
 ) -> Result<Result<Recovered, Refused>, StorageError> {
-    let replaced = (order.source != Source::Replica && before.has_entries).then(|| before.tail.clone());
+    let (mut replaced, is_source) = (before.has_entries.then(|| before.tail.clone()), order.source == Source::Replica);
     let prepared = prepare(conn, files, store, order, before).and_then(|prepared| {
-        let tail = replaced.clone().filter(|_| prepared.is_ok());
-        tail.map_or(Ok(()), |tail| set_aside::copy_aside(conn, files, store, order.recovery.group, tail))?;
+        replaced.take_if(|_| !prepared.as_ref().is_ok_and(|new| !is_source || !new.kept.corrupt_jobs.is_empty()));
+        let copy = |tail| set_aside::copy_aside(conn, files, store, order.recovery.group, tail);
+        replaced.clone().map_or(Ok(()), copy)?;
         Ok(prepared)
     });
     let prepared = prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.to_string())));

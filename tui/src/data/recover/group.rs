@@ -48,15 +48,14 @@ pub(super) async fn run(target: &Target, args: &Recover, out: Out) -> Result<(),
     ids.sort_unstable();
     ids.dedup();
     let view = gather(target).await?;
-    let plans = ids.iter().map(|id| plan(&view, *id, args)).collect::<Result<Vec<_>, _>>()?;
+    let mut plans = ids.iter().map(|id| plan(&view, *id, args, args.node.as_deref())).collect::<Result<Vec<_>, _>>()?;
     if ids[0] != GroupId::FIRST && !view.groups()[0].state.can_commit() {
         return Err("group 1 cannot commit, and must record the recovery: add it, as in --group 1,N".into());
     }
     // An announcement cannot be taken back, so all sources are tried first.
     let mut trials = Vec::new();
-    for plan in &plans {
-        until(target, plan, "still hears a leader", |own| !own.in_touch).await?;
-        trials.push(ask_node(target, plan, true).await?);
+    for plan in &mut plans {
+        trials.push(try_out(target, &view, args, plan).await?);
     }
     for (plan, mut kept) in plans.iter().zip(trials) {
         if args.accept_data_loss {
@@ -74,14 +73,38 @@ async fn gather(target: &Target) -> Result<View, Failure> {
     Ok(view.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?.listing_groups())
 }
 
-fn plan(view: &View, id: GroupId, args: &Recover) -> Result<Plan, Failure> {
+/// Tries a plan without changing anything. If it would leave out corrupt jobs, an equal replica with fewer takes its place.
+async fn try_out(target: &Target, view: &View, args: &Recover, chosen: &mut Plan) -> Result<RecoverReply, Failure> {
+    let trial = async |plan: &Plan| {
+        until(target, plan, "still hears a leader", |own| !own.in_touch).await?;
+        ask_node(target, plan, true).await
+    };
+    let (mut kept, id) = (trial(chosen).await?, GroupId(chosen.request.group));
+    if args.node.is_some() || chosen.request.source() != RecoverySource::Replica {
+        return Ok(kept);
+    }
+    let others = view.rows.iter().filter_map(|row| plan(view, id, args, Some(&row.name())).ok());
+    let equals = others
+        .filter(|other| other.name != chosen.name && !other.own.second_copy && end(&other.own) == end(&chosen.own));
+    for other in Vec::from_iter(equals) {
+        if kept.corrupt_jobs > 0
+            && let Ok(its) = trial(&other).await
+            && its.corrupt_jobs < kept.corrupt_jobs
+        {
+            (*chosen, kept) = (other, its);
+        }
+    }
+    Ok(kept)
+}
+
+fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<Plan, Failure> {
     let (groups, number) = (view.groups(), id.0);
     let group = groups.get(id.position()).ok_or_else(|| format!("--group {number}: expected 1 to {}", groups.len()))?;
     if group.state < State::NoQuorum {
         return Err(format!("group {number} has a quorum, and needs no recovery").into());
     }
     let replicas = || view.statuses().filter_map(|status| Some((status, status.groups.get(id.position())?)));
-    let (status, own) = match &args.node {
+    let (status, own) = match node {
         Some(name) => {
             let node = view.row(name)?.id();
             replicas().find(|(status, _)| Some(status.node) == node).ok_or_else(|| format!("{name} does not answer"))?
@@ -93,7 +116,7 @@ fn plan(view: &View, id: GroupId, args: &Recover) -> Result<Plan, Failure> {
         () if args.set_aside => RecoverySource::SetAside,
         () if args.empty || group.state == State::Lost => RecoverySource::Empty,
         () if own.last > 0 => RecoverySource::Replica,
-        () if args.node.is_some() => return Err(format!("{name} has no entries of group {number}").into()),
+        () if node.is_some() => return Err(format!("{name} has no entries of group {number}").into()),
         () => {
             let how = "start one that has, or begin the group again with --empty";
             return Err(format!("no node that answers has entries of group {number}: {how}").into());
@@ -213,12 +236,12 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: Out) -> Result<(
         if own.damaged && source == RecoverySource::Replica {
             lines.push(format!("  the disk of {name} has lost entries, too"));
         }
-        lines.extend((*corrupt_jobs > 0).then(|| format!("  {}", corrupt_line(*corrupt_jobs, corrupt_ids))));
+        lines.extend((*corrupt_jobs > 0).then(|| format!("  {}", corrupt_line(*corrupt_jobs, corrupt_ids, is_done))));
         if let Some((node, its)) = passed_over {
             let how = if is_done {
                 format!("`raftdeck recover {node} --set-aside` reads it once {node} has set it aside")
             } else {
-                "without a node, --set-aside and --empty, the group continues from that".to_owned()
+                format!("to use it, name {node} as the node, and give no other source")
             };
             lines.push(format!("  not used: the log of {node} up to index {}{}; {how}", its.last, jobs(its)));
         }
