@@ -5,7 +5,7 @@
 //! # The laws
 //!
 //! - A child is released only after its parent has ended, and in a way that lets the child run.
-//! - A child gets the result of a completed parent. At rest, no result is kept that no job needs.
+//! - A child gets the result of a completed parent, unless that was deleted before it was read. At rest, no result is kept that no job needs.
 //! - At rest, no child waits for a parent that has ended, every event has reached the job that waited for it, and all outboxes
 //!   are empty.
 //! - A call of a session of all groups gets one answer, whatever the leader has read for it.
@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raftdeck_jobs::{
-    ANY_HANDLER, Ack, Acks, Cancel, Claim, Condition, Courier, HistoryKind, IfFailed, JobId, JobOption, JobState, Jobs,
-    LockReading, Lookup, NewJob, Op, Parcel, Parent, Parents, Relay, Reply, Resume, RetryOutcome, SessionCall,
-    SessionId, Submit, SubmitChecked, SubmitWith, Trim,
+    ANY_HANDLER, Ack, Acks, Cancel, Claim, Condition, Courier, HistoryKind, IfFailed, JobEvent, JobId, JobOption,
+    JobState, Jobs, LockReading, Lookup, NewJob, Op, Parcel, Parent, Parents, Relay, Reply, Resume, RetryOutcome,
+    SessionCall, SessionId, Submit, SubmitChecked, SubmitWith, Trim,
 };
 use raftdeck_raft::{GroupId, Index, NodeId, Term};
-use raftdeck_replica::group::{Applied, Machine, Ticket};
+use raftdeck_replica::group::{Applied, Event, Machine, Ticket};
 use raftdeck_shared::groups::job_id_offset;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
@@ -61,6 +61,8 @@ enum Purpose {
         parent: JobId,
         if_failed: IfFailed,
         call: Option<SessionCall>,
+        /// The only attempt of this submit has the result of the parent.
+        has_result: bool,
     },
     Waiter,
     Event(JobId),
@@ -92,6 +94,8 @@ pub(super) struct Across {
     children: BTreeMap<JobId, (JobId, IfFailed)>,
     /// The children that their parent has cancelled, and that may be retried.
     cancelled: BTreeSet<JobId>,
+    /// The children whose submit had the result of their parent, so that no deletion excuses its lack. A retry reads it again.
+    supplied: BTreeSet<JobId>,
     /// The jobs whose event was acknowledged.
     waiters: BTreeSet<JobId>,
     /// The time that each event has in its outbox.
@@ -126,6 +130,7 @@ impl Across {
         Across {
             rng,
             made_ms: BTreeMap::new(),
+            supplied: BTreeSet::new(),
             couriers,
             later,
             asked,
@@ -173,11 +178,15 @@ impl Across {
             (_, _) => {
                 let now_ms = leader(&groups[at]).map_or(0, |(_, machine)| machine.now_ms());
                 let before_ms = now_ms.saturating_sub(self.rng.random_range(0..3_000));
-                self.trimmed_ms.entry(at).and_modify(|known| *known = before_ms.max(*known)).or_insert(before_ms);
+                self.may_delete(at, before_ms);
                 (at, Op::Trim(Trim { before_ms }), Purpose::Other)
             }
         };
         self.delay(groups, Later::Request(at, op, None, purpose));
+    }
+
+    fn may_delete(&mut self, at: usize, before_ms: u64) {
+        self.trimmed_ms.entry(at).and_modify(|known| *known = before_ms.max(*known)).or_insert(before_ms);
     }
 
     fn submit_child(&mut self, groups: &[Cluster], at: usize, parent: JobId) {
@@ -200,8 +209,9 @@ impl Across {
         // A leader that cannot read a parent of its own group proposes nothing.
         attempts.retain(|parents| place(parent) != at || !parents.states.is_empty());
         for parents in attempts {
+            let has_result = call.is_none() && !parents.results.is_empty();
             let op = Op::SubmitChecked(SubmitChecked { submit: submit.clone(), parents, lock });
-            self.delay(groups, Later::Request(at, op, call, Purpose::Child { parent, if_failed, call }));
+            self.delay(groups, Later::Request(at, op, call, Purpose::Child { parent, if_failed, call, has_result }));
         }
     }
 
@@ -275,6 +285,16 @@ impl Across {
 
     /// Takes an event of the group at a place.
     pub(super) fn happened(&mut self, groups: &[Cluster], at: usize, event: &ClusterEvent) -> Result<(), Violation> {
+        if let ClusterEvent::Observed(_, Event::Applied { what, .. }) = event {
+            match what {
+                // The operator of a group's own load purges parents, too.
+                JobEvent::Purged { jobs } if jobs.state.is_none_or(|state| state == JobState::Completed) => {
+                    self.may_delete(at, jobs.before_ms);
+                }
+                JobEvent::Retried { job } => _ = self.supplied.remove(job),
+                _ => {}
+            }
+        }
         let (ClusterEvent::Answered(ticket, _) | ClusterEvent::Steered(ticket, _)) = event else { return Ok(()) };
         match (self.asked.remove(&(at, *ticket)), event) {
             (Some(Purpose::Read(node, delivery)), ClusterEvent::Steered(_, Some(Ok(_)))) => {
@@ -337,7 +357,8 @@ impl Across {
                 let parent = machines(&groups[at]).find_map(|jobs| jobs.job(made[0].id));
                 self.made_ms.extend(parent.map(|parent| (parent.id, parent.submitted_at_ms)));
             }
-            (Purpose::Child { parent, if_failed, .. }, Reply::Submitted(Ok(made))) => {
+            (Purpose::Child { parent, if_failed, has_result, .. }, Reply::Submitted(Ok(made))) => {
+                self.supplied.extend(has_result.then_some(made[0].id));
                 self.children.insert(made[0].id, (parent, if_failed));
             }
             (Purpose::Waiter, Reply::Submitted(Ok(made))) => {
@@ -370,7 +391,8 @@ impl Across {
                 for (child, parent) in jobs.iter().flat_map(|job| job.parents.iter().map(|parent| (job.id, parent))) {
                     // A parent that was deleted before it was read has left at most its state.
                     let made_ms = self.made_ms.get(&parent.id).copied().unwrap_or(0);
-                    let may_be_deleted = self.trimmed_ms.get(&place(parent.id)).is_some_and(|ms| made_ms <= *ms);
+                    let may_be_deleted = !self.supplied.contains(&child)
+                        && self.trimmed_ms.get(&place(parent.id)).is_some_and(|ms| made_ms <= *ms);
                     let may_lack =
                         parent.result.is_none() && (parent.state != Some(JobState::Completed) || may_be_deleted);
                     if !may_lack && parent.result != Some(result_of(parent.id)) && !has_skipped(groups) {
