@@ -3,7 +3,7 @@
 //! Every node has a replica of every group. Most are empty and no members of their group; such a replica does nothing until a
 //! leader adds it. So replicas are never created or destroyed, and a late message cannot revive one.
 
-use raftdeck_placement::{Epoch, Op, Step, Steward, Table};
+use raftdeck_placement::{Epoch, Group, Op, Step, Steward, Table};
 use raftdeck_raft::{EntryKind, GroupId, Index};
 
 use super::{Change, Command, Input, Replica, Ticket};
@@ -55,20 +55,30 @@ fn is_only_voter(replica: &Replica) -> bool {
 pub fn is_forgotten(replica: &Replica, table: Epoch) -> bool {
     let raft = replica.raft();
     let votes = raft.membership().is_voter(raft.id()) && !raft.is_superseded();
-    votes && !table.continues(newest_epoch(replica).unwrap_or_default())
+    // After a move, the row without a node follows the membership without it. Only the row of a recovered table comes first.
+    let is_unlisted = |row: &Group| !row.uses(raft.id());
+    votes && {
+        let row = newest_row(replica);
+        row.as_ref().is_some_and(is_unlisted) || !table.continues(row.map(|row| row.epoch).unwrap_or_default())
+    }
 }
 
-/// The epoch of the newest row that a replica has. After a restart, a voter may not have applied the row that brought it here.
 fn newest_epoch(replica: &Replica) -> Option<Epoch> {
+    newest_row(replica).map(|row| row.epoch)
+}
+
+/// After a restart, a voter may not have applied the row that brought it here.
+fn newest_row(replica: &Replica) -> Option<Group> {
     let (log, machine) = (replica.raft().log(), replica.machine());
-    let mut newest = machine.service().placement.followed().map(|row| row.epoch);
+    let mut newest = machine.service().placement.followed().cloned();
     for entry in log.range(Index(machine.applied()).next(), log.last().0) {
         let EntryKind::Command(bytes) = &entry.kind else { continue };
         for call in Command::decode(bytes).into_iter().flat_map(|command| command.calls) {
             if let super::Op::Placement(op) = call.op
                 && let Op::Follow(row) = *op
+                && newest.as_ref().is_none_or(|newest| newest.epoch < row.epoch)
             {
-                newest = newest.max(Some(row.epoch));
+                newest = Some(row);
             }
         }
     }
@@ -100,6 +110,25 @@ mod tests {
             let config = Config::new(node, StorageId(1), Membership::of(voters), 1);
             let replica = Replica::new(group, config, restart, new_machine(group), Retention::new(100, 1 << 20));
             assert_eq!((has_moved_away(&replica, &table), may_be_only_copy(&replica)), (has_moved, is_kept));
+        }
+    }
+
+    /// A recovered table may omit a voter. The leader follows that row first, and changes the members only then.
+    #[test]
+    fn a_voter_keeps_its_data_although_its_log_has_a_row_without_it() {
+        let (group, node) = (GroupId(2), NodeId(4));
+        let table = Table::new(&(1..=3).map(|id| (NodeId(id), Zone(0))).collect(), 2, 3).unwrap();
+        let follow = Command::of(0, Op::Follow(table.groups()[&group].clone()), None);
+        for (voters, has_moved) in [([3, 4, 5], false), ([1, 2, 3], true)] {
+            let restart = Restart {
+                hard: HardState { term: Term(1), ..HardState::default() },
+                start: LogStart::default(),
+                entries: vec![Entry { index: Index(1), term: Term(1), kind: EntryKind::Command(follow.encode()) }],
+                applied: Index(0),
+            };
+            let config = Config::new(node, StorageId(1), Membership::of(voters.map(NodeId)), 1);
+            let replica = Replica::new(group, config, restart, new_machine(group), Retention::new(100, 1 << 20));
+            assert_eq!(has_moved_away(&replica, &table), has_moved, "voters {voters:?}");
         }
     }
 }
