@@ -3,8 +3,8 @@
 //! Every node has a replica of every group. Most are empty and no members of their group; such a replica does nothing until a
 //! leader adds it. So replicas are never created or destroyed, and a late message cannot revive one.
 
-use raftdeck_placement::{Epoch, Group, Op, Step, Steward, Table};
-use raftdeck_raft::{EntryKind, GroupId, Index};
+use raftdeck_placement::{Epoch, Group, Move, Op, Step, Steward, Table};
+use raftdeck_raft::{EntryKind, GroupId, Index, Membership};
 
 use super::{Change, Command, Input, Replica, Ticket};
 
@@ -50,45 +50,51 @@ fn is_only_voter(replica: &Replica) -> bool {
     replica.raft().membership().majority_of(|node| node == replica.raft().id())
 }
 
-/// Whether a table that was recovered may have lost the move that made this replica a voter.
+/// Whether the group may still count on the vote of this replica, because a recovered table has lost some of its moves.
 #[must_use]
 pub fn is_forgotten(replica: &Replica, table: Epoch) -> bool {
-    let raft = replica.raft();
-    let votes = raft.membership().is_voter(raft.id()) && !raft.is_superseded();
-    // After a move, the row without a node follows the membership without it. Only the row of a recovered table comes first.
-    let is_unlisted = |row: &Group| !row.uses(raft.id());
-    votes && {
-        let row = newest_row(replica);
-        row.as_ref().is_some_and(is_unlisted) || !table.continues(row.map(|row| row.epoch).unwrap_or_default())
-    }
+    let (raft, (row, proposed_at)) = (replica.raft(), newest_row(replica));
+    let has_lost_row = !table.continues(row.as_ref().map(|row| row.epoch).unwrap_or_default());
+    // A leader proposes a row only while its membership is committed.
+    let committed = raft.log().membership_at(raft.commit().max(proposed_at));
+    let mut own = [raft.membership(), committed].into_iter().filter(|members| members.is_voter(raft.id()));
+    !raft.is_superseded() && own.any(|members| has_lost_row || row.as_ref().is_some_and(|row| !fits(row, members)))
+}
+
+/// Whether the voters are those before or after the move of a row. Only the row of a recovered table can differ.
+fn fits(row: &Group, members: &Membership) -> bool {
+    [&members.voters, &members.outgoing].into_iter().all(|voters| {
+        let has_both = row.moving.is_some_and(|Move { from, to, .. }| voters.contains(&from) && voters.contains(&to));
+        !has_both && voters.iter().all(|voter| row.uses(*voter))
+    })
 }
 
 fn newest_epoch(replica: &Replica) -> Option<Epoch> {
-    newest_row(replica).map(|row| row.epoch)
+    newest_row(replica).0.map(|row| row.epoch)
 }
 
-/// After a restart, a voter may not have applied the row that brought it here.
-fn newest_row(replica: &Replica) -> Option<Group> {
+/// With its index, if it is not applied. After a restart, a voter may not have applied the row that brought it here.
+fn newest_row(replica: &Replica) -> (Option<Group>, Index) {
     let (log, machine) = (replica.raft().log(), replica.machine());
-    let mut newest = machine.service().placement.followed().cloned();
+    let (mut newest, mut index) = (machine.service().placement.followed().cloned(), Index(0));
     for entry in log.range(Index(machine.applied()).next(), log.last().0) {
         let EntryKind::Command(bytes) = &entry.kind else { continue };
         for call in Command::decode(bytes).into_iter().flat_map(|command| command.calls) {
             if let super::Op::Placement(op) = call.op
                 && let Op::Follow(row) = *op
-                && newest.as_ref().is_none_or(|newest| newest.epoch < row.epoch)
+                && newest.as_ref().is_none_or(|newest| newest.epoch <= row.epoch)
             {
-                newest = Some(row);
+                (newest, index) = (Some(row), entry.index);
             }
         }
     }
-    newest
+    (newest, index)
 }
 
 #[cfg(test)]
 mod tests {
     use raftdeck_placement::Zone;
-    use raftdeck_raft::{Config, Damage, Entry, HardState, LogStart, Membership, NodeId, Restart, StorageId, Term};
+    use raftdeck_raft::{Config, Damage, Entry, HardState, LogStart, NodeId, Restart, StorageId, Term};
 
     use super::*;
     use crate::{group::Retention, storage::new_machine};
@@ -113,22 +119,47 @@ mod tests {
         }
     }
 
+    /// Whether n4 deletes its replica when the table has n1, n2 and n3. Its log has these entries, none known to be committed.
+    fn deletes(voters: [u64; 3], kinds: Vec<EntryKind>) -> bool {
+        let table = Table::new(&(1..=3).map(|id| (NodeId(id), Zone(0))).collect(), 2, 3).unwrap();
+        let entries = (1..).zip(kinds).map(|(index, kind)| Entry { index: Index(index), term: Term(1), kind });
+        let hard = HardState { term: Term(1), ..HardState::default() };
+        let restart = Restart { hard, entries: entries.collect(), ..Restart::default() };
+        let config = Config::new(NodeId(4), StorageId(1), Membership::of(voters.map(NodeId)), 1);
+        let replica = Replica::new(GroupId(2), config, restart, new_machine(GroupId(2)), Retention::new(100, 1 << 20));
+        has_moved_away(&replica, &table)
+    }
+
+    fn follow(replicas: [u64; 3], moving: Option<[u64; 2]>) -> EntryKind {
+        let moving = moving.map(|[from, to]| Move { from: NodeId(from), to: NodeId(to), abandoned: false });
+        let (replicas, epoch) = (replicas.map(NodeId).into(), Epoch(0));
+        let row = Group { replicas, leader: NodeId(1), moving, is_pinned: false, epoch };
+        EntryKind::Command(Command::of(0, Op::Follow(row), None).encode())
+    }
+
+    fn change(outgoing: &[u64], voters: [u64; 3]) -> EntryKind {
+        let outgoing = outgoing.iter().copied().map(NodeId).collect();
+        EntryKind::Membership(Box::new(Membership { outgoing, ..Membership::of(voters.map(NodeId)) }))
+    }
+
+    #[test]
+    fn a_voter_that_has_missed_a_part_of_its_move_deletes_its_data() {
+        let log = [follow([1, 2, 4], Some([4, 3])), change(&[1, 2, 4], [1, 2, 3]), change(&[], [1, 2, 3])];
+        assert!((1..=3).all(|known| deletes([1, 2, 4], log[..known].to_vec())));
+    }
+
     /// A recovered table may omit a voter. The leader follows that row first, and changes the members only then.
     #[test]
-    fn a_voter_keeps_its_data_although_its_log_has_a_row_without_it() {
-        let (group, node) = (GroupId(2), NodeId(4));
-        let table = Table::new(&(1..=3).map(|id| (NodeId(id), Zone(0))).collect(), 2, 3).unwrap();
-        let follow = Command::of(0, Op::Follow(table.groups()[&group].clone()), None);
-        for (voters, has_moved) in [([3, 4, 5], false), ([1, 2, 3], true)] {
-            let restart = Restart {
-                hard: HardState { term: Term(1), ..HardState::default() },
-                start: LogStart::default(),
-                entries: vec![Entry { index: Index(1), term: Term(1), kind: EntryKind::Command(follow.encode()) }],
-                applied: Index(0),
-            };
-            let config = Config::new(node, StorageId(1), Membership::of(voters.map(NodeId)), 1);
-            let replica = Replica::new(group, config, restart, new_machine(group), Retention::new(100, 1 << 20));
-            assert_eq!(has_moved_away(&replica, &table), has_moved, "voters {voters:?}");
-        }
+    fn a_voter_that_a_row_omits_keeps_its_data_until_its_removal_is_committed() {
+        let row = follow([1, 2, 3], None);
+        let log = [row.clone(), change(&[4, 5, 6], [1, 2, 3]), change(&[], [1, 2, 3]), row];
+        assert_eq!([1, 2, 3, 4].map(|known| deletes([4, 5, 6], log[..known].to_vec())), [false, false, false, true]);
+    }
+
+    /// If a recovered table omits the voter n3, a move to n3 seems complete at once.
+    #[test]
+    fn a_voter_keeps_its_data_after_a_move_to_another_voter() {
+        assert!(!deletes([1, 3, 4], vec![follow([1, 2, 4], None)]));
+        assert!(!deletes([1, 3, 4], vec![follow([1, 2, 4], Some([4, 3]))]));
     }
 }

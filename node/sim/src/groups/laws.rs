@@ -1,6 +1,6 @@
 //! The laws of placement. They do not use the controller's code to judge a placement.
 
-use raftdeck_placement::{Group, State, Table};
+use raftdeck_placement::{Epoch, Group, State, Table};
 use raftdeck_raft::{GroupId, Index, NodeId};
 use raftdeck_replica::group::placement::is_forgotten;
 
@@ -47,8 +47,9 @@ fn follows(nodes: &Nodes, group: &Cluster, row: &Group) -> Result<(), String> {
     }
     for node in nodes.first().members().into_iter().filter(|node| !is_first && group.is_needed(*node)) {
         let replica = group.replica(node).ok_or_else(|| format!("{node} is down"))?;
+        let is_recovered = !row.epoch.continues(Epoch::default());
         if !row.uses(node)
-            && !is_forgotten(replica, row.epoch)
+            && !(is_recovered && is_forgotten(replica, row.epoch))
             && (replica.raft().log().last().0 > Index(0) || replica.machine().applied() > 0)
         {
             return Err(format!("{node} has not deleted its replica"));
