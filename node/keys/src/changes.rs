@@ -169,7 +169,10 @@ impl Changes {
 }
 
 fn position(page: &[Slot], place: u64) -> Option<usize> {
-    page.binary_search_by_key(&place, |slot| slot.place).ok()
+    // Until a compaction, a page has no gaps.
+    let without_gaps = (place % PAGE_PLACES) as usize;
+    let guess = page.get(without_gaps).filter(|slot| slot.place == place).map(|_| without_gaps);
+    guess.or_else(|| page.binary_search_by_key(&place, |slot| slot.place).ok())
 }
 
 fn read_row(key: Key, record: &[u8]) -> Result<Slot, DecodeError> {

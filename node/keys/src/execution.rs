@@ -101,8 +101,8 @@ impl Execution {
                     keys.is_readable(range.revision)?;
                     // A transaction sees its own changes, and a read none of those that others make meanwhile.
                     let revision = range.revision_or(self.before + i64::from(self.writes));
-                    let (piece, rest) = keys.history.split(&range.span, revision, left);
-                    gathered.add(range, piece, revision, &keys.history);
+                    let ((piece, rest), count) = keys.history.split_and_count(&range.span, revision, left);
+                    gathered.add(range, (piece, count), revision, &keys.history);
                     if let Some(rest) = rest.filter(|_| !(self.counts_partly && gathered.is_full())) {
                         range.span = rest;
                         continue;

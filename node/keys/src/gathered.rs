@@ -21,12 +21,14 @@ pub(crate) struct Gathered {
 }
 
 impl Gathered {
-    /// Reads a piece, and drops the keys beyond the limit of the range.
-    pub(crate) fn add(&mut self, range: &Range, span: Span, revision: i64, history: &History) {
+    /// Reads a piece of `count` keys, and drops those beyond the limit of the range.
+    pub(crate) fn add(&mut self, range: &Range, (span, count): (Span, i64), revision: i64, history: &History) {
+        self.found.count += count;
         // In the order of the keys, later pieces cannot change a reply that has reached its limit.
-        let count_only = range.count_only || (self.found.more && range.is_in_key_order());
-        let piece = Range { span, revision, count_only, keys_only: false, ..range.clone() }.read(history);
-        self.found.count += piece.count;
+        if range.count_only || (self.found.more && range.is_in_key_order()) {
+            return;
+        }
+        let piece = Range { span, revision, keys_only: false, ..range.clone() }.read(history);
         let keys = piece.keys.into_iter();
         if range.is_in_key_order() {
             self.found.keys.extend(keys.map(|kv| range.apply_keys_only(kv)));

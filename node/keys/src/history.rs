@@ -94,15 +94,23 @@ impl History {
     /// Splits a range into a piece and the rest, and takes the size of the piece from `left`, which must not be 0. See
     /// [`crate::Keys::split_span`].
     pub(crate) fn split(&self, span: &Span, revision: i64, left: &mut usize) -> (Span, Option<Span>) {
+        self.split_and_count(span, revision, left).0
+    }
+
+    /// Like [`History::split`], and counts the keys of the piece.
+    pub(crate) fn split_and_count(&self, span: &Span, revision: i64, left: &mut usize) -> ((Span, Option<Span>), i64) {
+        let mut count = 0;
         for (key, places) in self.keys_of(span) {
             if *left == 0 {
                 let rest = Span { key: key.clone(), end: span.end.clone() };
-                return (Span { key: span.key.clone(), end: key.clone() }, Some(rest));
+                return ((Span { key: span.key.clone(), end: key.clone() }, Some(rest)), count);
             }
-            let bytes = key.len() + self.existing(places, revision).map_or(0, KeyValue::value_bytes);
+            let existing = self.existing(places, revision);
+            count += i64::from(existing.is_some());
+            let bytes = key.len() + existing.map_or(0, KeyValue::value_bytes);
             *left = left.saturating_sub(1 + bytes / 1024);
         }
-        (span.clone(), None)
+        ((span.clone(), None), count)
     }
 
     /// The keys of a range that have a history, with the places of their changes.
