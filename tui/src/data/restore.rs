@@ -30,7 +30,7 @@ use raftdeck_replica::storage::{
 use raftdeck_shared::{
     cluster::{ClusterFile, GroupSettings, NODES_MAX, NodeEntry},
     ids::GroupId,
-    wire::BackupHeader,
+    wire::{BackupHeader, BackupSource},
 };
 use serde_json::json;
 
@@ -90,9 +90,11 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result
     if !args.drop_settings && of_etcd.is_none() {
         check_settings(args, old.as_ref(), &plan).await?;
     }
-    let notes = of_etcd
-        .as_ref()
-        .map_or_else(|| settings::describe(old.as_ref(), &plan.file), |converted| converted.notes(&plan.file));
+    let has_users = header.source() != BackupSource::None;
+    let notes = of_etcd.as_ref().map_or_else(
+        || settings::describe(old.as_ref(), &plan.file, has_users),
+        |converted| converted.notes(&plan.file),
+    );
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let (cluster, folder) = (plan.file.cluster_id.clone(), plan.folder.clone());
     blocking("the state is written for each node", move || plan.execute(&backup)).await?;

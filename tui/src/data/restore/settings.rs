@@ -94,13 +94,14 @@ fn retention(jobs: &JobSettings, queue: Option<&String>) -> [(&'static str, u64)
 }
 
 /// Lines for the operator. Each handler is shown, because the nodes will run what the backup says.
-pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile) -> Vec<String> {
+pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: bool) -> Vec<String> {
     let JobSettings { keep_finished, keep_finished_days, queues } = &new.jobs;
     let own =
         if queues.is_empty() { String::new() } else { format!("; other limits for {}", count(queues.len(), "queue")) };
+    let tokens = if has_users { "tokens stay valid" } else { "new tokens" };
     let mut lines = vec![
         match new.tls {
-            Some(_) => "TLS: on; callers need the certificates of the new cluster, and tokens stay valid".to_owned(),
+            Some(_) => format!("TLS: on; callers need the certificates of the new cluster, and {tokens}"),
             None => "TLS: off".to_owned(),
         },
         format!("retention: {keep_finished} finished jobs, for {keep_finished_days} days{own}"),
@@ -175,7 +176,8 @@ mod tests {
         assert_eq!(lost, expected);
         take_over(&old, &mut new, true);
         assert_eq!(losses(&old, &new), []);
-        let lines = describe(Some(&old), &new);
+        let lines = describe(Some(&old), &new, true);
         assert!(lines[2].starts_with("handler count: runs wc ") && !lines[2].contains('\u{1b}'), "{lines:?}");
+        assert!(lines[0].ends_with("tokens stay valid") && describe(None, &new, false)[0].ends_with("and new tokens"));
     }
 }
