@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    os::unix::fs::PermissionsExt as _,
+    os::unix::fs::{FileExt as _, PermissionsExt as _},
     process::{Command, Stdio},
     sync::{
         Arc, Mutex,
@@ -261,21 +261,47 @@ async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
     assert!(cluster.run("recover n1 --set-aside").contains("group 1: up to index"));
 }
 
-#[tokio::test]
-async fn a_recovery_takes_the_sound_one_of_two_equal_replicas() {
+/// Five stopped nodes with equal logs, and the payload of their only job.
+async fn equal_replicas() -> (Cluster, String) {
     let cluster = Cluster::start(5, "");
     cluster.wait_until_equal().await;
     let payload = "a".repeat(600);
     cluster.run(&format!("submit echo {payload} --delay 1h"));
     let last = cluster.wait_until_equal().await[0].last;
     cluster.statuses_until("the state databases", |all| all.iter().all(|status| status.remembered >= last)).await;
-    // Without a quorum, the two logs stay as they are.
+    // Without a quorum, the logs stay as they are.
     kill_9(cluster.statuses().await.iter().map(|status| status.pid));
     cluster.run("down");
+    (cluster, payload)
+}
+
+#[tokio::test]
+async fn a_recovery_takes_the_sound_one_of_two_equal_replicas() {
+    let (cluster, payload) = equal_replicas().await;
     corrupt(&cluster, "n2", 1);
     cluster.run("restart n1");
     cluster.run("restart n2");
     assert!(cluster.call(&["recover", "n2", "--group", "1"]).out.contains("corrupt and left out: job 1;"));
+    assert!(cluster.run("recover --group 1 --accept-data-loss").contains("continues on n1"));
+    assert_eq!(job(&cluster, 1).await.payload, payload);
+}
+
+#[tokio::test]
+async fn a_recovery_passes_over_a_replica_that_fails_unless_that_costs_a_job() {
+    let (cluster, payload) = equal_replicas().await;
+    let path = cluster.path("n2").join("state.db");
+    let root = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = 'payloads'";
+    let state = tokio_rusqlite::rusqlite::Connection::open(&path).unwrap();
+    let at: u32 = state.query_row(root, [], |row| row.get(0)).unwrap();
+    drop(state);
+    fs::File::options().write(true).open(&path).unwrap().write_all_at(&[0xff; 8], at.into()).unwrap();
+    corrupt(&cluster, "n3", 1);
+    cluster.run("restart n2");
+    cluster.run("restart n3");
+    let output = cluster.call(&["recover", "--group", "1", "--accept-data-loss"]);
+    assert!(output.err.contains("n3 has 1 corrupt job, and an equal replica failed: n2: "), "{output:?}");
+    cluster.run("kill n3 --hard");
+    cluster.run("restart n1");
     assert!(cluster.run("recover --group 1 --accept-data-loss").contains("continues on n1"));
     assert_eq!(job(&cluster, 1).await.payload, payload);
 }

@@ -73,28 +73,43 @@ async fn gather(target: &Target) -> Result<View, Failure> {
     Ok(view.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?.listing_groups())
 }
 
-/// Tries a plan without changing anything. If it would leave out corrupt jobs, an equal replica with fewer takes its place.
+/// Tries a plan without changing anything. If it fails or would leave out corrupt jobs, a better equal replica takes its place.
 async fn try_out(target: &Target, view: &View, args: &Recover, chosen: &mut Plan) -> Result<RecoverReply, Failure> {
     let trial = async |plan: &Plan| {
         until(target, plan, "still hears a leader", |own| !own.in_touch).await?;
         ask_node(target, plan, true).await
     };
-    let (mut kept, id) = (trial(chosen).await?, GroupId(chosen.request.group));
+    let (first, id) = (trial(chosen).await, GroupId(chosen.request.group));
     if args.node.is_some() || chosen.request.source() != RecoverySource::Replica {
-        return Ok(kept);
+        return first;
     }
     let others = view.rows.iter().filter_map(|row| plan(view, id, args, Some(&row.name())).ok());
     let equals = others
         .filter(|other| other.name != chosen.name && !other.own.second_copy && end(&other.own) == end(&chosen.own));
+    let (mut kept, mut whys) = first.map_or_else(|why| (None, vec![why]), |kept| (Some(kept), Vec::new()));
     for other in Vec::from_iter(equals) {
-        if kept.corrupt_jobs > 0
-            && let Ok(its) = trial(&other).await
-            && its.corrupt_jobs < kept.corrupt_jobs
-        {
-            (*chosen, kept) = (other, its);
+        let corrupt_jobs = kept.as_ref().map_or(u64::MAX, |kept| kept.corrupt_jobs);
+        if corrupt_jobs == 0 {
+            break;
+        }
+        match trial(&other).await {
+            Ok(its) if its.corrupt_jobs < corrupt_jobs => (*chosen, kept) = (other, Some(its)),
+            Ok(_) => {}
+            Err(why) => whys.push(why),
         }
     }
-    Ok(kept)
+    let (whys, name) = (Vec::from_iter(whys.iter().map(Failure::message)).join("; "), &chosen.name);
+    match kept {
+        Some(kept) if kept.corrupt_jobs == 0 || whys.is_empty() => Ok(kept),
+        Some(kept) => {
+            let jobs = count(kept.corrupt_jobs as usize, "corrupt job");
+            Err(format!(
+                "{name} has {jobs}, and an equal replica failed: {whys}; try again, or name {name} as the node"
+            )
+            .into())
+        }
+        None => Err(whys.into()),
+    }
 }
 
 fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<Plan, Failure> {
@@ -237,6 +252,9 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: Out) -> Result<(
             lines.push(format!("  the disk of {name} has lost entries, too"));
         }
         lines.extend((*corrupt_jobs > 0).then(|| format!("  {}", corrupt_line(*corrupt_jobs, corrupt_ids, is_done))));
+        if own.last > 0 && (source != RecoverySource::Replica || *corrupt_jobs > 0) {
+            lines.push(format!("  the replica of {name} is set aside, and replaces older such data of this group"));
+        }
         if let Some((node, its)) = passed_over {
             let how = if is_done {
                 format!("`raftdeck recover {node} --set-aside` reads it once {node} has set it aside")
