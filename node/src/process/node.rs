@@ -327,7 +327,7 @@ fn assemble_groups(
             group,
             log: Arc::clone(log),
             directory: Arc::clone(&directory),
-            state: StateThread::new(state),
+            state: StateThread::new(group, state),
             state_store,
             files: Arc::new(GroupFiles { files: Arc::clone(&directory), group }),
             free_space: Arc::clone(&context.free_space),

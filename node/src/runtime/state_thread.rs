@@ -11,6 +11,7 @@ use std::{
     },
 };
 
+use raftdeck_raft::GroupId;
 use raftdeck_replica::storage::StorageError;
 use tokio::sync::oneshot;
 use tokio_rusqlite::rusqlite::Connection;
@@ -19,6 +20,7 @@ type Read = Box<dyn FnOnce(&Connection) + Send>;
 
 #[derive(Clone)]
 pub struct StateThread {
+    group: GroupId,
     thread: tokio_rusqlite::Connection,
     reads: Arc<Mutex<VecDeque<Read>>>,
     copying: Arc<AtomicBool>,
@@ -31,8 +33,8 @@ impl fmt::Debug for StateThread {
 }
 
 impl StateThread {
-    pub(crate) fn new(conn: Connection) -> StateThread {
-        StateThread { thread: conn.into(), reads: Arc::default(), copying: Arc::default() }
+    pub(crate) fn new(group: GroupId, conn: Connection) -> StateThread {
+        StateThread { group, thread: conn.into(), reads: Arc::default(), copying: Arc::default() }
     }
 
     /// Runs after all that was called before.
@@ -40,7 +42,7 @@ impl StateThread {
         &self,
         work: impl FnOnce(&mut Connection) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, StorageError> {
-        Ok(self.thread.call(work).await?)
+        self.thread.call(work).await.map_err(|error| StorageError::from(error).in_group(self.group))
     }
 
     /// As [`StateThread::call`], for long work that only reads. It gets a function that lets the other reads in.
@@ -77,7 +79,7 @@ impl StateThread {
         tokio::select! {
             biased;
             Err(error) = turn => Err(error),
-            answer = answered => answer.expect("a read does not panic"),
+            answer = answered => answer.expect("a read does not panic").map_err(|error| error.in_group(self.group)),
         }
     }
 

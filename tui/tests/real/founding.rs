@@ -190,7 +190,23 @@ async fn a_recovery_from_older_data_names_the_replica_that_has_more() {
     };
     let older = plan("recover n3 --set-aside --group 1").await;
     assert!(older.contains("not used: the log of n3") && older.contains("2 unfinished jobs"), "{older}");
-    assert!(!plan("recover --group 1").await.contains("not used"));
+    assert!(older.contains("the replica of n3 is set aside, and replaces"), "{older}");
+    let newest = plan("recover --group 1").await;
+    assert!(!newest.contains("not used") && !newest.contains("and replaces"), "{newest}");
+}
+
+#[tokio::test]
+async fn corruption_is_reported_with_the_file_of_its_group() {
+    let cluster = Cluster::with_options("--nodes 1 --groups 2 --replicas 1");
+    settled(&cluster, |_| true).await;
+    let job = submit(&cluster, 2, &"a".repeat(600));
+    cluster.run("down");
+    let state = tokio_rusqlite::rusqlite::Connection::open(cluster.path("n1").join("g2.state.db")).unwrap();
+    assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes))", []), Ok(1));
+    drop(state);
+    cluster.up();
+    let output = cluster.call(&["job", &job.to_string()]);
+    assert!(output.code == 1 && output.err.contains("damaged: g2.state.db: the payload of job"), "{output:?}");
 }
 
 #[tokio::test]

@@ -2,11 +2,11 @@
 
 use std::io;
 
-use raftdeck_raft::Index;
+use raftdeck_raft::{GroupId, Index};
 use thiserror::Error;
 use tokio_rusqlite::rusqlite;
 
-use super::{Identity, LOG};
+use super::{Identity, LOG, STATE, group_files::name_in};
 
 /// Why the disk cannot be used.
 #[derive(Debug, Error)]
@@ -52,6 +52,15 @@ impl StorageError {
 
     pub(super) fn io(file: &'static str) -> impl Fn(io::Error) -> StorageError {
         move |source| StorageError::Io { file, source }
+    }
+
+    /// Names a damaged state database as the data directory does. The code that reads it does not know its group.
+    #[must_use]
+    pub fn in_group(self, group: GroupId) -> StorageError {
+        match self {
+            StorageError::Damaged(why) if why.starts_with(STATE) => StorageError::Damaged(name_in(group, &why)),
+            other => other,
+        }
     }
 
     /// The error of SQLite on a full disk, for an injected fault.

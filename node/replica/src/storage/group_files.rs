@@ -20,8 +20,12 @@ impl<F: Clone> GroupFiles<F> {
     }
 
     fn name(&self, name: &str) -> String {
-        if self.group == GroupId::FIRST { name.to_owned() } else { format!("g{}.{name}", self.group.0) }
+        name_in(self.group, name)
     }
+}
+
+pub(super) fn name_in(group: GroupId, name: &str) -> String {
+    if group == GroupId::FIRST { name.to_owned() } else { format!("g{}.{name}", group.0) }
 }
 
 impl<F: Deref<Target: Files> + Clone + Send + Sync + fmt::Debug> Files for GroupFiles<F> {

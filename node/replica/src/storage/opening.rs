@@ -40,7 +40,7 @@ use super::{
     directory::{Directory, Files},
     error::StorageError,
     generation::{advance_generation, is_old_copy},
-    group_files::GroupFiles,
+    group_files::{GroupFiles, name_in},
     log_read::{Beginning, LogRead, Owner, newest_membership, read_logs},
     log_store::{Found, LogStore},
     mark::{LogEnd, Mark, Reading},
@@ -180,7 +180,7 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
         return start_anew(files, &reads, identity, None, "no file has the storage id of this directory");
     };
     let states: Vec<State> =
-        GroupFiles::all(files, groups).map(|files| open_state(&files, &id)).collect::<Result<_, _>>()?;
+        GroupFiles::all(files, groups).map(|files| open_state(&files, files.group, &id)).collect::<Result<_, _>>()?;
     let plans: Vec<Plan> = (0..groups).map(|at| plan(&reads[at], &marked[at], &states[at])).collect();
     if is_old_copy(files, &id).map_err(StorageError::io(GENERATION))? {
         if plans.iter().any(|plan| plan.membership().voters.iter().eq([&identity.node])) {
@@ -315,15 +315,16 @@ pub(super) fn open_log(
     Ok((Some(conn), reads))
 }
 
-pub(super) fn open_state(files: &dyn Files, id: &str) -> Result<State, StorageError> {
+pub(super) fn open_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, StorageError> {
+    let name = name_in(group, STATE);
     let mut conn = files.connect(STATE)?;
     match state_store::read(&mut conn) {
         Ok(read) if read.owner.as_deref().is_none_or(|owner| owner == id) => Ok(State::Sound(conn, Box::new(read))),
         Ok(read) if read.owner.as_deref().is_some_and(|owner| differs_in_one_byte(owner, id)) => {
-            Ok(State::Corrupt(format!("{STATE}: its storage id is altered")))
+            Ok(State::Corrupt(format!("{name}: its storage id is altered")))
         }
-        Ok(_) => Err(StorageError::Replaced(format!("{STATE} belongs to another storage id than log.db"))),
-        Err(error) if error.is_damage() => Ok(State::Corrupt(error.to_string())),
+        Ok(_) => Err(StorageError::Replaced(format!("{name} belongs to another storage id than log.db"))),
+        Err(error) if error.is_damage() => Ok(State::Corrupt(error.in_group(group).to_string())),
         Err(error) => Err(error),
     }
 }

@@ -183,7 +183,7 @@ pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
     let (_log, reads) = open_log(files, 1, &identity, false)?;
     let read = &reads[0];
     let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).unwrap_or_default();
-    let state = open_state(files, &id)?;
+    let state = open_state(files, GroupId::FIRST, &id)?;
     let plan = plan(read, &marked[0], &state);
     let (last, last_term) =
         plan.entries.last().map_or((plan.beginning.start.index, plan.beginning.start.term), |e| (e.index, e.term));
