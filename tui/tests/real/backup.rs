@@ -302,6 +302,7 @@ async fn a_recovery_passes_over_a_replica_that_fails_unless_that_costs_a_job() {
     assert!(output.err.contains("n3 has 1 corrupt job, and an equal replica failed: n2: "), "{output:?}");
     cluster.run("kill n3 --hard");
     cluster.run("restart n1");
-    assert!(cluster.run("recover --group 1 --accept-data-loss").contains("continues on n1"));
+    let output = cluster.call(&["recover", "--group", "1", "--accept-data-loss"]);
+    assert!(output.out.contains("continues on n1") && output.err.contains("not used: n2: "), "{output:?}");
     assert_eq!(job(&cluster, 1).await.payload, payload);
 }

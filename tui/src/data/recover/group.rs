@@ -9,7 +9,7 @@ use raftdeck_control::{
         one_node,
         poll::{self, Seen},
     },
-    failure::Failure,
+    failure::{Failure, print_to_stderr},
     text::count,
 };
 use raftdeck_shared::{
@@ -75,11 +75,7 @@ async fn gather(target: &Target) -> Result<View, Failure> {
 
 /// Tries a plan without changing anything. If it fails or would leave out corrupt jobs, a better equal replica takes its place.
 async fn try_out(target: &Target, view: &View, args: &Recover, chosen: &mut Plan) -> Result<RecoverReply, Failure> {
-    let trial = async |plan: &Plan| {
-        until(target, plan, "still hears a leader", |own| !own.in_touch).await?;
-        ask_node(target, plan, true).await
-    };
-    let (first, id) = (trial(chosen).await, GroupId(chosen.request.group));
+    let (first, id) = (trial(target, chosen).await?, GroupId(chosen.request.group));
     if args.node.is_some() || chosen.request.source() != RecoverySource::Replica {
         return first;
     }
@@ -92,24 +88,36 @@ async fn try_out(target: &Target, view: &View, args: &Recover, chosen: &mut Plan
         if corrupt_jobs == 0 {
             break;
         }
-        match trial(&other).await {
+        match trial(target, &other).await? {
             Ok(its) if its.corrupt_jobs < corrupt_jobs => (*chosen, kept) = (other, Some(its)),
             Ok(_) => {}
             Err(why) => whys.push(why),
         }
     }
-    let (whys, name) = (Vec::from_iter(whys.iter().map(Failure::message)).join("; "), &chosen.name);
-    match kept {
-        Some(kept) if kept.corrupt_jobs == 0 || whys.is_empty() => Ok(kept),
-        Some(kept) => {
-            let jobs = count(kept.corrupt_jobs as usize, "corrupt job");
-            Err(format!(
-                "{name} has {jobs}, and an equal replica failed: {whys}; try again, or name {name} as the node"
-            )
-            .into())
-        }
-        None => Err(whys.into()),
+    let (name, group) = (&chosen.name, id.0);
+    let failed = Vec::from_iter(whys.iter().map(Failure::message)).join("; ");
+    let kept = kept.ok_or_else(|| format!("group {group}: {failed}"))?;
+    if whys.is_empty() {
+        return Ok(kept);
     }
+    if kept.corrupt_jobs == 0 {
+        print_to_stderr(&format!("group {group}: not used: {failed}"));
+        return Ok(kept);
+    }
+    let jobs = count(kept.corrupt_jobs as usize, "corrupt job");
+    let how = format!("try again, or recover this group alone from {name}: `raftdeck recover {name} --group {group}`");
+    Err(format!("group {group}: {name} has {jobs}, and an equal replica failed: {failed}; {how}").into())
+}
+
+/// The inner error is a failure of this replica. The outer one means that the group may have a leader, so that no replica is used.
+async fn trial(target: &Target, plan: &Plan) -> Result<Result<RecoverReply, Failure>, Failure> {
+    let has_no_leader = || until(target, plan, "still hears a leader", |own| !own.in_touch);
+    has_no_leader().await?;
+    let tried = ask_node(target, plan, true).await;
+    if tried.is_err() {
+        has_no_leader().await?;
+    }
+    Ok(tried)
 }
 
 fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<Plan, Failure> {
