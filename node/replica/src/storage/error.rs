@@ -59,6 +59,9 @@ impl StorageError {
     pub fn in_group(self, group: GroupId) -> StorageError {
         match self {
             StorageError::Damaged(why) if why.starts_with(STATE) => StorageError::Damaged(name_in(group, &why)),
+            StorageError::Sqlite { file: STATE, .. } if self.is_damage() => {
+                StorageError::Damaged(name_in(group, &self.to_string()))
+            }
             other => other,
         }
     }

@@ -92,7 +92,7 @@ pub fn install(
         replaced.clone().map_or(Ok(()), copy)?;
         Ok(prepared)
     });
-    let prepared = prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.to_string())));
+    let prepared = prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.in_group(files.group).to_string())));
     if prepared.is_err() || order.is_trial {
         remove(files, INSTALLING).and_then(|()| remove(files, ASIDE))?;
     } else {

@@ -47,9 +47,9 @@ fn follows(nodes: &Nodes, group: &Cluster, row: &Group) -> Result<(), String> {
     }
     for node in nodes.first().members().into_iter().filter(|node| !is_first && group.is_needed(*node)) {
         let replica = group.replica(node).ok_or_else(|| format!("{node} is down"))?;
-        let is_recovered = !row.epoch.continues(Epoch::default());
+        let is_excused = !row.epoch.continues(Epoch::default()) && is_forgotten(replica, row.epoch);
         if !row.uses(node)
-            && !(is_recovered && is_forgotten(replica, row.epoch))
+            && !is_excused
             && (replica.raft().log().last().0 > Index(0) || replica.machine().applied() > 0)
         {
             return Err(format!("{node} has not deleted its replica"));
