@@ -166,7 +166,8 @@ impl Backup {
     ) -> Result<T, Status> {
         let files = Arc::clone(&self.state_db.files);
         let done = spawn_blocking(move || work(&*files)).await;
-        done.map_err(|ended| Status::internal(ended.to_string()))?.map_err(|error| failed(&error))
+        done.map_err(|ended| Status::internal(ended.to_string()))?
+            .map_err(|error| failed(&error.in_group(self.context.group)))
     }
 }
 
