@@ -12,10 +12,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Compiles only while the Rust library has all names of the release, with their types.
+/// Compiles only while the Rust library has all names of the releases, with their types.
 #[allow(unused, irrefutable_let_patterns, clippy::all, clippy::pedantic)]
 mod library {
     include!("0.2.0/library.rs");
+    include!("0.3.0/library.rs");
 }
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");

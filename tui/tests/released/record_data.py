@@ -1,6 +1,6 @@
 """Stores clusters, backups and a recording with the programs of a release, and what that release answers about them.
 
-    python3 tui/tests/released/record_data.py target/dist tui/tests/released/VERSION
+CONTRIBUTING.md has the command. The interpreter must have the Python package of the release, with Celery.
 
 For each cluster, `NAME.tar.gz` has its folder, a backup and a recording, and `NAME.json` the answers. They hold for
 ten years: finished jobs are kept for a century, and the delayed job has the longest delay that there is.
@@ -9,14 +9,21 @@ ten years: finished jobs are kept for a century, and the delayed job has the lon
 import json
 import os
 import re
+import shutil
 import signal
+import sqlite3
 import subprocess
 import sys
 import tarfile
 import tempfile
 import time
+from collections import Counter
+from contextlib import closing
 from pathlib import Path
 from typing import Any
+
+from local_cluster import Cluster
+from raftdeck import Client
 
 Json = Any
 
@@ -25,82 +32,112 @@ HANDLERS = "[handlers.later]\nexternal = true\n"
 # Fields that describe the moment of the question, and not what is stored.
 VOLATILE = {"applied", "handlers", "oldest_waiting_ms"}
 
+# With the smallest memory budget, so many jobs and keys stay on disk. `stored.rs` reads each of them back.
+BACKLOG_JOBS = 400
+LONG_VALUES = 20
 
-class Cluster:
-    def __init__(self, programs: Path, folder: Path) -> None:
-        self.program, self.folder = programs / "raftdeck", folder
+# The tables of the state databases that only a backlog fills.
+BACKLOG_TABLES = ("payloads", "blocks", "key_values")
 
-    def command(self, *words: str) -> list[str]:
-        return [str(self.program), "--dir", str(self.folder), "--json", *words]
 
-    def run(self, *words: str, may_fail: bool = False) -> Json:
-        done = subprocess.run(self.command(*words), stdout=subprocess.PIPE, check=not may_fail)
-        return json.loads(done.stdout.splitlines()[0])
+def backlog_payload(number: int) -> str:
+    """Payloads of three sizes take turns: inside the record, in a row of their own, and compressed."""
+    return f"{number:04} " * (10, 150, 8000)[number % 3]
 
-    def submit(self, line: str) -> str:
-        return str(self.run("submit", *line.split(), may_fail=line.startswith("fail"))["id"])
 
-    def start(self, options: str) -> None:
-        handlers = self.folder.with_name("handlers.toml")
-        handlers.write_text(HANDLERS)
-        self.run("up", "--bg", "--nodes", "3", "--handlers", str(handlers), *options.split())
-        self.run("down")
-        file = self.folder / "cluster.toml"
-        file.write_text(re.sub(r"keep_finished_days = \d+", "keep_finished_days = 36500", file.read_text()))
-        self.run("up", "--bg")
+def submit(cluster: Cluster, line: str) -> str:
+    """Returns the id of the job, also of one that fails."""
+    return str(json.loads(cluster.call("--json", "submit", *line.split()).stdout)["id"])
 
-    def fill(self) -> list[str]:
-        """Makes jobs of each state and option in several queues, and returns their ids."""
-        payload = self.folder.with_name("payload")
-        payload.write_bytes(bytes(range(256)) * 20)
-        self.run("pause", "paused")
-        self.run("limit", "mail", "--running", "5", "--rate", "100/1m", "--waiting", "1000")
-        ids = [self.submit(f"echo done-{queue} --queue {queue} --wait") for queue in ["mail", "video", "reports"]]
-        parent = self.submit("later parent --queue mail --priority 2 --timeout 1m --max-attempts 3 --batch b")
-        cancelled = self.submit("later cancelled --queue video")
-        self.run("cancel", cancelled)
-        for node in ["n1", "n2"]:  # These have a part in their state database only, and n3 has all in its log.
-            self.run("snapshot", node)
-        ids += [parent, cancelled]
-        for line in [
-            f"echo --file {payload} --queue video --wait",
-            "fail broken --max-attempts 1 --queue reports --wait",
-            f"later child --queue reports --after {parent}",
-            "later last --queue mail --after-batch b",
-            "echo released --queue video --after-event opened",
-            "later delayed --queue video --delay 3650d",
-            "echo held --queue paused",
-            "later suspended --queue mail --suspended",
-            "later unique --queue reports --unique u --idempotency-key i",
-            "later first --queue mail --key k --weight 3",
-            "later second --queue mail --key k --needs gpu",
-        ]:
-            ids.append(self.submit(line))
-        self.run("schedule", "add", "nightly", "echo", "x", "--cron", "0 6 * * mon", "--tz", "Europe/Berlin")
-        self.run("schedule", "pause", "nightly")
-        for key, value in [("config/a", "1"), ("config/b", "2"), ("config/a", "3"), ("gone", "4")]:
-            self.run("keys", "put", key, value)
-        self.run("keys", "delete", "gone")
-        return ids
 
-    def answers(self, questions: list[str]) -> dict[str, Json]:
-        return {question: lasting(self.run(*question.split())) for question in questions}
+def start(cluster: Cluster, options: str) -> None:
+    handlers = cluster.folder.with_name("handlers.toml")
+    handlers.write_text(HANDLERS)
+    cluster.up("--nodes", "3", "--handlers", handlers, *options.split())
+    cluster.run("down")
+    file = cluster.folder / "cluster.toml"
+    text = re.sub(r"keep_finished_days = \d+", "keep_finished_days = 36500", file.read_text())
+    file.write_text(text + "\n[memory]\nbudget_mb = 64\n")
+    cluster.up()
 
-    def kill(self) -> None:
-        """Ends all nodes without a last write."""
-        for node in self.run("status")["nodes"]:
-            os.kill(node["pid"], signal.SIGKILL)
-        self.run("down")
 
-    def pack(self, archive: Path) -> None:
-        def stored(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
-            entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
-            is_data = not re.search(r"/(certs|reserve|pid)$|\.log$", entry.name)
-            return entry if is_data else None
+def fill_backlog(cluster: Cluster) -> None:
+    with Client(cluster.addresses(), **cluster.credentials()) as client:
+        for first in range(0, BACKLOG_JOBS, 50):
+            client.submit_bulk("later", list(map(backlog_payload, range(first, first + 50))), queue="backlog")
+            time.sleep(0.3)  # Blocks are written with the change after the one that has evicted their jobs.
+    for number in range(LONG_VALUES):
+        cluster.run("keys", "put", f"long/{number:04}", backlog_payload(number))
 
-        with tarfile.open(archive, "w:gz") as packed:
-            for name in ["cluster", "backup", "recording"]:
-                packed.add(self.folder.with_name(name), name, filter=stored)
+
+def begin_celery_tasks(cluster: Cluster) -> None:
+    command = [sys.executable, str(Path(__file__).with_name("stored_tasks.py")), "begin"]
+    subprocess.run(command, env={**os.environ, "CELERY_BROKER_URL": cluster.celery_url()}, check=True)
+
+
+def fill(cluster: Cluster) -> list[str]:
+    """Makes jobs of each state and option in several queues, and returns their ids."""
+    payload = cluster.folder.with_name("payload")
+    payload.write_bytes(bytes(range(256)) * 20)
+    cluster.run("pause", "paused")
+    cluster.run("limit", "mail", "--running", "5", "--rate", "100/1m", "--waiting", "1000")
+    ids = [submit(cluster, f"echo done-{queue} --queue {queue} --wait") for queue in ["mail", "video", "reports"]]
+    parent = submit(cluster, "later parent --queue mail --priority 2 --timeout 1m --max-attempts 3 --batch b")
+    cancelled = submit(cluster, "later cancelled --queue video")
+    cluster.run("cancel", cancelled)
+    for node in ["n1", "n2"]:  # These have a part in their state database only, and n3 has all in its log.
+        cluster.run("snapshot", node)
+    ids += [parent, cancelled]
+    for line in [
+        f"echo --file {payload} --queue video --wait",
+        "fail broken --max-attempts 1 --queue reports --wait",
+        f"later child --queue reports --after {parent}",
+        "later last --queue mail --after-batch b",
+        "echo released --queue video --after-event opened",
+        "later delayed --queue video --delay 3650d",
+        "echo held --queue paused",
+        "later suspended --queue mail --suspended",
+        "later unique --queue reports --unique u --idempotency-key i",
+        "later first --queue mail --key k --weight 3",
+        "later second --queue mail --key k --needs gpu",
+    ]:
+        ids.append(submit(cluster, line))
+    cluster.run("schedule", "add", "nightly", "echo", "x", "--cron", "0 6 * * mon", "--tz", "Europe/Berlin")
+    cluster.run("schedule", "pause", "nightly")
+    for key, value in [("config/a", "1"), ("config/b", "2"), ("config/a", "3"), ("gone", "4")]:
+        cluster.run("keys", "put", key, value)
+    cluster.run("keys", "delete", "gone")
+    return ids
+
+
+def kill(cluster: Cluster) -> None:
+    """Ends all nodes without a last write."""
+    for node in cluster.status()["nodes"]:
+        os.kill(node["pid"], signal.SIGKILL)
+    cluster.run("down")
+
+
+def assert_backlog_is_on_disk(cluster: Cluster) -> None:
+    """Looks at a copy, because SQLite would empty the write-ahead logs."""
+    copy = shutil.copytree(cluster.folder / "n1", cluster.folder.with_name("copy"))
+    rows: Counter[str] = Counter()
+    for file in copy.glob("*state.db"):
+        with closing(sqlite3.connect(file)) as state:
+            for table in BACKLOG_TABLES:
+                rows[table] += state.execute(f"select count(*) from {table}").fetchone()[0]
+    print(dict(rows))
+    assert all(rows[table] for table in BACKLOG_TABLES), "a table of the backlog is empty"
+
+
+def pack(cluster: Cluster, archive: Path) -> None:
+    def stored(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
+        is_data = not re.search(r"/(certs|reserve|pid)$|\.log$", entry.name)
+        return entry if is_data else None
+
+    with tarfile.open(archive, "w:gz") as packed:
+        for name in ["cluster", "backup", "recording"]:
+            packed.add(cluster.folder.with_name(name), name, filter=stored)
 
 
 def lasting(value: Json) -> Json:
@@ -110,30 +147,32 @@ def lasting(value: Json) -> Json:
 
 
 def record(programs: Path, release: Path, name: str, options: str) -> None:
-    with tempfile.TemporaryDirectory() as work:
-        cluster = Cluster(programs, Path(work) / "cluster")
-        try:
-            cluster.start(options)
-            recording = Path(work) / "recording"
-            with subprocess.Popen(cluster.command("record", str(recording)), stdout=subprocess.DEVNULL) as recorder:
+    with tempfile.TemporaryDirectory() as work, Cluster(Path(work, "cluster"), programs) as cluster:
+        start(cluster, options)
+        fill_backlog(cluster)
+        begin_celery_tasks(cluster)
+        recorder_command = cluster.command("record", Path(work, "recording"))
+        with subprocess.Popen(recorder_command, stdout=subprocess.DEVNULL) as recorder:
+            try:
                 time.sleep(0.5)
-                ids = cluster.fill()
-                cluster.run("transfer", "n2" if cluster.run("status")["leader"] == "n1" else "n1")
+                ids = fill(cluster)
+                cluster.run("transfer", "n2" if cluster.status()["leader"] == "n1" else "n1")
                 time.sleep(0.5)
+            finally:
                 recorder.send_signal(signal.SIGINT)
-            questions = ["jobs", "queues", "limits", "schedule list", "keys get config/ --prefix"]
-            if "--tls" in options:
-                cluster.run("user", "set", "shop", "--role", "submitter", "--queue", "mail")
-                cluster.run("token", "create", "shop", "--for", "3650d")
-                questions.append("user list")
-            answers = cluster.answers(questions + [f"job {job}" for job in ids])
-            lines = ",\n".join(f"{json.dumps(question)}: {json.dumps(answer)}" for question, answer in answers.items())
-            (release / f"{name}.json").write_text(f"{{\n{lines}\n}}\n")
-            cluster.run("backup", str(Path(work) / "backup"))
-            cluster.kill()
-            cluster.pack(release / f"{name}.tar.gz")
-        finally:
-            cluster.run("down", may_fail=True)
+        questions = ["jobs", "queues", "limits", "schedule list", "keys get config/ --prefix"]
+        if "--tls" in options:
+            cluster.run("user", "set", "shop", "--role", "submitter", "--queue", "mail")
+            cluster.run("token", "create", "shop", "--for", "3650d")
+            questions.append("user list")
+        questions += [f"job {job}" for job in ids]
+        answers = {question: lasting(cluster.json(*question.split())) for question in questions}
+        lines = ",\n".join(f"{json.dumps(question)}: {json.dumps(answer)}" for question, answer in answers.items())
+        (release / f"{name}.json").write_text(f"{{\n{lines}\n}}\n")
+        cluster.run("backup", Path(work, "backup"))
+        kill(cluster)
+        assert_backlog_is_on_disk(cluster)
+        pack(cluster, release / f"{name}.tar.gz")
 
 
 def main() -> None:

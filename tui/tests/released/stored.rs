@@ -11,7 +11,11 @@ use std::{
     process::Command,
 };
 
-use raftdeck_shared::wire::NodeStatus;
+use raftdeck_shared::{
+    client::Client,
+    ids::JobId,
+    wire::{ListRequest, NodeStatus},
+};
 use raftdeck_test_support::{cluster::Cluster, wait::WITHIN};
 use serde_json::Value;
 
@@ -55,6 +59,7 @@ fn start(cluster: &mut Cluster) {
         node.metrics = Some(cluster.ports.metrics(id));
     }
     cluster.file.nodes[0].etcd = Some(SocketAddr::from(([127, 0, 0, 1], cluster.ports.etcd())).into());
+    cluster.file.nodes[0].http = Some(SocketAddr::from(([127, 0, 0, 1], cluster.ports.http())).into());
     cluster.file.jobs.keep_finished_days = 36_500;
     fs::write(cluster.path("cluster.toml"), toml::to_string(&cluster.file).unwrap()).unwrap();
     if cluster.file.tls.is_some() {
@@ -80,11 +85,33 @@ fn restored(archive: &Path, options: &str) -> Cluster {
     cluster
 }
 
+/// The payload of a job, or the value of a key, as `record_data.py` makes it.
+fn backlog_payload(number: usize) -> String {
+    format!("{number:04} ").repeat([10, 150, 8000][number % 3])
+}
+
+/// Reads each payload and value that the release has kept on disk alone.
+async fn assert_backlog_is_whole(cluster: &Cluster) {
+    let addresses = cluster.file.nodes.iter().map(|node| node.api.to_string());
+    let client = Client::with_credentials(cluster.credentials(), addresses).unwrap();
+    let backlog = ListRequest { queue: "backlog".into(), limit: 1000, ..ListRequest::default() };
+    let listed = client.list(backlog, WITHIN).await.unwrap().jobs;
+    assert_eq!(listed.len(), 400);
+    for (number, listed) in listed.iter().rev().enumerate() {
+        let job = client.get(JobId(listed.id), 0, WITHIN).await.unwrap().job.unwrap();
+        assert!(job.payload == backlog_payload(number), "the payload of job {}", job.id);
+    }
+    let found = cluster.call(&["keys", "get", "long/", "--prefix", "--json"]).json();
+    let values = found["keys"].as_array().unwrap().iter().map(|key| key["value"].as_str().unwrap());
+    assert!(values.eq((0..20).map(backlog_payload)), "{found}");
+}
+
 /// Checks that a cluster answers as the release did, and goes on with the work.
 async fn assert_whole(cluster: &Cluster, archive: &Path) {
     let file = archive.with_extension("").with_extension("json");
     let answers: serde_json::Map<String, Value> = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     let ask = |line: &str| serde_json::from_str::<Value>(&cluster.run(&format!("{line} --json"))).unwrap();
+    let is_of_0_2 = archive.parent().unwrap().ends_with("0.2.0");
     for (question, released) in &answers {
         let mut today = ask(question);
         // `restore` skips revisions, so that none is used twice.
@@ -93,10 +120,14 @@ async fn assert_whole(cluster: &Cluster, archive: &Path) {
         }
         // Release 0.2.0 left out the dependents in other groups.
         let group = |job: &Value| job.as_u64().map(raftdeck_shared::groups::group_of_job);
-        if let Some(Value::Array(dependents)) = today.get_mut("dependents") {
+        if is_of_0_2 && let Some(Value::Array(dependents)) = today.get_mut("dependents") {
             dependents.retain(|job| group(job) == group(&released["id"]));
         }
         assert_includes(&today, released, &format!("{}: `{question}`", file.display()));
+    }
+    // Release 0.2.0 kept all payloads in memory.
+    if !is_of_0_2 {
+        assert_backlog_is_whole(cluster).await;
     }
     let id_of = |payload: &str| answers.values().find(|job| job["payload"] == payload).unwrap()["id"].clone();
     let again = ask("submit later unique --queue reports --unique u");
@@ -155,6 +186,23 @@ fn http(address: &str, request: &str) -> String {
     reply
 }
 
+/// Adds the path of each part of a description in OpenAPI: routes, parameters, fields, and their types.
+fn add_openapi(path: &str, part: &Value, lines: &mut BTreeSet<String>) {
+    match part {
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                // A later release may reword a text, and require less.
+                let may_change = ["description", "summary", "required", "info"].contains(&name.as_str());
+                if !may_change || path.ends_with(" properties") {
+                    add_openapi(&format!("{path} {name}"), field, lines);
+                }
+            }
+        }
+        Value::Array(items) => items.iter().for_each(|item| add_openapi(path, item, lines)),
+        value => drop(lines.insert(format!("{} = {value}", path.trim_start()))),
+    }
+}
+
 #[tokio::test]
 async fn no_metric_or_http_route_disappears() {
     let mut metrics = BTreeSet::new();
@@ -167,6 +215,10 @@ async fn no_metric_or_http_route_disappears() {
         }
         if cluster.file.tls.is_none() {
             let node = &cluster.file.nodes[0];
+            let reply = http(&node.http.as_ref().unwrap().to_string(), "GET /openapi.json");
+            let mut lines = BTreeSet::new();
+            add_openapi("", &serde_json::from_str(reply.split_once("\r\n\r\n").unwrap().1).unwrap(), &mut lines);
+            assert_kept("openapi.txt", &lines);
             for file in files("routes.txt") {
                 for route in fs::read_to_string(file).unwrap().lines() {
                     let (address, request) = match route.split_once(' ').unwrap() {
