@@ -1,5 +1,6 @@
 //! The node's own storage code on a simulated disk, with crashes after every operation and with other faults.
 
+mod failed_writes;
 mod groups;
 mod script;
 

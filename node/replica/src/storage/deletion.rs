@@ -15,10 +15,14 @@ use raftdeck_jobs::{FinishedJobs, Job, JobId, JobState, Kept, Meta, TRIM_MAX, Tr
 use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::{
     params,
-    rusqlite::{self, Connection, OptionalExtension as _},
+    rusqlite::{self, Connection},
 };
 
-use super::{retention, sqlite::delete_rows};
+use super::{
+    retention,
+    sqlite::delete_rows,
+    transaction::{Database, Transaction},
+};
 
 /// A step looks at so many jobs more than have just finished, so deletion keeps up with any rate.
 const STEP_JOBS: usize = 2_000;
@@ -54,11 +58,10 @@ struct Budget {
 }
 
 /// Makes the tables, and enters the jobs that an earlier release wrote.
-pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
-    if conn.table_exists(None, "finish_order")? {
+pub(super) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
+    if tx.has_table("finish_order")? {
         return Ok(());
     }
-    let tx = conn.unchecked_transaction()?;
     tx.execute_batch(
         "create table finish_order (
              seq integer primary key, job integer not null, at_ms integer not null, digest integer not null
@@ -67,17 +70,18 @@ pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
              id integer primary key, queue text, state integer, before_ms integer not null, after_seq integer not null
          ) strict;",
     )?;
-    let mut select = tx.prepare("select record from finished")?;
-    let mut rows = select.query([])?;
-    while let Some(row) = rows.next()? {
-        // A damaged record is not deleted: it is reported when it is read.
-        if let Some(row) = Job::decode(&row.get::<_, Vec<u8>>(0)?).ok().and_then(|job| order_row(&job, job.digest())) {
-            tx.prepare_cached("insert or replace into finish_order values (?, ?, ?, ?)")?.execute(row)?;
+    tx.with_statement("select record from finished", |select| {
+        let mut rows = select.query([])?;
+        while let Some(row) = rows.next()? {
+            // A damaged record is not deleted: it is reported when it is read.
+            if let Some(row) =
+                Job::decode(&row.get::<_, Vec<u8>>(0)?).ok().and_then(|job| order_row(&job, job.digest()))
+            {
+                tx.execute("insert or replace into finish_order values (?, ?, ?, ?)", row)?;
+            }
         }
-    }
-    drop(rows);
-    drop(select);
-    tx.commit()
+        Ok(())
+    })
 }
 
 /// The row of `finish_order` for a job that has finished.
@@ -86,7 +90,7 @@ pub(super) fn order_row(job: &Job, digest: u64) -> Option<[i64; 4]> {
 }
 
 /// Deletes jobs that are no longer finished, or were deleted by id.
-pub(super) fn withdraw(tx: &Connection, jobs: &[Job], withdrawn: &Withdrawn) -> rusqlite::Result<()> {
+pub(super) fn withdraw(tx: &Transaction<'_>, jobs: &[Job], withdrawn: &Withdrawn) -> rusqlite::Result<()> {
     let place =
         |job: &Job| (job.end.finish_seq.unwrap_or_default().cast_signed(), job.id.0.cast_signed(), job.digest());
     delete(tx, &jobs.iter().map(place).collect::<Vec<_>>())?;
@@ -94,24 +98,25 @@ pub(super) fn withdraw(tx: &Connection, jobs: &[Job], withdrawn: &Withdrawn) -> 
 }
 
 /// Deletes finished jobs without reading their records. `jobs` are in order.
-pub(super) fn delete_unread(tx: &Connection, jobs: &[JobId]) -> rusqlite::Result<()> {
-    let mut select = tx.prepare("select seq, job, digest from finish_order")?;
-    let (mut rows, mut gone) = (select.query([])?, Vec::new());
-    while let Some(row) = rows.next()? {
-        let (seq, job, digest): (i64, i64, i64) = row.try_into()?;
-        if jobs.binary_search(&JobId(job.cast_unsigned())).is_ok() {
-            gone.push((seq, job, digest.cast_unsigned()));
+pub(super) fn delete_unread(tx: &Transaction<'_>, jobs: &[JobId]) -> rusqlite::Result<()> {
+    let mut gone = Vec::new();
+    tx.with_statement("select seq, job, digest from finish_order", |select| {
+        let mut rows = select.query([])?;
+        while let Some(row) = rows.next()? {
+            let (seq, job, digest): (i64, i64, i64) = row.try_into()?;
+            if jobs.binary_search(&JobId(job.cast_unsigned())).is_ok() {
+                gone.push((seq, job, digest.cast_unsigned()));
+            }
         }
-    }
+        Ok(())
+    })?;
     delete(tx, &gone)
 }
 
 /// Enters jobs that are to be deleted. They are no longer found from now on.
-pub(super) fn begin_purge(tx: &Connection, which: &FinishedJobs) -> rusqlite::Result<()> {
+pub(super) fn begin_purge(tx: &Transaction<'_>, which: &FinishedJobs) -> rusqlite::Result<()> {
     let (queue, state) = (which.queue.as_deref(), which.state.map(JobState::number));
-    tx.prepare_cached("insert into purges values (null, ?, ?, ?, 0)")?
-        .execute(params![queue, state, which.before_ms.cast_signed()])
-        .map(|_| ())
+    tx.execute("insert into purges values (null, ?, ?, ?, 0)", params![queue, state, which.before_ms.cast_signed()])
 }
 
 /// The purges that are not complete.
@@ -130,7 +135,7 @@ pub(super) fn purges(conn: &Connection) -> rusqlite::Result<Vec<FinishedJobs>> {
 /// Deletes the next jobs, and returns free pages to the file system: all of them, or those beyond what the next jobs need.
 /// Returns whether there were any. `written` are the jobs that the same transaction has written.
 pub(super) fn step(
-    tx: &Connection,
+    tx: &Transaction<'_>,
     keep: &JobSettings,
     meta: &Meta,
     written: &[Arc<Job>],
@@ -143,8 +148,7 @@ pub(super) fn step(
     }
     continue_purges(tx, budget)?;
     let stored = meta.finish_seq.saturating_sub(deleted(tx)?.0);
-    let trim_ms: Option<i64> =
-        tx.prepare_cached("select max(before_ms) from purges where queue = ''")?.query_row([], |row| row.get(0))?;
+    let trim_ms: Option<i64> = tx.value("select max(before_ms) from purges where queue = ''")?;
     for rule in retention::rules(tx, keep, stored)? {
         let trim_ms = trim_ms.filter(|_| rule.is_general());
         let mut sweep = Sweep {
@@ -155,7 +159,7 @@ pub(super) fn step(
         };
         let mut budget = budget;
         if sweep.run(tx, &mut budget)? && trim_ms.is_some() {
-            tx.prepare_cached("delete from purges where queue = ''")?.execute([])?;
+            tx.execute("delete from purges where queue = ''", [])?;
         }
         rule.continue_after(tx, sweep.after_seq)?;
     }
@@ -178,59 +182,54 @@ pub(super) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus
     Ok(Kept { jobs, oldest_ms: times.step_by(Trim::stride(surplus) as usize).collect::<Result<_, _>>()? })
 }
 
-fn continue_purges(tx: &Connection, mut budget: Budget) -> rusqlite::Result<()> {
+fn continue_purges(tx: &Transaction<'_>, mut budget: Budget) -> rusqlite::Result<()> {
     type Row = (i64, Option<String>, Option<u8>, i64, i64);
-    let mut first = tx.prepare_cached(
-        "select id, queue, state, before_ms, after_seq from purges where queue is not '' order by id limit 1",
-    )?;
-    while let Some((id, queue, state, before_ms, after_seq)) =
-        first.query_row([], |row| Row::try_from(row)).optional()?
-    {
+    let first = "select id, queue, state, before_ms, after_seq from purges where queue is not '' order by id limit 1";
+    while let Some((id, queue, state, before_ms, after_seq)) = tx.first_row(first, [], |row| Row::try_from(row))? {
         let matches =
             &|q: &str, s| queue.as_ref().is_none_or(|queue| queue == q) && state.is_none_or(|state| state == s);
         let mut sweep = Sweep { after_seq, matches, before_ms, surplus: 0 };
         if !sweep.run(tx, &mut budget)? {
-            tx.prepare_cached("update purges set after_seq = ? where id = ?")?.execute([sweep.after_seq, id])?;
+            tx.execute("update purges set after_seq = ? where id = ?", [sweep.after_seq, id])?;
             break;
         }
-        tx.prepare_cached("delete from purges where id = ?")?.execute([id])?;
+        tx.execute("delete from purges where id = ?", [id])?;
     }
     Ok(())
 }
 
 impl Sweep<'_> {
     /// Deletes the jobs that match. Returns false if the budget ran out first.
-    fn run(&mut self, tx: &Connection, budget: &mut Budget) -> rusqlite::Result<bool> {
+    fn run(&mut self, tx: &Transaction<'_>, budget: &mut Budget) -> rusqlite::Result<bool> {
         // The order of a cross join is the order of the tables, so only rows that are looked at are read.
-        let mut select = tx.prepare_cached(
-            "select seq, at_ms, job, digest, queue, state, length(record)
-             from finish_order cross join finished on finished.id = finish_order.job where seq > ? order by seq",
-        )?;
-        let mut rows = select.query([self.after_seq])?;
-        let (mut gone, mut is_complete) = (Vec::new(), true);
-        while let Some(row) = rows.next()? {
-            if gone.len() as u64 >= self.surplus && row.get::<_, i64>(1)? >= self.before_ms {
-                break;
+        let sql = "select seq, at_ms, job, digest, queue, state, length(record)
+             from finish_order cross join finished on finished.id = finish_order.job where seq > ? order by seq";
+        let mut gone = Vec::new();
+        let is_complete = tx.with_statement(sql, |select| {
+            let mut rows = select.query([self.after_seq])?;
+            while let Some(row) = rows.next()? {
+                if gone.len() as u64 >= self.surplus && row.get::<_, i64>(1)? >= self.before_ms {
+                    break;
+                }
+                if budget.jobs == 0 || budget.bytes == 0 {
+                    return Ok(false);
+                }
+                self.after_seq = row.get(0)?;
+                budget.jobs -= 1;
+                if (self.matches)(row.get_ref(4)?.as_str().unwrap_or_default(), row.get(5)?) {
+                    gone.push((self.after_seq, row.get(2)?, row.get::<_, i64>(3)?.cast_unsigned()));
+                    budget.bytes = budget.bytes.saturating_sub(row.get::<_, u32>(6)? as usize);
+                }
             }
-            if budget.jobs == 0 || budget.bytes == 0 {
-                is_complete = false;
-                break;
-            }
-            self.after_seq = row.get(0)?;
-            budget.jobs -= 1;
-            if (self.matches)(row.get_ref(4)?.as_str().unwrap_or_default(), row.get(5)?) {
-                gone.push((self.after_seq, row.get(2)?, row.get::<_, i64>(3)?.cast_unsigned()));
-                budget.bytes = budget.bytes.saturating_sub(row.get::<_, u32>(6)? as usize);
-            }
-        }
-        drop(rows);
+            Ok(true)
+        })?;
         delete(tx, &gone)?;
         Ok(is_complete)
     }
 }
 
 /// Deletes jobs, given by their place, id and digest.
-fn delete(tx: &Connection, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()> {
+fn delete(tx: &Transaction<'_>, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()> {
     delete_rows(tx, "finished", gone.iter().map(|(_, job, _)| *job).collect())?;
     delete_rows(tx, "finish_order", gone.iter().map(|(seq, _, _)| *seq).collect())?;
     let digest = gone.iter().fold(0, |sum: u64, (_, _, digest)| sum.wrapping_add(*digest));
@@ -238,36 +237,38 @@ fn delete(tx: &Connection, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()> {
 }
 
 /// Adds jobs to the sums of those that were deleted.
-fn count_deleted(tx: &Connection, jobs: u64, digest: u64) -> rusqlite::Result<()> {
+fn count_deleted(tx: &Transaction<'_>, jobs: u64, digest: u64) -> rusqlite::Result<()> {
     if jobs == 0 {
         return Ok(());
     }
     let before = deleted(tx)?;
     let row = [1, (before.0 + jobs).cast_signed(), before.1.wrapping_add(digest).cast_signed()];
-    tx.prepare_cached("insert or replace into deleted values (?, ?, ?)")?.execute(row).map(|_| ())
+    tx.execute("insert or replace into deleted values (?, ?, ?)", row)
 }
 
 /// How many finished jobs were ever deleted, and the sum of their digests.
-pub(super) fn deleted(conn: &Connection) -> rusqlite::Result<(u64, u64)> {
-    if !conn.table_exists(None, "deleted")? {
+pub(super) fn deleted(db: &impl Database) -> rusqlite::Result<(u64, u64)> {
+    if !db.has_table("deleted")? {
         return Ok((0, 0)); // A snapshot of release 0.1.
     }
     let numbers =
         |row: &rusqlite::Row<'_>| Ok((row.get::<_, i64>(0)?.cast_unsigned(), row.get::<_, i64>(1)?.cast_unsigned()));
-    Ok(conn.query_row("select jobs, digest from deleted", [], numbers).optional()?.unwrap_or_default())
+    Ok(db.first_row("select jobs, digest from deleted", [], numbers)?.unwrap_or_default())
 }
 
 /// Returns free pages to the file system if they are more than a quarter of the file, or `all`. The next jobs need the others. A
 /// database of an earlier release cannot do that: its free pages wait for the next jobs.
-fn shrink(tx: &Connection, all: bool) -> rusqlite::Result<bool> {
-    let count = |pragma| tx.prepare_cached(pragma)?.query_row([], |row| row.get::<_, i64>(0));
-    let (free, pages) = (count("pragma freelist_count")?, count("pragma page_count")?);
+fn shrink(tx: &Transaction<'_>, all: bool) -> rusqlite::Result<bool> {
+    let free: i64 = tx.value("pragma freelist_count")?;
+    let pages: i64 = tx.value("pragma page_count")?;
     let is_due = free > if all { 0 } else { SPARE_PAGES.max(pages / 4) };
     if is_due {
         // Each row that is read frees a page.
-        let mut vacuum = tx.prepare(&format!("pragma incremental_vacuum({STEP_PAGES})"))?;
-        let mut pages = vacuum.query([])?;
-        while pages.next()?.is_some() {}
+        tx.with_statement(&format!("pragma incremental_vacuum({STEP_PAGES})"), |vacuum| {
+            let mut pages = vacuum.query([])?;
+            while pages.next()?.is_some() {}
+            Ok(())
+        })?;
     }
     Ok(is_due)
 }

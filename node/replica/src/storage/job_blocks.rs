@@ -11,23 +11,23 @@ use super::{
     error::StorageError,
     job_rows::read_job,
     sqlite::{blob, read_with},
+    transaction::{Database as _, Transaction},
 };
 
 pub(super) const SCHEMA: &str = "create table if not exists blocks (first_id integer primary key, record blob not null, crc integer not null) strict;";
 
-pub(super) fn write(tx: &Connection, records: &JobRecords) -> rusqlite::Result<()> {
-    let last: Option<i64> = tx.prepare_cached("select max(first_id) from blocks")?.query_row([], |row| row.get(0))?;
+pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Result<()> {
+    let last: Option<i64> = tx.value("select max(first_id) from blocks")?;
     let changed = records.jobs.iter().map(|job| job.id).chain(records.withdrawn.jobs.iter().copied());
     let firsts = changed.map(|id| Block::ids_around(id).start.cast_signed());
     let mut outdated = Vec::from_iter(firsts.filter(|first| Some(*first) <= last));
     outdated.dedup();
     for first in outdated {
-        tx.prepare_cached("delete from blocks where first_id = ?")?.execute([first])?;
+        tx.execute("delete from blocks where first_id = ?", [first])?;
     }
     for block in &records.blocks {
         let (first, record) = (block.ids().start.cast_signed(), block.encode());
-        let mut insert = tx.prepare_cached("insert or replace into blocks values (?, ?, ?)")?;
-        insert.execute(params![first, record, crc32fast::hash(&record)])?;
+        tx.execute("insert or replace into blocks values (?, ?, ?)", params![first, record, crc32fast::hash(&record)])?;
     }
     Ok(())
 }
@@ -182,11 +182,11 @@ mod tests {
         };
         for damage in ["update live set crc = 0 where id < 384", "update blocks set crc = 0 where first_id = 128"] {
             let own = filled();
-            own.conn.execute(damage, []).unwrap();
+            own.conn.execute_batch(damage).unwrap();
             assert_eq!(own.restored().state_hash(), own.machine.state_hash(), "{damage}");
         }
         let mut own = filled();
-        own.conn.execute("update live set id = 1 << 40 where id = 400", []).unwrap();
+        own.conn.execute_batch("update live set id = 1 << 40 where id = 400").unwrap();
         assert_eq!(state_store::read(&mut own.conn).unwrap().machine.state_hash(), own.machine.state_hash());
         assert_eq!(own.blocks(), 0, "the next start does not try them again");
         let mut own = filled();

@@ -13,6 +13,7 @@ use super::{
     STATE,
     error::StorageError,
     sqlite::{blob, read_with},
+    transaction::{Database, Transaction},
 };
 
 /// The first byte of compressed bytes, of a head, and of a payload as it is. Other records begin with their format version.
@@ -28,21 +29,20 @@ const COMPRESSED_FROM_BYTES: usize = 1024;
 pub(super) const APART_FROM_BYTES: usize = 512;
 
 /// The record of a job with its payload.
-pub(super) fn whole_record(tx: &Connection, job: &Job) -> Result<Vec<u8>, StorageError> {
+pub(super) fn whole_record(tx: &Transaction<'_>, job: &Job) -> Result<Vec<u8>, StorageError> {
     let record = whole(tx, job)?.encode();
     Ok(compress(&record).unwrap_or(record))
 }
 
 /// Writes the payload of a job unless it is there, and returns the head.
-pub(super) fn write_head(tx: &Connection, job: &Job) -> Result<Vec<u8>, StorageError> {
+pub(super) fn write_head(tx: &Transaction<'_>, job: &Job) -> Result<Vec<u8>, StorageError> {
     let error = StorageError::sqlite(STATE);
     let [id, digest] = [job.id.0, job.payload_digest].map(u64::cast_signed);
-    let mut select = tx.prepare_cached("select 1 from payloads where id = ? and digest = ?").map_err(&error)?;
-    if !select.exists([id, digest]).map_err(&error)? {
+    let stored = tx.first_row("select 1 from payloads where id = ? and digest = ?", [id, digest], |_| Ok(()));
+    if stored.map_err(&error)?.is_none() {
         let payload = &whole(tx, job)?.payload;
         let bytes = compress(payload).unwrap_or_else(|| [&[PLAIN], &payload[..]].concat());
-        let insert = tx.prepare_cached("insert or replace into payloads values (?, ?, ?)");
-        insert.and_then(|mut insert| insert.execute(params![id, digest, bytes])).map_err(&error)?;
+        tx.execute("insert or replace into payloads values (?, ?, ?)", params![id, digest, bytes]).map_err(&error)?;
     }
     Ok(head(job))
 }
@@ -52,19 +52,19 @@ pub(super) fn head(job: &Job) -> Vec<u8> {
 }
 
 /// Completes a job whose payload is absent from what was written of it before.
-fn whole<'a>(tx: &Connection, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
+fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
     if job.absent_bytes == 0 {
         return Ok(Cow::Borrowed(job));
     }
     let id = || vec![Value::Integer(job.id.0.cast_signed())];
     let apart = match job.payload_bytes() {
         ..APART_FROM_BYTES => None,
-        _ => read_with(tx, "select bytes from payloads where id = ?", id(), read_payload)?.pop(),
+        _ => read_with(db, "select bytes from payloads where id = ?", id(), read_payload)?.pop(),
     };
     let whole = match apart {
         Some(payload) => job.with_payload(payload),
         None => {
-            let stored = read_with(tx, "select record, crc from live where id = ?", id(), read_job)?.pop();
+            let stored = read_with(db, "select record, crc from live where id = ?", id(), read_job)?.pop();
             stored.filter(|stored| stored.absent_bytes == 0).and_then(|stored| job.with_payload_of(&stored))
         }
     };

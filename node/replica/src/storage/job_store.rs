@@ -14,6 +14,7 @@ use super::{
     job_blocks,
     job_rows::{self, APART_FROM_BYTES, read_job, read_whole},
     sqlite::{Inserts, delete_rows, read_with},
+    transaction::{Database as _, Transaction},
 };
 
 /// Most finished jobs are completed: only the others have an index by state.
@@ -114,8 +115,8 @@ impl JobPart {
     }
 }
 
-pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
-    conn.execute_batch(&format!(
+pub(super) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
+    tx.execute_batch(&format!(
         "create table if not exists live (id integer primary key, record blob not null, crc integer not null) strict;
          create table if not exists payloads (id integer primary key, digest integer not null, bytes blob not null) strict;
          create table if not exists finished (
@@ -127,22 +128,20 @@ pub(super) fn make_tables(conn: &Connection) -> rusqlite::Result<()> {
          ) strict;
          create index if not exists finished_badly on finished (state, id) where state > {COMPLETED};"
     ))?;
-    conn.execute_batch(job_blocks::SCHEMA)?;
-    if conn.table_exists(None, "jobs")? {
+    tx.execute_batch(job_blocks::SCHEMA)?;
+    if tx.has_table("jobs")? {
         // Builds before release 0.1.0 had all jobs in one table.
-        conn.execute_batch(&format!(
-            "begin immediate;
-             insert into live select id, record, crc from jobs where state < {COMPLETED};
+        tx.execute_batch(&format!(
+            "insert into live select id, record, crc from jobs where state < {COMPLETED};
              insert into finished select id, state, queue, handler, record, crc from jobs where state >= {COMPLETED};
-             drop table jobs;
-             commit;"
+             drop table jobs;"
         ))?;
     }
-    deletion::make_tables(conn)
+    deletion::make_tables(tx)
 }
 
 /// With `keeps_corrupt`, a job whose payload is corrupt is written without it, and stays unreadable until it is deleted.
-pub(super) fn write(tx: &Connection, records: &JobRecords, keeps_corrupt: bool) -> Result<(), StorageError> {
+pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords, keeps_corrupt: bool) -> Result<(), StorageError> {
     let purging = || records.deleted.iter().try_for_each(|which| deletion::begin_purge(tx, which));
     withdraw(tx, &records.withdrawn)?;
     write_jobs(tx, records, keeps_corrupt)?;
@@ -152,44 +151,36 @@ pub(super) fn write(tx: &Connection, records: &JobRecords, keeps_corrupt: bool) 
 
 /// Deletes the records of jobs that went back to their queue, or were deleted by id. One that is no longer there was counted when
 /// it was deleted.
-fn withdraw(tx: &Connection, withdrawn: &Withdrawn) -> Result<(), StorageError> {
+fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageError> {
     let mut records = Vec::new();
     for id in withdrawn.jobs.iter().map(|id| id.0.cast_signed()) {
         let sql = "select record, crc from finished where id = ?";
         records.extend(read_with(tx, sql, vec![Value::Integer(id)], read_job)?);
         for sql in ["delete from live where id = ?", "delete from payloads where id = ?"] {
-            tx.prepare_cached(sql).and_then(|mut delete| delete.execute([id])).map_err(StorageError::sqlite(STATE))?;
+            tx.execute(sql, [id]).map_err(StorageError::sqlite(STATE))?;
         }
     }
     deletion::withdraw(tx, &records, withdrawn).map_err(StorageError::sqlite(STATE))
 }
 
-fn write_jobs(tx: &Connection, records: &JobRecords, keeps_corrupt: bool) -> Result<(), StorageError> {
+fn write_jobs(tx: &Transaction<'_>, records: &JobRecords, keeps_corrupt: bool) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
-    let prepare = |sql| tx.prepare_cached(sql).map_err(&error);
     // Most jobs of a short queue finish before they are written, and most payloads are short.
-    let (last_live, last_payload): (Option<i64>, Option<i64>) =
-        prepare("select (select max(id) from live), (select max(id) from payloads)")?
-            .query_row([], |row| row.try_into())
-            .map_err(&error)?;
-    let (mut live_gone, mut payload_gone) = (Vec::new(), prepare("delete from payloads where id = ?")?);
+    let last_live: Option<i64> = tx.value("select max(id) from live").map_err(&error)?;
+    let last_payload: Option<i64> = tx.value("select max(id) from payloads").map_err(&error)?;
+    let mut live_gone = Vec::new();
     let [mut live, mut finished, mut order] = ["live", "finished", "finish_order"].map(|table| Inserts::new(tx, table));
     for (job, digest) in records.jobs.iter().zip(&records.digests) {
         let id = job.id.0.cast_signed();
-        let record = if records.keeps_payloads_apart && !job.state.is_final() && job.payload_bytes() >= APART_FROM_BYTES
-        {
-            job_rows::write_head(tx, job)
-        } else {
-            let record = job_rows::whole_record(tx, job);
-            if Some(id) <= last_payload {
-                payload_gone.execute([id]).map_err(&error)?;
-            }
-            record
-        };
+        let is_apart = records.keeps_payloads_apart && !job.state.is_final() && job.payload_bytes() >= APART_FROM_BYTES;
+        let record = if is_apart { job_rows::write_head(tx, job) } else { job_rows::whole_record(tx, job) };
         let record = match record {
             Err(error) if keeps_corrupt && error.is_damage() => job_rows::head(job),
             record => record?,
         };
+        if !is_apart && Some(id) <= last_payload {
+            tx.execute("delete from payloads where id = ?", [id]).map_err(&error)?;
+        }
         let (crc, record) = (crc32fast::hash(&record).into(), Value::Blob(record));
         if job.state.is_final() {
             if Some(id) <= last_live {
@@ -369,18 +360,24 @@ mod tests {
 
     use super::*;
 
+    fn commit(conn: &Connection, records: &JobRecords) {
+        let tx = Transaction::begin(conn).unwrap();
+        write(&tx, records, false).unwrap();
+        tx.commit().unwrap();
+    }
+
     #[test]
     fn a_long_payload_is_written_once_and_not_read_at_a_start() {
         let (mut machine, conn) = (Machine::new(), Connection::open_in_memory().unwrap());
         let number = |sql: &str| conn.query_row(sql, [], |row| row.get::<_, i64>(0)).unwrap();
         let payload = bytes::Bytes::from(b"0123456789".repeat(1000));
         let jobs = vec![NewJob { payload: payload.clone(), delay_ms: 5, ..NewJob::default() }; 100];
-        make_tables(&conn).unwrap();
+        Transaction::run(&conn, make_tables).unwrap();
         let mut step = |op, elapsed_ms| {
             let index = machine.applied() + 1;
             machine.apply(index, &Command { elapsed_ms, ..Command::of(10 * index, op, None) });
             let changes = machine.take_changes();
-            write(&conn, &changes.records, false).unwrap();
+            commit(&conn, &changes.records);
             machine.persisted(&changes);
             machine.leave_to_disk(&changes, 0);
         };
@@ -394,7 +391,7 @@ mod tests {
         step(Op::Cancel(Cancel { job: JobId(1) }), Some(10));
         assert_eq!(find(&conn, JobId(1)).unwrap().unwrap().payload, payload);
         assert_eq!((number("select count(*) from payloads"), check(&conn).unwrap().1), (99, 1));
-        conn.execute("update payloads set bytes = x'00ff' where id = 2", []).unwrap();
+        conn.execute_batch("update payloads set bytes = x'00ff' where id = 2").unwrap();
         assert!(check(&conn).unwrap_err().is_damage());
     }
 
@@ -407,8 +404,8 @@ mod tests {
         let (mut machine, conn) = (Machine::new(), Connection::open_in_memory().unwrap());
         machine.apply(1, &Command::of(1, Op::Submit(Submit { jobs: jobs.into() }), None));
         let records = machine.take_changes().records;
-        make_tables(&conn).unwrap();
-        write(&conn, &records, false).unwrap();
+        Transaction::run(&conn, make_tables).unwrap();
+        commit(&conn, &records);
         let bytes = |id: u32| {
             conn.query_row("select length(record) from live where id = ?", [id], |row| row.get::<_, u32>(0)).unwrap()
         };

@@ -19,6 +19,7 @@ use super::{
     log_rows::Row as EntryRow,
     mark::LogEnd,
     sqlite::prepare,
+    transaction::{Database as _, Transaction},
 };
 
 /// The newest format of the tables. It has the column `place`, which only several groups need: one group keeps format 2.
@@ -271,10 +272,10 @@ pub(super) fn add_places(conn: &mut Connection) -> Result<(), StorageError> {
     if format(conn).map_err(&error)? == FORMAT {
         return Ok(());
     }
-    let tx = conn.transaction().map_err(&error)?;
+    let tx = Transaction::begin(conn).map_err(&error)?;
     tx.execute_batch("alter table entries add column place integer").map_err(&error)?;
     let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
-    if let Some(owner) = tx.query_row(select, [], owner_row).optional().map_err(&error)? {
+    if let Some(owner) = tx.first_row(select, [], owner_row).map_err(&error)? {
         tx.execute("update identity set format = ?, crc = ?", params![FORMAT, owner.checksum(FORMAT)])
             .map_err(&error)?;
     }
@@ -341,9 +342,12 @@ pub(super) fn move_to_cluster(conn: &Connection, cluster_id: &str) -> Result<(),
     let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
     let moved = conn.query_row(select, [], owner_row).and_then(|mut owner| {
         cluster_id.clone_into(&mut owner.identity.cluster_id);
-        conn.execute("update identity set cluster_id = ?, crc = ?", params![cluster_id, owner.checksum(format(conn)?)])
+        let checksum = owner.checksum(format(conn)?);
+        Transaction::run(conn, |tx| {
+            tx.execute("update identity set cluster_id = ?, crc = ?", params![cluster_id, checksum])
+        })
     });
-    moved.map(|_| ()).map_err(StorageError::sqlite(LOG))
+    moved.map_err(StorageError::sqlite(LOG))
 }
 
 fn is_ours(owner: &Owner, wanted: &Identity) -> Result<(), StorageError> {
@@ -356,10 +360,10 @@ fn is_ours(owner: &Owner, wanted: &Identity) -> Result<(), StorageError> {
 /// Makes the tables, or migrates them from format 1 to format 2.
 fn migrate(conn: &mut Connection) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
-    let tx = conn.transaction().map_err(&error)?;
+    let tx = Transaction::begin(conn).map_err(&error)?;
     tx.execute_batch(SCHEMA).and_then(|()| tx.execute_batch(ADDED)).map_err(&error)?;
     let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
-    if let Some(owner) = tx.query_row(select, [], owner_row).optional().map_err(&error)? {
+    if let Some(owner) = tx.first_row(select, [], owner_row).map_err(&error)? {
         tx.execute("update identity set crc = ?", [owner.checksum(2)]).map_err(&error)?;
     }
     tx.commit().map_err(&error)

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use raftdeck_raft::GroupId;
-use tokio_rusqlite::rusqlite::{self, Connection};
+use tokio_rusqlite::rusqlite;
+
+use super::{sqlite::delete_rows, transaction::Transaction};
 
 /// What a row takes beside its payload.
 const ROW_BYTES: u64 = 64;
@@ -64,22 +66,22 @@ impl Rows {
     }
 
     /// Deletes the rows of a group's log, except the first ones.
-    pub(super) fn truncate(&mut self, tx: &Connection, group: GroupId, kept: usize) -> rusqlite::Result<()> {
+    pub(super) fn truncate(&mut self, tx: &Transaction<'_>, group: GroupId, kept: usize) -> rusqlite::Result<()> {
         let gone = self.live[group.position()].split_off(kept);
         self.live_bytes -= gone.iter().map(|row| row.bytes()).sum::<u64>();
-        delete(tx, &Vec::from_iter(gone.iter().map(|row| row.key)))
+        delete_rows(tx, "entries", Vec::from_iter(gone.iter().map(|row| row.key)))
     }
 
     /// Deletes all rows of a group, because its start goes back.
-    pub(super) fn clear(&mut self, tx: &Connection, group: GroupId) -> rusqlite::Result<()> {
+    pub(super) fn clear(&mut self, tx: &Transaction<'_>, group: GroupId) -> rusqlite::Result<()> {
         let gone = Vec::from_iter(self.dead.extract_if(.., |_, (own, _)| *own == group));
         self.dead_bytes -= gone.iter().map(|(_, (_, bytes))| bytes).sum::<u64>();
-        delete(tx, &Vec::from_iter(gone.into_iter().map(|(key, _)| key)))?;
+        delete_rows(tx, "entries", Vec::from_iter(gone.into_iter().map(|(key, _)| key)))?;
         self.truncate(tx, group, 0)
     }
 
     /// Deletes the oldest dead rows if they take half as much as the logs. With one group, deletes all.
-    pub(super) fn sweep(&mut self, tx: &Connection) -> rusqlite::Result<()> {
+    pub(super) fn sweep(&mut self, tx: &Transaction<'_>) -> rusqlite::Result<()> {
         let left = match self.live.len() {
             1 => 0,
             _ if self.dead_bytes <= self.live_bytes / 2 => return Ok(()),
@@ -92,14 +94,6 @@ impl Rows {
             self.dead_bytes -= bytes;
             keys.push(key);
         }
-        delete(tx, &keys)
+        delete_rows(tx, "entries", keys)
     }
-}
-
-fn delete(tx: &Connection, keys: &[i64]) -> rusqlite::Result<()> {
-    keys.chunk_by(|key, next| key + 1 == *next).try_for_each(|run| {
-        tx.prepare_cached("delete from entries where key between ? and ?")?
-            .execute([run[0], run[run.len() - 1]])
-            .map(drop)
-    })
 }

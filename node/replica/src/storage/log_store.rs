@@ -11,10 +11,7 @@
 use std::sync::Arc;
 
 use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, LogStart, Term, Write, WriteSeq};
-use tokio_rusqlite::{
-    params,
-    rusqlite::{Connection, OptionalExtension as _, Transaction},
-};
+use tokio_rusqlite::{params, rusqlite::Connection};
 
 use super::{
     LOG,
@@ -23,6 +20,7 @@ use super::{
     log_read::{Beginning, LogRead, Owner, add_places, format, hard_checksum, place, signed},
     log_rows::{Row, Rows},
     mark::{LogEnd, Mark},
+    transaction::{Database, Transaction},
 };
 
 /// What was found on disk.
@@ -92,7 +90,7 @@ impl LogStore {
             add_places(conn)?;
         }
         let format = format(conn).map_err(&error)?;
-        let tx = conn.transaction().map_err(&error)?;
+        let tx = Transaction::begin(conn).map_err(&error)?;
         let Owner { identity, storage_id, joins, instead_of } = owner;
         tx.execute(
             "insert into identity (one, format, cluster_id, node, storage_id, joins, instead_of, crc)
@@ -159,7 +157,7 @@ impl LogStore {
     ) -> Result<(), StorageError> {
         let error = StorageError::sqlite(LOG);
         self.lower_mark(conn, batch)?;
-        let tx = conn.transaction().map_err(&error)?;
+        let tx = Transaction::begin(conn).map_err(&error)?;
         let mut is_voted = false;
         for (group, writes) in batch {
             let now = &mut self.stored[group.position()];
@@ -208,7 +206,7 @@ impl LogStore {
         self.stored[group.position()] =
             Stored { beginning: Beginning::default(), end: LogEnd { hard, ..LogEnd::default() } };
         self.set_mark()?;
-        let tx = conn.transaction().map_err(&error)?;
+        let tx = Transaction::begin(conn).map_err(&error)?;
         self.rows.clear(&tx, group).map_err(&error)?;
         write_beginning(&tx, group, &Beginning::default())?;
         write_hard(&tx, group, hard)?;
@@ -273,18 +271,18 @@ fn move_start(
 
 /// What the mark records if the log ends at `index`.
 fn end_at(
-    conn: &Connection,
+    db: &impl Database,
     rows: &Rows,
     group: GroupId,
     stored: &Stored,
     index: Index,
 ) -> Result<LogEnd, StorageError> {
     let missing = || StorageError::Damaged(format!("entry {index} is missing"));
-    find_end(conn, rows, group, stored, index)?.ok_or_else(missing)
+    find_end(db, rows, group, stored, index)?.ok_or_else(missing)
 }
 
 fn find_end(
-    conn: &Connection,
+    db: &impl Database,
     rows: &Rows,
     group: GroupId,
     stored: &Stored,
@@ -296,9 +294,8 @@ fn find_end(
     let Some(key) = rows.key(group, index.0.wrapping_sub(stored.beginning.start.index.next().0)) else {
         return Ok(None);
     };
-    let row = conn
-        .prepare_cached("select term, chain from entries where key = ?")
-        .and_then(|mut s| s.query_row([key], |r| Ok((r.get::<_, i64>(0)?, r.get::<_, Vec<u8>>(1)?))).optional())
+    let row: Option<(i64, Vec<u8>)> = db
+        .first_row("select term, chain from entries where key = ?", [key], |row| row.try_into())
         .map_err(StorageError::sqlite(LOG))?;
     let Some((term, chain)) = row else { return Ok(None) };
     let chain = <[u8; 16]>::try_from(chain)
@@ -322,7 +319,7 @@ fn insert(
         false => "insert into entries (key, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",
     };
     let row = params![place, signed(raw.term.0), raw.kind, &*raw.payload, raw.checksum(group.0), &chain.0[..]];
-    let key = tx.prepare_cached(sql).and_then(|mut insert| insert.insert(row)).map_err(StorageError::sqlite(LOG))?;
+    let key = tx.with_statement(sql, |insert| insert.insert(row)).map_err(StorageError::sqlite(LOG))?;
     rows.push(group, Row { key, payload_bytes: raw.payload.len() });
     Ok(LogEnd { last: entry.index, last_term: entry.term, chain, hard: now.hard })
 }
@@ -330,12 +327,8 @@ fn insert(
 fn write_beginning(tx: &Transaction<'_>, group: GroupId, beginning: &Beginning) -> Result<(), StorageError> {
     let Beginning { start: LogStart { index, term, membership }, chain } = beginning;
     let (sum, membership) = (beginning.checksum(group), membership_bytes(membership));
-    tx.prepare_cached("insert or replace into starts values (?, ?, ?, ?, ?, ?)")
-        .and_then(|mut s| {
-            s.execute(params![signed(group.0), signed(index.0), signed(term.0), &chain.0[..], membership, sum])
-        })
-        .map(|_| ())
-        .map_err(StorageError::sqlite(LOG))
+    let row = params![signed(group.0), signed(index.0), signed(term.0), &chain.0[..], membership, sum];
+    tx.execute("insert or replace into starts values (?, ?, ?, ?, ?, ?)", row).map_err(StorageError::sqlite(LOG))
 }
 
 fn write_hard(tx: &Transaction<'_>, group: GroupId, hard: HardState) -> Result<(), StorageError> {
@@ -344,10 +337,9 @@ fn write_hard(tx: &Transaction<'_>, group: GroupId, hard: HardState) -> Result<(
     let Damage { until, term: damage_term } = damage.unwrap_or(Damage { until: Index(0), term: Term(0) });
     let sum = hard_checksum(group, hard).into();
     let row = [signed(group.0), signed(term.0), signed(vote), sum, signed(until.0), signed(damage_term.0)];
-    tx.prepare_cached(
+    tx.execute(
         "insert or replace into hard (grp, term, voted_for, crc, damage_until, damage_term) values (?, ?, ?, ?, ?, ?)",
+        row,
     )
-    .and_then(|mut s| s.execute(row))
-    .map(|_| ())
     .map_err(StorageError::sqlite(LOG))
 }

@@ -49,6 +49,7 @@ pub mod set_aside;
 pub mod snapshot;
 mod sqlite;
 mod state_store;
+mod transaction;
 
 use std::fmt;
 

@@ -12,6 +12,8 @@ use tokio_rusqlite::{
     rusqlite::{self, Connection},
 };
 
+use super::transaction::{Database, Transaction};
+
 /// The name of the general rule. No queue has an empty name.
 const GENERAL: &str = "";
 
@@ -46,17 +48,20 @@ impl Rule<'_> {
     }
 
     /// Records the progress of the deletion, so that the next step does not scan the jobs of other rules again.
-    pub(super) fn continue_after(&self, tx: &Connection, seq: i64) -> rusqlite::Result<()> {
+    pub(super) fn continue_after(&self, tx: &Transaction<'_>, seq: i64) -> rusqlite::Result<()> {
         if seq > self.after_seq && !self.settings.queues.is_empty() {
-            tx.prepare_cached("update retention set after_seq = ? where queue = ?")?
-                .execute(params![seq, self.name])?;
+            tx.execute("update retention set after_seq = ? where queue = ?", params![seq, self.name])?;
         }
         Ok(())
     }
 }
 
 /// Returns the rules for a database with `stored` finished jobs.
-pub(super) fn rules<'a>(tx: &Connection, settings: &'a JobSettings, stored: u64) -> rusqlite::Result<Vec<Rule<'a>>> {
+pub(super) fn rules<'a>(
+    tx: &Transaction<'_>,
+    settings: &'a JobSettings,
+    stored: u64,
+) -> rusqlite::Result<Vec<Rule<'a>>> {
     let mut rows = read_table(tx)?;
     if !rows.keys().filter(|name| *name != GENERAL).eq(settings.queues.keys()) {
         rebuild_table(tx, settings)?;
@@ -83,19 +88,20 @@ pub(super) fn general(conn: &Connection, settings: &JobSettings, stored: u64) ->
     Ok(rows.keys().eq(settings.queues.keys()).then_some((jobs, after_seq)))
 }
 
-fn read_table(tx: &Connection) -> rusqlite::Result<BTreeMap<String, Progress>> {
-    if !tx.table_exists(None, "retention")? {
+fn read_table(db: &impl Database) -> rusqlite::Result<BTreeMap<String, Progress>> {
+    if !db.has_table("retention")? {
         return Ok(BTreeMap::new());
     }
-    let mut select = tx.prepare_cached("select queue, jobs, after_seq from retention")?;
-    let rows = select.query_map([], |row| {
-        Ok((row.get(0)?, Progress { jobs: row.get::<_, i64>(1)?.cast_unsigned(), after_seq: row.get(2)? }))
-    })?;
-    rows.collect()
+    db.with_statement("select queue, jobs, after_seq from retention", |select| {
+        let rows = select.query_map([], |row| {
+            Ok((row.get(0)?, Progress { jobs: row.get::<_, i64>(1)?.cast_unsigned(), after_seq: row.get(2)? }))
+        })?;
+        rows.collect()
+    })
 }
 
 /// Recreates the table and counts the jobs again, after the set of queues with their own rule has changed.
-fn rebuild_table(tx: &Connection, settings: &JobSettings) -> rusqlite::Result<()> {
+fn rebuild_table(tx: &Transaction<'_>, settings: &JobSettings) -> rusqlite::Result<()> {
     tx.execute_batch(
         "drop trigger if exists retention_add; drop trigger if exists retention_remove; drop table if exists retention",
     )?;

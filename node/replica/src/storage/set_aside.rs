@@ -20,6 +20,7 @@ use super::{
     snapshot,
     sqlite::close,
     state_store::{self, StateStore},
+    transaction::Transaction,
 };
 use crate::group::{Command, Machine};
 
@@ -93,7 +94,8 @@ impl Merged {
         }
         if !corrupt.is_empty() {
             self.write("")?;
-            deletion::delete_unread(&self.conn, &corrupt).map_err(StorageError::sqlite(STATE))?;
+            Transaction::run(&self.conn, |tx| deletion::delete_unread(tx, &corrupt))
+                .map_err(StorageError::sqlite(STATE))?;
         }
         Ok(corrupt)
     }

@@ -7,7 +7,11 @@ use tokio_rusqlite::rusqlite::{
     types::{ToSqlOutput, Value},
 };
 
-use super::{STATE, error::StorageError};
+use super::{
+    STATE,
+    error::StorageError,
+    transaction::{Database, Transaction},
+};
 
 /// The oldest SQLite without the write-ahead-log reset bug.
 const SQLITE_VERSION_MIN: i32 = 3_051_003;
@@ -74,52 +78,53 @@ pub(super) fn close(conn: Connection) -> Result<(), StorageError> {
 
 /// Does what `vacuum into` does, and calls `between` after each few rows. The copy is not synced.
 pub(super) fn copy_rows(from: &Connection, to: &Connection, between: &dyn Fn()) -> rusqlite::Result<()> {
-    to.execute_batch("pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off; begin")?;
+    to.execute_batch("pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off")?;
+    let tx = Transaction::begin(to)?;
     let objects = |kind: &str| -> rusqlite::Result<Vec<(String, String)>> {
         let sql = "select name, sql from sqlite_schema where type = ? and name not like 'sqlite%' order by rowid";
         from.prepare(sql)?.query_map([kind], |row| row.try_into())?.collect()
     };
     // An index that is made afterwards would read a whole table without a break. Triggers must not run.
-    let make = |kind| objects(kind)?.iter().try_for_each(|(_, sql)| to.execute_batch(sql));
+    let make = |kind| objects(kind)?.iter().try_for_each(|(_, sql)| tx.execute_batch(sql));
     ["table", "index"].into_iter().try_for_each(make)?;
     for (name, _) in objects("table")? {
         between();
         let mut select = from.prepare(&format!("select * from \"{name}\""))?;
         let columns = select.column_count();
-        let mut insert = to.prepare(&format!("insert into \"{name}\" values ({})", vec!["?"; columns].join(", ")))?;
-        let (mut rows, mut bytes) = (select.query([])?, 0);
-        while let Some(row) = rows.next()? {
-            for column in 0..columns {
-                let value = row.get_ref(column)?;
-                bytes += 100 + value.as_bytes().map_or(0, <[u8]>::len);
-                insert.raw_bind_parameter(column + 1, ToSqlOutput::Borrowed(value))?;
+        let sql = format!("insert into \"{name}\" values ({})", vec!["?"; columns].join(", "));
+        tx.with_statement(&sql, |insert| {
+            let mut rows = select.query([])?;
+            let mut bytes = 0;
+            while let Some(row) = rows.next()? {
+                for column in 0..columns {
+                    let value = row.get_ref(column)?;
+                    bytes += 100 + value.as_bytes().map_or(0, <[u8]>::len);
+                    insert.raw_bind_parameter(column + 1, ToSqlOutput::Borrowed(value))?;
+                }
+                insert.raw_execute()?;
+                if bytes >= COPIED_BYTES_MAX {
+                    bytes = 0;
+                    between();
+                }
             }
-            insert.raw_execute()?;
-            if bytes >= COPIED_BYTES_MAX {
-                bytes = 0;
-                between();
-            }
-        }
+            Ok(())
+        })?;
     }
     ["view", "trigger"].into_iter().try_for_each(make)?;
-    to.execute_batch("commit")
+    tx.commit()
 }
 
-/// Reads all rows of a query to the state database.
+/// Reads all rows of a query to the state database. A record that `read` rejects does not end a transaction.
 pub(super) fn read_with<T>(
-    conn: &Connection,
+    db: &impl Database,
     sql: &str,
     values: Vec<Value>,
     read: impl Fn(&Row<'_>) -> Result<T, StorageError>,
 ) -> Result<Vec<T>, StorageError> {
-    let error = StorageError::sqlite(STATE);
-    let mut statement = conn.prepare_cached(sql).map_err(&error)?;
-    let mut rows = statement.query(rusqlite::params_from_iter(values)).map_err(&error)?;
-    let mut found = Vec::new();
-    while let Some(row) = rows.next().map_err(&error)? {
-        found.push(read(row)?);
-    }
-    Ok(found)
+    let records = db.with_statement(sql, |select| {
+        select.query_map(rusqlite::params_from_iter(values), |row| Ok(read(row)))?.collect()
+    });
+    records.map_err(StorageError::sqlite(STATE))?
 }
 
 /// A column of the state database, without a copy.
@@ -129,19 +134,18 @@ pub(super) fn blob<'a>(row: &'a Row<'_>, column: usize) -> Result<&'a [u8], Stor
 }
 
 /// Deletes the rows with these row ids, each run of consecutive ones with one statement.
-pub(super) fn delete_rows(tx: &Connection, table: &str, mut ids: Vec<i64>) -> rusqlite::Result<()> {
+pub(super) fn delete_rows(tx: &Transaction<'_>, table: &str, mut ids: Vec<i64>) -> rusqlite::Result<()> {
     if ids.is_empty() {
         return Ok(());
     }
     ids.sort_unstable();
-    let mut delete = tx.prepare_cached(&format!("delete from {table} where rowid between ? and ?"))?;
-    ids.chunk_by(|one, next| next.abs_diff(*one) <= 1)
-        .try_for_each(|run| delete.execute([run[0], run[run.len() - 1]]).map(drop))
+    let runs = ids.chunk_by(|one, next| next.abs_diff(*one) <= 1).map(|run| [run[0], run[run.len() - 1]]);
+    tx.execute_each(&format!("delete from {table} where rowid between ? and ?"), runs)
 }
 
 /// Inserts or replaces rows of a table, many with one statement.
 pub(super) struct Inserts<'a> {
-    tx: &'a Connection,
+    tx: &'a Transaction<'a>,
     table: &'static str,
     /// The columns of the rows that wait.
     values: Vec<Value>,
@@ -156,7 +160,7 @@ impl<'a> Inserts<'a> {
     /// Larger rows gain nothing, and the journal of their statement would take much memory.
     const BYTES_MAX: usize = 32 << 10;
 
-    pub(super) fn new(tx: &'a Connection, table: &'static str) -> Inserts<'a> {
+    pub(super) fn new(tx: &'a Transaction<'a>, table: &'static str) -> Inserts<'a> {
         Inserts { tx, table, values: Vec::new(), rows: 0, bytes: 0 }
     }
 
@@ -175,10 +179,8 @@ impl<'a> Inserts<'a> {
     fn write(&mut self) -> rusqlite::Result<()> {
         let (columns, rows) = (self.values.len() / self.rows, if self.rows == Self::ROWS { self.rows } else { 1 });
         let marks = vec![format!("({})", vec!["?"; columns].join(",")); rows].join(",");
-        let mut insert = self.tx.prepare_cached(&format!("insert or replace into {} values {marks}", self.table))?;
-        for values in self.values.chunks(columns * rows) {
-            insert.execute(rusqlite::params_from_iter(values))?;
-        }
+        let sql = format!("insert or replace into {} values {marks}", self.table);
+        self.tx.execute_each(&sql, self.values.chunks(columns * rows).map(rusqlite::params_from_iter))?;
         self.values.clear();
         (self.rows, self.bytes) = (0, 0);
         Ok(())
@@ -193,8 +195,8 @@ mod tests {
     fn rows_between_the_deleted_ones_stay() {
         let conn = Connection::open_in_memory().unwrap();
         conn.execute_batch("create table t (id integer primary key)").unwrap();
-        (1..=9).for_each(|id| drop(conn.execute("insert into t values (?)", [id])));
-        delete_rows(&conn, "t", vec![8, 3, 1, 2, 2, 5, 7, 11]).unwrap();
+        Transaction::run(&conn, |tx| tx.execute_each("insert into t values (?)", (1..=9).map(|id| [id]))).unwrap();
+        Transaction::run(&conn, |tx| delete_rows(tx, "t", vec![8, 3, 1, 2, 2, 5, 7, 11])).unwrap();
         let left: String = conn.query_row("select group_concat(id) from t", [], |row| row.get(0)).unwrap();
         assert_eq!(left, "4,6,9");
     }

@@ -33,6 +33,7 @@ use super::{
     job_blocks,
     job_store::{self, JobFilter, JobPart},
     sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, prepare, read_with, set_cache},
+    transaction::{Database, Transaction},
 };
 use crate::group::{Changes, Machine};
 
@@ -91,30 +92,26 @@ pub(super) struct StateRead {
 /// `Damaged` if the content is not what was written.
 pub(super) fn read(conn: &mut Connection) -> Result<StateRead, StorageError> {
     prepare(conn, STATE, "FULL")?;
-    make_tables(conn)?;
+    Transaction::run(conn, make_tables).map_err(StorageError::sqlite(STATE))?;
     let read = read_prepared(conn)?;
     if !read.uses_blocks && job_blocks::has_any(conn) {
-        conn.execute("delete from blocks", []).map_err(StorageError::sqlite(STATE))?;
+        Transaction::run(conn, |tx| tx.execute("delete from blocks", [])).map_err(StorageError::sqlite(STATE))?;
     }
     Ok(read)
 }
 
-fn make_tables(conn: &Connection) -> Result<(), StorageError> {
-    let made = conn.execute_batch(SCHEMA).and_then(|()| {
-        for table in Machine::new().tables() {
-            let Schema { table, key, key_kind, has_record } = table.schema();
-            let record = if has_record { ", record blob not null" } else { "" };
-            let (kind, options) = match key_kind {
-                KeyKind::Number => ("integer", "strict"),
-                KeyKind::Text => ("text", "strict, without rowid"),
-            };
-            conn.execute_batch(&format!(
-                "create table if not exists {table} ({key} {kind} primary key{record}) {options}"
-            ))?;
-        }
-        job_store::make_tables(conn)
-    });
-    made.map_err(StorageError::sqlite(STATE))
+fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
+    tx.execute_batch(SCHEMA)?;
+    for table in Machine::new().tables() {
+        let Schema { table, key, key_kind, has_record } = table.schema();
+        let record = if has_record { ", record blob not null" } else { "" };
+        let (kind, options) = match key_kind {
+            KeyKind::Number => ("integer", "strict"),
+            KeyKind::Text => ("text", "strict, without rowid"),
+        };
+        tx.execute_batch(&format!("create table if not exists {table} ({key} {kind} primary key{record}) {options}"))?;
+    }
+    job_store::make_tables(tx)
 }
 
 /// As [`read`], but does not change the file.
@@ -289,17 +286,19 @@ pub(super) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageErr
     Ok(live)
 }
 
-fn read_meta(conn: &Connection) -> Result<Option<Meta>, StorageError> {
-    let mut meta = read_with(conn, "select record from meta", Vec::new(), |r| unpack::<Meta>(blob(r, 0)?))?;
+fn read_meta(db: &impl Database) -> Result<Option<Meta>, StorageError> {
+    let mut meta = read_with(db, "select record from meta", Vec::new(), |r| unpack::<Meta>(blob(r, 0)?))?;
     Ok(meta.pop())
 }
 
 /// Turns a received snapshot into the state database of this directory, and records that it was installed.
 pub(super) fn adopt(conn: &Connection, storage_id: &str, start: &LogStart) -> Result<(), StorageError> {
-    let error = StorageError::sqlite(STATE);
-    make_tables(conn)?;
-    conn.execute("update meta set storage_id = ?", [storage_id]).map_err(&error)?;
-    write_position(conn, start, true).map_err(&error)
+    let adopted = Transaction::run(conn, |tx| {
+        make_tables(tx)?;
+        tx.execute("update meta set storage_id = ?", [storage_id])?;
+        write_position(tx, start, true)
+    });
+    adopted.map_err(StorageError::sqlite(STATE))
 }
 
 /// Fails with `error`. If it means that the database is damaged, the file is put aside first: the next start rebuilds
@@ -357,7 +356,7 @@ impl StateStore {
     pub fn delete_finished(&self, conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
         let delete = |conn: &mut Connection| {
             let error = StorageError::sqlite(STATE);
-            let tx = conn.transaction().map_err(&error)?;
+            let tx = Transaction::begin(conn).map_err(&error)?;
             let shrinks = match read_meta(&tx)? {
                 Some(meta) => {
                     deletion::step(&tx, &self.retention, &meta, &[], self.returns_all_pages).map_err(&error)?
@@ -389,7 +388,7 @@ impl StateStore {
         let error = StorageError::sqlite(STATE);
         // The connection is replaced with each snapshot.
         set_cache(conn, self.cache_bytes).map_err(&error)?;
-        let tx = conn.transaction().map_err(&error)?;
+        let tx = Transaction::begin(conn).map_err(&error)?;
         job_store::write(&tx, &changes.records, self.keeps_corrupt || !start.membership.can_refill())?;
         changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;
         self.write_meta(&tx, changes).map_err(&error)?;
@@ -406,13 +405,11 @@ impl StateStore {
         if shrinks && self.returns_all_pages { checkpoint(conn) } else { Ok(()) }
     }
 
-    fn write_meta(&self, tx: &Connection, changes: &Changes) -> rusqlite::Result<()> {
-        tx.prepare_cached("insert or replace into meta values (1, ?, ?, ?)")?.execute(params![
-            &*self.storage_id,
-            changes.applied.cast_signed(),
-            pack(&changes.meta)
-        ])?;
-        Ok(())
+    fn write_meta(&self, tx: &Transaction<'_>, changes: &Changes) -> rusqlite::Result<()> {
+        tx.execute(
+            "insert or replace into meta values (1, ?, ?, ?)",
+            params![&*self.storage_id, changes.applied.cast_signed(), pack(&changes.meta)],
+        )
     }
 
     /// One job, finished or live, as last written.
@@ -506,27 +503,26 @@ impl StateStore {
     }
 }
 
-fn write_table(tx: &Connection, changes: &TableChanges) -> rusqlite::Result<()> {
+fn write_table(tx: &Transaction<'_>, changes: &TableChanges) -> rusqlite::Result<()> {
     let TableChanges { schema: Schema { table, key, has_record, .. }, put, delete, delete_below } = changes;
     let values = if *has_record { "?, ?" } else { "?" };
-    let mut row = tx.prepare_cached(&format!("insert or replace into {table} values ({values})"))?;
-    let mut packed = Vec::new();
-    for (key, record) in put {
-        if *has_record {
-            pack_into(&mut packed, record);
-            row.execute(params![sql_key(key), packed])?;
-        } else {
-            row.execute([sql_key(key)])?;
+    tx.with_statement(&format!("insert or replace into {table} values ({values})"), |row| {
+        let mut packed = Vec::new();
+        for (key, record) in put {
+            if *has_record {
+                pack_into(&mut packed, record);
+                row.execute(params![sql_key(key), packed])?;
+            } else {
+                row.execute([sql_key(key)])?;
+            }
         }
-    }
+        Ok(())
+    })?;
     if !delete.is_empty() {
-        let mut gone = tx.prepare_cached(&format!("delete from {table} where {key} = ?"))?;
-        for key in delete {
-            gone.execute([sql_key(key)])?;
-        }
+        tx.execute_each(&format!("delete from {table} where {key} = ?"), delete.iter().map(|key| [sql_key(key)]))?;
     }
     if *delete_below > 0 {
-        tx.prepare_cached(&format!("delete from {table} where {key} < ?"))?.execute([delete_below.cast_signed()])?;
+        tx.execute(&format!("delete from {table} where {key} < ?"), [delete_below.cast_signed()])?;
     }
     Ok(())
 }
@@ -538,10 +534,10 @@ fn sql_key(key: &Key) -> rusqlite::types::ToSqlOutput<'_> {
     }
 }
 
-fn write_position(conn: &Connection, start: &LogStart, installed: bool) -> rusqlite::Result<()> {
+fn write_position(tx: &Transaction<'_>, start: &LogStart, installed: bool) -> rusqlite::Result<()> {
     let LogStart { index, term, membership } = start.clone();
     let record = pack(&PositionRecord { index: index.0, term: term.0, membership, installed });
-    conn.prepare_cached("insert or replace into position values (1, ?)")?.execute([record]).map(|_| ())
+    tx.execute("insert or replace into position values (1, ?)", [record])
 }
 
 /// Small records carry their checksum in front.
