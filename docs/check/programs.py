@@ -61,7 +61,7 @@ class Programs:
             try:
                 yield home
             finally:
-                for cluster in {pid.parents[1] for pid in home.glob("*/*/pid")}:
+                for cluster in {pid.parents[1] for pid in home.glob("**/pid")}:
                     self.run(home, "raftdeck", "--dir", str(cluster), "down", "--now")
 
 

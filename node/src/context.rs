@@ -18,7 +18,7 @@ use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{group::founding::Standing, status::BusiestQueues};
 use raftdeck_shared::{
     client::{Credentials, Dial, admin},
-    cluster::ClusterFile,
+    cluster::{ClusterFile, RetentionScope},
     wire,
 };
 use tokio::time::timeout;
@@ -41,6 +41,7 @@ pub struct NodeContext {
     pub storage_id: String,
     pub started: Instant,
     pub budget: Budget,
+    pub retention_scope: RetentionScope,
     pub observer: Arc<Observer>,
     pub book: Arc<AddressBook>,
     pub links: Arc<Links>,

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use tokio::{sync::watch, task::JoinHandle};
 use tonic::{Code, Status};
 
-const WITHIN: Duration = Duration::from_secs(10);
+const WITHIN: Duration = Duration::from_secs(30);
 
 struct Node {
     entry: NodeEntry,

@@ -19,6 +19,10 @@ const LEGACY_FIELD: &str = r#"    /// The fields of release 0.1.0, unless the re
     pub legacy: ::core::option::Option<crate::legacy::Legacy>,
 "#;
 
+/// The request and the reply of calls that were added to a released service. Their methods have a default, so that an implementation of the
+/// released trait still compiles.
+const ADDED_CALLS: [(&str, &str); 2] = [("FindKeysRequest", "KeysSummary"), ("ProcessLogRequest", "ProcessLogReply")];
+
 const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 fn main() -> ExitCode {
@@ -35,6 +39,7 @@ fn main() -> ExitCode {
     let code = packages.map(|name| (name, fs::read_to_string(out.path().join(name)).expect("generated code")));
     let observation = "pub struct Observation {\n";
     let code = code.map(|(name, code)| (name, code.replace(observation, &format!("{observation}{LEGACY_FIELD}"))));
+    let code = code.map(|(name, code)| (name, with_default_methods(code)));
 
     for (name, wanted) in code.into_iter().chain([("descriptors.rs", descriptors(&set))]) {
         let file = Path::new(PROTO).join("../shared/src/generated").join(name);
@@ -48,6 +53,19 @@ fn main() -> ExitCode {
         fs::write(&file, &wanted).expect("write generated code");
     }
     ExitCode::SUCCESS
+}
+
+/// Gives the methods of [`ADDED_CALLS`] a body. The generator's own option for that would also change the types of streams.
+fn with_default_methods(mut code: String) -> String {
+    for (request, reply) in ADDED_CALLS {
+        let signature = format!(
+            "request: tonic::Request<super::{request}>,\n        ) -> std::result::Result<tonic::Response<super::{reply}>, tonic::Status>"
+        );
+        let body =
+            "{\n            Err(tonic::Status::unimplemented(\"this server does not have the call\"))\n        }";
+        code = code.replace(&format!("{signature};"), &format!("{signature} {body}"));
+    }
+    code
 }
 
 /// Removes the fields of release 0.1.0 from `Observation`, which they would make half as large again.

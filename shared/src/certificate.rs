@@ -38,7 +38,7 @@ pub const AUTHORITY_KEY: &str = "ca.key";
 pub const KEY_KINDS: &str = "RSA with 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519";
 
 /// The files of a certificate.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Files {
     pub certificate: PathBuf,
     pub key: PathBuf,

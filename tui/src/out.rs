@@ -51,6 +51,11 @@ impl Out {
         if self.json { Ok(()) } else { self.line(words) }
     }
 
+    /// Prints a warning to stderr, also with `--json`.
+    pub fn warn(&self, warning: &str) {
+        let _ = writeln!(io::stderr(), "warning: {warning}"); // The command goes on without a reader.
+    }
+
     fn line(&self, text: &str) -> Result<(), Failure> {
         self.bytes(format!("{text}\n").as_bytes())
     }

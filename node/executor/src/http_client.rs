@@ -33,6 +33,7 @@ use raftdeck_shared::certificate::provider;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::{net::TcpStream, task::spawn_blocking};
 use tonic::codegen::Service;
+use tracing::{info, warn};
 
 /// Shared by all addresses of a name, so that a silent one does not take the whole time of an attempt.
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
@@ -51,7 +52,8 @@ pub(super) struct HttpClient {
 
 impl HttpClient {
     pub(super) async fn new(url: &Uri, proxy: Option<&str>) -> Result<HttpClient, String> {
-        let (proxy, is_tls) = (find_proxy(url, proxy)?, url.scheme_str() == Some("https"));
+        let proxy = find_proxy(url, proxy, &Matcher::from_env());
+        let is_tls = url.scheme_str() == Some("https");
         let roots = match is_tls {
             true => spawn_blocking(authorities).await.map_err(|ended| ended.to_string())??,
             false => RootCertStore::empty(),
@@ -86,20 +88,23 @@ impl HttpClient {
 
 /// The proxy of the handler, else that of `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`. These do not count for this machine and for
 /// `NO_PROXY`.
-fn find_proxy(url: &Uri, own: Option<&str>) -> Result<Option<Intercept>, String> {
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let is_local = host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let proxy = match own {
-        Some(own) => Matcher::builder().all(own.to_owned()).build().intercept(url),
-        None if is_local => None,
-        None => Matcher::from_env().intercept(url),
-    };
-    match proxy.as_ref().and_then(|proxy| proxy.uri().scheme_str()).filter(|scheme| *scheme != "http") {
-        Some(scheme) => {
-            Err(format!("expected a proxy with the scheme http in the environment of the node, got {scheme}"))
-        }
-        None => Ok(proxy),
+fn find_proxy(url: &Uri, own: Option<&str>, environment: &Matcher) -> Option<Intercept> {
+    if let Some(own) = own {
+        return Matcher::builder().all(own.to_owned()).build().intercept(url);
     }
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    if host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
+        return None;
+    }
+    let proxy = environment.intercept(url)?;
+    let scheme = proxy.uri().scheme_str().unwrap_or_default();
+    if scheme != "http" {
+        // The variable may be meant for other programs, so it must not fail the jobs.
+        warn!("requests to {host} ignore the proxy of the environment: expected the scheme http, got {scheme}");
+        return None;
+    }
+    info!("requests to {host} use the proxy of the environment; proxy = \"\" in their handler turns that off");
+    Some(proxy)
 }
 
 /// Those of the system, unless `SSL_CERT_FILE` or `SSL_CERT_DIR` names others.
@@ -181,5 +186,19 @@ impl Write for Stream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proxy_of_the_environment_is_used_only_if_it_speaks_http() {
+        let url = Uri::from_static("http://jobs.test/");
+        for (scheme, is_used) in [("http", true), ("socks5", false), ("socks5h", false), ("https", false)] {
+            let environment = Matcher::builder().all(format!("{scheme}://127.0.0.1:1")).build();
+            assert_eq!(find_proxy(&url, None, &environment).is_some(), is_used, "{scheme}");
+        }
     }
 }

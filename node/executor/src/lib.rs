@@ -45,7 +45,10 @@ use tracing::warn;
 
 use crate::{output::Tail, process::Host};
 
-pub use self::{readiness::lack, sandbox::unenforceable};
+pub use self::{
+    readiness::{doubt, lack},
+    sandbox::unenforceable,
+};
 
 /// Claims and runs jobs until `shutdown` turns true or its sender is dropped. Running jobs then have `drain_ms` to finish, or
 /// until `shutdown` is set once more. The others are ended and given back, within a few seconds whether the cluster answers or not.

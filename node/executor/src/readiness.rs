@@ -1,7 +1,8 @@
 //! Finds what a handler lacks on this machine, before a job does.
 
-use std::{env, os::unix::fs::PermissionsExt as _, path::Path};
+use std::{env, net::Ipv4Addr, os::unix::fs::PermissionsExt as _, path::Path};
 
+use hyper::Uri;
 use raftdeck_shared::cluster::Handler;
 
 use crate::{http, http_client, process, sandbox};
@@ -9,6 +10,20 @@ use crate::{http, http_client, process, sandbox};
 /// Says why every job of a handler would fail here.
 pub fn lack(handler: &Handler) -> Option<String> {
     check_program(handler).and_then(|()| check_url(handler)).err()
+}
+
+/// Says what is unusual about the URL of a handler. It works, but may be a typing error.
+pub fn doubt(handler: &Handler) -> Option<String> {
+    let url: Uri = handler.url.as_ref()?.parse().ok()?;
+    let host = url.host()?;
+    if url.authority()?.as_str().ends_with(':') {
+        return Some("url: its port is empty, so that of its scheme is used".into());
+    }
+    let is_numeric = host.bytes().all(|c| c.is_ascii_digit() || c == b'.');
+    if is_numeric && host.parse::<Ipv4Addr>().is_err() {
+        return Some(format!("url: its host {host:?} is read as an IPv4 address; expected four decimal numbers"));
+    }
+    None
 }
 
 fn check_program(handler: &Handler) -> Result<(), String> {

@@ -3,7 +3,7 @@
 //! Laws:
 //! - nodes that are down start before any node stops;
 //! - a node stops only if each group in which it votes has a leader, and a majority that is ready without it: now, and after
-//!   the move that is in flight;
+//!   the move that is in flight. A group of fewer than three voters never has that: it pauses, once all its voters are ready;
 //! - a node that was restarted is ready in all its groups before the next one stops, and before the restart is done.
 
 use std::collections::BTreeSet;
@@ -33,8 +33,8 @@ pub enum RestartStep {
     /// Start this node, or stop and start it.
     Restart(NodeId),
     Wait(Obstacle),
-    /// Waiting does not help.
-    Refuse(Obstacle),
+    /// Stop and start the node of the obstacle, although its group has too few voters to serve meanwhile.
+    Interrupt(Obstacle),
     Done,
 }
 
@@ -70,12 +70,18 @@ impl Readiness {
         let sets = [&self.voters, &self.outgoing, &self.wanted];
         let lacks_majority = |set: &&BTreeSet<NodeId>| set.contains(&node) && self.others(set, node) <= set.len() / 2;
         let kind = match sets.into_iter().find(lacks_majority) {
+            Some(set) if self.is_at_full_strength() => ObstacleKind::TooFew { voters: set.len() },
             Some(set) => ObstacleKind::Needed { ready: self.others(set, node), voters: set.len() },
             None if self.moving_to == Some(node) => ObstacleKind::Moving,
             None if !self.has_leader && sets.iter().any(|set| set.contains(&node)) => ObstacleKind::NoLeader,
             None => return None,
         };
         Some(self.obstacle(node, kind))
+    }
+
+    /// Whether waiting would give the group no further voter that is ready.
+    fn is_at_full_strength(&self) -> bool {
+        self.voters == self.wanted && self.outgoing.is_empty() && self.voters.is_subset(&self.ready)
     }
 
     fn others(&self, voters: &BTreeSet<NodeId>, node: NodeId) -> usize {
@@ -98,11 +104,6 @@ pub fn next_restart(
     if let Some(node) = left.intersection(down).next() {
         return RestartStep::Restart(*node);
     }
-    for group in groups.iter().filter(|group| group.wanted.len() < 3) {
-        if let Some(node) = left.intersection(&group.wanted).next() {
-            return RestartStep::Refuse(group.obstacle(*node, ObstacleKind::TooFew { voters: group.wanted.len() }));
-        }
-    }
     for group in groups {
         if let Some(node) = restarted.intersection(&group.wanted).find(|node| !group.ready.contains(node)) {
             let kind = if group.has_leader { ObstacleKind::Behind } else { ObstacleKind::NoLeader };
@@ -111,9 +112,13 @@ pub fn next_restart(
     }
     let mut first = None;
     for node in left {
-        match groups.iter().find_map(|group| group.needs(*node)) {
-            Some(obstacle) => first = first.or(Some(obstacle)),
-            None => return RestartStep::Restart(*node),
+        let obstacles = groups.iter().filter_map(|group| group.needs(*node));
+        let (lasting, passing): (Vec<_>, Vec<_>) =
+            obstacles.partition(|obstacle| matches!(obstacle.kind, ObstacleKind::TooFew { .. }));
+        match (passing.first(), lasting.first()) {
+            (Some(obstacle), _) => first = first.or(Some(*obstacle)),
+            (None, Some(too_few)) => return RestartStep::Interrupt(*too_few),
+            (None, None) => return RestartStep::Restart(*node),
         }
     }
     first.map_or(RestartStep::Done, RestartStep::Wait)
@@ -171,9 +176,11 @@ mod tests {
     }
 
     #[test]
-    fn two_voters_can_spare_none() {
+    fn two_voters_are_interrupted_only_when_both_are_ready() {
         let too_few = obstacle(1, ObstacleKind::TooFew { voters: 2 });
-        assert_eq!(next(&[1, 2, 3], &[], &[], group(&[1, 2], &[1, 2])), RestartStep::Refuse(too_few));
+        assert_eq!(next(&[1, 2, 3], &[], &[], group(&[1, 2], &[1, 2])), RestartStep::Interrupt(too_few));
+        let needed = obstacle(1, ObstacleKind::Needed { ready: 0, voters: 2 });
+        assert_eq!(next(&[1, 2], &[], &[], group(&[1, 2], &[1])), RestartStep::Wait(needed));
     }
 
     #[test]

@@ -5,14 +5,34 @@ use std::path::Path;
 use raftdeck_executor;
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files, read_authorities},
-    cluster::{ClusterFile, ClusterFileError},
+    cluster::{ClusterFile, ClusterFileError, Handler},
 };
 
+/// How a check treats the programs, files and certificates that this machine lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Missing {
+    Ignore,
+    /// The file may be meant for other machines.
+    Warn,
+    Fail,
+}
+
 /// Prints the mistakes, and returns the exit status.
-pub(crate) fn run(path: &Path, node: Option<&str>, is_file_only: bool) -> i32 {
+pub(crate) fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
     let mistakes = match ClusterFile::check_all(path) {
-        Ok(_) if is_file_only => Vec::new(),
-        Ok(file) => [of_handlers(path, &file), of_certificates(path, &file, node)].concat(),
+        Ok(file) => {
+            warn(&of_handlers(path, &file, raftdeck_executor::doubt));
+            let of_machine =
+                || [of_handlers(path, &file, raftdeck_executor::lack), of_certificates(path, &file, node)].concat();
+            match missing {
+                Missing::Ignore => Vec::new(),
+                Missing::Warn => {
+                    warn(&of_machine());
+                    Vec::new()
+                }
+                Missing::Fail => of_machine(),
+            }
+        }
         Err(mistakes) => mistakes.iter().map(ToString::to_string).collect(),
     };
     if mistakes.is_empty() {
@@ -23,9 +43,13 @@ pub(crate) fn run(path: &Path, node: Option<&str>, is_file_only: bool) -> i32 {
     if path.is_file() { 1 } else { 2 }
 }
 
-fn of_handlers(path: &Path, file: &ClusterFile) -> Vec<String> {
-    let lacks = file.handlers.iter().filter_map(|(name, handler)| Some((name, raftdeck_executor::lack(handler)?)));
-    lacks
+fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+}
+
+fn of_handlers(path: &Path, file: &ClusterFile, inspect: fn(&Handler) -> Option<String>) -> Vec<String> {
+    let found = file.handlers.iter().filter_map(|(name, handler)| Some((name, inspect(handler)?)));
+    found
         .map(|(name, why)| {
             ClusterFileError::at(path, &format!("handlers.{name}]"), format!("handler {name}: {why}")).to_string()
         })

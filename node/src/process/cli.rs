@@ -35,7 +35,8 @@ use tracing_subscriber::{
 };
 
 use super::{
-    check, health_check,
+    check::{self, Missing},
+    health_check,
     node::{self, NodeError, Options},
     tab,
 };
@@ -53,15 +54,18 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Tool {
-    /// Check a cluster file, and the programs and certificates that it names on this machine: print a line for each mistake. Exits
-    /// with 1 if there are any, and with 2 if the file cannot be read
+    /// Check a cluster file: print a line for each mistake, and a warning for each program or certificate that this machine lacks.
+    /// Exits with 1 if there are mistakes, and with 2 if the file cannot be read
     Check {
         file: PathBuf,
-        /// Also require the certificate of this node
+        /// Count what this machine lacks as a mistake
+        #[arg(long)]
+        machine: bool,
+        /// Check as with --machine, and require the certificate of this node
         #[arg(long)]
         node: Option<String>,
         /// Check only the file, for a machine that runs no node
-        #[arg(long, conflicts_with = "node")]
+        #[arg(long, conflicts_with_all = ["node", "machine"])]
         file_only: bool,
     },
     /// Ask the running node for its health. Exits with 1 if it does not answer or has no leader
@@ -154,7 +158,16 @@ pub async fn main() {
     let Arguments { tool } = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let given = given(&matches);
     let status = match tool {
-        Some(Tool::Check { file, node, file_only }) => check::run(&file, node.as_deref(), file_only),
+        Some(Tool::Check { file, machine, node, file_only }) => {
+            let missing = if file_only {
+                Missing::Ignore
+            } else if machine || node.is_some() {
+                Missing::Fail
+            } else {
+                Missing::Warn
+            };
+            check::run(&file, node.as_deref(), missing)
+        }
         Some(Tool::Health(which)) => health(&which, &given).await,
         None => run_node(Run::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()), &given).await,
     };

@@ -5,5 +5,6 @@ pub mod cli;
 mod health_check;
 pub mod node;
 pub(crate) mod planned_stop;
+mod retention_scope;
 pub(crate) mod service_manager;
 mod tab;

@@ -41,9 +41,9 @@ use raftdeck_shared::{
 };
 use thiserror::Error;
 use tokio::sync::watch;
-use tracing::{Instrument as _, Span, debug, info, info_span};
+use tracing::{Instrument as _, Span, debug, info, info_span, warn};
 
-use super::{planned_stop, service_manager, tab};
+use super::{planned_stop, retention_scope, service_manager, tab};
 use crate::{
     access::{Gate, Tls, audit_log::Audit},
     api::{self, GroupParts, StateDb, etcd},
@@ -116,6 +116,11 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     if let Some(handler) = raftdeck_executor::unenforceable(&cluster.handlers, raftdeck_shared::system::HAS_PRLIMIT) {
         return Err(NodeError::HandlerLimits(handler.to_owned()));
     }
+    for (name, handler) in &cluster.handlers {
+        if let Some(doubt) = raftdeck_executor::doubt(handler) {
+            warn!("handler {name}: {doubt}");
+        }
+    }
     let cluster = Arc::new(cluster);
     // The ports come first: if one is in use, the disk is not touched.
     let ports = Ports::open(&cluster, &node).await?;
@@ -171,6 +176,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         storage_id,
         started,
         budget,
+        retention_scope: retention_scope::of_data(&cluster.jobs, &directory, &opened.groups),
         observer: Arc::clone(&observer),
         book: Arc::clone(&book),
         links: Arc::clone(&links),

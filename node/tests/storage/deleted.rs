@@ -86,7 +86,12 @@ fn keep(keep_finished: u64, queues: &[(&str, u64, u32)]) -> Arc<JobSettings> {
     let own = |&(name, jobs, days): &(&str, _, _)| {
         (name.to_owned(), QueueSettings { keep_finished: Some(jobs), keep_finished_days: Some(days) })
     };
-    Arc::new(JobSettings { keep_finished, keep_finished_days: 1, queues: queues.iter().map(own).collect() })
+    Arc::new(JobSettings {
+        keep_finished,
+        keep_finished_days: 1,
+        queues: queues.iter().map(own).collect(),
+        ..JobSettings::default()
+    })
 }
 
 #[test]

@@ -96,16 +96,18 @@ class Caller:
             raise ValueError("expected either token or token_file")
         if (cert or token or token_file) and not ca:
             raise ValueError("expected ca: a certificate or a token needs TLS")
-        files = {name: str(Path(file).resolve()) for name, file in {"ca": ca, "cert": cert, "key": key}.items() if file}
-        self._tls = credentials.for_grpcio(files) if ca else None
+        given = {"ca": ca, "cert": cert, "key": key}
+        files = {name: str(Path(file).absolute()) for name, file in given.items() if file}
+        self._certificates = certificates = credentials.Certificates(files) if ca else None
+        self._tls = certificates.for_grpcio() if certificates else None
         token = credentials.token(token, token_file)
         self._headers = [("authorization", f"Bearer {token}")] if token else []
-        sockets = PerProcess(lambda: credentials.for_sockets(files) if files else None)
+        sockets = PerProcess(lambda: certificates.for_sockets() if certificates else None)
         identity = list(self._headers)
         self._streams = PerProcess(lambda: Streams(sockets.get(), identity))
         self._group = 1  # of the calls on a stream; 0 if they name none
         self._headers.append(("raftdeck-routes", "1"))
-        self._arguments = {"addresses": self._seeds, "token": token, **files}
+        self._arguments = {"addresses": self._seeds, "token": token}
         self._locks = PerProcess(threading.Lock)
         self._members: list[str] = []
         self._leader = self._seeds[0]
@@ -164,7 +166,7 @@ class Caller:
             if group not in self._in_group:
                 client = self._in_group[group] = copy.copy(self)
                 client._headers = [header for header in self._headers if not header[0].startswith("raftdeck-")]
-                client._headers += [("raftdeck-group", str(group))] if group else []
+                client._headers += [("raftdeck-group", str(group)) if group else ("raftdeck-forward", "1")]
                 client._sessions, client._count, client._group = PerProcess(list), 1, group
             return cast(Self, self._in_group[group])
 

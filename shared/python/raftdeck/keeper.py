@@ -17,7 +17,7 @@ from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
 
-from . import groups
+from . import credentials, groups
 from . import jobs_pb2 as wire
 from .client import Client, Error
 
@@ -43,7 +43,9 @@ class Keeper:
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0, start_new_session=True)
         assert self._process.stdin
         self._pipe = self._process.stdin
-        self._pipe.write(json.dumps([client._arguments, lease, count, patience, kills, os.getpid()]).encode() + b"\n")
+        pems = client._certificates.pems() if client._certificates else {}
+        settings = [client._arguments, pems, lease, count, patience, kills, os.getpid()]
+        self._pipe.write(json.dumps(settings).encode() + b"\n")
         os.set_blocking(self._pipe.fileno(), False)
 
     def tell(self, leases: list[Lease]) -> None:
@@ -63,8 +65,10 @@ class Keeper:
 def main() -> None:
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # A service manager sends it to all, and the worker has its grace.
     with open(0, "rb", buffering=0) as pipe:
-        arguments, lease, count, patience, kills, worker = json.loads(pipe.readline())
-        client, rest = Client(**arguments), b""
+        arguments, pems, lease, count, patience, kills, worker = json.loads(pipe.readline())
+        with credentials.as_files(pems) as files:
+            client = Client(**arguments, **files)
+        rest = b""
         leases: list[Lease] = []
         renewed_at, gives_up_at = 0.0, math.inf
         # A child of the worker may have the pipe open, too.

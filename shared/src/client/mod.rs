@@ -26,7 +26,7 @@ use self::{
     sessions::Sessions,
 };
 use crate::{
-    groups::{GROUP_HEADER, ROUTES_HEADER},
+    groups::{FORWARD_HEADER, GROUP_HEADER, ROUTES_HEADER},
     ids::{GroupId, JobId, LeaseToken},
     operations::OperationRequest,
     wire::{self, jobs_client::JobsClient},
@@ -322,7 +322,7 @@ impl Client {
         request.set_timeout(limit);
         match (&self.router, self.requester.routes.group) {
             (Some(_), _) => drop(request.metadata_mut().insert(ROUTES_HEADER, 1.into())),
-            (None, NO_GROUP) => {}
+            (None, NO_GROUP) => drop(request.metadata_mut().insert(FORWARD_HEADER, 1.into())),
             (None, group) => drop(request.metadata_mut().insert(GROUP_HEADER, group.0.into())),
         }
         request

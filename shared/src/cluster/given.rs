@@ -14,7 +14,7 @@ use toml::{Table, Value};
 use super::ClusterFile;
 
 /// Each setting: its option on the command line, what its value is, and what it does. A switch needs no value.
-pub const SETTINGS: [(&str, &str, &str); 28] = [
+pub const SETTINGS: [(&str, &str, &str); 30] = [
     ("listen-api", "IP:PORT", "Listen for clients here, if that is not the address of the cluster file"),
     ("listen-peer", "IP:PORT", "Listen for other nodes here, if that is not the address of the cluster file"),
     ("listen-etcd", "IP:PORT", "Listen for clients of etcd here, if that is not the address of the cluster file"),
@@ -24,6 +24,7 @@ pub const SETTINGS: [(&str, &str, &str); 28] = [
     ("allow-remote", SWITCH, "Without TLS, allow addresses that other machines can reach"),
     ("allow-plaintext", SWITCH, "Confirm that every process that reaches a port may do everything"),
     ("enable-faults", SWITCH, "Allow faults to be injected over the api"),
+    ("groups-sessions-need-group", SWITCH, "Refuse sessions without a group, as the libraries of 0.2.0 expect"),
     ("executor-concurrency", "N", "Run at most this many jobs at a time"),
     ("executor-lease-ms", "MS", "Return the jobs of this node when it has been silent for this long"),
     ("executor-drain-ms", "MS", "When the node stops, let running jobs finish for this long"),
@@ -32,6 +33,7 @@ pub const SETTINGS: [(&str, &str, &str); 28] = [
     ("cpu-threads", "N", "Run groups and connections on this many threads"),
     ("memory-budget-mb", "MB", "Use at most this much memory for jobs, keys, logs and caches"),
     ("jobs-keep-finished", "N", "Keep at most this many finished jobs"),
+    ("jobs-keep-finished-per", "cluster|group", "Count the finished jobs of all groups together, or of each"),
     ("jobs-keep-finished-days", "DAYS", "Keep finished jobs for this long"),
     ("keys-keep-changes", "N", "Keep older versions of keys for this many changes"),
     ("keys-keep-for-s", "SECONDS", "Keep older versions of keys for this long instead"),
@@ -49,13 +51,13 @@ pub const SETTINGS: [(&str, &str, &str); 28] = [
 pub const SWITCH: &str = "true|false";
 
 /// The tables of the cluster file with settings.
-const TABLES: [&str; 9] = ["tls", "timing", "log", "disk", "memory", "cpu", "jobs", "keys", "executor"];
+const TABLES: [&str; 10] = ["tls", "groups", "timing", "log", "disk", "memory", "cpu", "jobs", "keys", "executor"];
 
 /// The settings in the entry of a node.
 const OF_NODE: [&str; 5] = ["listen-api", "listen-peer", "listen-etcd", "listen-http", "metrics"];
 
 /// A setting that is given outside of the cluster file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Given {
     /// One of [`SETTINGS`].
     pub option: &'static str,

@@ -162,14 +162,25 @@ fn url_mistake(text: &str, schemes: &[&str], may_have_user: bool) -> Option<Stri
         () if is_address.is_none() && !host.strip_suffix('.').unwrap_or(host).split('.').all(is_label) => {
             format!("its host is {host:?}")
         }
-        () if host.bytes().all(|c| c.is_ascii_digit() || c == b'.') && host.parse::<std::net::Ipv4Addr>().is_err() => {
+        () if host.bytes().all(|c| c.is_ascii_digit() || c == b'.') && !is_ipv4(host) => {
             format!("its host is {host:?}")
         }
-        () if !port.is_empty() && !port.strip_prefix(':').is_some_and(is_port) => {
+        () if !matches!(port, "" | ":") && !port.strip_prefix(':').is_some_and(is_port) => {
             format!("its port is {:?}, not 1 to 65535", port.trim_start_matches(':'))
         }
         () => return None,
     })
+}
+
+/// The resolver of the system also takes short forms such as `127.1`, whose last number fills the remaining bytes.
+fn is_ipv4(host: &str) -> bool {
+    let numbers: Result<Vec<u64>, _> = host.split('.').map(str::parse).collect();
+    match numbers.as_deref() {
+        Ok([first @ .., last]) if first.len() < 4 => {
+            first.iter().all(|number| *number < 256) && *last < 1 << (8 * (4 - first.len()))
+        }
+        _ => false,
+    }
 }
 
 fn check_variable(name: &str, value: &Text) -> Result<(), String> {
@@ -217,7 +228,8 @@ mod tests {
             ("http://h:250800/x", "its port is \"250800\""),
             ("http://h:0/", "its port is \"0\""),
             ("http://h:80x/", "its port is \"80x\""),
-            ("http://h:/", "its port is \"\""),
+            ("http://127.0.65536/", "its host is"),
+            ("http://127.0.0.0.1/", "its host is"),
             ("http://:80/", "its host is \"\""),
             ("http://a..b/", "its host is"),
             ("http://u:secret@h/", "headers"),

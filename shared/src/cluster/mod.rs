@@ -76,7 +76,7 @@ pub use self::{
     handler::{Handler, JOB_VARIABLES, Text},
     settings::{
         CpuSettings, DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings,
-        LogSettings, MemorySettings, QueueSettings, Timing, TlsSettings,
+        LogSettings, MemorySettings, QueueSettings, RetentionScope, Timing, TlsSettings,
     },
 };
 
@@ -239,6 +239,14 @@ impl NodeEntry {
     /// Where it is reached.
     pub fn addresses(&self) -> impl Iterator<Item = &Address> {
         [&self.api, &self.peer].into_iter().chain(&self.etcd).chain(&self.http)
+    }
+}
+
+/// The node `n1` on loopback, with the usual ports.
+impl Default for NodeEntry {
+    fn default() -> Self {
+        let on_loopback = |port| SocketAddr::from(([127, 0, 0, 1], port));
+        NodeEntry::new(1, on_loopback(7101), on_loopback(7201))
     }
 }
 
@@ -508,7 +516,7 @@ impl ClusterFile {
                 at(&header, format!("queue {name}: expected keep_finished and keep_finished_days of 1 or more, got 0"));
             }
         }
-        let GroupSettings { count, replicas, replace_after_s } = self.groups;
+        let GroupSettings { count, replicas, replace_after_s, sessions_need_group: _ } = self.groups;
         for (name, value, most) in [
             ("count", count, GROUPS_MAX),
             ("replicas", replicas, 9),

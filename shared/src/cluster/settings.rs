@@ -121,12 +121,26 @@ impl CpuSettings {
 pub struct JobSettings {
     /// If there are more finished jobs, those that finished first are deleted.
     pub keep_finished: u64,
+    /// What `keep_finished` counts for. `None`: the cluster, unless the data comes from release 0.2.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_finished_per: Option<RetentionScope>,
     /// A finished job is deleted after this time.
     #[serde(deserialize_with = "super::units::days")]
     pub keep_finished_days: u32,
     /// Queues whose finished jobs are counted and kept apart from all others.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub queues: BTreeMap<String, QueueSettings>,
+}
+
+/// What [`JobSettings::keep_finished`] counts for, if there are several groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum RetentionScope {
+    /// All groups together keep that many finished jobs.
+    Cluster,
+    /// Each group keeps that many.
+    Group,
 }
 
 /// How long the finished jobs of one queue are kept. A missing value is that of [`JobSettings`].
@@ -140,7 +154,12 @@ pub struct QueueSettings {
 
 impl Default for JobSettings {
     fn default() -> Self {
-        JobSettings { keep_finished: 1_000_000, keep_finished_days: 7, queues: BTreeMap::new() }
+        JobSettings {
+            keep_finished: 1_000_000,
+            keep_finished_per: None,
+            keep_finished_days: 7,
+            queues: BTreeMap::new(),
+        }
     }
 }
 
@@ -154,11 +173,14 @@ pub struct GroupSettings {
     /// The replicas of a node that is silent for so long move to other nodes.
     #[serde(deserialize_with = "super::units::seconds")]
     pub replace_after_s: u32,
+    /// Refuses a session that names no group. The libraries of release 0.2.0 learn the number of groups from that refusal.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sessions_need_group: bool,
 }
 
 impl Default for GroupSettings {
     fn default() -> Self {
-        GroupSettings { count: 1, replicas: 3, replace_after_s: 300 }
+        GroupSettings { count: 1, replicas: 3, replace_after_s: 300, sessions_need_group: false }
     }
 }
 

@@ -172,6 +172,7 @@ fn settings_that_are_given_elsewhere_have_the_names_of_the_file() {
     let values = |value: &str| match value {
         SWITCH => "true",
         "DIR" => "2026",
+        "cluster|group" => "group",
         "IP:PORT" => "127.0.0.1:9",
         _ => "2000",
     };

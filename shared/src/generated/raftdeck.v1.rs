@@ -6889,6 +6889,9 @@ pub struct NodeStatus {
     /// only in the first status of `Observe`: its reader, as this node sees it
     #[prost(message, optional, tag = "12")]
     pub caller: ::core::option::Option<Origin>,
+    /// only from `Status`: the version of SQLite and its compile options, separated by spaces
+    #[prost(string, tag = "13")]
+    pub sqlite: ::prost::alloc::string::String,
     #[prost(uint64, tag = "20")]
     pub group: u64,
     #[prost(enumeration = "Role", tag = "21")]
@@ -8142,12 +8145,16 @@ pub mod admin_server {
         async fn find_keys(
             &self,
             request: tonic::Request<super::FindKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status> {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
         /// The last lines that this process has written to its own log: at most 2000, of at most 2000 bytes each.
         async fn process_log(
             &self,
             request: tonic::Request<super::ProcessLogRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProcessLogReply>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::ProcessLogReply>, tonic::Status> {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
         /// The leader answers the requests below. Any other node refuses them with FAILED_PRECONDITION and the header
         /// `raftdeck-leader`, as the job service does. The codes mean:
         /// - FAILED_PRECONDITION: not done; another node, or this one a moment later, may do it.

@@ -15,6 +15,9 @@ pub const GROUP_HEADER: &str = "raftdeck-group";
 /// The header by which a client says that it finds the groups itself. A node then redirects or refuses instead of passing a call on.
 pub const ROUTES_HEADER: &str = "raftdeck-routes";
 
+/// The header by which a client asks for a session in all groups, also where `groups.sessions_need_group` is set.
+pub const FORWARD_HEADER: &str = "raftdeck-forward";
+
 /// The header in which a node that refuses or redirects a call names the number of groups, if there are several.
 pub const GROUPS_HEADER: &str = "raftdeck-groups";
 

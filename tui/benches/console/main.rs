@@ -17,6 +17,8 @@
 //! | `memory` | memory after an hour |
 
 mod busy;
+#[path = "../common/figures.rs"]
+mod figures;
 mod frames;
 mod memory;
 mod nodes;
@@ -24,19 +26,7 @@ mod program;
 
 use std::process::ExitCode;
 
-/// The run fails if a figure exceeds its goal by more than this factor.
-const MISSED_MAX: f64 = 3.0;
-
-/// A measured value.
-struct Figure {
-    what: String,
-    value: f64,
-    unit: &'static str,
-    /// The highest acceptable value.
-    goal: f64,
-}
-
-type Measure = fn() -> Vec<Figure>;
+use self::figures::{Figure, Measure};
 
 /// All benchmarks by name.
 const ALL: [(&str, Measure); 5] = [
@@ -55,31 +45,5 @@ fn main() -> ExitCode {
         memory::child(nodes.parse().expect("a number of nodes"));
         return ExitCode::SUCCESS;
     }
-    let wanted = |name: &str| arguments.is_empty() || arguments.iter().any(|word| name.contains(word.as_str()));
-    println!("{:<58} {:>9}      {:>7}", "", "measured", "goal");
-    let mut missed = Vec::new();
-    for (name, measure) in ALL {
-        if !wanted(name) {
-            continue;
-        }
-        for Figure { what, value, unit, goal } in measure() {
-            let failed = value > goal * MISSED_MAX;
-            let remark = if failed {
-                "  FAILED"
-            } else if value > goal {
-                "  missed"
-            } else {
-                ""
-            };
-            println!("{what:<58} {value:>9.2} {unit:<4} {goal:>7} {unit}{remark}");
-            if failed {
-                missed.push(what);
-            }
-        }
-    }
-    if missed.is_empty() {
-        return ExitCode::SUCCESS;
-    }
-    println!("more than {MISSED_MAX} x the goal: {}", missed.join("; "));
-    ExitCode::FAILURE
+    figures::run(&ALL, &arguments)
 }

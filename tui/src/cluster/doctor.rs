@@ -3,7 +3,7 @@
 //! Law: no file has a payload or a result of a job, a private key, or an argument, variable, header or path of a
 //! handler, which may be a password.
 
-use std::{env, fs, path::PathBuf, process::Stdio};
+use std::{env, fmt, fs, path::PathBuf, process::Stdio};
 
 use clap::Args;
 use raftdeck_control::{
@@ -13,8 +13,10 @@ use raftdeck_control::{
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, Text},
+    plain::plain,
     system, version,
 };
+use serde::Serialize;
 use serde_json::json;
 use tokio::process::Command;
 
@@ -47,9 +49,12 @@ pub async fn run(target: &Target, args: &Doctor, out: Out) -> Result<(), Failure
     let folder = args.output.clone().unwrap_or_else(|| format!("raftdeck-doctor-{}-{time}", day(now)).into());
     fs::create_dir(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let program = env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
-    let findings = View::gather(target).await.findings(target.file.as_ref().map(|file| &*file.cluster_id));
+    let view = View::gather(target).await;
+    let findings = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
     let found: String = findings.iter().map(|finding| format!("{finding}\n")).collect();
-    let mut files = vec![("machine.txt", machine()), ("problems.txt", found.clone())];
+    let builds = sqlite_builds(&view);
+    let sqlite: String = builds.iter().map(|build| format!("{build}\n")).collect();
+    let mut files = vec![("machine.txt", machine() + &sqlite), ("problems.txt", found.clone())];
     if let Some(file) = &target.file {
         files.push(("cluster.toml", without_secrets(file.clone()).to_toml()));
     }
@@ -68,12 +73,42 @@ pub async fn run(target: &Target, args: &Doctor, out: Out) -> Result<(), Failure
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
     let problems = Vec::from_iter(findings.iter().map(Finding::to_json));
-    out.print(&json!({ "folder": folder, "files": names, "problems": problems }), || {
+    out.print(&json!({ "folder": folder, "files": names, "problems": problems, "sqlite": builds }), || {
         let (folder, names) = (folder.display(), names.join(", "));
         format!(
-            "{found}{folder}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them."
+            "{sqlite}{found}{folder}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them."
         )
     })
+}
+
+/// A build of SQLite, and the nodes that run it.
+#[derive(Serialize)]
+struct SqliteBuild {
+    nodes: Vec<String>,
+    version: String,
+    options: Vec<String>,
+}
+
+impl fmt::Display for SqliteBuild {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SQLite {} on {}: {}", self.version, self.nodes.join(", "), self.options.join(" "))
+    }
+}
+
+/// Leaves out the nodes that do not answer, and those of releases that do not report their build.
+fn sqlite_builds(view: &View) -> Vec<SqliteBuild> {
+    let mut builds: Vec<SqliteBuild> = Vec::new();
+    for status in view.statuses() {
+        let mut words = status.sqlite.split_whitespace().map(plain);
+        let Some(version) = words.next() else { continue };
+        let options: Vec<String> = words.collect();
+        let node = view.name_of(status.node);
+        match builds.iter_mut().find(|build| build.version == version && build.options == options) {
+            Some(build) => build.nodes.push(node),
+            None => builds.push(SqliteBuild { nodes: vec![node], version, options }),
+        }
+    }
+    builds
 }
 
 fn machine() -> String {

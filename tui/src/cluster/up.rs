@@ -199,6 +199,7 @@ impl NewCluster {
                 count,
                 replicas,
                 replace_after_s: self.replace_after.unwrap_or(default.replace_after_s),
+                ..default
             });
         }
         let option = match () {

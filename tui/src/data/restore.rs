@@ -88,7 +88,7 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result
         .into());
     }
     if !args.drop_settings && of_etcd.is_none() {
-        check_settings(args, old.as_ref(), &plan).await?;
+        check_settings(args, old.as_ref(), &plan, out).await?;
     }
     let has_users = header.source() != BackupSource::None;
     let notes = of_etcd.as_ref().map_or_else(
@@ -131,8 +131,8 @@ fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {
     backup::read(file, |_, _, _| Ok(())).map_err(failed)
 }
 
-/// Refuses a new cluster that protects less than the old one did.
-async fn check_settings(args: &Restore, old: Option<&ClusterFile>, plan: &Plan) -> Result<(), Failure> {
+/// Refuses a new cluster that protects less than the old one did, and warns of other differences.
+async fn check_settings(args: &Restore, old: Option<&ClusterFile>, plan: &Plan, out: Out) -> Result<(), Failure> {
     let mut losses = old.map(|old| settings::losses(old, &plan.file)).unwrap_or_default();
     // Handlers that the operator names replace those of the backup.
     losses.retain(|loss| args.new.handlers.is_none() || !matches!(loss, settings::Loss::Handler(_)));
@@ -142,12 +142,12 @@ async fn check_settings(args: &Restore, old: Option<&ClusterFile>, plan: &Plan) 
         let users = blocking("the users of the backup are read", count).await?;
         losses.extend((users > 0).then_some(settings::Loss::Users(users)));
     }
-    if losses.is_empty() {
+    if !losses.iter().any(settings::Loss::is_refused) {
+        losses.iter().for_each(|loss| out.warn(&loss.to_string()));
         return Ok(());
     }
     let losses = losses.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-    let how = if old.is_none() && plan.folder.is_some() { "add --tls" } else { "change the new cluster file" };
-    Err(format!("{losses}: {how}, or restore anyway with --drop-settings").into())
+    Err(format!("{losses}: change the new cluster file, or restore anyway with --drop-settings").into())
 }
 
 fn count_users(path: &Path) -> Result<usize, BackupError> {

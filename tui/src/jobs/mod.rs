@@ -3,6 +3,7 @@
 pub mod limits;
 pub mod list;
 pub mod load;
+mod moment;
 mod options;
 pub mod queues;
 pub mod schedule;

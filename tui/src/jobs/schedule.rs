@@ -8,7 +8,7 @@ use raftdeck_control::{
     failure::Failure,
     text::{Table, count_jobs, ms, schedules, values},
 };
-use raftdeck_jobs::{CatchUp, ClockChange, Overlap};
+use raftdeck_jobs::{CatchUp, ClockChange, Cron, Overlap, Timing};
 use raftdeck_shared::{
     client::Client,
     plain::plain,
@@ -18,7 +18,7 @@ use raftdeck_shared::{
 };
 use serde_json::{Value, json};
 
-use super::{options::JobArgs, submit::payload};
+use super::{moment::Moment, options::JobArgs, submit::payload};
 use crate::Out;
 
 #[derive(Debug, Subcommand)]
@@ -55,11 +55,11 @@ pub enum Schedule {
         /// Name of the schedule
         name: String,
         /// First time: RFC 3339 or unix milliseconds
-        #[arg(long, value_name = "TIME", value_parser = values::moment_ms)]
-        from: u64,
+        #[arg(long, value_name = "TIME")]
+        from: Moment,
         /// Last time [default: now]
-        #[arg(long, value_name = "TIME", value_parser = values::moment_ms)]
-        to: Option<u64>,
+        #[arg(long, value_name = "TIME")]
+        to: Option<Moment>,
     },
 }
 
@@ -94,11 +94,11 @@ pub struct Add {
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     jitter: Option<Duration>,
     /// Begin at this time: RFC 3339 or unix milliseconds
-    #[arg(long, value_name = "TIME", value_parser = values::moment_ms)]
-    start: Option<u64>,
+    #[arg(long, value_name = "TIME")]
+    start: Option<Moment>,
     /// End at this time
-    #[arg(long, value_name = "TIME", value_parser = values::moment_ms)]
-    end: Option<u64>,
+    #[arg(long, value_name = "TIME")]
+    end: Option<Moment>,
     /// Replace the schedule of that name, if there is one
     #[arg(long)]
     replace: bool,
@@ -136,7 +136,10 @@ pub async fn run(target: &Target, schedule: &Schedule, out: Out) -> Result<(), F
         }
         Schedule::Remove { name } => done(name, &change(&client, name, Change::Remove(true)).await?, "removed", out),
         Schedule::Backfill { name, from, to } => {
-            let range = TimeRange { from_ms: *from, until_ms: to.unwrap_or(u64::MAX) };
+            let range = TimeRange {
+                from_ms: from.resolve("--from", out),
+                until_ms: to.map_or(u64::MAX, |to| to.resolve("--to", out)),
+            };
             let reply = change(&client, name, Change::Backfill(range)).await?;
             done(name, &reply, &format!("submitted {}", count_jobs(reply.submitted)), out)
         }
@@ -145,6 +148,9 @@ pub async fn run(target: &Target, schedule: &Schedule, out: Out) -> Result<(), F
 
 async fn add(client: &Client, args: &Add, out: Out) -> Result<(), Failure> {
     let job = wire::NewJob { payload: payload(args.payload.as_deref())?, ..args.job.job(&args.handler, None)? };
+    if Timing::parse(&args.cron).is_ok_and(|timing| Cron::has_unusual_question_mark(timing.expression)) {
+        out.warn("--cron: `?` is read as `*`; it is usual only for the day of the month or of the week");
+    }
     let schedule = wire::Schedule {
         name: args.name.clone(),
         cron: args.cron.clone(),
@@ -155,13 +161,13 @@ async fn add(client: &Client, args: &Add, out: Out) -> Result<(), Failure> {
         catch_up_ms: Some(ms(args.catch_up_within)),
         jitter_ms: args.jitter.map_or(0, ms),
         clock_change: args.clock_change.as_str().into(),
-        start_ms: args.start,
-        end_ms: args.end,
+        start_ms: args.start.map(|start| start.resolve("--start", out)),
+        end_ms: args.end.map(|end| end.resolve("--end", out)),
     };
+    let is_over = schedule.end_ms.is_some_and(|end_ms| end_ms < values::now_ms());
     let request = SetScheduleRequest { schedule: Some(schedule), replace: args.replace, session: None };
     let reply = client.call(request, CALL_WITHIN).await?;
     let what = if reply.changed { "added" } else { "exists already" };
-    let is_over = args.end.is_some_and(|end_ms| end_ms < values::now_ms());
     let what = format!("{what}{}", if is_over { "; its end has passed" } else { "" });
     // The schedule is there, whether this read succeeds or not.
     let read = client.schedules(&args.name, CALL_WITHIN).await.map(|reply| reply.schedules).unwrap_or_default();

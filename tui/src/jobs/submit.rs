@@ -15,7 +15,10 @@ use std::{
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use clap::{Args, builder::NonEmptyStringValueParser};
+use clap::{
+    Args,
+    builder::{FalseyValueParser, NonEmptyStringValueParser},
+};
 use raftdeck_control::{
     cluster::{
         CALL_WITHIN, Target,
@@ -34,7 +37,7 @@ use raftdeck_shared::{
 };
 use serde_json::{Value, json};
 
-use super::options::JobArgs;
+use super::{moment::Moment, options::JobArgs};
 use crate::Out;
 
 /// If a payload is too large, this much more is read to say how large it is.
@@ -53,11 +56,14 @@ pub struct Submit {
     /// Submit one job per file; a folder means all files in it, except hidden ones
     #[arg(long, value_name = "PATH", num_args = 1..)]
     bulk: Vec<PathBuf>,
+    /// With --bulk, also submit the hidden files of a folder
+    #[arg(long, env = "RAFTDECK_BULK_HIDDEN", value_parser = FalseyValueParser::new())]
+    hidden: bool,
     #[command(flatten)]
     job: JobArgs,
     /// Start no sooner than this time: RFC 3339 or unix milliseconds
-    #[arg(long, value_name = "TIME", value_parser = values::moment_ms, conflicts_with = "delay")]
-    at: Option<u64>,
+    #[arg(long, value_name = "TIME", conflicts_with = "delay")]
+    at: Option<Moment>,
     /// Submit at most once per key (remembered for 24h)
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     idempotency_key: Option<String>,
@@ -82,9 +88,9 @@ pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure
     let template = NewJob {
         idempotency_key: args.idempotency_key.clone().unwrap_or_default(),
         fence: args.fence.clone().map(Box::new),
-        ..args.job.job(&args.handler, args.at)?
+        ..args.job.job(&args.handler, args.at.map(|at| at.resolve("--at", out)))?
     };
-    let files = files(args)?;
+    let files = files(args, out)?;
     for (option, key) in [("--idempotency-key", &args.idempotency_key), ("--unique", &args.job.unique)] {
         if let (count @ 2.., Some(_)) = (files.len(), key) {
             return Err(Failure::Usage(format!("{option} names one job, and {count} files are {count} jobs")));
@@ -149,7 +155,7 @@ fn read(path: &Path) -> Result<Bytes, Failure> {
 }
 
 /// Returns all files to submit. A folder stands for the files in it, sorted by name, without its subfolders.
-fn files(args: &Submit) -> Result<Vec<PathBuf>, Failure> {
+fn files(args: &Submit, out: Out) -> Result<Vec<PathBuf>, Failure> {
     let mut files = args.file.clone();
     for path in &args.bulk {
         if !path.is_dir() {
@@ -158,8 +164,12 @@ fn files(args: &Submit) -> Result<Vec<PathBuf>, Failure> {
         }
         let entries = fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let entries = entries.with_context(|| format!("cannot read {}", path.display()))?;
-        let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
-        let mut inside: Vec<PathBuf> = visible.map(fs::DirEntry::path).filter(|path| path.is_file()).collect();
+        let all = entries.iter().map(fs::DirEntry::path).filter(|path| path.is_file());
+        let (mut inside, skipped): (Vec<_>, Vec<_>) = all.partition(|file| args.hidden || !is_hidden(file));
+        if let Some(first) = skipped.iter().min() {
+            let count = values::count(skipped.len(), "hidden file");
+            out.warn(&format!("skipped {count}, such as {}; --hidden submits them", plain(&first.to_string_lossy())));
+        }
         if inside.is_empty() {
             return Err(format!("no file in {}", path.display()).into());
         }
@@ -167,6 +177,10 @@ fn files(args: &Submit) -> Result<Vec<PathBuf>, Failure> {
         files.extend(inside);
     }
     Ok(files)
+}
+
+fn is_hidden(file: &Path) -> bool {
+    file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
 /// Splits the files into bulks, in order, each as large as the limits allow.

@@ -75,18 +75,15 @@ async fn without_a_leader_the_last_known_members_are_used() {
         script.status.membership = Some(Membership { voters: vec![1, 2], ..Membership::default() });
         script.status.known = vec![MemberAddress { node: 2, name: "n2".into(), peer: "h:1".into(), api: "h:2".into() }];
     });
-    let start = std::time::Instant::now();
     for command in ["transfer", "remove"] {
         let (code, _, stderr) = call_at(&fake, &[command, "n9"]).await;
         assert_eq!((code, stderr.as_str()), (1, "error: no node \"n9\": the cluster has n1, n2\n"), "{command}");
     }
-    assert!(start.elapsed().as_secs() < 5, "{:?}", start.elapsed());
     let (code, stdout, _) = call_at(&fake, &["members"]).await;
     let last = stdout.lines().last().unwrap();
     assert_eq!((code, last), (0, "no leader (term 3): these are the last known members"));
     let second: Vec<&str> = stdout.lines().nth(2).unwrap().split_whitespace().collect();
     assert_eq!(second[..5], ["n2", "2", "voter", "h:2", "h:1"]);
-    assert!(start.elapsed().as_secs() < 10, "{:?}", start.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]

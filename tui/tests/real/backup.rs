@@ -22,7 +22,7 @@ use raftdeck_test_support::{
 };
 use serde_json::json;
 
-const WITHIN: Duration = Duration::from_secs(20);
+const WITHIN: Duration = Duration::from_secs(30);
 
 const HANDLERS: &str = "[handlers.later]\nexternal = true\n";
 

@@ -5,7 +5,7 @@ use std::{
     io::{BufRead as _, BufReader},
     path::Path,
     process::{Command, Stdio},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use raftdeck_control::launch::process::Process;
@@ -81,7 +81,7 @@ fn an_interrupted_bench_stops_its_nodes_and_removes_its_folder() {
     rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
     assert_eq!(lines.find(|line| line.starts_with("error: ")).unwrap(), "error: bench: interrupted");
     assert_eq!(call.wait().unwrap().code(), Some(1));
-    assert!(nodes.iter().all(|node| node.ended_by(Instant::now() + Duration::from_secs(1))));
+    assert!(nodes.iter().all(|node| node.ended_by(Instant::now() + super::WITHIN)));
     assert!(is_empty(dir.path()));
 }
 

@@ -58,7 +58,11 @@ fn a_certificate_that_cannot_be_used_gets_a_plain_error() {
             "-addext basicConstraints=CA:FALSE -addext subjectAltName={names} -addext extendedKeyUsage={usages}"
         );
         openssl(&cluster, &format!("req -x509 {key} {files} {extensions} {digest}"));
-        let check = Command::new(node_program()).arg("check").arg(cluster.path("cluster.toml")).output().unwrap();
+        let check = Command::new(node_program())
+            .args(["check", "--machine"])
+            .arg(cluster.path("cluster.toml"))
+            .output()
+            .unwrap();
         (cluster.call(&["cert", "check"]), CallOutput::of(&check))
     };
     let (names, both) = ("URI:spiffe://test/node/1,IP:127.0.0.1", "serverAuth,clientAuth");

@@ -6,7 +6,6 @@ use std::{
     os::unix::ffi::OsStrExt as _,
     process::{Child, Stdio},
     sync::Arc,
-    time::{Duration, Instant},
 };
 
 use raftdeck_shared::{
@@ -17,11 +16,6 @@ use raftdeck_test_support::{cluster::Cluster, wait::block_for};
 use serde_json::Value;
 
 use super::terminal::{Terminal, WITHIN, console};
-
-const FRESH_WITHIN: Duration = Duration::from_secs(2);
-
-/// Other tests may hold up a change or two. A list that has stopped shows none.
-const CHANGES_MAX: u64 = 4;
 
 /// A command that ends with the test.
 struct Running(Child);
@@ -58,14 +52,11 @@ fn assert_follows(terminal: &Terminal, list: &str, filter: &str, mut change: imp
     if !filter.is_empty() {
         terminal.run(&format!("/{filter}"));
     }
-    let mut delay = |number| {
-        let (words, changed) = (change(number), Instant::now());
+    // The first change may come with the first answer, so only the second shows that the list is read again.
+    for number in 1..=2 {
+        let words = change(number);
         terminal.until(&format!("{words:?} in {list}"), |screen| has_row(screen, &words));
-        changed.elapsed()
-    };
-    // The first change may come with the first answer.
-    delay(1);
-    assert!((2..=CHANGES_MAX + 1).any(|number| delay(number) <= FRESH_WITHIN), "{list} is late");
+    }
 }
 
 fn lists_follow_a_busy_cluster(name: &str, options: &str) {

@@ -26,3 +26,17 @@ fn a_report_has_the_state_and_the_logs_but_no_secrets() {
     assert_eq!(status["leader"], "n1");
     assert_eq!(cluster.call(&["doctor", "--output", folder.to_str().unwrap()]).code, 1, "it overwrites nothing");
 }
+
+#[test]
+fn a_report_has_the_compile_options_of_sqlite_in_the_nodes() {
+    let cluster = Cluster::start(2, "");
+    let folder = cluster.path("report");
+    let output = cluster.call(&["doctor", "--output", folder.to_str().unwrap(), "--json"]).json();
+    assert_eq!(output["sqlite"][0]["nodes"], serde_json::json!(["n1", "n2"]));
+    let options = output["sqlite"][0]["options"].as_array().unwrap();
+    for option in ["DEFAULT_MEMSTATUS=0", "HAVE_FDATASYNC"] {
+        assert!(options.contains(&option.into()), "{option} is not in {options:?}");
+        assert!(fs::read_to_string(folder.join("machine.txt")).unwrap().contains(option));
+    }
+    assert!(!options.contains(&"ENABLE_FTS5".into()), "{options:?}");
+}

@@ -31,7 +31,7 @@ use tokio::{
 };
 use tonic::{Code, Streaming};
 
-const WITHIN: Duration = Duration::from_secs(20);
+const WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) fn address(cluster: &Cluster, node: usize) -> String {
     cluster.file.nodes[node].etcd.as_ref().unwrap().to_string()

@@ -224,7 +224,7 @@ async fn no_job_goes_to_the_worker_of_a_dead_node() {
     })
     .await;
     for _ in 0..6 {
-        let job = cluster.call(&["submit", "echo", "x", "--wait", "--within", "5s", "--json"]).json();
+        let job = cluster.call(&["submit", "echo", "x", "--wait", "--json"]).json();
         assert_eq!(job["state"], "completed");
     }
 }

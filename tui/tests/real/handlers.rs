@@ -208,7 +208,7 @@ fn check_notices_what_a_handler_lacks_on_this_machine() {
             &Command::new(node_program()).arg("check").arg(cluster.path("cluster.toml")).args(more).output().unwrap(),
         )
     };
-    let found = check(&[]);
+    let found = check(&["--machine"]);
     let lines = Vec::from_iter(found.err.lines());
     let wanted = [
         ":6: handler a: program \"no-such-program\" is not in PATH",
@@ -220,6 +220,8 @@ fn check_notices_what_a_handler_lacks_on_this_machine() {
         found.code == 1 && lines.len() == 4 && lines.iter().zip(wanted).all(|(line, part)| line.contains(part)),
         "{found:?}"
     );
+    let warned = check(&[]);
+    assert_eq!((warned.code, warned.err.replace("warning: ", "")), (0, found.err));
     assert_eq!(check(&["--file-only"]).code, 0);
 }
 

@@ -1,4 +1,7 @@
 //! Large deletes and large leases on a real cluster, beside submits, a reader, a writer and a watch.
+//!
+//! The benchmark `cluster` runs the same at a larger size, and measures it.
+#![allow(dead_code, reason = "the test and the benchmark each use a part")]
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,18 +27,18 @@ const LEASE: i64 = 7;
 const TXN_KEYS: usize = 125;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum End {
+pub(super) enum End {
     FourDeletes,
     Revoke,
     Expiry,
 }
 
 #[derive(Debug)]
-struct Measured {
-    elections: u64,
+pub(super) struct Measured {
+    pub(super) elections: u64,
     /// The log entries, less one for each submit and each put.
     entries: usize,
-    longest_submit: Duration,
+    pub(super) longest_submit: Duration,
 }
 
 fn connect(cluster: &Cluster, node: usize) -> Channel {
@@ -127,7 +130,7 @@ async fn submit(client: Client, pause: Duration, mut stopped: oneshot::Receiver<
 }
 
 /// Deletes so many keys on a new cluster, beside a submit at each `pause`.
-async fn measure(keys: usize, end: End, pause: Duration) -> Measured {
+pub(super) async fn measure(keys: usize, end: End, pause: Duration) -> Measured {
     let cluster = Cluster::with_etcd(3);
     fill(&cluster, keys, if end == End::Expiry { 3 } else { 3600 }).await;
     let (before, (stop, stopped)) = (cluster.wait_for_leader().await, oneshot::channel());
@@ -145,16 +148,4 @@ async fn measure(keys: usize, end: End, pause: Duration) -> Measured {
 async fn the_keys_of_a_large_lease_end_in_several_entries_and_at_one_revision() {
     let measured = measure(25_000, End::Revoke, WITHIN).await;
     assert!(measured.entries >= 10, "expected at most 2,500 keys in an entry: {measured:?}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "1,200,000 keys; the times need an optimized build and an idle machine"]
-async fn the_end_of_400_000_keys_causes_no_election_and_delays_no_submit() {
-    let mut all = Vec::new();
-    for end in [End::FourDeletes, End::Revoke, End::Expiry] {
-        let measured = measure(400_000, end, Duration::from_millis(5)).await;
-        println!("{end:?}: {measured:?}");
-        all.push(measured);
-    }
-    assert!(all.iter().all(|one| one.elections == 0 && one.longest_submit <= Duration::from_millis(250)), "{all:?}");
 }

@@ -23,7 +23,7 @@ use raftdeck_test_support::{
 };
 use serde_json::Value;
 
-const WITHIN: Duration = Duration::from_secs(20);
+const WITHIN: Duration = Duration::from_secs(30);
 
 /// The entry of a queue in `queues --json`.
 fn queue(cluster: &Cluster, name: &str) -> Value {

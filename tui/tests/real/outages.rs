@@ -54,10 +54,11 @@ async fn a_rolling_restart_begins_with_the_node_that_is_down() {
 }
 
 #[test]
-fn a_rolling_restart_of_two_voters_is_refused() {
+fn a_rolling_restart_of_two_voters_warns_of_the_pause() {
     let cluster = Cluster::start(2, "");
     let output = cluster.call(&["restart", "--rolling"]);
-    assert!(output.code == 1 && output.err.starts_with("error: the cluster has 2 voters, so"), "{output:?}");
+    assert!(output.code == 0 && output.err.starts_with("warning: the cluster has 2 voters, so"), "{output:?}");
+    assert_eq!(output.out.matches(" restarted").count(), 2, "{output:?}");
     assert!(cluster.run("restart n1").contains("1 group had no quorum while n1 was down"));
 }
 
@@ -148,8 +149,8 @@ async fn a_restore_keeps_tls_retention_and_handlers() {
     of_format_1[15] = 1;
     of_format_1.extend(&bytes[bytes.len() - usize::try_from(header.bytes).unwrap()..]);
     fs::write(&backup, of_format_1).unwrap();
-    let refusal = Cluster::empty().call(&["restore", &backup]);
-    assert!(refusal.code == 1 && refusal.err.starts_with("error: the backup has 1 user, and"), "{refusal:?}");
+    let warned = Cluster::empty().call(&["restore", &backup]);
+    assert!(warned.code == 0 && warned.err.contains("warning: the backup has 1 user, and"), "{warned:?}");
     assert!(restore(&backup, &["--tls"]).0.run("user list").contains("shop"));
 }
 

@@ -3,6 +3,7 @@
 //! Each release has a folder with what it offers and what it has stored. Those files never change. CONTRIBUTING.md says how to
 //! record the next one.
 
+mod accepted;
 mod offers;
 mod stored;
 
@@ -13,7 +14,7 @@ use std::{
 };
 
 /// Compiles only while the Rust library has all names of the releases, with their types.
-#[allow(unused, irrefutable_let_patterns, clippy::all, clippy::pedantic)]
+#[allow(unused, elided_lifetimes_in_paths, irrefutable_let_patterns, clippy::all, clippy::pedantic)]
 mod library {
     include!("0.2.0/library.rs");
     include!("0.3.0/library.rs");

@@ -8,6 +8,7 @@ fields.
 """
 
 import json
+import re
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,6 +21,11 @@ PUBLIC_PATHS = {
     "Channel": "tonic::transport::Channel",
     "Future": "Future",
     "Fn": "Fn",
+    "FnMut": "FnMut",
+    "FnOnce": "FnOnce",
+    "NonZeroU8": "std::num::NonZeroU8",
+    "Serializer": "serde::Serializer",
+    "Deserializer": "serde::Deserializer",
     "IntoIterator": "IntoIterator",
     "Iterator": "Iterator",
     "CertifiedKey": "rustls::sign::CertifiedKey",
@@ -57,6 +63,7 @@ class Library:
     def path(self, path: Json, own: str) -> str:
         first, *_, last = parts = self.crate["paths"][str(path["id"])]["path"]
         elsewhere = "::".join(["std", *parts[1:]]) if first in ("core", "alloc", "std") else f"{first}::{last}"
+        elsewhere = elsewhere.replace("std::io::error::", "std::io::")
         name = self.paths.get(path["id"]) or PUBLIC_PATHS.get(last, elsewhere)
         match path["args"]:
             case {"parenthesized": {"inputs": inputs, "output": output}}:
@@ -103,6 +110,7 @@ class Library:
         named = [f"{name}: {self.bounds(kind['bounds'], own)}" for name, kind in types if not kind["is_synthetic"]]
         wheres = [each["bound_predicate"] for each in generics["where_predicates"]]
         where = ", ".join(f"{self.type(each['type'], own)}: {self.bounds(each['bounds'], own)}" for each in wheres)
+        named[:0] = sorted(set(re.findall(r"'\w+", where)) - {"'static"})
         inputs = [self.type(each, own) for _, each in signature["inputs"]]
         parameters = ", ".join(f"a{place}: {each}" for place, each in enumerate(inputs))
         call = f"{path}({', '.join(f'a{place}' for place in range(len(inputs)))})"

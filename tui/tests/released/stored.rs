@@ -9,6 +9,7 @@ use std::{
     net::{SocketAddr, TcpStream},
     path::Path,
     process::Command,
+    time::Duration,
 };
 
 use raftdeck_shared::{
@@ -16,7 +17,10 @@ use raftdeck_shared::{
     ids::JobId,
     wire::{ListRequest, NodeStatus},
 };
-use raftdeck_test_support::{cluster::Cluster, wait::WITHIN};
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{WITHIN, wait_for, wanted},
+};
 use serde_json::Value;
 
 use super::{assert_kept, files};
@@ -164,6 +168,36 @@ async fn a_stored_cluster_with_several_groups_and_users_opens_whole() {
     for archive in files("four-groups.tar.gz") {
         assert_whole(&opened(&archive), &archive).await;
     }
+}
+
+#[tokio::test]
+async fn keep_finished_counts_for_each_group_of_a_cluster_of_0_2_0_until_its_file_says_otherwise() {
+    let mut cluster = Cluster::empty();
+    unpack(&files("four-groups.tar.gz")[0], "cluster", &cluster);
+    // It has six finished jobs, in more than one group.
+    let set = |cluster: &Cluster, old: &str, new: &str| {
+        let text = fs::read_to_string(cluster.path("cluster.toml")).unwrap();
+        assert!(text.contains(old), "{text}");
+        fs::write(cluster.path("cluster.toml"), text.replace(old, new)).unwrap();
+    };
+    set(&cluster, "keep_finished = 1000000", "keep_finished = 5");
+    start(&mut cluster);
+    let finished = || {
+        let listed = cluster.call(&["jobs", "--json"]).json();
+        listed["jobs"].as_array().unwrap().iter().filter(|job| !job["finished_at_ms"].is_null()).count()
+    };
+    for _start in 0..2 {
+        // No event shows that nothing is deleted. This is the time of two rounds of deletion.
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!(finished(), 6);
+        cluster.run("down");
+        cluster.up();
+    }
+    assert!(cluster.run("logs --lines 1000").contains("keep_finished counts for each group"));
+    cluster.run("down");
+    set(&cluster, "keep_finished = 5", "keep_finished = 5\nkeep_finished_per = 'cluster'");
+    cluster.up();
+    wait_for("the deletion of the oldest job", WITHIN, async || wanted(finished(), |count| *count == 5)).await;
 }
 
 #[tokio::test]

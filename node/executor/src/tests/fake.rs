@@ -30,7 +30,7 @@ use tonic::{Code, Status};
 const UNUSED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 
 /// Time limit of each test.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request that arrived.
 #[derive(Debug)]

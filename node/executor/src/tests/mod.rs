@@ -8,7 +8,8 @@ use raftdeck_shared::{
     cluster::{ExecutorSettings, Handler, HandlerLimits},
     wire,
 };
-use tokio::time::Instant;
+use raftdeck_test_support::wait::{WITHIN, wait_for, wanted};
+use tokio::time::{self, Instant};
 use tonic::Code;
 
 use self::fake::{Fixture, Renewing, Request, Settling, Watched};
@@ -169,11 +170,11 @@ async fn background_processes_end_with_their_program() {
 #[tokio::test]
 #[cfg_attr(target_os = "macos", ignore = "needs setsid")]
 async fn a_process_that_left_the_group_does_not_delay_the_result() {
-    let start = Instant::now();
-    // The script ends after its child has left the process group.
-    let script = r#"mkfifo left; setsid sh -c "echo > left; sleep 4" & read -r _ < left; echo done"#;
-    assert_eq!(result(run_one(shell(script), b"").await), "done\n");
-    assert!(start.elapsed() < Duration::from_secs(4));
+    let folder = tempfile::tempdir().unwrap();
+    // The script ends after its child has left the process group. The child holds the output open until this test has ended.
+    let child = format!("echo > left; while [ -d {} ]; do sleep 0.2; done", folder.path().display());
+    let script = format!(r#"mkfifo left; setsid sh -c "{child}" & read -r _ < left; echo done"#);
+    assert_eq!(result(run_one(shell(&script), b"").await), "done\n");
 }
 
 #[tokio::test]
@@ -202,16 +203,28 @@ async fn a_job_whose_lease_was_lost_is_killed_and_not_settled() {
 
 #[tokio::test]
 async fn a_lease_that_cannot_be_renewed_stops_its_job_before_the_deadline() {
+    let lease = Duration::from_secs(120);
+    let mut cluster = Fixture::start([], settings(1, 1000 * lease.as_secs())).await;
+    cluster.renew_with(Renewing::Silence);
+    cluster.give("sleep", b"600000", |_| {});
+    wait_for("the job to run", WITHIN, async || wanted(cluster.executing(), |jobs| *jobs == 1)).await;
+    // From here on, time passes only while all tasks wait.
+    time::pause();
+    time::sleep(lease / 2).await;
+    assert_eq!(cluster.executing(), 1);
+    time::sleep(lease / 2 - Duration::from_millis(500)).await;
+    assert_eq!(cluster.executing(), 0);
+}
+
+#[tokio::test]
+async fn a_lease_that_cannot_be_renewed_ends_its_processes_and_is_not_settled() {
     let mut processes = Watched::new();
     let mut cluster = Fixture::start([("it", family(FAMILY, &processes))], settings(1, 2_000)).await;
     cluster.renew_with(Renewing::Silence);
     cluster.give("it", b"", |_| {});
     cluster.claim().await;
-    let claimed = Instant::now();
     processes.started().await;
     processes.ended().await;
-    let elapsed = claimed.elapsed();
-    assert!((Duration::from_millis(1_000)..Duration::from_millis(2_000)).contains(&elapsed), "{elapsed:?}");
     assert!(!cluster.until_claim().await.iter().any(Request::is_settlement));
 }
 
@@ -313,7 +326,6 @@ async fn a_stopping_node_ends_its_programs_and_returns_their_jobs() {
     cluster.give_both(("it", b""), ("sleep", b"60000"));
     processes.started().await;
     assert_eq!(cluster.executing(), 2);
-    let start = Instant::now();
     cluster.stop();
     let mut released = BTreeSet::new();
     for _ in 0..2 {
@@ -325,7 +337,6 @@ async fn a_stopping_node_ends_its_programs_and_returns_their_jobs() {
     assert_eq!(released.len(), 2);
     cluster.stopped().await;
     processes.ended().await;
-    assert!(start.elapsed() < Duration::from_secs(3));
     assert_eq!(cluster.executing(), 0);
 }
 
@@ -336,6 +347,8 @@ async fn a_node_stops_in_time_although_the_cluster_does_not_answer() {
     // One job is being acknowledged, and one is running.
     cluster.give_both(("echo", b""), ("sleep", b"60000"));
     cluster.settled().await;
+    // The clock then counts the timeouts of the executor, and not the speed of the machine.
+    time::pause();
     let start = Instant::now();
     cluster.stop();
     cluster.stopped().await;

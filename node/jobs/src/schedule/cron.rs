@@ -85,10 +85,11 @@ impl Cron {
             [_, _, _, _, _, command, ..] if command.starts_with(['/', '.', '~', '$']) => {
                 return Err(refuse("expected only the times of a crontab line; the handler is named apart"));
             }
-            [_, _, _, _, "?", _] => {
-                return Err(refuse(
-                    "its fifth field is the month, because of six the first is the second; leave out the year",
-                ));
+            // AWS writes minute, hour, day, month, weekday and year, with `?` for one of the two days.
+            [_, _, day, month, weekday, year]
+                if (day == "?") != (weekday == "?") && month != "?" && may_be_year(year) =>
+            {
+                return Err(refuse("of six fields the first is the second; leave out the year, or write * for ?"));
             }
             _ => {}
         }
@@ -108,6 +109,13 @@ impl Cron {
             weekdays: (weekdays | weekdays >> 7) as u8 & 0x7f,
             either_day: restricts(day) && restricts(weekday),
         })
+    }
+
+    /// Whether a valid expression has a `?` outside of its two day fields, where other programs give it other meanings.
+    pub fn has_unusual_question_mark(expression: &str) -> bool {
+        let fields: Vec<&str> = expression.split_whitespace().collect();
+        let [times @ .., _day, month, _weekday] = &fields[..] else { return false };
+        times.iter().chain([month]).any(|field| field.contains('?'))
     }
 
     /// Whether it names no hours, and so runs by the time that passes rather than at a time of day.
@@ -155,6 +163,10 @@ impl Cron {
     }
 }
 
+fn may_be_year(field: &str) -> bool {
+    field.starts_with('*') || field.bytes().take_while(u8::is_ascii_digit).count() == 4
+}
+
 impl Field {
     /// A list of `*`, numbers and ranges, each perhaps with a step.
     fn parse(&self, text: &str) -> Result<u64, Invalid> {
@@ -169,7 +181,7 @@ impl Field {
         let stride = step.map_or(Some(1), |step| step.parse().ok().filter(|step: &u32| *step > 0));
         let stride = stride.ok_or_else(|| self.invalid(item))?;
         let (first, last) = match range.split_once('-') {
-            _ if range == "*" || range == "?" && [DAY.what, WEEKDAY.what].contains(&self.what) => (self.min, self.max),
+            _ if range == "*" || range == "?" => (self.min, self.max),
             Some((first, last)) => match (self.number(first, item)?, self.number(last, item)?) {
                 (first @ 1.., 0) if self.what == WEEKDAY.what => (first, WEEKDAY.max),
                 (from, to) if from > to => {
@@ -262,14 +274,22 @@ mod tests {
     }
 
     #[test]
+    fn a_question_mark_is_a_star_unless_the_last_field_may_be_a_year() {
+        for typed in ["0 ? * * *", "?/5 * * ? *", "? * * * * *", "0 0 ? * * mon", "0 0 ? * * ?", "0 0 6 ? ? *"] {
+            assert_eq!(Cron::parse(typed).unwrap(), Cron::parse(&typed.replace('?', "*")).unwrap(), "{typed}");
+            assert!(Cron::has_unusual_question_mark(typed), "{typed}");
+        }
+    }
+
+    #[test]
     fn a_malformed_expression_names_the_field() {
         for (expression, expected) in [
             ("* * *", "cron expression is \"* * *\", expected 5 fields"),
             ("61 * * * *", "minute is \"61\", expected 0 to 59"),
             ("* 5-3 * * *", "hour is \"5-3\", expected a range that rises: write 5-23,0-3"),
             ("*/60 * * * *", "minute is \"*/60\", a step counts within its field, up to 59; for once in it, write 0"),
-            ("0 12 * * ? *", "cron expression is \"0 12 * * ? *\", its fifth field is the month"),
-            ("0 ? * * *", "hour is \"?\", expected 0 to 23"),
+            ("0 12 * * ? *", "cron expression is \"0 12 * * ? *\", of six fields the first"),
+            ("0 12 ? * 2 *", "cron expression is \"0 12 ? * 2 *\", of six fields the first"),
             ("0 6 * * * /bin/backup", "cron expression is \"0 6 * * * /bin/backup\", expected only the times"),
             ("* * 0 * *", "day of the month is \"0\", expected 1 to 31"),
             ("* * * foo *", "month is \"foo\", expected 1 to 12"),

@@ -64,7 +64,7 @@ pub use self::{
     log_store::{Found, LogStore},
     mark::{FileMark, Mark, MarkFile},
     opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups},
-    sqlite::STATE_CACHE_BYTES_MAX,
+    sqlite::{SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
     state_store::StateStore,
 };
 

@@ -41,8 +41,12 @@ use crate::{
 pub const SKIPPED: u64 = 1_000_000_000;
 
 /// The settings of the new cluster say which jobs are deleted, once it runs.
-pub(super) const KEEP_ALL: JobSettings =
-    JobSettings { keep_finished: u64::MAX, keep_finished_days: u32::MAX, queues: BTreeMap::new() };
+pub(super) const KEEP_ALL: JobSettings = JobSettings {
+    keep_finished: u64::MAX,
+    keep_finished_per: None,
+    keep_finished_days: u32::MAX,
+    queues: BTreeMap::new(),
+};
 
 /// What the directory of a node has, if that node is the only one left.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 //! Connections to SQLite: how they are configured, and how rows are read.
 
-use std::time::Duration;
+use std::{sync::LazyLock, time::Duration};
 
 use tokio_rusqlite::rusqlite::{
     self, Connection, Row, ToSql,
@@ -51,6 +51,19 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     set_cache(conn, READ_CACHE_BYTES).map_err(&error)?;
     conn.set_prepared_statement_cache_capacity(128);
     Ok(())
+}
+
+/// The version of SQLite in this program and its compile options, separated by spaces.
+pub static SQLITE_BUILD: LazyLock<String> = LazyLock::new(|| describe_build().unwrap_or_default());
+
+fn describe_build() -> rusqlite::Result<String> {
+    let sql = "select sqlite_version() || ' ' || group_concat(compile_options, ' ') from pragma_compile_options";
+    let mut build: String = Connection::open_in_memory()?.value(sql)?;
+    // SQLite does not list this option. Cargo gives the same variable to the build of SQLite and to this crate.
+    if option_env!("LIBSQLITE3_FLAGS").is_some_and(|flags| flags.contains("-DHAVE_FDATASYNC=1")) {
+        build += " HAVE_FDATASYNC";
+    }
+    Ok(build)
 }
 
 pub(super) fn set_cache(conn: &Connection, bytes: u64) -> rusqlite::Result<()> {

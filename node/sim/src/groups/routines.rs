@@ -97,7 +97,7 @@ impl Routine {
                         return Ok(Some(("rolling-restart", node)));
                     }
                     RestartStep::Wait(_) => return Ok(None),
-                    RestartStep::Refuse(_) | RestartStep::Done => {}
+                    RestartStep::Interrupt(_) | RestartStep::Done => {}
                 }
             }
         }

@@ -12,7 +12,10 @@ use raftdeck_replica::storage::{
     set_aside::Tail,
     snapshot::{self, Sealed},
 };
-use raftdeck_shared::wire::{BackupHeader, BackupPart, BackupRequest, BackupSource, MB, backup_part::Part};
+use raftdeck_shared::{
+    cluster::{ClusterFile, RetentionScope},
+    wire::{BackupHeader, BackupPart, BackupRequest, BackupSource, MB, backup_part::Part},
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     task::spawn_blocking,
@@ -108,7 +111,12 @@ impl Backup {
             ..backup::lacking(header, &corrupt)
         };
         if self.context.group == GroupId::FIRST {
-            header.cluster_file = self.context.cluster.to_toml();
+            let mut settings = ClusterFile::clone(&self.context.cluster);
+            // The data directory may decide this, and the backup does not have that directory.
+            if self.context.retention_scope == RetentionScope::Group {
+                settings.jobs.keep_finished_per = Some(RetentionScope::Group);
+            }
+            header.cluster_file = settings.to_toml();
         }
         let groups = self.context.cluster.groups;
         if groups.count > 1 {

@@ -77,6 +77,7 @@ impl Admin for AdminService {
             });
             status.queues = query.await.map_err(|e| stopping(&e))?;
         }
+        status.sqlite.clone_from(&raftdeck_replica::storage::SQLITE_BUILD);
         scope::confine_status(&mut status, &principal);
         Ok(Response::new(status))
     }

@@ -2,16 +2,20 @@
 //!
 //! These refusals depend on the request alone, so every node gives the same one to every attempt.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{
+    Once,
+    atomic::{AtomicUsize, Ordering},
+};
 
 use raftdeck_machine::{SessionCall, SessionId, SessionOwner, digest};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
-    groups::{GROUP_HEADER, GROUPS_HEADER, GroupSet, ROUTES_HEADER, Scope},
+    groups::{FORWARD_HEADER, GROUP_HEADER, GROUPS_HEADER, GroupSet, ROUTES_HEADER, Scope},
     operations::OperationRequest as _,
     wire::{self, call},
 };
 use tonic::{Request, Status};
+use tracing::warn;
 
 use super::service::JobsService;
 
@@ -27,6 +31,30 @@ impl JobsService {
     /// Whether this node passes a request to its groups, because the caller does not find them itself.
     pub(super) fn passes_on<T>(&self, request: &Request<T>) -> bool {
         self.named(request).is_none() && !request.metadata().contains_key(ROUTES_HEADER)
+    }
+
+    /// Checks that a caller that names no group may have a session in all of them.
+    ///
+    /// The libraries of release 0.2.0 send this request to learn the number of groups from its refusal, and take a session
+    /// for the sign of a single group. Clients written for 0.3.0 send the same request and need the session. Only a setting
+    /// can tell them apart.
+    pub(super) fn check_shared_session<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        static WARNED: Once = Once::new();
+        if request.metadata().contains_key(FORWARD_HEADER) {
+            return Ok(());
+        }
+        if self.context.cluster.groups.sessions_need_group {
+            return Err(self.misrouted(format!(
+                "groups.sessions_need_group is set; expected the header {GROUP_HEADER}, or {FORWARD_HEADER}: 1"
+            )));
+        }
+        WARNED.call_once(|| {
+            warn!(
+                "a client has opened a session without a group; if it uses a library of release 0.2.0, its group_count() is 1 \
+                 and its loops over the groups do nothing: update it, or set sessions_need_group = true under [groups]"
+            );
+        });
+        Ok(())
     }
 
     /// Chooses among partitions. All attempts at a call of a session get the same.

@@ -97,6 +97,7 @@ macro_rules! serve {
                 request: Request<wire::OpenSessionRequest>,
             ) -> Result<Response<wire::OpenSessionReply>, Status> {
                 if self.passes_on(&request) {
+                    self.check_shared_session(&request)?;
                     let session = self.open_shared_session(&Caller::of(&request)).await?;
                     return Ok(Response::new(wire::OpenSessionReply { session, idle_ms_max: SESSION_TTL_MS }));
                 }

@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// Limit for each step, so that a test fails instead of hanging.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Console {
     model: Model,

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt};
 use raftdeck_control::launch::ports;
 use raftdeck_control::text::{count, shell_line};
 use raftdeck_shared::{
-    cluster::{ClusterFile, Handler, JobSettings, Text, Timing, TlsSettings},
+    cluster::{ClusterFile, Handler, JobSettings, RetentionScope, Text, Timing, TlsSettings},
     plain::plain,
     wire::BackupHeader,
 };
@@ -35,6 +35,7 @@ pub(super) fn take_over(old: &ClusterFile, new: &mut ClusterFile, with_handlers:
     }
     (new.jobs, new.keys, new.log) = (old.jobs.clone(), old.keys, old.log);
     (new.disk, new.executor) = (old.disk, old.executor);
+    new.groups.sessions_need_group = old.groups.sessions_need_group;
     let keeps_zones = new.nodes.len() == old.nodes.len() && new.nodes.iter().all(|node| node.zone.is_empty());
     for (node, before) in new.nodes.iter_mut().zip(&old.nodes) {
         node.labels.clone_from(&before.labels);
@@ -55,7 +56,16 @@ pub(super) enum Loss {
         old: u64,
         new: u64,
     },
+    /// `keep_finished` counted for each group.
+    RetentionScope,
     Handler(String),
+}
+
+impl Loss {
+    /// Whether it stops a restore. Jobs without their handler only wait, and users alone do not prove that TLS is still wanted.
+    pub(super) fn is_refused(&self) -> bool {
+        !matches!(self, Loss::Handler(_) | Loss::Users(_))
+    }
 }
 
 impl fmt::Display for Loss {
@@ -66,6 +76,7 @@ impl fmt::Display for Loss {
                 write!(f, "the backup has {}, and a cluster without TLS would check no caller", count(*users, "user"))
             }
             Loss::Retention { setting, old, new } => write!(f, "{} was {old} and would be {new}", plain(setting)),
+            Loss::RetentionScope => f.write_str("keep_finished_per was \"group\" and would be \"cluster\""),
             Loss::Handler(name) => write!(f, "the new cluster has no handler {}", plain(name)),
         }
     }
@@ -80,9 +91,16 @@ pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
             losses.extend((new < old).then_some(Loss::Retention { setting, old, new }));
         }
     }
+    if counts_per_group(old) && !counts_per_group(new) {
+        losses.push(Loss::RetentionScope);
+    }
     let handlers = old.handlers.keys().filter(|name| !new.handlers.contains_key(*name));
     losses.extend(handlers.cloned().map(Loss::Handler));
     losses
+}
+
+fn counts_per_group(file: &ClusterFile) -> bool {
+    file.jobs.keep_finished_per == Some(RetentionScope::Group)
 }
 
 fn retention(jobs: &JobSettings, queue: Option<&String>) -> [(&'static str, u64); 2] {
@@ -95,7 +113,8 @@ fn retention(jobs: &JobSettings, queue: Option<&String>) -> [(&'static str, u64)
 
 /// Lines for the operator. Each handler is shown, because the nodes will run what the backup says.
 pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: bool) -> Vec<String> {
-    let JobSettings { keep_finished, keep_finished_days, queues } = &new.jobs;
+    let JobSettings { keep_finished, keep_finished_days, queues, .. } = &new.jobs;
+    let scope = if counts_per_group(new) { " in each group" } else { "" };
     let own =
         if queues.is_empty() { String::new() } else { format!("; other limits for {}", count(queues.len(), "queue")) };
     let tokens = if has_users { "tokens stay valid" } else { "new tokens" };
@@ -104,7 +123,7 @@ pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: 
             Some(_) => format!("TLS: on; callers need the certificates of the new cluster, and {tokens}"),
             None => "TLS: off".to_owned(),
         },
-        format!("retention: {keep_finished} finished jobs, for {keep_finished_days} days{own}"),
+        format!("retention: {keep_finished} finished jobs{scope}, for {keep_finished_days} days{own}"),
     ];
     lines.extend(new.handlers.iter().map(|(name, handler)| plain(&format!("handler {name}: {}", action(handler)))));
     let Some(old) = old else {
@@ -158,6 +177,13 @@ mod tests {
 
     fn file(settings: &str) -> ClusterFile {
         toml::from_str(&format!("cluster_id = \"c\"\nnodes = []\n{settings}")).unwrap()
+    }
+
+    #[test]
+    fn a_limit_for_each_group_does_not_become_one_for_the_cluster() {
+        let old = file("[jobs]\nkeep_finished_per = 'group'");
+        assert_eq!(losses(&old, &file("")), [Loss::RetentionScope]);
+        assert_eq!(losses(&file(""), &old), []);
     }
 
     #[test]

@@ -135,7 +135,7 @@ const _: () = { async fn f(a0: &raftdeck_shared::client::Keys, a1: i64) { let _:
 const _: () = { use raftdeck_shared::client::LEADER_HEADER; };
 const _: () = { use raftdeck_shared::client::Lock; };
 const _: () = { async fn f(a0: &raftdeck_shared::client::Keys, a1: std::time::Duration) { let _: std::result::Result<raftdeck_shared::client::Lock, raftdeck_shared::client::ClientError> = raftdeck_shared::client::Lock::new(a0, a1).await; } };
-const _: () = { async fn f(a0: &mut raftdeck_shared::client::Lock, a1: &str, a2: &str, a3: usize, a4: impl std::ops::function::FnOnce(&[raftdeck_shared::etcd::etcdserverpb::KeyValue]) -> ()) { let _: std::result::Result<i64, raftdeck_shared::client::LockError> = raftdeck_shared::client::Lock::acquire(a0, a1, a2, a3, a4).await; } };
+const _: () = { async fn f(a0: &mut raftdeck_shared::client::Lock, a1: &str, a2: &str, a3: usize, a4: impl FnOnce(&[raftdeck_shared::etcd::etcdserverpb::KeyValue]) -> ()) { let _: std::result::Result<i64, raftdeck_shared::client::LockError> = raftdeck_shared::client::Lock::acquire(a0, a1, a2, a3, a4).await; } };
 const _: () = { async fn f(a0: &mut raftdeck_shared::client::Lock, a1: &str, a2: &str) { let _: std::result::Result<i64, raftdeck_shared::client::LockError> = raftdeck_shared::client::Lock::hold_key(a0, a1, a2).await; } };
 const _: () = { async fn f(a0: &raftdeck_shared::client::Lock) { let _: raftdeck_shared::client::Lost = raftdeck_shared::client::Lock::lost(a0).await; } };
 const _: () = { async fn f(a0: raftdeck_shared::client::Lock) { let _: std::result::Result<(), raftdeck_shared::client::ClientError> = raftdeck_shared::client::Lock::release(a0).await; } };
@@ -216,7 +216,7 @@ const _: () = { fn f(a: &raftdeck_shared::cluster::ClusterFileError) { let _: &s
 const _: () = { fn f(a: &raftdeck_shared::cluster::ClusterFileError) { let _: &std::string::String = &a.message; } };
 const _: () = { fn f(a0: &std::path::Path, a1: &str, a2: std::string::String) { let _: raftdeck_shared::cluster::ClusterFileError = raftdeck_shared::cluster::ClusterFileError::at(a0, a1, a2); } };
 const _: () = { use raftdeck_shared::cluster::CpuSettings; };
-const _: () = { fn f(a: &raftdeck_shared::cluster::CpuSettings) { let _: &std::option::Option<std::num::nonzero::NonZeroU8> = &a.threads; } };
+const _: () = { fn f(a: &raftdeck_shared::cluster::CpuSettings) { let _: &std::option::Option<std::num::NonZeroU8> = &a.threads; } };
 const _: () = { fn f(a0: &raftdeck_shared::cluster::CpuSettings) { let _: usize = raftdeck_shared::cluster::CpuSettings::threads(a0); } };
 const _: () = { use raftdeck_shared::cluster::DiskSettings; };
 const _: () = { fn f(a: &raftdeck_shared::cluster::DiskSettings) { let _: &std::option::Option<u64> = &a.free_min_mb; } };
@@ -245,8 +245,8 @@ const _: () = { fn f(a: &raftdeck_shared::cluster::Handler) { let _: &std::optio
 const _: () = { fn f(a: &raftdeck_shared::cluster::Handler) { let _: &raftdeck_shared::cluster::HandlerLimits = &a.limits; } };
 const _: () = { fn f(a: &raftdeck_shared::cluster::Handler) { let _: &std::collections::BTreeMap<std::string::String, raftdeck_shared::cluster::Text> = &a.env; } };
 const _: () = { fn f(a: &raftdeck_shared::cluster::Handler) { let _: &std::collections::BTreeMap<std::string::String, raftdeck_shared::cluster::Text> = &a.headers; } };
-const _: () = { fn f<__S: >(a0: &raftdeck_shared::cluster::Handler, a1: __S) where __S: serde_core::Serializer { let _: std::result::Result<__S::Ok, __S::Error> = raftdeck_shared::cluster::Handler::serialize(a0, a1); } };
-const _: () = { fn f<__D: >(a0: __D) where __D: serde_core::Deserializer<'de> { let _: std::result::Result<raftdeck_shared::cluster::Handler, __D::Error> = raftdeck_shared::cluster::Handler::deserialize(a0); } };
+const _: () = { fn f<__S: >(a0: &raftdeck_shared::cluster::Handler, a1: __S) where __S: serde::Serializer { let _: std::result::Result<__S::Ok, __S::Error> = raftdeck_shared::cluster::Handler::serialize(a0, a1); } };
+const _: () = { fn f<'de, __D: >(a0: __D) where __D: serde::Deserializer<'de> { let _: std::result::Result<raftdeck_shared::cluster::Handler, __D::Error> = raftdeck_shared::cluster::Handler::deserialize(a0); } };
 const _: () = { use raftdeck_shared::cluster::HandlerLimits; };
 const _: () = { fn f(a: &raftdeck_shared::cluster::HandlerLimits) { let _: &std::option::Option<std::num::NonZeroU32> = &a.memory_mb; } };
 const _: () = { fn f(a: &raftdeck_shared::cluster::HandlerLimits) { let _: &std::option::Option<std::num::NonZeroU32> = &a.cpu_seconds; } };
@@ -592,7 +592,7 @@ const _: () = { use raftdeck_shared::states; };
 const _: () = { fn f(a0: i32) { let _: std::option::Option<raftdeck_types::JobState> = raftdeck_shared::states::from_number(a0); } };
 const _: () = { use raftdeck_shared::summary; };
 const _: () = { use raftdeck_shared::text_file; };
-const _: () = { fn f(a0: impl std::convert::AsRef<std::path::Path>) { let _: std::io::error::Result<std::string::String> = raftdeck_shared::text_file::read(a0); } };
+const _: () = { fn f(a0: impl std::convert::AsRef<std::path::Path>) { let _: std::io::Result<std::string::String> = raftdeck_shared::text_file::read(a0); } };
 const _: () = { use raftdeck_shared::version; };
 const _: () = { fn f(a0: &str) { let _: () = raftdeck_shared::version::set_commit(a0); } };
 const _: () = { fn f() { let _: &'static str = raftdeck_shared::version::with_commit(); } };

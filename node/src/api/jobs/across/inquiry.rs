@@ -141,6 +141,8 @@ impl JobsService {
                     .await?
                 }
                 Inquiry::Prospect(call) => encode(&self.own_prospect(forward::decode(&call[..])?, caller).await?, 8),
+                // The leader of group 1 may count for the cluster. It neither counts nor trims a group that reports no jobs.
+                Inquiry::Kept { .. } if !self.counts_for_cluster() => encode(&raftdeck_jobs::Kept::default(), 64),
                 Inquiry::Kept { surplus } => {
                     encode(&self.read_state_db(move |conn, store| store.kept(conn, surplus)).await?, 64)
                 }

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use raftdeck_jobs::{Kept, Trim};
-use raftdeck_shared::groups::GroupSet;
+use raftdeck_shared::{cluster::RetentionScope, groups::GroupSet};
 use tokio::time::sleep;
+use tracing::warn;
 
 use super::inquiry::Inquiry;
 use crate::api::jobs::{lookups::OTHER_GROUP_MAX, service::JobsService};
@@ -15,8 +16,16 @@ use crate::api::jobs::{lookups::OTHER_GROUP_MAX, service::JobsService};
 const EVERY: Duration = Duration::from_secs(2);
 
 impl JobsService {
+    pub(super) fn counts_for_cluster(&self) -> bool {
+        self.context.retention_scope == RetentionScope::Cluster
+    }
+
     /// Ends with the node.
     pub(crate) async fn trim_forever(self) {
+        if !self.counts_for_cluster() {
+            return; // The storage of each group holds it to the limit.
+        }
+        let mut needs_warning = self.context.cluster.jobs.keep_finished_per.is_none();
         let (mut replica_state, keep) = (self.handle().replica_state(), self.context.cluster.jobs.keep_finished);
         let groups = GroupSet::all(self.groups.len());
         while replica_state.has_changed().is_ok()
@@ -29,6 +38,12 @@ impl JobsService {
             }
             let kept = self.kept_in(groups, asked).await;
             let Some(trim) = Trim::choose(&kept, keep, asked) else { continue };
+            if std::mem::take(&mut needs_warning) {
+                warn!(
+                    "the groups together have more than keep_finished = {keep} finished jobs, so the oldest are deleted; to keep \
+                     as many in each group, set keep_finished_per = \"group\" under [jobs]"
+                );
+            }
             let has_older = |kept: &Kept| kept.oldest_ms.first().is_some_and(|oldest| *oldest < trim.before_ms);
             let inquiry = Inquiry::Trim(trim);
             let older = groups.iter().zip(&kept).filter(|(_, kept)| has_older(kept));

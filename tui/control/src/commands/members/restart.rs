@@ -1,6 +1,6 @@
 //! `restart`: stops a local node if it runs, and starts it in the same place; or all nodes, one after the other.
 //!
-//! Law: a rolling restart takes no quorum away. [`next_restart`] decides its order.
+//! Law: a rolling restart takes no quorum away from a group of three or more voters. [`next_restart`] decides its order.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -36,7 +36,7 @@ pub struct Restart {
     /// Name of the node
     #[arg(required_unless_present = "rolling")]
     node: Option<String>,
-    /// Restart all nodes, one after the other, and those that are down first; a node stops only when no quorum needs it
+    /// Restart all nodes, one after the other, and those that are down first; with three or more voters, no quorum is lost
     #[arg(long, conflicts_with = "node")]
     rolling: bool,
     /// With --rolling, give up if no node can be spared for this long
@@ -147,7 +147,14 @@ async fn next<'a>(
         match next_restart(&left, restarted, &down, &groups) {
             RestartStep::Restart(node) => Ok(Seen::Done(folder.file.by_id(node))),
             RestartStep::Done => Ok(Seen::Done(None)),
-            RestartStep::Refuse(obstacle) => Err(describe(&view, obstacle).into()),
+            // The console has promised its user that no quorum ends.
+            RestartStep::Interrupt(obstacle) if target.caller != Caller::CommandLine => {
+                Err(format!("{}; `raftdeck restart --rolling` restarts it anyway", describe(&view, obstacle)).into())
+            }
+            RestartStep::Interrupt(obstacle) => {
+                eprintln!("warning: {}", describe(&view, obstacle));
+                Ok(Seen::Done(folder.file.by_id(obstacle.node)))
+            }
             RestartStep::Wait(obstacle) => {
                 Ok(Seen::NotYet(format!("{}; waited {}", describe(&view, obstacle), format_duration(within))))
             }
@@ -197,9 +204,8 @@ fn describe(view: &View, Obstacle { group, node, kind }: Obstacle) -> String {
             "{name} cannot be stopped: without it, {ready} of {voters} voters of {group} are ready, {} are needed",
             voters / 2 + 1
         ),
-        ObstacleKind::TooFew { voters } => format!(
-            "{group} has {}, so it has no quorum while {name} restarts; `raftdeck restart {name}` restarts it anyway",
-            count(voters, "voter")
-        ),
+        ObstacleKind::TooFew { voters } => {
+            format!("{group} has {}, so it has no quorum while {name} restarts", count(voters, "voter"))
+        }
     }
 }

@@ -1,0 +1,40 @@
+//! Decides whether `keep_finished` counts for the cluster or for each group, if the cluster file does not say so.
+//!
+//! Release 0.2.0 counts for each group, and later ones for the cluster. To apply the later rule to the data of 0.2.0 would
+//! delete jobs that its operator has asked to keep. So a data directory that comes from 0.2.0 keeps the rule of that release.
+
+use raftdeck_replica::storage::{Files, OpenedGroup};
+use raftdeck_shared::cluster::{JobSettings, RetentionScope};
+use tracing::warn;
+
+/// An empty file that records where the data comes from. The state shows that only until all members are upgraded.
+const MARKER: &str = "keep-finished-per-group";
+
+pub(super) fn of_data(settings: &JobSettings, directory: &dyn Files, groups: &[OpenedGroup]) -> RetentionScope {
+    if let Some(scope) = settings.keep_finished_per {
+        return scope;
+    }
+    // Group 1 has no jobs, so the two rules differ only from three groups on.
+    if groups.len() < 3 {
+        return RetentionScope::Cluster;
+    }
+    if matches!(directory.size(MARKER), Ok(None)) {
+        if !groups.iter().any(has_jobs_of_an_older_log_format) {
+            return RetentionScope::Cluster;
+        }
+        // A full disk must not prevent the start.
+        if let Err(error) = directory.write_at(MARKER, 0, &[]).and_then(|()| directory.sync(MARKER)) {
+            warn!("{MARKER}: {error}; set keep_finished_per before the next start");
+        }
+    }
+    warn!(
+        "keep_finished counts for each group, because this data comes from release 0.2.0; when all nodes are upgraded, set \
+         keep_finished_per = \"group\" or \"cluster\" under [jobs], so that new nodes count in the same way"
+    );
+    RetentionScope::Group
+}
+
+fn has_jobs_of_an_older_log_format(group: &OpenedGroup) -> bool {
+    let has_format_4 = group.machine.skipped().is_some();
+    !has_format_4 && group.machine.service().jobs.total_counts().total() > 0
+}
