@@ -1,0 +1,13 @@
+"""Fixtures for the tests of the package. The clusters come from `node/test-support/python`."""
+
+import pytest
+from raftdeck import Client
+
+# It runs only if it is named, as in .ci/full.
+collect_ignore = ["test_celery_kills.py"]
+
+
+@pytest.fixture(scope="module")
+def client(cluster):
+    with Client(cluster.addresses()) as shared:
+        yield shared

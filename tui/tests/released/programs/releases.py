@@ -1,0 +1,42 @@
+"""The sources of the releases. `.ci/full upgrades` unpacks and builds them, and then runs the tests of this folder."""
+
+import re
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+from local_cluster import ROOT
+
+RECORDS = ROOT / "tui/tests/released"
+ALL = [line.split()[0] for line in (RECORDS / "commits.txt").read_text().splitlines()]
+
+# Release 0.1.0 has no library for users.
+WITH_LIBRARIES = ALL[1:]
+
+each_number_of_groups = pytest.mark.parametrize("groups", ["1", "4"])
+
+
+def source(release):
+    folder = ROOT / "target/ci/releases" / release
+    assert folder.is_dir(), f"{folder} is missing: run .ci/full upgrades"
+    return folder
+
+
+def code_blocks(page, language):
+    return re.findall(rf"^```{language}[^\n]*\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
+
+
+def run(*command, timeout=1800, **options):
+    """Runs a command that must succeed, and returns its stdout."""
+    done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, **options)
+    assert done.returncode == 0, f"{command}:\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+@contextmanager
+def running(*command, **options):
+    with subprocess.Popen(command, **options) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
