@@ -99,7 +99,6 @@ class Caller:
         given = {"ca": ca, "cert": cert, "key": key}
         files = {name: str(Path(file).absolute()) for name, file in given.items() if file}
         self._certificates = certificates = credentials.Certificates(files) if ca else None
-        self._tls = certificates.for_grpcio() if certificates else None
         token = credentials.token(token, token_file)
         self._headers = [("authorization", f"Bearer {token}")] if token else []
         sockets = PerProcess(lambda: certificates.for_sockets() if certificates else None)
@@ -253,8 +252,8 @@ class Caller:
     def _channel(self, address: str) -> grpc.Channel:
         with self._lock:
             if address not in self._channels:
-                if self._tls:
-                    self._channels[address] = grpc.secure_channel(address, self._tls, OPTIONS)
+                if self._certificates:
+                    self._channels[address] = grpc.secure_channel(address, self._certificates.for_grpcio(), OPTIONS)
                 else:
                     self._channels[address] = grpc.insecure_channel(address, OPTIONS)
             return self._channels[address]
