@@ -140,8 +140,8 @@ async fn of_group(target: &Target, view: &View, group: GroupId) -> Result<BTreeM
     };
     let row = view.rows.iter().filter(|row| rank(row).is_some()).max_by_key(|row| rank(row));
     let row = row.ok_or_else(|| format!("no replica of group {} answers", group.0))?;
-    let queues =
-        one_node::queues(&target.credentials, &row.member.api, group).await.map_err(|error| one_node::why(&error))?;
+    let queues = one_node::queues(&target.credentials, &row.member.api, group).await;
+    let queues = queues.map_err(|error| format!("{}: {}", row.name(), one_node::why(&error)))?;
     Ok(queues.into_iter().map(|queue| (queue.name.clone(), queue)).collect())
 }
 

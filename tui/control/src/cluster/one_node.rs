@@ -17,7 +17,11 @@ use crate::text::ms;
 
 pub use raftdeck_shared::client::describe as why;
 
+/// Timeout of a probe. It is short, because the command continues without the nodes that miss it.
 pub const STATUS_WITHIN: Duration = Duration::from_secs(1);
+
+/// Timeout of a read that the command cannot do without. A node that is only busy must not miss it.
+pub const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 const FAULT_WITHIN: Duration = Duration::from_secs(2);
 
@@ -47,13 +51,7 @@ pub async fn group_status(
 pub async fn queues(credentials: &Credentials, api: &str, group: GroupId) -> Result<Vec<wire::QueueStatus>, Status> {
     let status = |queues_after| {
         let request = for_group(Request::new(wire::StatusRequest { queues_after }), Some(group));
-        answer(
-            credentials,
-            api,
-            STATUS_WITHIN,
-            request,
-            |mut admin, request| async move { admin.status(request).await },
-        )
+        answer(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.status(request).await })
     };
     // Only a plain status has the paused queues that never had a job.
     let wire::NodeStatus { mut queues, other_queue_count, .. } = status(None).await?;
@@ -102,7 +100,7 @@ pub async fn heal(credentials: &Credentials, api: &str, ids: Vec<u64>) -> Result
 /// Reads the last requests of operators from the audit log of a node.
 pub async fn audit(credentials: &Credentials, api: &str, limit: u32) -> Result<wire::AuditReply, Status> {
     let request = Request::new(wire::AuditRequest { limit });
-    answer(credentials, api, FAULT_WITHIN, request, |mut admin, request| async move { admin.audit(request).await })
+    answer(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.audit(request).await })
         .await
 }
 

@@ -161,7 +161,7 @@ impl Add {
         view: &View,
     ) -> Result<AddMemberRequest, Failure> {
         let (peer, api) = (self.peer.clone().unwrap_or_default(), self.api.clone().unwrap_or_default());
-        let status = one_node::status(&target.credentials, &api, one_node::STATUS_WITHIN).await;
+        let status = one_node::status(&target.credentials, &api, one_node::READ_TIMEOUT).await;
         let status =
             status.map_err(|why| format!("no node answers at {api} ({}): start it first", one_node::why(&why)))?;
         let name = plain(&status.name);
