@@ -11,27 +11,38 @@ use tracing::warn;
 const MARKER: &str = "keep-finished-per-group";
 
 pub(super) fn of_data(settings: &JobSettings, directory: &dyn Files, groups: &[OpenedGroup]) -> RetentionScope {
-    if let Some(scope) = settings.keep_finished_per {
-        return scope;
+    // Also with the setting: it may be a variable that a later start lacks.
+    let is_old = settings.keep_finished_per != Some(RetentionScope::Cluster) && mark_if_old(directory, groups);
+    match settings.keep_finished_per {
+        Some(scope) => scope,
+        None if is_old => {
+            warn!(
+                "keep_finished counts for each group, because this data comes from release 0.2.0; new or emptied nodes would \
+                 count for the cluster and delete jobs on all nodes: start each node with RAFTDECK_JOBS_KEEP_FINISHED_PER=group, \
+                 and set keep_finished_per under [jobs] once all programs are upgraded"
+            );
+            RetentionScope::Group
+        }
+        None => RetentionScope::Cluster,
     }
+}
+
+/// Returns whether the data comes from 0.2.0, and records that for later starts.
+fn mark_if_old(directory: &dyn Files, groups: &[OpenedGroup]) -> bool {
     // Group 1 has no jobs, so the two rules differ only from three groups on.
     if groups.len() < 3 {
-        return RetentionScope::Cluster;
+        return false;
     }
     if matches!(directory.size(MARKER), Ok(None)) {
         if !groups.iter().any(has_jobs_of_an_older_log_format) {
-            return RetentionScope::Cluster;
+            return false;
         }
         // A full disk must not prevent the start.
         if let Err(error) = directory.write_at(MARKER, 0, &[]).and_then(|()| directory.sync(MARKER)) {
             warn!("{MARKER}: {error}; set keep_finished_per before the next start");
         }
     }
-    warn!(
-        "keep_finished counts for each group, because this data comes from release 0.2.0; when all nodes are upgraded, set \
-         keep_finished_per = \"group\" or \"cluster\" under [jobs], so that new nodes count in the same way"
-    );
-    RetentionScope::Group
+    true
 }
 
 fn has_jobs_of_an_older_log_format(group: &OpenedGroup) -> bool {
