@@ -147,7 +147,8 @@ async fn check_settings(args: &Restore, old: Option<&ClusterFile>, plan: &Plan, 
         return Ok(());
     }
     let losses = losses.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-    Err(format!("{losses}: change the new cluster file, or restore anyway with --drop-settings").into())
+    let how = if old.is_none() && plan.folder.is_some() { "add --tls" } else { "change the new cluster file" };
+    Err(format!("{losses}: {how}, or restore anyway with --drop-settings").into())
 }
 
 fn count_users(path: &Path) -> Result<usize, BackupError> {

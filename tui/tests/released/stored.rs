@@ -209,6 +209,16 @@ async fn stored_backups_are_restored_whole() {
     }
 }
 
+#[test]
+fn a_backup_of_0_2_0_with_users_loses_its_tls_only_on_request() {
+    let (source, cluster) = (Cluster::empty(), Cluster::empty());
+    unpack(&files("four-groups.tar.gz")[0], "backup", &source);
+    let backup = source.path("backup").display().to_string();
+    let refused = cluster.call(&["restore", &backup]);
+    assert!(refused.code == 1 && refused.err.contains("would check no caller: add --tls"), "{refused:?}");
+    assert!(cluster.run(&format!("restore {backup} --drop-settings")).contains("TLS: off"));
+}
+
 /// Sends a request such as `GET /health`, and returns the reply.
 fn http(address: &str, request: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();

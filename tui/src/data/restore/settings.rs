@@ -62,9 +62,9 @@ pub(super) enum Loss {
 }
 
 impl Loss {
-    /// Whether it stops a restore. Jobs without their handler only wait, and users alone do not prove that TLS is still wanted.
+    /// Whether it stops a restore. Jobs without their handler only wait.
     pub(super) fn is_refused(&self) -> bool {
-        !matches!(self, Loss::Handler(_) | Loss::Users(_))
+        !matches!(self, Loss::Handler(_))
     }
 }
 
