@@ -148,10 +148,12 @@ async fn all_groups_continue_from_one_survivor_and_grow_again() {
     cluster.run("kill n3 --hard");
     has(&cluster, new, "new");
 
+    // As in a directory that comes from 0.2.0.
+    std::fs::write(cluster.path("n2/keep-finished-per-group"), "").unwrap();
     let file = cluster.path("aside.backup").display().to_string();
     assert_eq!(json(&cluster, &format!("recover n2 --set-aside --to {file}"))["set_aside"][2]["jobs"], 1);
     let mut restored = Cluster::empty();
-    restored.run(&format!("restore {file}"));
+    assert!(restored.run(&format!("restore {file}")).contains("finished jobs in each group"));
     restored.reload();
     restored.up();
     has(&restored, jobs[1], "old");

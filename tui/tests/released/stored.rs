@@ -194,6 +194,7 @@ async fn keep_finished_counts_for_each_group_of_a_cluster_of_0_2_0_until_its_fil
         cluster.up();
     }
     assert!(cluster.run("logs --lines 1000").contains("keep_finished counts for each group"));
+    assert!(cluster.path("n1/keep-finished-per-group").exists(), "`recover --set-aside` reads this file");
     cluster.run("down");
     set(&cluster, "keep_finished = 5", "keep_finished = 5\nkeep_finished_per = 'cluster'");
     cluster.up();

@@ -12,11 +12,11 @@ use raftdeck_control::{
     text::{count, now_ms},
 };
 use raftdeck_replica::storage::{
-    BACKUP, Directory, backup,
+    BACKUP, Directory, Files as _, backup,
     set_aside::{self, Exported},
 };
 use raftdeck_shared::{
-    cluster::ClusterFile,
+    cluster::{ClusterFile, RetentionScope},
     ids::GroupId,
     wire::{BackupHeader, BackupSource},
 };
@@ -27,6 +27,9 @@ use crate::{
     data::backup::{gaps, new_draft},
 };
 
+/// The node writes this file beside data that comes from release 0.2.0.
+const PER_GROUP_MARKER: &str = "keep-finished-per-group";
+
 pub(super) fn run(
     (file, name): (&ClusterFile, &str),
     directory: &Directory,
@@ -35,6 +38,10 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     if let Some(to) = to.filter(|to| to.exists()) {
         return Err(format!("{} exists", to.display()).into());
+    }
+    let mut file = file.clone();
+    if directory.size(PER_GROUP_MARKER)?.is_some() {
+        file.jobs.keep_finished_per.get_or_insert(RetentionScope::Group);
     }
     let mut draft = to.map(|to| new_draft(to).with_context(|| to.display().to_string())).transpose()?;
     let (mut rows, mut headers) = (Vec::new(), Vec::new());
@@ -55,7 +62,7 @@ pub(super) fn run(
                 BackupHeader { source: BackupSource::None.into(), ..backup::seal(&copy)?.1 }
             }
         };
-        headers.push(of_cluster(file, group, header));
+        headers.push(of_cluster(&file, group, header));
         if let Some(draft) = &mut draft {
             draft.write_all(&backup::preface(&headers[group.position()]))?;
             io::copy(&mut File::open(folder.path().join("copy").join(BACKUP))?, draft)?;
