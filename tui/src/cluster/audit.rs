@@ -25,11 +25,11 @@ pub struct Audit {
 
 pub async fn run(target: &Target, args: &Audit, out: Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
-    let asked = view
-        .rows
-        .iter()
+    let (reached, silent): (Vec<_>, Vec<_>) = view.rows.iter().partition(|row| row.status.is_some());
+    let asked = reached
+        .into_iter()
         .map(|row| async move { (row, one_node::audit(&target.credentials, &row.member.api, args.lines).await) });
-    let (mut requests, mut missing) = (Vec::new(), Vec::new());
+    let (mut requests, mut missing) = (Vec::new(), Vec::from_iter(silent.iter().map(|row| row.name())));
     for (row, reply) in join_all(asked).await {
         match reply {
             Ok(reply) => requests.extend(reply.requests),
