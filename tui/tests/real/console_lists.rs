@@ -12,7 +12,10 @@ use raftdeck_shared::{
     client::Client,
     worker::{Options, Worker},
 };
-use raftdeck_test_support::{cluster::Cluster, wait::block_for};
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{block_for, wanted},
+};
 use serde_json::Value;
 
 use super::terminal::{Terminal, WITHIN, console};
@@ -35,6 +38,14 @@ fn spawn(cluster: &Cluster, line: &str) -> Running {
 
 fn json(cluster: &Cluster, line: &str) -> Value {
     serde_json::from_str(&cluster.run(&format!("{line} --json"))).unwrap()
+}
+
+/// Polls until all nodes answer and all groups can commit. A busy node can miss the probe of a single `status`.
+fn full_status(cluster: &Cluster) -> Value {
+    block_for("the status of all nodes", WITHIN, || {
+        let status = wanted(cluster.call(&["status", "--json"]), |output| output.code == 0)?.json();
+        wanted(status, |status| status["nodes"].as_array().unwrap().iter().all(|node| node["up"] == true))
+    })
 }
 
 /// Returns true if a row has these words in this order.
@@ -134,15 +145,15 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     });
     assert_follows(&terminal, "groups", "", |_| {
         let leader = |status: &Value| status["leader"].as_str().unwrap_or("n1").to_owned();
-        let next = if leader(&json(&cluster, "status")) == "n1" { "n2" } else { "n1" };
+        let next = if leader(&full_status(&cluster)) == "n1" { "n2" } else { "n1" };
         cluster.run(&format!("transfer {next}"));
-        let term = &json(&cluster, "status")["term"];
+        let term = &full_status(&cluster)["term"];
         if name == "one" { format!("leader {next} T{term}") } else { format!("g1 {next} {term}") }
     });
     assert_follows(&terminal, "nodes", "", |_| {
         cluster.run("kill n3");
         cluster.up();
-        format!("n3 {}", json(&cluster, "status")["nodes"][2]["pid"])
+        format!("n3 {}", full_status(&cluster)["nodes"][2]["pid"])
     });
 }
 
