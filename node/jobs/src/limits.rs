@@ -6,6 +6,10 @@
 pub use raftdeck_machine::{SESSION_BYTES_MAX, SESSION_TTL_MS, SESSIONS_MAX};
 pub use raftdeck_types::limits::*;
 
+/// A live job with at least this payload has a row for it in the state database, so that neither a start nor a change of the
+/// job reads it. Smaller payloads are not looked for there, so a larger limit would need a migration.
+pub const PAYLOAD_ROW_BYTES_MIN: usize = 512;
+
 /// Most live jobs; beyond them, submits are refused. Memory or disk ends long before.
 pub const LIVE_JOBS_MAX: usize = 1_000_000_000;
 /// From so many live jobs on, a schedule fires only into a queue with less than [`SHORT_QUEUE_JOBS`]. Before the log has format 4, it does

@@ -6,13 +6,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use raftdeck_machine::{At, Persisted, digest};
+use raftdeck_machine::{At, Feature, LogFormat, Persisted, digest};
 use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     index::{counts::QueueCounts, recent::MissingRecent},
     job::{FinishedJobs, Job},
+    limits::PAYLOAD_ROW_BYTES_MIN,
     state::{
         Jobs,
         block::Block,
@@ -23,6 +24,10 @@ use crate::{
 /// Memory for the jobs that keep their payloads in a restore.
 const RESTORED_WARM_BYTES: u64 = 1 << 20;
 
+/// About what the fixed fields of a record take in the state database, and those of an event in its history.
+const RECORD_BYTES: usize = 100;
+const EVENT_BYTES: usize = 12;
+
 /// What changed in the tables of jobs.
 #[derive(Clone, Debug, Default)]
 pub struct JobRecords {
@@ -32,8 +37,8 @@ pub struct JobRecords {
     pub digests: Vec<u64>,
     /// To insert, after those of the jobs above and of `withdrawn` were deleted.
     pub blocks: Vec<Block>,
-    /// Every member reads a state database in which long payloads have rows of their own.
-    pub keeps_payloads_apart: bool,
+    /// Says which rows every member can read.
+    pub format: LogFormat,
     /// Finished jobs to delete, after the others were written.
     pub deleted: Vec<FinishedJobs>,
     /// Finished records that are no longer true, to delete before the others are written.
@@ -166,10 +171,23 @@ impl Jobs {
         self.withdrawals.set_numbers(FinishedNumbers { deleted_at: at.index, ..numbers });
     }
 
+    /// Records that storage must write a job.
+    pub(crate) fn note_change(&mut self, job: &Job) {
+        if !self.changed.insert(job.id) {
+            return;
+        }
+        let has_own_row = job.payload_bytes() >= PAYLOAD_ROW_BYTES_MIN && self.format.has(Feature::PayloadStoredOnce);
+        let payload_bytes = if has_own_row { 0 } else { job.payload_bytes() };
+        let history_bytes: usize = job.history.iter().map(|event| EVENT_BYTES + event.note.len()).sum();
+        let error_bytes = job.end.error.as_deref().map_or(0, str::len);
+        self.changed_bytes += (RECORD_BYTES + payload_bytes + history_bytes + error_bytes) as u64;
+    }
+
     /// Takes the changes since the last call, and adds the changed jobs to the sums of the digests. So a job that
     /// changes often between two calls is digested once.
     pub(crate) fn take_changed(&mut self) -> JobRecords {
         self.pace.taken();
+        self.changed_bytes = 0;
         let changed = std::mem::take(&mut self.changed);
         let take = |id: JobId| {
             self.live.take_changed(id).unwrap_or_else(|| {
@@ -183,8 +201,8 @@ impl Jobs {
         let (deleted, withdrawn) = (self.deleted.clone(), self.withdrawals.take());
         let mut blocks = self.live.take_blocks(self.next_id);
         // An earlier release would change jobs without deleting their blocks.
-        blocks.retain(|_| self.has_format_4);
-        JobRecords { jobs, digests, blocks, keeps_payloads_apart: self.has_format_4, deleted, withdrawn }
+        blocks.retain(|_| self.format.has(Feature::PayloadRows));
+        JobRecords { jobs, digests, blocks, format: self.format, deleted, withdrawn }
     }
 
     /// The state database has these changes.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raftdeck_machine::{
-    Admission, At, DecodeError, Persisted, Service, SessionRefusal, SessionReply, Skipped, decode, encode,
+    Admission, At, DecodeError, LogFormat, Persisted, Service, SessionRefusal, SessionReply, Skipped, decode, encode,
 };
 use raftdeck_types::{JobId, LeaseToken};
 use serde::{Deserialize, Serialize};
@@ -138,7 +138,15 @@ impl Service for Jobs {
     }
 
     fn set_skipped(&mut self, skipped: Skipped) {
-        (self.skipped, self.has_format_4) = (skipped, true);
+        self.skipped = skipped;
+    }
+
+    fn set_format(&mut self, format: LogFormat) {
+        self.format = format;
+    }
+
+    fn changed_bytes(&self) -> u64 {
+        self.changed_bytes
     }
 
     fn begin_new_cluster(&mut self, count: u64) {

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use raftdeck_machine::Feature;
 
 use crate::{
     Action, Compare, Delete, KeyValue, Keys, Op, Put, Range, SortBy, Span, Target, history::History,
@@ -106,7 +107,7 @@ impl Keys {
     }
 
     fn needs_of_entry(&self) -> Needs {
-        Needs { returns: !self.history.has_format_4, spans: Vec::new() }
+        Needs { returns: !self.history.format.has(Feature::ValueRows), spans: Vec::new() }
     }
 
     fn needs_in_flight(&self) -> Needs {

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use raftdeck_machine::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -240,7 +241,7 @@ impl Execution {
                 let is_future = range.revision > self.before;
                 match if is_future { Err(Refusal::FutureRevision) } else { keys.is_readable(range.revision) } {
                     Ok(()) => Check::Passed(Step::Read(range, Gathered::default())),
-                    Err(refusal) if keys.history.has_format_4 => {
+                    Err(refusal) if keys.history.format.has(Feature::EtcdReplies) => {
                         self.unreadable.get_or_insert(refusal);
                         return Ok(());
                     }

@@ -5,6 +5,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use bytes::Bytes;
+use raftdeck_machine::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{Found, KeyValue, Range, SortBy, Span, history::History};
@@ -33,9 +34,9 @@ impl Gathered {
         if range.is_in_key_order() {
             self.found.keys.extend(keys.map(|kv| range.apply_keys_only(kv)));
         } else {
-            self.sorted.extend(
-                keys.map(|kv| (Reverse(sort_key(range, &kv, history.has_format_4)), range.apply_keys_only(kv))),
-            );
+            self.sorted.extend(keys.map(|kv| {
+                (Reverse(sort_key(range, &kv, history.format.has(Feature::EtcdReplies))), range.apply_keys_only(kv))
+            }));
         }
         self.found.more |= piece.more || self.len() > range.keys_max();
         self.found.keys.truncate(range.keys_max());

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use raftdeck_machine::{Feature, LogFormat};
 
 use crate::{
     Event, KeyValue, Span,
@@ -22,9 +23,7 @@ pub(crate) struct History {
     pub(crate) key_count: usize,
     /// See [`KeyValue::bytes`].
     pub(crate) bytes: u64,
-    /// Whether the log has an entry of format 4. From then on, ties in a sort are in the order of their keys, and of two faults the one
-    /// is named that etcd names. Entries before it get the replies that they got in the release that wrote them.
-    pub(crate) has_format_4: bool,
+    pub(crate) format: LogFormat,
 }
 
 impl History {
@@ -47,7 +46,7 @@ impl History {
         self.bytes += change.bytes();
         places.push_back(place);
         // A member of an older release could not read a snapshot with heads.
-        self.changes.push(place, change, self.has_format_4.then_some(&mut self.values));
+        self.changes.push(place, change, self.format.has(Feature::ValueRows).then_some(&mut self.values));
     }
 
     fn change(&self, place: u64) -> &KeyValue {

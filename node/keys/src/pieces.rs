@@ -7,7 +7,7 @@
 //! shows only after the last piece: until then, readers and watchers see none of them. Meanwhile leases are granted and renewed, and
 //! all other changes are refused as [`Refusal::Busy`].
 
-use raftdeck_machine::{At, Table, Tracked};
+use raftdeck_machine::{At, Feature, Table, Tracked};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -189,7 +189,8 @@ impl Keys {
             self.show_revision(in_flight.revision + i64::from(outcome.is_some()));
         }
         if outcome.is_none() {
-            if let (Task::Action(execution), true) = (&mut in_flight.task, self.history.has_format_4) {
+            if let (Task::Action(execution), true) = (&mut in_flight.task, self.history.format.has(Feature::ValueRows))
+            {
                 execution.leave_values();
             }
             self.pieces.table.get_mut(&ROW).expect("without pieces, every task ends").in_flight = Some(in_flight);

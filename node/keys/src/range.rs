@@ -1,5 +1,6 @@
 //! Reads: which keys, as of which revision, in which order.
 
+use raftdeck_machine::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{KeyValue, Span, history::History};
@@ -82,7 +83,7 @@ impl Range {
     }
 
     pub(crate) fn read(&self, history: &History) -> Found {
-        self.select(history.read(&self.span, self.revision_or(i64::MAX)), history.has_format_4)
+        self.select(history.read(&self.span, self.revision_or(i64::MAX)), history.format.has(Feature::EtcdReplies))
     }
 
     /// Makes the reply out of all keys of the range, in their order.

@@ -1,6 +1,6 @@
 //! The store: applies operations to the history of the keys, and to the leases.
 
-use raftdeck_machine::{At, Persisted, Skipped, Table, Tracked};
+use raftdeck_machine::{At, Feature, LogFormat, Persisted, Skipped, Table, Tracked};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -131,13 +131,13 @@ impl Keys {
 
     /// Makes the reply to a log entry the same on all replicas.
     pub(crate) fn leave_values(&self, outcome: &mut Result<Outcome, Refusal>) {
-        if let (Ok(Outcome::Done(done)), true) = (outcome, self.history.has_format_4) {
+        if let (Ok(Outcome::Done(done)), true) = (outcome, self.history.format.has(Feature::ValueRows)) {
             done.for_each_key(&mut KeyValue::leave_value);
         }
     }
 
     fn end_entry(&mut self) {
-        if self.history.has_format_4 {
+        if self.history.format.has(Feature::SteadyTime) {
             self.leases.count_leaders();
         }
     }
@@ -191,7 +191,12 @@ impl Keys {
 
     /// See [`raftdeck_machine::Service::set_skipped`].
     pub fn set_skipped(&mut self, skipped: Skipped) {
-        (self.leases.skipped, self.history.has_format_4) = (skipped, true);
+        self.leases.skipped = skipped;
+    }
+
+    /// See [`raftdeck_machine::Service::set_format`].
+    pub fn set_format(&mut self, format: LogFormat) {
+        self.history.format = format;
     }
 
     fn begin_leases(&mut self, at: At) {
@@ -239,7 +244,7 @@ impl Keys {
         match action {
             Action::Range(range) => {
                 *unreadable = unreadable.and(self.is_readable(range.revision));
-                if self.history.has_format_4 { Ok(()) } else { *unreadable }
+                if self.history.format.has(Feature::EtcdReplies) { Ok(()) } else { *unreadable }
             }
             Action::Put(put) => self.check_put(put, is_txn),
             Action::Delete(_) => Ok(()),
@@ -254,7 +259,9 @@ impl Keys {
         let lacks_lease = put.lease != LeaseId::NONE && !self.leases.has(put.lease);
         let lacks_key = (put.keeps_value || put.keeps_lease) && self.history.newest(&put.key).is_none();
         match () {
-            () if lacks_key && (!lacks_lease || is_in_txn && self.history.has_format_4) => Err(Refusal::NoKey),
+            () if lacks_key && (!lacks_lease || is_in_txn && self.history.format.has(Feature::EtcdReplies)) => {
+                Err(Refusal::NoKey)
+            }
             () if lacks_lease => Err(Refusal::NoLease),
             () => Ok(()),
         }

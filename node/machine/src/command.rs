@@ -16,15 +16,12 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{DecodeError, SessionCall, SessionId, SessionOwner, codec};
+use crate::{DecodeError, LogFormat, SessionCall, SessionId, SessionOwner, codec};
 
 const ALONE: u8 = 1;
 const IN_SESSION: u8 = 2;
 const TOGETHER: u8 = 3;
 const WITH_ELAPSED: u8 = 4;
-
-/// The first format of the log whose entries may have [`Command::elapsed_ms`].
-pub const ELAPSED_FORMAT: u32 = 4;
 
 /// An operation of a service, as it is written to the log.
 pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwned + Send + 'static {
@@ -41,6 +38,11 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwn
         None
     }
 
+    /// The format to which this raises the log. The machine executes that, and then gives the operation to the service.
+    fn raises_format(&self) -> Option<LogFormat> {
+        None
+    }
+
     /// The digest of what the client asked for. A call that is sent again must have the same.
     fn request_digest(&self) -> u64 {
         codec::digest(self)
@@ -52,6 +54,11 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwn
     /// The leader refuses this when the disks have less than this share, in percent, of the space that is to stay free. So 0 is
     /// for what must always be possible.
     fn free_space_percent(&self) -> u64;
+
+    /// Whether this brings new work or data. Such an operation is the first to wait or to be refused.
+    fn adds_data(&self) -> bool {
+        self.free_space_percent() == 100
+    }
 
     /// Whether this may come after `earlier` in the same entry.
     fn may_follow(&self, earlier: &Self) -> bool;

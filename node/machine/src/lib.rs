@@ -12,6 +12,7 @@
 
 mod codec;
 mod command;
+mod format;
 mod machine;
 mod service;
 mod sessions;
@@ -20,7 +21,8 @@ mod table;
 
 pub use self::{
     codec::{DecodeError, decode, decode_record, digest, encode, encode_record},
-    command::{Call, Command, ELAPSED_FORMAT, Operation},
+    command::{Call, Command, Operation},
+    format::{Feature, LogFormat},
     machine::{Answer, Applied, Changes, Machine, RestoreError},
     service::{Admission, At, Meta, Service, SessionReply, Waitlist},
     sessions::{

@@ -5,8 +5,9 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::{
-    At, Call, Command, DecodeError, LastCall, Meta as _, Operation as _, Persisted, Service, SessionCall, SessionId,
-    SessionLimits, SessionRefusal, SessionReply, Skipped, TableChanges, Tracked,
+    At, Call, Command, DecodeError, Feature, LastCall, LogFormat, Meta as _, Operation as _, Persisted, Service,
+    SessionCall, SessionId, SessionLimits, SessionRefusal, SessionReply, Skipped, TableChanges, Tracked,
+    format::FormatTable,
     sessions::{CallState, Sessions},
     skipped::{ROW, SkippedTable},
 };
@@ -18,6 +19,7 @@ pub struct Machine<S: Service> {
     /// The log time: the greatest stamp so far.
     now_ms: u64,
     skipped: Tracked<SkippedTable>,
+    format: Tracked<FormatTable>,
     sessions: Sessions,
     service: S,
 }
@@ -112,6 +114,7 @@ impl<S: Service> Machine<S> {
         let step_ms = if self.now_ms == 0 { 0 } else { stamp_ms.saturating_sub(self.now_ms) };
         let skipped = Skipped(self.skipped().unwrap_or_default().0 + step_ms.saturating_sub(elapsed_ms));
         self.skipped.insert(ROW, skipped);
+        self.service.set_format(self.format());
         self.service.set_skipped(skipped);
     }
 
@@ -138,6 +141,10 @@ impl<S: Service> Machine<S> {
             }
             self.sessions.open(session, self.steady_ms());
             return SessionReply::Opened(session).into();
+        }
+        if let Some(format) = op.raises_format().filter(|format| *format > self.format()) {
+            self.format.insert(ROW, format);
+            self.service.set_format(format);
         }
         self.service.apply(op, at, events)
     }
@@ -192,6 +199,15 @@ impl<S: Service> Machine<S> {
     /// The time that was skipped; `None` if no command has had [`Command::elapsed_ms`].
     pub fn skipped(&self) -> Option<Skipped> {
         self.skipped.get(&ROW).copied()
+    }
+
+    /// The format that the log has reached with the last entry.
+    pub fn format(&self) -> LogFormat {
+        match (self.format.get(&ROW), self.skipped()) {
+            (Some(format), _) => *format,
+            (None, Some(_)) => Feature::SteadyTime.since(),
+            (None, None) => LogFormat::default(),
+        }
     }
 
     /// Whether this call would run if it were applied now, because neither it nor a later call of its session has run.
@@ -250,6 +266,7 @@ impl<S: Service> Machine<S> {
         let mut tables = self.service.tables();
         tables.push(&mut self.sessions.table);
         tables.push(&mut self.skipped);
+        tables.push(&mut self.format);
         tables
     }
 
@@ -273,6 +290,7 @@ impl<S: Service> Machine<S> {
     ) -> Result<Self, RestoreError<S::RestoreError>> {
         self.applied = applied;
         self.now_ms = meta.now_ms();
+        self.service.set_format(self.format());
         if let Some(skipped) = self.skipped() {
             self.service.set_skipped(skipped);
         }

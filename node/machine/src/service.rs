@@ -5,7 +5,7 @@ use std::{error::Error, fmt};
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{DecodeError, Operation, Persisted, SessionId, SessionRefusal, Skipped};
+use crate::{DecodeError, LogFormat, Operation, Persisted, SessionId, SessionRefusal, Skipped};
 
 /// A deterministic service, driven by the replicated log.
 ///
@@ -86,6 +86,11 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// The records that changed since the last call.
     fn take_records(&mut self) -> Self::Records;
 
+    /// About what storage will write for those records. An entry of a few bytes may change many.
+    fn changed_bytes(&self) -> u64 {
+        0
+    }
+
     /// Records that these records are durable. Those that are not needed in memory may be dropped.
     fn records_persisted(&mut self, records: &Self::Records);
 
@@ -115,6 +120,9 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
 
     /// More time was skipped, or the machine is being restored. A service with leases keeps this, to know the steady time.
     fn set_skipped(&mut self, _skipped: Skipped) {}
+
+    /// The log has reached a format, or the machine is being restored.
+    fn set_format(&mut self, _format: LogFormat) {}
 
     /// Prepares an empty or a restored state for a new cluster, and leaves out `count` ids. See
     /// [`Machine::skip`](crate::Machine::skip).

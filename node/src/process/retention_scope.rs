@@ -3,6 +3,7 @@
 //! Release 0.2.0 counts for each group, and later ones for the cluster. To apply the later rule to the data of 0.2.0 would
 //! delete jobs that its operator has asked to keep. So a data directory that comes from 0.2.0 keeps the rule of that release.
 
+use raftdeck_machine::Feature;
 use raftdeck_replica::storage::{Files, OpenedGroup};
 use raftdeck_shared::cluster::{JobSettings, RetentionScope};
 use tracing::warn;
@@ -46,6 +47,6 @@ fn mark_if_old(directory: &dyn Files, groups: &[OpenedGroup]) -> bool {
 }
 
 fn has_jobs_of_an_older_log_format(group: &OpenedGroup) -> bool {
-    let has_format_4 = group.machine.skipped().is_some();
-    !has_format_4 && group.machine.service().jobs.total_counts().total() > 0
+    let is_upgraded = group.machine.format().has(Feature::ClusterRetention);
+    !is_upgraded && group.machine.service().jobs.total_counts().total() > 0
 }

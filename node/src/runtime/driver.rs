@@ -516,7 +516,7 @@ impl Driver {
     fn hear(&mut self, message: FromPeer, inputs: &mut Vec<Input>) {
         match message {
             FromPeer::Hello(peer, format, state_bytes) => {
-                self.replica.peer_reads(peer, format);
+                self.replica.peer_reads(peer, raftdeck_machine::LogFormat(format));
                 if state_bytes > 0 {
                     self.state_bytes.insert(peer, state_bytes);
                     self.share_memory();

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use raftdeck_machine::{Feature, LogFormat};
 use raftdeck_types::JobId;
 use serde::{Deserialize, Serialize};
 
@@ -127,7 +128,7 @@ pub struct Arrival {
     parcel: Parcel,
     /// The parents that it asks for. The leader completes these.
     pub lookups: Vec<Lookup>,
-    has_format_4: bool,
+    format: LogFormat,
 }
 
 impl Jobs {
@@ -142,7 +143,7 @@ impl Jobs {
                 lookups.push(self.look_up_parent(watch.parent, applied));
             }
         }
-        Arrival { parcel, lookups, has_format_4: self.has_format_4 }
+        Arrival { parcel, lookups, format: self.format }
     }
 }
 
@@ -155,19 +156,22 @@ impl Arrival {
             Parcel::Commands(messages) | Parcel::Reminders(messages) => (messages, BTreeMap::new()),
             Parcel::Results(messages, results) => (messages, results),
         };
-        if self.has_format_4 {
+        if self.format.has(Feature::ParentResults) {
             results.extend(Parents::from_iter(&self.lookups).results);
         }
         let (mut lookups, mut messages, mut again) = (self.lookups.iter(), Vec::new(), Vec::new());
         for mut message in sent {
             if let Some(lookup) = (message.kind == MessageKind::Watch).then(|| lookups.next()).flatten() {
                 match lookup.parent() {
-                    _ if self.has_format_4 && lookup.result().is_some() && !results.contains_key(&message.parent) => {
+                    _ if self.format.has(Feature::ParentResults)
+                        && lookup.result().is_some()
+                        && !results.contains_key(&message.parent) =>
+                    {
                         again.push(message);
                         continue;
                     }
                     Parent::Finished(state) => message.state = Some(state),
-                    Parent::Live if self.has_format_4 => again.push(message),
+                    Parent::Live if self.format.has(Feature::ParentResults) => again.push(message),
                     _ => {}
                 }
             }

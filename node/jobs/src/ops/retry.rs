@@ -1,7 +1,7 @@
 //! Retry: a job that waits for its time becomes available now. For a finished job, the leader proposes a
 //! [`Resume`](super::Resume) instead.
 
-use raftdeck_machine::At;
+use raftdeck_machine::{At, Feature};
 use raftdeck_types::{JobId, JobState, LeaseToken};
 use serde::{Deserialize, Serialize};
 
@@ -100,7 +100,7 @@ impl Jobs {
         if live.state == JobState::Available {
             return Ok(RetryOutcome::AlreadyAvailable);
         }
-        let overrides = live.state == JobState::Blocked && self.has_format_4;
+        let overrides = live.state == JobState::Blocked && self.format.has(Feature::ParentResults);
         self.change(id, at, |job| job.retry(at));
         Ok(if overrides { RetryOutcome::Overrode } else { RetryOutcome::Available })
     }

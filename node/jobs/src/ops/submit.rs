@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use raftdeck_machine::{Admission, At};
+use raftdeck_machine::{Admission, At, Feature};
 use raftdeck_types::{
     JobId, JobState, Name,
     validation::{Invalid, at_least_one, at_most},
@@ -217,7 +217,8 @@ impl Jobs {
 
 /// The refusal if there is no room for more live jobs.
 pub(super) fn refuse_if_full(jobs: &Jobs) -> Option<Admission> {
-    let (live, limit) = (jobs.live_count(), if jobs.has_format_4 { LIVE_JOBS_MAX } else { MANY_JOBS });
+    let (live, limit) =
+        (jobs.live_count(), if jobs.format.has(Feature::LargeBacklog) { LIVE_JOBS_MAX } else { MANY_JOBS });
     (live >= limit).then(|| Admission::Full(format!("{live} jobs are not finished, the limit is {limit}")))
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_machine::{Admission, At};
+use raftdeck_machine::{Admission, At, Feature};
 use raftdeck_types::{
     JobId, Name, scoped,
     validation::{Invalid, at_most},
@@ -202,7 +202,9 @@ impl Jobs {
         let kept = options.iter().filter_map(|option| match option {
             JobOption::After { job, .. } => match self.parent(*job, read) {
                 Some(Parent::Live) => Some(option.clone()),
-                parent => option.met(parent.and_then(Parent::state)).filter(|_| self.has_format_4),
+                parent => {
+                    option.met(parent.and_then(Parent::state)).filter(|_| self.format.has(Feature::ParentResults))
+                }
             },
             _ => Some(option.clone()),
         });

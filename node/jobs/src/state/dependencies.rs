@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use raftdeck_machine::{At, Table, Tracked, digest};
+use raftdeck_machine::{At, Feature, Table, Tracked, digest};
 use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
@@ -134,7 +134,7 @@ impl Jobs {
                 self.blocked.signals.remove(&key);
                 continue;
             };
-            let remembers = self.has_format_4;
+            let remembers = self.format.has(Feature::ParentResults);
             match self.change_in_tick(job, at, |job| job.meet(&condition, signal.state, remembers, at)).state {
                 JobState::Blocked => {}
                 JobState::Cancelled => cancelled.push(job),

@@ -1,6 +1,6 @@
 //! What happens when the time of a schedule has come.
 
-use raftdeck_machine::At;
+use raftdeck_machine::{At, Feature};
 use raftdeck_types::{JobId, Name};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -48,10 +48,12 @@ impl Jobs {
             let has_waited = last.options.parents().next().is_some();
             time_ms + LATE_MS_MAX < at.now_ms || time_ms <= last.submitted_at_ms || was_late || has_waited
         };
-        let in_turn = self.has_format_4 && schedule.catch_up == CatchUp::All && last.is_some_and(is_made_up);
+        let in_turn = self.format.has(Feature::ScheduleTimes)
+            && schedule.catch_up == CatchUp::All
+            && last.is_some_and(is_made_up);
         let is_short = self.queue_counts(&job.queue).live() < SHORT_QUEUE_JOBS;
         let fire = match last.map(|last| last.id) {
-            _ if self.live.len() >= MANY_JOBS && !(self.has_format_4 && is_short) => Fire::Full,
+            _ if self.live.len() >= MANY_JOBS && !(self.format.has(Feature::LargeBacklog) && is_short) => Fire::Full,
             Some(last) if in_turn => {
                 // A suspended job waits for an operator instead.
                 let waits = !options.contains(&JobOption::Suspended);
@@ -83,7 +85,7 @@ impl Jobs {
         if self.refuse_unknown_batches(&job.queue, &options, &mut Vec::new()).is_err() {
             return Fire::Refused;
         }
-        let submitted = if self.has_format_4 {
+        let submitted = if self.format.has(Feature::ScheduleTimes) {
             options.push(JobOption::Scheduled { schedule: name.clone(), at_ms: time_ms });
             self.add_or_join(job, &options, None, at)
         } else {

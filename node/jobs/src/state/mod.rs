@@ -25,7 +25,7 @@ use std::{
     sync::Arc,
 };
 
-use raftdeck_machine::{At, Skipped, Tracked};
+use raftdeck_machine::{At, Feature, LogFormat, Skipped, Tracked};
 use raftdeck_types::{JobId, JobState, Name};
 
 use self::{
@@ -67,9 +67,9 @@ pub struct Jobs {
     pub(crate) finish_seq: u64,
     /// Leases, attempts, registrations and idempotency keys run by steady time.
     pub(crate) skipped: Skipped,
-    /// Whether the log has an entry of format 4. From then on, records keep their parents and the time of their schedule, and missed
-    /// times run in turn. Entries before it do what they did in the release that wrote them.
-    pub(crate) has_format_4: bool,
+    pub(crate) format: LogFormat,
+    /// See [`raftdeck_machine::Service::changed_bytes`]. It differs between replicas.
+    pub(crate) changed_bytes: u64,
 
     pub(crate) live: Live,
     live_option_bytes: u64,
@@ -119,7 +119,8 @@ impl Jobs {
             next_id: JobId(1),
             finish_seq: 0,
             skipped: Skipped::default(),
-            has_format_4: false,
+            format: LogFormat::default(),
+            changed_bytes: 0,
             live: Live::default(),
             live_option_bytes: 0,
             finished: BTreeMap::new(),
@@ -184,7 +185,7 @@ impl Jobs {
     /// Adds a new or changed job to the indexes that its state belongs to.
     pub(crate) fn put(&mut self, mut job: Arc<Job>, at: At) -> Arc<Job> {
         self.counts.add(&job);
-        self.changed.insert(job.id);
+        self.note_change(&job);
         self.update_turn(&mut job);
         if job.state.is_final() {
             self.finish_seq += 1;
@@ -308,7 +309,7 @@ impl Jobs {
     pub fn live_bytes(&self) -> u64 {
         // A member of an older release has no cold jobs.
         let as_if_warm = self.live.payload_bytes() + self.live.len() as u64 * JOB_BYTES;
-        let jobs = if self.has_format_4 { self.live.bytes() } else { as_if_warm };
+        let jobs = if self.format.has(Feature::LargeBacklog) { self.live.bytes() } else { as_if_warm };
         jobs + self.live_option_bytes
             + self.keys.table.len() as u64 * KEY_BYTES
             + self.schedules.bytes

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_machine::At;
+use raftdeck_machine::{At, Feature};
 use raftdeck_types::JobId;
 
 use super::Jobs;
@@ -42,7 +42,7 @@ impl Pace {
 impl Jobs {
     /// Whether the current operation may change another such job.
     pub(crate) fn tick_has_room(&self) -> bool {
-        !self.has_format_4 || self.pace.of_operation < TICK_BYTES_MAX
+        !self.format.has(Feature::LargeBacklog) || self.pace.of_operation < TICK_BYTES_MAX
     }
 
     pub(crate) fn change_in_tick(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_machine::{Table, Tracked};
+use raftdeck_machine::{Feature, Table, Tracked};
 use raftdeck_types::{JobId, JobState};
 use serde::{Deserialize, Serialize};
 
@@ -121,7 +121,7 @@ impl Jobs {
 
     /// Keeps the result of a completed job, if a job or the outbox needs it.
     pub(crate) fn keep_result(&mut self, parent: JobId, result: &Bytes) {
-        if self.has_format_4 && self.results.get(parent).is_none() && self.needs_result(parent) {
+        if self.format.has(Feature::ParentResults) && self.results.get(parent).is_none() && self.needs_result(parent) {
             self.results.bytes += size(result);
             // A copy: the original may share its memory with a whole log entry.
             self.results.table.insert(parent.0, Bytes::copy_from_slice(result));
@@ -150,6 +150,6 @@ impl Jobs {
     /// Whether a job has completed lately, and only the state database has its result.
     pub(super) fn lacks_result(&self, job: JobId) -> bool {
         let has_completed = self.recents.get(job).is_some_and(|recent| recent.state == JobState::Completed);
-        self.has_format_4 && has_completed && self.results.get(job).is_none()
+        self.format.has(Feature::ParentResults) && has_completed && self.results.get(job).is_none()
     }
 }

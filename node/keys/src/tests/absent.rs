@@ -1,7 +1,7 @@
 //! Values that are only in the state database.
 
 use proptest::{collection::vec, prelude::*};
-use raftdeck_machine::{Skipped, digest, encode_record};
+use raftdeck_machine::{LogFormat, digest, encode_record};
 
 use super::{
     random::{Step, seeded, step},
@@ -15,7 +15,7 @@ fn put(key: &'static str, value: String) -> Op {
 
 fn upgraded() -> Store {
     let mut store = Store::default();
-    store.keys.set_skipped(Skipped(0));
+    store.keys.set_format(LogFormat(4));
     store
 }
 
@@ -39,7 +39,7 @@ proptest! {
         let (mut warm, mut cold) = (Store::default(), Store::default());
         for (at, step) in steps.into_iter().enumerate() {
             if at == upgrade_at / 2 {
-                [&mut warm, &mut cold].into_iter().for_each(|store| store.keys.set_skipped(Skipped(0)));
+                [&mut warm, &mut cold].into_iter().for_each(|store| store.keys.set_format(LogFormat(4)));
             }
             let op = match step {
                 Step::Apply(op) if op.validate(128).is_ok() => Some(op),

@@ -1,6 +1,6 @@
 //! What holds from format 4 of the log on: outages, large actions, and the order of ties and of faults.
 
-use raftdeck_machine::Skipped;
+use raftdeck_machine::LogFormat;
 
 use super::*;
 use crate::{Action, Delete, Done, LeaseId, Outline, Put, Refusal, Sender, SortBy, Txn};
@@ -9,7 +9,7 @@ const LEASE: LeaseId = LeaseId(7);
 
 fn upgraded() -> Store {
     let mut store = Store::default();
-    store.keys.set_skipped(Skipped(0));
+    store.keys.set_format(LogFormat(4));
     store
 }
 
@@ -31,7 +31,7 @@ fn outage(store: &mut Store, ms: u64, leaders: usize) {
     store.now_ms += ms;
     (0..leaders).for_each(|_| store.keys.leader_changed());
     store.restart();
-    store.keys.set_skipped(Skipped(0));
+    store.keys.set_format(LogFormat(4));
     store.apply(&Op::Outage { ms }.sent_by(&Sender::Node));
 }
 

@@ -141,7 +141,7 @@ impl Store {
         read.restore();
         assert_eq!(read.digest(), self.keys.digest());
         assert_eq!((read.len(), read.bytes()), (self.keys.len(), self.keys.bytes()));
-        read.history.has_format_4 = self.keys.history.has_format_4;
+        read.history.format = self.keys.history.format;
         self.keys = read;
         self.supply(&self.keys.absent_in_flight());
     }

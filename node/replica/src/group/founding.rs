@@ -4,22 +4,23 @@
 //! records their data directories, and only these found the other groups. Such a directory knows whether it ever had entries
 //! of a group; a new one cannot know what its predecessor had.
 
-use raftdeck_machine::Service;
+use raftdeck_machine::{LogFormat, Service};
 use raftdeck_placement::{Lineage, Op, Placement, Table};
 use raftdeck_raft::{Body, Envelope, GroupId, Index, Learner, Membership, NodeId, Origin, Raft, StorageId};
 
 use super::{Replica, State};
 
-/// The format of the operation that records an origin.
-pub(super) const ORIGIN_FORMAT: u32 = 4;
-
-/// A service that records what only a leader knows: the origin of its log, and how long there was no leader.
+/// A service that records what only a leader knows: the origin and the format of its log, and how long there was no leader.
 pub trait Founded: Service {
     fn origin(&self) -> Origin {
         Origin::default()
     }
 
     fn record_origin(_origin: Origin) -> Option<Self::Op> {
+        None
+    }
+
+    fn record_format(_format: LogFormat) -> Option<Self::Op> {
         None
     }
 
@@ -35,6 +36,10 @@ impl Founded for State {
 
     fn record_origin(origin: Origin) -> Option<Self::Op> {
         Some(Op::Found(origin).into())
+    }
+
+    fn record_format(format: LogFormat) -> Option<Self::Op> {
+        Some(super::Op::Upgrade(format))
     }
 
     fn record_outage(&self, ms: u64) -> Option<Self::Op> {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_machine::ELAPSED_FORMAT;
+use raftdeck_machine::Feature;
 use raftdeck_raft::{Index, RoleKind};
 use raftdeck_shared::cluster::{BENCH_HANDLER, BUILT_IN_HANDLERS, KeySettings};
 
@@ -35,7 +35,7 @@ impl Guard {
     /// The answer to its caller.
     pub fn check(&self, replica: &Replica, op: &Op, user: Option<&str>) -> Result<(), Refused> {
         // Nodes write these operations on jobs by themselves.
-        let is_unasked = op.as_jobs().is_some() && op.format() >= ELAPSED_FORMAT;
+        let is_unasked = op.as_jobs().is_some() && op.format() >= Feature::SteadyTime.since();
         let older = if is_unasked { replica.awaited_upgrade() } else { replica.older_member(op.format()) };
         let checked = older.map_or(Ok(()), |node| Err(Refused::OlderRelease(node)));
         let checked = checked.and_then(|()| check_leases(replica, op, user));

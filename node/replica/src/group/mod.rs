@@ -46,6 +46,6 @@ pub use self::{
     guard::Guard,
     input::{Change, Ticket},
     memory::MemoryUse,
-    state::{LOG_FORMAT, Op, Reply, State},
+    state::{Op, Reply, State},
 };
 pub use replica::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};

@@ -6,11 +6,11 @@
 //!
 //! Group 1 itself cannot take the first step, so its table changes in the second.
 
-use raftdeck_machine::Call;
+use raftdeck_machine::{Call, Feature};
 use raftdeck_placement::{Lineage, Op, PER_GENERATION, Recovery};
 use raftdeck_raft::{GroupId, Index, Learner, LogStart, Membership, Origin, StorageId, Term};
 
-use super::{Command, Machine, Refused, Replica, founding::ORIGIN_FORMAT};
+use super::{Command, Machine, Refused, Replica};
 
 /// Terms that are left out, because the lost replicas may have had elections without this one.
 const SKIPPED_TERMS: u64 = 1_000;
@@ -44,7 +44,7 @@ impl Order {
         let (raft, &Recovery { group, generation, .. }) = (replica.raft(), &self.recovery);
         let refuse = |why: &str| Err(Refused::NotNow(format!("group {} {why}", group.0)));
         self.recovery.check_after(raft.origin().generation).map_err(|why| Refused::NotNow(why.to_string()))?;
-        if let Some(node) = replica.older_member(ORIGIN_FORMAT) {
+        if let Some(node) = replica.older_member(Feature::Origin.since()) {
             return Err(Refused::OlderRelease(node));
         }
         match self.source {

@@ -20,7 +20,7 @@ mod proposals;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raftdeck_machine::{Answer, Call, Changes, Command, Machine, Operation as _, Service};
+use raftdeck_machine::{Answer, Call, Changes, Command, LogFormat, Machine, Operation as _, Service};
 use raftdeck_raft::{
     Body, Cause, Config, Entry, EntryKind, Envelope, GroupId, Index, LogStart, MessageRefusal, NodeId, Observation,
     Observed, Raft, Restart, RoleKind, SnapshotMeta, SnapshotTask, StateHash, Term, WriteSeq,
@@ -155,7 +155,7 @@ impl<S: Founded> Replica<S> {
     }
 
     /// Records the newest format of log entries that a peer reads.
-    pub fn peer_reads(&mut self, peer: NodeId, format: u32) {
+    pub fn peer_reads(&mut self, peer: NodeId, format: LogFormat) {
         self.formats.heard(peer, format);
     }
 
@@ -189,7 +189,7 @@ impl<S: Founded> Replica<S> {
 
     /// A member that is known not to read entries of this format.
     #[must_use]
-    pub fn older_member(&self, format: u32) -> Option<NodeId> {
+    pub fn older_member(&self, format: LogFormat) -> Option<NodeId> {
         self.formats.older_member(&self.raft, format)
     }
 

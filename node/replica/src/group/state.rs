@@ -12,8 +12,8 @@ use raftdeck_jobs::{
 };
 use raftdeck_keys::Keys;
 use raftdeck_machine::{
-    Admission, At, DecodeError, Operation, Persisted, Service, SessionId, SessionOwner, SessionReply, Skipped,
-    Waitlist, decode, encode,
+    Admission, At, DecodeError, LogFormat, Operation, Persisted, Service, SessionId, SessionOwner, SessionReply,
+    Skipped, Waitlist, decode, encode,
 };
 use raftdeck_placement::Placement;
 use serde::{
@@ -35,11 +35,11 @@ const USERS: u8 = 126;
 /// The number of operations on placement in the log.
 const PLACEMENT: u8 = 125;
 
+/// The number in the log of the operation that raises its format.
+const UPGRADE: u8 = 124;
+
 /// Jobs and keys can each have one part in so many of the memory limit, whatever the other takes. So a full queue stops no lock.
 const RESERVE_SHARE: u64 = 16;
-
-/// The newest format of log entries that this release reads. A release that adds operations raises it, see [`Op::format`].
-pub const LOG_FORMAT: u32 = 4;
 
 /// What the replicas of a group agree on.
 #[derive(Clone, Debug, Default)]
@@ -57,6 +57,8 @@ pub enum Op {
     Keys(Box<raftdeck_keys::Op>),
     Users(Box<raftdeck_access::Op>),
     Placement(Box<raftdeck_placement::Op>),
+    /// Raises the format of the log. Only a leader proposes it.
+    Upgrade(LogFormat),
 }
 
 /// The reply to an operation. What the machine itself replies is in `Jobs`.
@@ -66,23 +68,29 @@ pub enum Reply {
     Keys(Box<raftdeck_keys::Reply>),
     Users(Box<raftdeck_access::Reply>),
     Placement(Box<Result<(), raftdeck_placement::Refusal>>),
+    Upgraded,
 }
 
 impl Op {
     /// The format that a node must read to apply this operation. The leader refuses it while a member reads only older ones.
     #[must_use]
-    pub fn format(&self) -> u32 {
+    pub fn format(&self) -> LogFormat {
         match self {
-            Self::Jobs(op) => op.format(),
-            Self::Keys(op) => op.format(),
-            Self::Users(_) => 1,
-            Self::Placement(op) => op.format(),
+            Self::Jobs(op) => LogFormat(op.format()),
+            Self::Keys(op) => LogFormat(op.format()),
+            Self::Users(_) => LogFormat(1),
+            Self::Placement(op) => LogFormat(op.format()),
+            Self::Upgrade(format) => *format,
         }
     }
 
     /// The leader adds such an operation to the first one of a client.
-    pub fn records_origin(&self) -> bool {
-        matches!(self, Self::Placement(op) if matches!(**op, raftdeck_placement::Op::Found(_)))
+    pub fn is_added_by_leader(&self) -> bool {
+        match self {
+            Self::Placement(op) => matches!(**op, raftdeck_placement::Op::Found(_)),
+            Self::Upgrade(_) => true,
+            Self::Jobs(_) | Self::Keys(_) | Self::Users(_) => false,
+        }
     }
 
     pub(crate) fn as_jobs(&self) -> Option<&raftdeck_jobs::Op> {
@@ -115,6 +123,7 @@ impl fmt::Display for Op {
             Self::Keys(op) => op.fmt(f),
             Self::Users(op) => op.fmt(f),
             Self::Placement(op) => op.fmt(f),
+            Self::Upgrade(format) => write!(f, "begin log format {}", format.0),
         }
     }
 }
@@ -130,12 +139,17 @@ impl Operation for Op {
         self.as_jobs().and_then(Operation::joins_session)
     }
 
+    fn raises_format(&self) -> Option<LogFormat> {
+        if let Self::Upgrade(format) = self { Some(*format) } else { None }
+    }
+
     fn request_digest(&self) -> u64 {
         match self {
             Self::Jobs(op) => op.request_digest(),
             Self::Keys(op) => raftdeck_machine::digest(op),
             Self::Users(op) => raftdeck_machine::digest(op),
             Self::Placement(op) => raftdeck_machine::digest(op),
+            Self::Upgrade(format) => raftdeck_machine::digest(format),
         }
     }
 
@@ -145,6 +159,7 @@ impl Operation for Op {
             Self::Keys(op) => op.weight_bytes(),
             Self::Users(op) => encode(op, 64).len(),
             Self::Placement(op) => encode(op, 64).len(),
+            Self::Upgrade(_) => 0,
         }
     }
 
@@ -152,7 +167,7 @@ impl Operation for Op {
         match self {
             Self::Jobs(op) => op.free_space_percent(),
             Self::Keys(op) if op.adds() => 100,
-            Self::Keys(_) | Self::Users(_) | Self::Placement(_) => 0,
+            Self::Keys(_) | Self::Users(_) | Self::Placement(_) | Self::Upgrade(_) => 0,
         }
     }
 
@@ -171,6 +186,7 @@ impl Serialize for Op {
             Self::Keys(op) => serializer.serialize_newtype_variant("Op", KEYS.into(), "Keys", op),
             Self::Users(op) => serializer.serialize_newtype_variant("Op", USERS.into(), "Users", op),
             Self::Placement(op) => serializer.serialize_newtype_variant("Op", PLACEMENT.into(), "Placement", op),
+            Self::Upgrade(format) => serializer.serialize_newtype_variant("Op", UPGRADE.into(), "Upgrade", format),
         }
     }
 }
@@ -200,6 +216,13 @@ impl<'de> Visitor<'de> for AnyOp {
         }
         if number == u32::from(PLACEMENT) {
             return Ok(Op::Placement(content.newtype_variant()?));
+        }
+        if number == u32::from(UPGRADE) {
+            let format: LogFormat = content.newtype_variant()?;
+            if format > LogFormat::NEWEST {
+                return Err(serde::de::Error::custom("a log format of a newer release"));
+            }
+            return Ok(Op::Upgrade(format));
         }
         raftdeck_jobs::Op::deserialize(EnumAccessDeserializer::new(Numbered { number, content })).map(Op::Jobs)
     }
@@ -298,6 +321,7 @@ impl Service for State {
             Op::Keys(op) => Reply::Keys(Box::new(self.keys.apply(op, at))),
             Op::Users(op) => Reply::Users(Box::new(self.users.apply(op, at))),
             Op::Placement(op) => Reply::Placement(Box::new(self.placement.apply(op))),
+            Op::Upgrade(_) => Reply::Upgraded,
         }
     }
 
@@ -313,7 +337,7 @@ impl Service for State {
         match reply {
             Reply::Jobs(reply) => Jobs::keep_reply(reply),
             Reply::Keys(reply) => Some([&[KEYS], &encode(reply, 64)[..]].concat()),
-            Reply::Users(_) | Reply::Placement(_) => None, // These calls have no session.
+            Reply::Users(_) | Reply::Placement(_) | Reply::Upgraded => None, // These calls have no session.
         }
     }
 
@@ -327,7 +351,7 @@ impl Service for State {
     fn admit<'a>(&self, op: &Op, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
         match op {
             Op::Jobs(op) => self.jobs.admit(op, in_flight.filter_map(Op::as_jobs)),
-            Op::Keys(_) | Op::Users(_) | Op::Placement(_) => Admission::Propose,
+            Op::Keys(_) | Op::Users(_) | Op::Placement(_) | Op::Upgrade(_) => Admission::Propose,
         }
     }
 
@@ -344,7 +368,7 @@ impl Service for State {
             Op::Jobs(raftdeck_jobs::Op::Report(report)) if !report.progress.steps.is_empty() => {
                 Some(with(jobs, keys).saturating_sub(reserve))
             }
-            Op::Jobs(op) if op.free_space_percent() == 100 => Some(with(jobs, keys)),
+            Op::Jobs(op) if op.adds_data() => Some(with(jobs, keys)),
             Op::Jobs(raftdeck_jobs::Op::ChangeSchedule(change)) => {
                 matches!(change.change, ScheduleChange::Backfill { .. }).then(|| with(jobs, keys))
             }
@@ -382,6 +406,10 @@ impl Service for State {
 
     fn take_records(&mut self) -> JobRecords {
         self.jobs.take_records()
+    }
+
+    fn changed_bytes(&self) -> u64 {
+        self.jobs.changed_bytes()
     }
 
     fn records_persisted(&mut self, records: &JobRecords) {
@@ -423,6 +451,11 @@ impl Service for State {
         self.keys.set_skipped(skipped);
     }
 
+    fn set_format(&mut self, format: LogFormat) {
+        self.jobs.set_format(format);
+        self.keys.set_format(format);
+    }
+
     fn begin_new_cluster(&mut self, count: u64) {
         self.jobs.begin_new_cluster(count);
         self.keys.skip_revisions(count, self.placement.origin().generation > 0);
@@ -460,6 +493,23 @@ mod tests {
         let calls = [submit().into(), put("a"), submit().into()].map(|op| Call { op, session: None });
         let mixed = Command { stamp_ms: 7, elapsed_ms: None, calls: calls.to_vec() };
         assert_eq!(Command::decode(&mixed.encode()), Ok(mixed));
+    }
+
+    #[test]
+    fn the_format_only_rises_and_only_to_one_that_this_release_reads() {
+        let mut machine = Machine::new();
+        let upgrade = |format| Command::of(1, Op::Upgrade(LogFormat(format)), None);
+        let steady = Command { elapsed_ms: Some(1), ..Command::of(1, Op::TICK, None) };
+        for (command, format) in
+            [(Command::of(1, put("a"), None), 0), (steady.clone(), 4), (upgrade(5), 5), (upgrade(4), 5), (steady, 5)]
+        {
+            machine.apply(machine.applied() + 1, &Command::decode(&command.encode()).unwrap());
+            assert_eq!(
+                (machine.format(), machine.take_changes().records.format),
+                (LogFormat(format), LogFormat(format))
+            );
+        }
+        assert!(Command::decode(&upgrade(LogFormat::NEWEST.0 + 1).encode()).is_err());
     }
 
     #[test]

@@ -202,8 +202,9 @@ impl Sweep<'_> {
     /// Deletes the jobs that match. Returns false if the budget ran out first.
     fn run(&mut self, tx: &Transaction<'_>, budget: &mut Budget) -> rusqlite::Result<bool> {
         // The order of a cross join is the order of the tables, so only rows that are looked at are read.
-        let sql = "select seq, at_ms, job, digest, queue, state, length(record)
-             from finish_order cross join finished on finished.id = finish_order.job where seq > ? order by seq";
+        let sql = "select seq, at_ms, job, finish_order.digest, queue, state, length(record) + ifnull(length(bytes), 0)
+             from finish_order cross join finished on finished.id = finish_order.job
+             left join payloads on payloads.id = finish_order.job where seq > ? order by seq";
         let mut gone = Vec::new();
         let is_complete = tx.with_statement(sql, |select| {
             let mut rows = select.query([self.after_seq])?;
@@ -230,7 +231,9 @@ impl Sweep<'_> {
 
 /// Deletes jobs, given by their place, id and digest.
 fn delete(tx: &Transaction<'_>, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()> {
-    delete_rows(tx, "finished", gone.iter().map(|(_, job, _)| *job).collect())?;
+    for table in ["finished", "payloads"] {
+        delete_rows(tx, table, gone.iter().map(|(_, job, _)| *job).collect())?;
+    }
     delete_rows(tx, "finish_order", gone.iter().map(|(seq, _, _)| *seq).collect())?;
     let digest = gone.iter().fold(0, |sum: u64, (_, _, digest)| sum.wrapping_add(*digest));
     count_deleted(tx, gone.len() as u64, digest)

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use raftdeck_jobs::Job;
+use raftdeck_jobs::{Job, limits::PAYLOAD_ROW_BYTES_MIN};
 use tokio_rusqlite::{
     params,
     rusqlite::{Connection, Row, types::Value},
@@ -24,10 +24,6 @@ const PLAIN: u8 = 0;
 /// Smaller records save too little for the time that it takes.
 const COMPRESSED_FROM_BYTES: usize = 1024;
 
-/// A live job with at least this payload has a row for it: neither a start nor a change of the job reads it then. Smaller payloads are not
-/// looked for there, so a larger limit would need a migration.
-pub(super) const APART_FROM_BYTES: usize = 512;
-
 /// The record of a job with its payload.
 pub(super) fn whole_record(tx: &Transaction<'_>, job: &Job) -> Result<Vec<u8>, StorageError> {
     let record = whole(tx, job)?.encode();
@@ -36,15 +32,23 @@ pub(super) fn whole_record(tx: &Transaction<'_>, job: &Job) -> Result<Vec<u8>, S
 
 /// Writes the payload of a job unless it is there, and returns the head.
 pub(super) fn write_head(tx: &Transaction<'_>, job: &Job) -> Result<Vec<u8>, StorageError> {
-    let error = StorageError::sqlite(STATE);
-    let [id, digest] = [job.id.0, job.payload_digest].map(u64::cast_signed);
-    let stored = tx.first_row("select 1 from payloads where id = ? and digest = ?", [id, digest], |_| Ok(()));
-    if stored.map_err(&error)?.is_none() {
-        let payload = &whole(tx, job)?.payload;
-        let bytes = compress(payload).unwrap_or_else(|| [&[PLAIN], &payload[..]].concat());
-        tx.execute("insert or replace into payloads values (?, ?, ?)", params![id, digest, bytes]).map_err(&error)?;
+    if !has_payload_row(tx, job)? {
+        write_payload(tx, &*whole(tx, job)?)?;
     }
     Ok(head(job))
+}
+
+pub(super) fn write_payload(tx: &Transaction<'_>, job: &Job) -> Result<(), StorageError> {
+    assert_eq!(job.absent_bytes, 0, "job {} would lose its payload", job.id);
+    let bytes = compress(&job.payload).unwrap_or_else(|| [&[PLAIN], &job.payload[..]].concat());
+    let row = params![job.id.0.cast_signed(), job.payload_digest.cast_signed(), bytes];
+    tx.execute("insert or replace into payloads values (?, ?, ?)", row).map_err(StorageError::sqlite(STATE))
+}
+
+pub(super) fn has_payload_row(tx: &Transaction<'_>, job: &Job) -> Result<bool, StorageError> {
+    let key = [job.id.0, job.payload_digest].map(u64::cast_signed);
+    let row = tx.first_row("select 1 from payloads where id = ? and digest = ?", key, |_| Ok(()));
+    row.map(|row| row.is_some()).map_err(StorageError::sqlite(STATE))
 }
 
 pub(super) fn head(job: &Job) -> Vec<u8> {
@@ -58,7 +62,7 @@ fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageEr
     }
     let id = || vec![Value::Integer(job.id.0.cast_signed())];
     let apart = match job.payload_bytes() {
-        ..APART_FROM_BYTES => None,
+        ..PAYLOAD_ROW_BYTES_MIN => None,
         _ => read_with(db, "select bytes from payloads where id = ?", id(), read_payload)?.pop(),
     };
     let whole = match apart {

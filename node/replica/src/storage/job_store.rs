@@ -5,14 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_jobs::{FinishedJobs, Job, JobId, JobRecords, JobState, LiveSummary, Withdrawn};
+use raftdeck_jobs::{
+    FinishedJobs, Job, JobId, JobRecords, JobState, LiveSummary, Withdrawn, limits::PAYLOAD_ROW_BYTES_MIN,
+};
+use raftdeck_machine::Feature;
 use tokio_rusqlite::rusqlite::{self, Connection, types::Value};
 
 use super::{
     STATE, deletion,
     error::StorageError,
     job_blocks,
-    job_rows::{self, APART_FROM_BYTES, read_job, read_whole},
+    job_rows::{self, read_job, read_whole},
     sqlite::{Inserts, delete_rows, read_with},
     transaction::{Database as _, Transaction},
 };
@@ -172,7 +175,16 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords, keeps_corrupt: bool) -
     let [mut live, mut finished, mut order] = ["live", "finished", "finish_order"].map(|table| Inserts::new(tx, table));
     for (job, digest) in records.jobs.iter().zip(&records.digests) {
         let id = job.id.0.cast_signed();
-        let is_apart = records.keeps_payloads_apart && !job.state.is_final() && job.payload_bytes() >= APART_FROM_BYTES;
+        let is_apart = if job.payload_bytes() < PAYLOAD_ROW_BYTES_MIN {
+            false
+        } else if job.state.is_final() {
+            // A job that finishes before its first write needs no second row.
+            records.format.has(Feature::PayloadStoredOnce)
+                && Some(id) <= last_payload
+                && job_rows::has_payload_row(tx, job)?
+        } else {
+            records.format.has(Feature::PayloadRows)
+        };
         let record = if is_apart { job_rows::write_head(tx, job) } else { job_rows::whole_record(tx, job) };
         let record = match record {
             Err(error) if keeps_corrupt && error.is_damage() => job_rows::head(job),
@@ -393,6 +405,25 @@ mod tests {
         assert_eq!((number("select count(*) from payloads"), check(&conn).unwrap().1), (99, 1));
         conn.execute_batch("update payloads set bytes = x'00ff' where id = 2").unwrap();
         assert!(check(&conn).unwrap_err().is_damage());
+    }
+
+    #[test]
+    fn a_payload_stays_in_its_row_until_its_job_is_deleted() {
+        let (mut machine, conn) = (crate::group::Machine::new(), Connection::open_in_memory().unwrap());
+        let number = |sql: &str| conn.query_row(sql, [], |row| row.get::<_, i64>(0)).unwrap();
+        let mut payload = vec![0; 10_000];
+        blake3::Hasher::new().finalize_xof().fill(&mut payload);
+        Transaction::run(&conn, make_tables).unwrap();
+        let upgrade = crate::group::Op::Upgrade(Feature::PayloadStoredOnce.since());
+        let submit = Op::Submit(Submit { jobs: vec![NewJob { payload: payload.clone().into(), ..NewJob::default() }] });
+        for (index, op) in (1..).zip([upgrade, submit.into(), Op::Cancel(Cancel { job: JobId(1) }).into()]) {
+            machine.apply(index, &crate::group::Command::of(index, op, None));
+            commit(&conn, &machine.take_changes().records);
+        }
+        assert!(number("select length(record) from finished") < 200);
+        assert_eq!(find(&conn, JobId(1)).unwrap().unwrap().payload, payload);
+        Transaction::run(&conn, |tx| deletion::delete_unread(tx, &[JobId(1)])).unwrap();
+        assert_eq!(number("select count(*) from payloads"), 0);
     }
 
     #[test]

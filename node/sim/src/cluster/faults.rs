@@ -5,8 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use raftdeck_machine::LogFormat;
 use raftdeck_raft::{Envelope, Index, Membership, NodeId};
-use raftdeck_replica::group::{Input, LOG_FORMAT};
+use raftdeck_replica::group::Input;
 use raftdeck_scenario::messages::{Arrival, Forgery, Traffic};
 use raftdeck_shared::wire::{DiskSpace, MB};
 use rand::RngExt as _;
@@ -89,7 +90,7 @@ impl Cluster {
     /// A node connects to the others, and each says which format it reads.
     pub(super) fn tell_formats(&mut self, id: NodeId) {
         for (from, to) in self.ids().into_iter().filter(|peer| *peer != id).flat_map(|peer| [(id, peer), (peer, id)]) {
-            let format = self.formats.get(&from).copied().unwrap_or(LOG_FORMAT);
+            let format = self.formats.get(&from).copied().map_or(LogFormat::NEWEST, LogFormat);
             if let Some(up) = self.nodes.get_mut(&to).and_then(|node| node.up.as_mut()) {
                 up.replica.peer_reads(from, format);
             }

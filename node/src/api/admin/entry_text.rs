@@ -31,7 +31,7 @@ pub(super) fn summary(kind: &EntryKind) -> String {
         Err(error) => error.to_string(),
         Ok(Command { calls, .. }) if calls.is_empty() => "no calls".into(),
         Ok(Command { calls, .. }) => {
-            let mut calls = calls.iter().enumerate().filter(|(at, call)| *at == 0 || !call.op.records_origin());
+            let mut calls = calls.iter().enumerate().filter(|(at, call)| *at == 0 || !call.op.is_added_by_leader());
             let named = Vec::from_iter(calls.by_ref().take(NAMED_MAX).map(|(_, call)| call.op.to_string())).join("; ");
             match calls.count() {
                 0 => named,

@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use raftdeck_keys::{Keys, Op, Sender};
+use raftdeck_machine::Feature;
 use raftdeck_replica::group::MemoryUse;
 use raftdeck_shared::cluster::KeySettings;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
@@ -30,8 +31,9 @@ pub(super) async fn turn_pieces_on(store: Store) {
             continue;
         }
         let looked = store.handle().query(|replica, _| {
-            // A member that is down may run an older release. Time is skipped only once it is known that none does.
-            let (keys, all_can_read) = (&replica.machine().service().keys, replica.machine().skipped().is_some());
+            // A member that is down may run an older release. The format is raised only once it is known that none does.
+            let (keys, all_can_read) =
+                (&replica.machine().service().keys, replica.machine().format().has(Feature::KeyPieces));
             (keys.has_pieces(), keys.wanted_pieces().filter(|_| all_can_read))
         });
         let Ok((false, wanted)) = looked.await else { return };

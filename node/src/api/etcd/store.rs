@@ -12,7 +12,7 @@ use std::{
 use raftdeck_etcd::{login::Logins, pages::Pages};
 use raftdeck_host::clock::wall_ms;
 use raftdeck_keys::{Action, Auth, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Scan, Sender};
-use raftdeck_machine::{decode, digest, encode};
+use raftdeck_machine::{Feature, decode, digest, encode};
 use raftdeck_placement::Table;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Refused;
@@ -331,7 +331,10 @@ impl Store {
 
     /// Whether no member runs release 0.2.0.
     pub(super) async fn is_upgraded(&self) -> Result<bool, Status> {
-        self.handle().query(|replica, _| replica.machine().skipped().is_some()).await.map_err(|_| stopped())
+        self.handle()
+            .query(|replica, _| replica.machine().format().has(Feature::EtcdReplies))
+            .await
+            .map_err(|_| stopped())
     }
 
     /// Calls a function with the keys of this node. It checks no permission.

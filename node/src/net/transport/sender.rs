@@ -10,8 +10,8 @@ use raftdeck_host::{
     clock::wall_ms,
     faults::{Fate, Way},
 };
+use raftdeck_machine::LogFormat;
 use raftdeck_raft::NodeId;
-use raftdeck_replica::group::LOG_FORMAT;
 use raftdeck_shared::{
     client::{Credentials, Dial, NotConnected},
     wire::{self, ProblemCause, peer_client::PeerClient, peer_frame::Frame, raft_message::Body},
@@ -119,7 +119,7 @@ async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<Open, NotC
         PeerClient::new(channel).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
     let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
     let hello = wire::Hello {
-        log_format: LOG_FORMAT,
+        log_format: LogFormat::NEWEST.0,
         groups: me.groups,
         state_bytes_max: me.state_bytes_max,
         cluster_id: me.cluster_id.clone(),

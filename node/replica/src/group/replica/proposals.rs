@@ -1,6 +1,6 @@
 //! How requests become log entries: which of them need none, which share one, and what the leader adds.
 
-use raftdeck_machine::{Admission, Call, Command, ELAPSED_FORMAT, Operation as _, Service, SessionCall};
+use raftdeck_machine::{Admission, Call, Command, Feature, LogFormat, Operation as _, Service, SessionCall};
 use raftdeck_raft::{Index, NodeId, Origin, ProposeError, RoleKind};
 
 use super::{Callers, Replica};
@@ -50,6 +50,13 @@ impl<S: Service> Proposal<S> {
     fn is_tick(&self) -> bool {
         // A tick is alone in its entry.
         self.command.calls.first().is_some_and(|call| call.op == S::Op::TICK)
+    }
+}
+
+/// Adds an operation of the leader to the first proposal that may contain it. Without one, the next round tries again.
+fn add_unasked<S: Service>(proposals: &mut [Proposal<S>], op: S::Op) {
+    if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.takes(&op)) {
+        proposal.add(Call { op, session: None }, None);
     }
 }
 
@@ -132,10 +139,10 @@ impl<S: Founded> Replica<S> {
     /// that was not heard yet counts as older.
     #[must_use]
     pub fn awaited_upgrade(&self) -> Option<NodeId> {
-        if self.raft.origin().is_recorded() || self.machine.skipped().is_some() {
-            self.older_member(ELAPSED_FORMAT)
+        if self.raft.origin().is_recorded() || self.machine.format().has(Feature::SteadyTime) {
+            self.older_member(Feature::SteadyTime.since())
         } else {
-            self.formats.unconfirmed(&self.raft, ELAPSED_FORMAT)
+            self.formats.unconfirmed(&self.raft, Feature::SteadyTime.since())
         }
     }
 
@@ -150,9 +157,18 @@ impl<S: Founded> Replica<S> {
             return;
         }
         let stamp_ms = proposals[0].command.stamp_ms;
-        let Some(op) = S::record_origin(Origin::new(origin.generation, stamp_ms, self.raft.id())) else { return };
-        if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.takes(&op)) {
-            proposal.add(Call { op, session: None }, None);
+        if let Some(op) = S::record_origin(Origin::new(origin.generation, stamp_ms, self.raft.id())) {
+            add_unasked(proposals, op);
+        }
+    }
+
+    /// Raises the format of the log with the next operation of a client, as soon as all nodes have said that they read it.
+    fn add_format(&self, proposals: &mut [Proposal<S>]) {
+        if self.machine.format() < LogFormat::NEWEST
+            && self.formats.unconfirmed(&self.raft, LogFormat::NEWEST).is_none()
+            && let Some(op) = S::record_format(LogFormat::NEWEST)
+        {
+            add_unasked(proposals, op);
         }
     }
 
@@ -177,9 +193,10 @@ impl<S: Founded> Replica<S> {
         self.add_outage(&mut proposals, now_ms);
         let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
         self.add_origin(&mut proposals);
+        self.add_format(&mut proposals);
         if self.awaited_upgrade().is_none() {
             // If the log has no such command yet, this is the first.
-            let term = self.machine.skipped().map(|_| self.raft.term());
+            let term = self.machine.format().has(Feature::SteadyTime).then(|| self.raft.term());
             self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now_ms);
         }
         let refused = match self.raft.propose(proposals.iter().map(|p| p.command.encode()).collect()) {

@@ -1,0 +1,87 @@
+//! The format of a log, and the features that each format brings.
+//!
+//! A log begins in the oldest format. Its leader raises the format with an entry, once every member has said that it reads
+//! the new one. So all replicas switch at the same entry, and the entries before it replay as they did in the release that
+//! wrote them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Table;
+
+/// The format that a log has reached. It never falls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LogFormat(pub u32);
+
+impl LogFormat {
+    /// The newest format that this release reads.
+    pub const NEWEST: LogFormat = LogFormat(5);
+
+    #[must_use]
+    pub fn has(self, feature: Feature) -> bool {
+        self >= feature.since()
+    }
+}
+
+/// A behaviour that all replicas of a group must share. The formats before 4 only added operations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// Commands say how much time has certainly passed, and leases run by that time.
+    SteadyTime,
+    /// The log records which bootstrap it descends from, so a group can be recovered.
+    Origin,
+    /// A backlog counts without its payloads, and a tick changes a bounded number of bytes.
+    LargeBacklog,
+    /// Long payloads of live jobs have rows of their own, and waiting jobs are also stored in blocks.
+    PayloadRows,
+    /// A job remembers its parents and gets their results, also from other groups.
+    ParentResults,
+    /// A job records the time of its schedule, and missed times run one after the other.
+    ScheduleTimes,
+    /// Retention counts the finished jobs of all groups together.
+    ClusterRetention,
+    /// Long values of keys have rows of their own, and the reply to an entry leaves them out.
+    ValueRows,
+    /// Sorts break ties by key, and of two errors the reply has the one that etcd reports.
+    EtcdReplies,
+    /// Large operations on keys run in pieces.
+    KeyPieces,
+    /// The row of a long payload stays when its job finishes.
+    PayloadStoredOnce,
+    /// Replicas ask each other for records that are corrupt.
+    Repair,
+}
+
+impl Feature {
+    /// The first format that has it.
+    #[must_use]
+    pub const fn since(self) -> LogFormat {
+        match self {
+            Feature::SteadyTime
+            | Feature::Origin
+            | Feature::LargeBacklog
+            | Feature::PayloadRows
+            | Feature::ParentResults
+            | Feature::ScheduleTimes
+            | Feature::ClusterRetention
+            | Feature::ValueRows
+            | Feature::EtcdReplies
+            | Feature::KeyPieces => LogFormat(4),
+            Feature::PayloadStoredOnce | Feature::Repair => LogFormat(5),
+        }
+    }
+}
+
+/// Has one row from format 5 on. Format 4 has none: it begins with the first skipped time.
+#[derive(Clone, Debug)]
+pub(crate) struct FormatTable;
+
+impl Table for FormatTable {
+    const NAME: &'static str = "log_format";
+    type Key = u64;
+    type Value = LogFormat;
+
+    /// A release that does not know this table would take a database with another state hash for corrupt, and set it aside.
+    fn digest(_: &u64, _: &LogFormat) -> u64 {
+        0
+    }
+}
