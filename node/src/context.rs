@@ -11,11 +11,11 @@ use std::{
 use raftdeck_host::{
     address_book::AddressBook,
     faults::Faults,
-    resources::{free_space::FreeSpace, memory::Budget},
+    resources::free_space::FreeSpace,
     telemetry::{latency::Latencies, observer::Observer, problems::Problems},
 };
 use raftdeck_raft::{GroupId, NodeId};
-use raftdeck_replica::{group::founding::Standing, status::BusiestQueues};
+use raftdeck_replica::{group::founding::Standing, scheduler::Budget, status::BusiestQueues};
 use raftdeck_shared::{
     client::{Credentials, Dial, admin},
     cluster::{ClusterFile, RetentionScope},

@@ -4,24 +4,23 @@
 //! queue is full and they are refused, but heartbeats are not delayed. The state that other tasks wait for, such as the
 //! applied index, is published as a [`ReplicaState`], so that they need not poll.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use raftdeck_access::Users;
-use raftdeck_jobs::{JobId, Op, SessionCall};
 use raftdeck_keys::Auth;
-use raftdeck_placement::Table;
+use raftdeck_placement::{Lineage, Table};
 use raftdeck_raft::{Envelope, Index, NodeId};
+pub use raftdeck_replica::scheduler::{Control, Proposal};
 use raftdeck_replica::{
-    group::{self, Applied, Change, Outcome, Refused, Replica, Reply, recovery::Order},
-    storage::recovery::Kept,
+    group::{self, Applied, Outcome, Refused, Replica, Reply, recovery::Order},
+    scheduler::{Answer, Health, Request, Response},
+    storage::{StorageError, recovery::Kept, sealed::Sealed},
 };
 use raftdeck_shared::wire::DiskSpace;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio_rusqlite::rusqlite::Connection;
 
 use crate::runtime::state_thread::StateThread;
 
@@ -38,53 +37,28 @@ pub(crate) type Query = Box<dyn FnOnce(&Replica, Index) + Send>;
 pub type SharedTable = watch::Sender<Option<Table>>;
 
 /// A request to the task that owns the replica.
-pub(crate) enum Request {
-    Do(Proposal<group::Op>, Waiter),
-    Control(Control, oneshot::Sender<Result<Index, Refused>>),
-    Recover(Box<Order>, oneshot::Sender<Result<Kept, Refused>>),
+pub(crate) enum FromCaller {
+    Request(Request, Waiter),
     /// The replica first keeps these values of keys, by their places.
     Query(Vec<(u64, Bytes)>, Query),
-    /// The payloads of these jobs could not be read for a claim.
-    CheckJobs(Vec<JobId>),
-}
-
-/// An operation as it is requested, by default one on jobs.
-#[derive(Clone, Debug)]
-pub struct Proposal<O = Op> {
-    pub op: O,
-    /// The call of a client session that this is: it runs once, however often it is requested.
-    pub session: Option<SessionCall>,
-    /// How long a claim may wait for a job.
-    pub wait: Option<Duration>,
-    /// The user that asks: it may use only its own leases.
-    pub user: Option<Arc<str>>,
-}
-
-impl<O: Into<group::Op>> Proposal<O> {
-    /// An operation without a session or a user.
-    pub fn of(op: O) -> Proposal<O> {
-        Proposal { op, session: None, wait: None, user: None }
-    }
-
-    fn for_any_service(self) -> Proposal<group::Op> {
-        Proposal { op: self.op.into(), session: self.session, wait: self.wait, user: self.user }
-    }
 }
 
 /// The receiver of an outcome.
 #[derive(Debug)]
 pub(crate) enum Waiter {
-    One(oneshot::Sender<Outcome<Reply>>),
+    One(oneshot::Sender<Response>),
     /// A stream of many calls, and the number of this one.
     Stream(u64, mpsc::Sender<(u64, Outcome)>),
 }
 
 impl Waiter {
     /// Sends the outcome. It is lost if the caller no longer waits or its queue is full.
-    pub(crate) fn answer(self, outcome: Outcome<Reply>) {
+    pub(crate) fn answer(self, outcome: Response) {
         match self {
             Waiter::One(caller) => drop(caller.send(outcome)),
-            Waiter::Stream(number, callers) => drop(callers.try_send((number, outcome.map(Applied::of_jobs)))),
+            Waiter::Stream(number, callers) => {
+                drop(callers.try_send((number, outcome.map(|answer| applied(answer).of_jobs()))))
+            }
         }
     }
 
@@ -96,17 +70,9 @@ impl Waiter {
     }
 }
 
-/// A request that is no operation of a state machine.
-#[derive(Clone, Debug)]
-pub enum Control {
-    /// Wait until a linearizable read may be answered.
-    Read,
-    /// Transfer leadership to this node.
-    Transfer(NodeId),
-    /// Change the membership.
-    Change(Change),
-    /// Compact the log as far as possible.
-    Compact,
+fn applied(answer: Answer) -> Applied<Reply> {
+    let Answer::Applied(applied) = answer else { unreachable!("not the answer to an operation") };
+    applied
 }
 
 /// An event of the transport.
@@ -139,8 +105,11 @@ pub struct ReplicaState {
     pub in_touch: bool,
     /// The replica is empty or damaged, or waits for its vote: a majority cannot count on it yet.
     pub is_refilling: bool,
+    /// The replica was emptied while the node runs, and has not reached its earlier state again.
+    pub is_set_back: bool,
     /// The entry that began an operation on keys which continues in pieces.
     pub keys_in_flight: Option<u64>,
+    pub health: Health,
 }
 
 /// Why a request has no answer.
@@ -159,7 +128,7 @@ pub enum RequestError {
 /// Sends requests to the task that owns the replica.
 #[derive(Clone, Debug)]
 pub struct Handle {
-    requests: mpsc::Sender<Request>,
+    requests: mpsc::Sender<FromCaller>,
     peers: mpsc::Sender<FromPeer>,
     replica_state: watch::Receiver<ReplicaState>,
     revision: watch::Receiver<i64>,
@@ -171,14 +140,11 @@ pub struct Handle {
     pub(crate) state_db: Arc<OnceLock<StateThread>>,
 }
 
-impl std::fmt::Debug for Request {
+impl std::fmt::Debug for FromCaller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Request::Do(proposal, _) => f.debug_tuple("Do").field(proposal).finish(),
-            Request::Control(control, _) => f.debug_tuple("Control").field(control).finish(),
-            Request::Recover(order, _) => f.debug_tuple("Recover").field(order).finish(),
-            Request::Query(..) => f.write_str("Look"),
-            Request::CheckJobs(ids) => f.debug_tuple("CheckJobs").field(ids).finish(),
+            FromCaller::Request(request, _) => request.fmt(f),
+            FromCaller::Query(..) => f.write_str("Query"),
         }
     }
 }
@@ -190,9 +156,7 @@ impl Handle {
     /// # Errors
     /// See [`RequestError`].
     pub async fn request(&self, proposal: Proposal<impl Into<group::Op>>) -> Result<Applied<Reply>, RequestError> {
-        let (answer, answered) = oneshot::channel();
-        self.send(Request::Do(proposal.for_any_service(), Waiter::One(answer)))?;
-        answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
+        self.ask(proposal.into()).await.map(applied)
     }
 
     /// Requests many operations. Their outcomes are sent to `to`, each with its number; an outcome is lost if `to` is
@@ -210,7 +174,7 @@ impl Handle {
             mpsc::error::TrySendError::Closed(()) => RequestError::Stopping,
         })?;
         for (place, (number, proposal)) in places.zip(proposals) {
-            place.send(Request::Do(proposal.for_any_service(), Waiter::Stream(number, to.clone())));
+            place.send(FromCaller::Request(proposal.into(), Waiter::Stream(number, to.clone())));
         }
         Ok(())
     }
@@ -221,19 +185,57 @@ impl Handle {
     /// # Errors
     /// See [`RequestError`].
     pub async fn control(&self, control: Control) -> Result<Index, RequestError> {
-        let (answer, answered) = oneshot::channel();
-        self.send(Request::Control(control, answer))?;
-        answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
+        let Answer::Index(index) = self.ask(Request::Control(control)).await? else {
+            unreachable!("not the answer to a control")
+        };
+        Ok(index)
     }
 
     /// Continues the group from this node.
-    pub(crate) async fn recover(&self, order: Order) -> Result<Kept, RequestError> {
+    pub(crate) async fn recover(&self, order: Order, lineage: Lineage) -> Result<Kept, RequestError> {
+        let Answer::Recovered(kept) = self.ask(Request::Recover(Box::new((order, lineage)))).await? else {
+            unreachable!("not the answer to a recovery")
+        };
+        Ok(kept)
+    }
+
+    /// Freezes and checks the state database. It stays frozen until the result is dropped.
+    pub(crate) async fn freeze(&self) -> Result<Arc<Sealed>, RequestError> {
+        let Answer::Backup(sealed) = self.ask(Request::Backup).await? else {
+            unreachable!("not the answer to a backup")
+        };
+        Ok(sealed)
+    }
+
+    /// Reads from the state database. If a record is corrupt, waits a moment for its repair and reads again.
+    pub(crate) async fn read_state<T: Send + 'static>(
+        &self,
+        mut read: impl FnMut(&Connection) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, StorageError> {
+        let thread = self.state_db.get().expect("the drivers are made before any request is served");
+        let mut repaired = None;
+        loop {
+            let outcome;
+            (outcome, read) = thread.read(move |conn| Ok((read(conn), read))).await?;
+            match outcome {
+                Err(StorageError::CorruptRecord(record, _))
+                    if repaired.as_ref() != Some(&record)
+                        && self.ask(Request::Repair(record.clone())).await.is_ok() =>
+                {
+                    repaired = Some(record);
+                }
+                outcome => return outcome.map_err(|error| error.in_group(thread.group)),
+            }
+        }
+    }
+
+    async fn ask(&self, request: Request) -> Result<Answer, RequestError> {
         let (answer, answered) = oneshot::channel();
-        self.send(Request::Recover(Box::new(order), answer))?;
+        self.send(FromCaller::Request(request, Waiter::One(answer)))?;
         answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
     }
 
-    fn send(&self, request: Request) -> Result<(), RequestError> {
+    fn send(&self, request: FromCaller) -> Result<(), RequestError> {
         self.requests.try_send(request).map_err(|e| match e {
             mpsc::error::TrySendError::Full(_) => RequestError::QueueFull,
             mpsc::error::TrySendError::Closed(_) => RequestError::Stopping,
@@ -261,18 +263,13 @@ impl Handle {
         let query: Query = Box::new(move |replica, persisted| {
             let _ = answer.send(query(replica, persisted)); // The caller may have given up.
         });
-        self.requests.send(Request::Query(values, query)).await.map_err(|_| RequestError::Stopping)?;
+        self.requests.send(FromCaller::Query(values, query)).await.map_err(|_| RequestError::Stopping)?;
         answered.await.map_err(|_| RequestError::Stopping)
     }
 
     /// Offers the replica values of keys that may be read again soon.
     pub(crate) fn offer(&self, values: Vec<(u64, Bytes)>) {
-        let _ = self.send(Request::Query(values, Box::new(|_, _| ()))); // A busy replica can do without.
-    }
-
-    /// Reports jobs whose payloads could not be read. If a second read fails too, the process ends.
-    pub(crate) async fn check_jobs(&self, ids: Vec<JobId>) {
-        let _ = self.requests.send(Request::CheckJobs(ids)).await; // Fails only when the node stops.
+        let _ = self.send(FromCaller::Query(values, Box::new(|_, _| ()))); // A busy replica can do without.
     }
 
     /// Delivers a message of a peer, with the time that its clock showed. Waits while the queue is full.
@@ -334,7 +331,7 @@ impl Handle {
 /// The other ends of a [`Handle`].
 #[derive(Debug)]
 pub struct Inbox {
-    pub(crate) requests: mpsc::Receiver<Request>,
+    pub(crate) requests: mpsc::Receiver<FromCaller>,
     pub(crate) peers: mpsc::Receiver<FromPeer>,
     pub(crate) replica_state: watch::Sender<ReplicaState>,
     pub(crate) revision: watch::Sender<i64>,

@@ -6,8 +6,6 @@ use std::{
     path::Path,
 };
 
-use raftdeck_raft::GroupId;
-use raftdeck_replica::storage::{Directory, set_aside};
 use raftdeck_shared::{
     cluster::{ClusterFile, ExecutorSettings, LogSettings, Timing},
     wire::{self, NodeStatus, fault_spec::Fault},
@@ -88,7 +86,7 @@ async fn heal(cluster: &Cluster, node: usize) {
 async fn half_a_snapshot(cluster: &mut Cluster, leader: usize, follower: usize) -> fs::Metadata {
     let incoming = cluster.data(follower).join("incoming.db");
     let size = || fs::metadata(&incoming).map_or(0, |m| m.len());
-    let sent = cluster.data(leader).join("snapshot.db");
+    let sent = cluster.data(leader).join("state.db");
     // The transfer may end before the cut. The next attempt has more data to send.
     loop {
         let seen = until(cluster, follower, "up", |s| s.applied > 0 && s.leader != 0).await.last;
@@ -170,21 +168,16 @@ async fn claim(cluster: &Cluster, max_jobs: u32) -> Vec<wire::ClaimedJob> {
     cluster.client(None).claim(wire::ClaimRequest { wait_ms: 10_000, ..claim }).await.unwrap().jobs
 }
 
-/// Neither a start nor a claim's write reads a large payload. Each claim at this leader would use up an attempt of the job.
+/// Neither a start nor a claim's write reads a large payload. Scrubbing or the claim finds it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_a_corrupt_payload_leaves_the_job_to_the_others() {
+async fn a_leader_with_a_corrupt_payload_gets_it_from_a_peer() {
     let mut cluster = start(4).await;
     let leader = corrupt_first_payload(&mut cluster).await;
     let jobs = claim(&cluster, 1).await;
     assert_eq!((jobs[0].id, jobs[0].attempt), (1, 1));
     assert!(jobs[0].payload == raftdeck_test_support::noise(LARGE), "another payload");
-    assert!(cluster.log_of(leader).contains("the payload of job 1 is missing or altered"));
-    cluster.kill(leader);
-    cluster.spawn(leader);
-    equal(&cluster, leader_of(&cluster).await, leader).await;
-    let [data, copy] = [cluster.data(leader), cluster.path("copy")].map(|path| Directory::open(&path).unwrap());
-    let kept = set_aside::export(&data, GroupId::FIRST, &copy).unwrap().expect("the state was set aside");
-    assert_eq!((kept.machine.service().jobs.live_count(), kept.corrupt_jobs), (7, vec![raftdeck_jobs::JobId(1)]));
+    assert!(cluster.log_of(leader).contains("repaired job 1 with the copy of n"), "{}", cluster.log_of(leader));
+    assert!(!cluster.data(leader).join("state.db.damaged").exists());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -196,7 +189,6 @@ async fn the_only_node_runs_the_jobs_beside_a_corrupt_payload() {
     assert!(jobs.iter().all(|job| job.payload == raftdeck_test_support::noise(LARGE)), "another payload");
     assert!(cluster.log_of(0).contains("job 1 cannot run: damaged"), "{}", cluster.log_of(0));
 
-    // The record of a finished job has its payload, so this write needs it too.
     cluster.client(None).cancel(raftdeck_jobs::JobId(1), WITHIN).await.unwrap();
     let cancelled = cluster.status(0).await.unwrap().applied;
     submit(&cluster, 8, LARGE).await;
@@ -217,13 +209,13 @@ async fn a_snapshot_that_becomes_corrupt_is_taken_again() {
     let lines = |node: usize, what: &str| cluster.log_of(node).lines().filter(|l| l.contains(what)).count();
     let made = lines(leader, "made a snapshot as of");
     // Flip a bit in the last chunk.
-    let file = fs::OpenOptions::new().read(true).write(true).open(cluster.data(leader).join("snapshot.db")).unwrap();
+    let file = fs::OpenOptions::new().read(true).write(true).open(cluster.data(leader).join("state.db")).unwrap();
     let (last, mut byte) = (file.metadata().unwrap().len() - 1, [0]);
     file.read_exact_at(&mut byte, last).unwrap();
     file.write_all_at(&[byte[0] ^ 1], last).unwrap();
     heal(&cluster, leader).await;
     equal(&cluster, leader, follower).await;
-    let found = (lines(leader, "is damaged at byte"), lines(leader, "made a snapshot as of"));
+    let found = (lines(leader, "is damaged; making another"), lines(leader, "made a snapshot as of"));
     assert_eq!(found, (1, made + 1), "{}", cluster.log_of(leader));
     assert_eq!(lines(follower, "is damaged; requesting it again"), 0, "a damaged chunk was sent");
     assert_eq!((cluster.status(follower).await.unwrap().term, leader_of(&cluster).await), (term, leader));

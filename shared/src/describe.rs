@@ -10,9 +10,9 @@ use crate::{
     job_events,
     states::from_number,
     wire::{
-        Cause, ChangeScheduleRequest, ChangeUserRequest, Fault, FaultEnd, Membership, MessageError, MessageRefused,
-        Observation, Reason, Replication, Role, Topic, VoteRefusal, change_schedule_request::Change, observation::What,
-        operator_request::Request, place_request::Change as Place,
+        Cause, ChangeScheduleRequest, ChangeUserRequest, DiskDamaged, DiskRepaired, Fault, FaultEnd, Membership,
+        MessageError, MessageRefused, Observation, Reason, Replication, Role, StoredRecord, Topic, VoteRefusal,
+        change_schedule_request::Change, observation::What, operator_request::Request, place_request::Change as Place,
     },
 };
 
@@ -100,6 +100,15 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         }
         What::NodeStarted(_) => format!("{node} started"),
         What::NodeStopping(_) => format!("{node} is stopping"),
+        What::DiskDamaged(DiskDamaged { record: Some(record), .. }) => {
+            format!("{node} finds {record} corrupt on its disk")
+        }
+        What::DiskRepaired(DiskRepaired { record: Some(record), peer: 0, .. }) => {
+            format!("{node} has overwritten or deleted its corrupt copy of {record}")
+        }
+        What::DiskRepaired(DiskRepaired { record: Some(record), peer, .. }) => {
+            format!("{node} repairs {record} with the copy of {}", name(*peer))
+        }
         What::DiskDamaged(damage) => {
             format!("{node} lost acknowledged entries, up to {}: it cannot vote until it is repaired", damage.until)
         }
@@ -193,6 +202,16 @@ pub fn kind(what: &What) -> (&'static str, Topic) {
         What::FaultStarted(_) | What::FaultEnded(_) => ("fault", Topic::Faults),
         What::Job(_) => ("job", Topic::Jobs),
         What::Note(_) => ("note", Topic::Unspecified),
+    }
+}
+
+impl std::fmt::Display for StoredRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            StoredRecord { job: 0, value: true } => f.write_str("the value of a key"),
+            StoredRecord { job: 0, value: false } => f.write_str("a record"),
+            StoredRecord { job, .. } => write!(f, "job {job}"),
+        }
     }
 }
 

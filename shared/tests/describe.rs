@@ -167,10 +167,13 @@ fn examples() -> Vec<(What, &'static str)> {
         (What::NodeStarted(NodeStarted {}), "n1 started"),
         (What::NodeStopping(NodeStopping {}), "n1 is stopping"),
         (
-            What::DiskDamaged(DiskDamaged { until: 36 }),
+            What::DiskDamaged(DiskDamaged { until: 36, record: None }),
             "n1 lost acknowledged entries, up to 36: it cannot vote until it is repaired",
         ),
-        (What::DiskRepaired(DiskRepaired { index: 36 }), "n1 is fully repaired, up to entry 36"),
+        (
+            What::DiskRepaired(DiskRepaired { index: 36, ..DiskRepaired::default() }),
+            "n1 is fully repaired, up to entry 36",
+        ),
         (refused(MessageError::Malformed, "an append with a gap"), "n1 ignores a message of n2: an append with a gap"),
         (refused(MessageError::TermTooHigh, ""), "n1 ignores a message of n2: T3 is too far ahead of T2"),
         (refused(MessageError::SecondLeader, ""), "n1 ignores a message of n2: n3 leads T2"),

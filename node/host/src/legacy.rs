@@ -102,11 +102,11 @@ fn fields(observation: &Observation) -> Option<Fields> {
         What::SnapshotInstalled(snapshot) => {
             Fields { granted: true, ..at(snapshot.index, Kind::Snapshot, "a snapshot took the place of log and state") }
         }
-        What::DiskDamaged(damage) => {
+        What::DiskDamaged(damage) if damage.record.is_none() => {
             let cause = "the disk lost entries that were acknowledged: no vote until they are here again";
             at(damage.until, Kind::Damage, cause)
         }
-        What::DiskRepaired(repair) => {
+        What::DiskRepaired(repair) if repair.record.is_none() => {
             Fields { granted: true, ..at(repair.index, Kind::Damage, "what was lost is here again") }
         }
         What::NodeStarted(_) => of(Kind::Node, "started"),

@@ -89,6 +89,8 @@ pub enum Body {
     },
     /// A part of a snapshot.
     SnapshotChunk(Chunk),
+    /// A message about a corrupt record or replica. It travels like the others, but the core neither sends nor reads it.
+    Repair(Bytes),
 }
 
 /// A hash of the state machine, by which replicas are compared. The core only carries it.

@@ -114,6 +114,7 @@ impl Raft {
             }
             (Body::SnapshotOffer(meta), _) => self.hear_leader(from, message).handle_snapshot_offer(from, *meta),
             (Body::SnapshotChunk(chunk), _) => self.hear_leader(from, message).handle_snapshot_chunk(chunk),
+            (Body::Repair(_), _) => {}
             (Body::TimeoutNow, _) if is_outdated => {}
             (Body::TimeoutNow, _) => self.handle_timeout_now(from, message),
 
@@ -255,6 +256,7 @@ impl Raft {
             | Body::Heartbeat { .. }
             | Body::HeartbeatReply { .. }
             | Body::TimeoutNow
+            | Body::Repair(_)
             | Body::SnapshotOffer(_)
             | Body::SnapshotWanted { .. }
             | Body::SnapshotChunk(_) => true,

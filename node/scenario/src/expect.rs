@@ -91,6 +91,10 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
             let found = status(nodes, *node)?.term;
             holds(count.admits(found), || format!("it is in T{found}"))
         }
+        Expect::Repaired(node, count) => {
+            let found = status(nodes, *node)?.repaired_records;
+            holds(count.admits(found), || format!("it has repaired {found}"))
+        }
         Expect::LogIndex(place, node, count) => {
             let found = place.of(status(nodes, *node)?);
             holds(count.admits(found), || format!("it is {found}"))

@@ -202,9 +202,12 @@ impl Statement {
                 NodeAction::Crash | NodeAction::Tear | NodeAction::Corrupt | NodeAction::Wipe | NodeAction::Lose => {
                     ActionKind::Kill
                 }
-                NodeAction::Reset | NodeAction::Pause | NodeAction::Hold | NodeAction::Fill | NodeAction::Fail => {
-                    ActionKind::Fault
-                }
+                NodeAction::Reset
+                | NodeAction::Pause
+                | NodeAction::Hold
+                | NodeAction::Fill
+                | NodeAction::Fail
+                | NodeAction::Flip => ActionKind::Fault,
                 NodeAction::Resume | NodeAction::Release | NodeAction::Free => ActionKind::Repair,
                 NodeAction::Start | NodeAction::Join => ActionKind::Start,
                 NodeAction::Timeout => ActionKind::Request,
@@ -252,6 +255,7 @@ fn named_in(expect: &Expect) -> Vec<NodeId> {
         | Expect::Role(node, _)
         | Expect::Up(node, _)
         | Expect::Term(node, _)
+        | Expect::Repaired(node, _)
         | Expect::LogIndex(_, node, _)
         | Expect::Members(node, _)
         | Expect::Learners(node, _)

@@ -159,6 +159,8 @@ pub enum NodeAction {
     Tear,
     /// It crashes, and a page of its state database becomes corrupt that a start does not read: that of the finished jobs.
     Corrupt,
+    /// A bit flips in each job that its state database has, while it runs.
+    Flip,
     /// It crashes, and its data directory is emptied. The storage id beside the directory stays.
     Wipe,
     /// It crashes and gets a new disk.
@@ -224,6 +226,8 @@ pub enum Expect {
     /// Every node that is up has so many unfinished jobs.
     Jobs(Count),
     Term(NodeId, Count),
+    /// The corrupt records that a node has repaired.
+    Repaired(NodeId, Count),
     LogIndex(LogIndex, NodeId, Count),
     /// These are the voters in a node's log, and no change is in flight.
     Members(NodeId, Vec<NodeId>),

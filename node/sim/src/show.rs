@@ -84,7 +84,6 @@ mod tests {
     use raftdeck_raft::NodeId;
 
     use super::*;
-    use crate::seeds::swarm::run_seed;
     use raftdeck_scenario::observer::{Frame, Update};
 
     const THREE: &str = "# Three nodes.\ncluster 3\ntimeout n1\nrun 100ms\nsubmit n1 2\nrun 50ms\ncrash n3\nrun 10ms\nstart n3\nrun 50ms\n";
@@ -105,7 +104,7 @@ mod tests {
     fn an_observer_does_not_change_the_run() {
         let options = SwarmOptions { seconds: 2, nodes: None, groups: 1, only: None, transcript: true };
         for seed in [3, 4] {
-            let alone = run_seed(seed, &options);
+            let alone = run_watched(seed, &options, None);
             let count = Arc::new(AtomicU64::new(0));
             let counted = Arc::clone(&count);
             let observer: Observer = Arc::new(move |_| {

@@ -127,6 +127,9 @@ pub enum Violation {
     /// A node keeps more in memory than its limit allows.
     #[error("{node} has {what} of {found}, the limit is {limit}")]
     Unbounded { node: NodeId, what: &'static str, found: usize, limit: usize },
+    /// A healthy majority has failed its clients, because of the other nodes.
+    #[error("with a broken minority, {0}")]
+    NotServed(String),
     /// A caller got no answer.
     #[error("{count} callers of {node} got no answer")]
     Unanswered { node: NodeId, count: usize },

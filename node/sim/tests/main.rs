@@ -8,6 +8,7 @@ mod flushes;
 mod keys;
 mod pitfalls;
 mod scenarios;
+mod scheduler;
 mod sessions;
 mod snapshots;
 mod swarm;

@@ -2,7 +2,7 @@
 
 use raftdeck_jobs::{NewJob, Op, Submit};
 use raftdeck_raft::NodeId;
-use raftdeck_replica::storage::snapshot::SNAPSHOT;
+use raftdeck_replica::storage::STATE;
 use raftdeck_sim::{Cluster, Options, Steer};
 
 const FOLLOWER: NodeId = NodeId(3);
@@ -45,7 +45,7 @@ fn settle(cluster: &mut Cluster, leader: NodeId) {
 }
 
 #[test]
-fn a_snapshot_that_becomes_corrupt_is_taken_again() {
+fn a_snapshot_that_becomes_corrupt_is_repaired_and_taken_again() {
     let (mut cluster, leader) = with_lagging_follower(0.0, 5);
     let term = cluster.replica(leader).unwrap().raft().term();
     while stored(&cluster, leader).is_none_or(|bytes| bytes == 0) {
@@ -53,23 +53,61 @@ fn a_snapshot_that_becomes_corrupt_is_taken_again() {
     }
     let meta = cluster.replica(leader).unwrap().raft().snapshot().unwrap().clone();
     let drive = cluster.drive(leader).unwrap();
-    assert!(drive.flip(SNAPSHOT, usize::try_from(meta.bytes).unwrap() - 1, 3), "the last chunk was not sent yet");
+    let in_last_payload = drive.save()[STATE].windows(200).rposition(|bytes| bytes == [7; 200]).unwrap();
+    assert!(drive.flip(STATE, in_last_payload, 3));
     settle(&mut cluster, leader);
     assert_eq!(cluster.snapshots_lost(), 1);
     let raft = cluster.replica(leader).unwrap().raft();
     assert_eq!((raft.term(), cluster.leader()), (term, Some(leader)));
-    // The new snapshot is not older.
-    assert!(raft.snapshot().is_some_and(|next| next.start.index >= meta.start.index));
+    assert!(cluster.replica(FOLLOWER).unwrap().raft().log().start().index >= meta.start.index);
 }
 
 /// Corruption is only found in chunks that are still to be sent, and the follower keeps those that it has.
 #[test]
-fn a_follower_catches_up_although_every_snapshot_becomes_corrupt() {
+fn a_follower_catches_up_although_most_snapshots_are_misread() {
     let lost = (1..=8).map(|seed| {
-        let (mut cluster, leader) = with_lagging_follower(1.0, seed);
+        let (mut cluster, leader) = with_lagging_follower(0.8, seed);
         settle(&mut cluster, leader);
         cluster.snapshots_lost()
     });
     let lost: Vec<u64> = lost.collect();
     assert!(lost.iter().any(|lost| *lost > 1), "expected more than one lost snapshot in a run, got {lost:?}");
+}
+
+#[test]
+fn a_follower_without_room_for_two_states_gives_up_the_old_one() {
+    let (mut cluster, leader) = with_lagging_follower(0.0, 1);
+    // The state must be much larger than an empty database.
+    for _ in 0..40 {
+        let job = NewJob { handler: "h".into(), payload: vec![7; 50_000].into(), ..NewJob::default() };
+        cluster.request(leader, Op::Submit(Submit { jobs: vec![job] })).unwrap();
+    }
+    cluster.run_for(3_000_000).unwrap();
+    settle(&mut cluster, leader);
+    cluster.crash(FOLLOWER);
+    cluster.request(leader, Op::OpenSession).unwrap();
+    cluster.run_for(500_000).unwrap();
+    cluster.steer(leader, Steer::Compact).unwrap();
+    cluster.start(FOLLOWER).unwrap();
+    let drive = cluster.drive(FOLLOWER).unwrap();
+    drive.limit(Some(drive.used_bytes() + 1_000_000));
+    // A start measures the free space before the snapshot is offered.
+    cluster.crash(FOLLOWER);
+    cluster.start(FOLLOWER).unwrap();
+    settle(&mut cluster, leader);
+    assert!(!cluster.replica(FOLLOWER).unwrap().raft().is_damaged());
+    assert_eq!(cluster.leader(), Some(leader));
+}
+
+#[test]
+fn a_follower_whose_disk_hangs_is_reported_and_catches_up_afterwards() {
+    let (mut cluster, leader) = with_lagging_follower(0.0, 1);
+    let stuck = |cluster: &Cluster| cluster.scheduler(leader).unwrap().health().stuck_follower;
+    cluster.hang_disk(FOLLOWER);
+    cluster.run_for(20_000_000).unwrap();
+    assert_eq!(stuck(&cluster), Some(FOLLOWER));
+    cluster.release_disk(FOLLOWER);
+    settle(&mut cluster, leader);
+    cluster.run_for(10_000).unwrap();
+    assert_eq!(stuck(&cluster), None);
 }

@@ -5,7 +5,7 @@
 //!                     │ api                               │ peer
 //!   executor ──> api::{jobs, admin} ──> driver ──> transport::{receiver, sender}
 //!                                        │  ▲
-//!                                   Replica (core + machine)
+//!                                Scheduler (with the replica)
 //!                                        │
 //!                              storage: log.db, mark, state.db
 //! ```
@@ -23,7 +23,7 @@ use raftdeck_host::{
     faults::Faults,
     resources::{
         free_space::{self, FreeSpace},
-        memory::{Budget, Taken},
+        memory::{self, Taken},
     },
     telemetry::observer::Observer,
 };
@@ -32,6 +32,7 @@ use raftdeck_replica::{
     codec::membership,
     first_table,
     group::{Replica, founding::Start},
+    scheduler::Scheduler,
     storage::{self, Directory, Files, Found, GroupFiles, Identity, OpenedGroup, OpenedNode, StorageError},
 };
 use raftdeck_shared::{
@@ -53,7 +54,10 @@ use crate::{
         ports::{BindError, Ports},
         transport::{self, Links, Me, Outbox, Receiver, UnknownStreams},
     },
-    runtime::{controller, disk::Disk, driver::Driver, log_writer::LogWriter, setup::Setup, state_thread::StateThread},
+    runtime::{
+        controller, disk::Disk, driver::Driver, log_writer::LogWriter, publisher::Publisher, setup::Setup,
+        state_thread::StateThread,
+    },
     status::{
         metrics::{self, Source},
         problems,
@@ -157,7 +161,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         storage_id.clone(),
         handles.iter().map(Handle::replica_state).collect(),
     ));
-    let budget = Budget::of_process(&cluster);
+    let budget = memory::budget(&cluster);
     let me = Me {
         state_bytes_max: budget.state_bytes,
         cluster_id: cluster.cluster_id.clone(),
@@ -306,7 +310,16 @@ fn assemble_groups(
     let storage = membership::storage_id(&context.storage_id).expect("the storage makes its own ids");
     let (node, started, standing) = (context.node, context.started.into(), context.standing.clone());
     let (budget, taken) = (context.budget, Taken::new(count));
-    let setup = Arc::new(Setup { cluster: Arc::clone(cluster), node, storage, started, budget, taken, standing });
+    let setup = Arc::new(Setup {
+        cluster: Arc::clone(cluster),
+        node,
+        storage,
+        started,
+        budget,
+        taken,
+        table: context.table.clone(),
+        standing,
+    });
     let directory: Arc<dyn Files> = Arc::new(directory.clone());
     let stored = groups[0].machine.service().placement.clone();
     let first_table = match stored.table() {
@@ -326,7 +339,8 @@ fn assemble_groups(
             1 if !joins => Membership::of(cluster.founders().map(|node| node.id)),
             _ => beginning.first_members(group, end == 0),
         };
-        let replica = setup.replica(group, bootstrap, Restart { hard, start, entries, applied }, machine);
+        let found = Restart { hard, start, entries, applied };
+        let scheduler = Scheduler::new(setup.settings(group, bootstrap), found, machine, context.free_space.now());
         state_store.retention = Arc::new(cluster.jobs.clone());
         state_store.cache_bytes = context.budget.cache_bytes();
         let disk = Disk {
@@ -335,19 +349,18 @@ fn assemble_groups(
             directory: Arc::clone(&directory),
             state: StateThread::new(group, state),
             state_store,
-            files: Arc::new(GroupFiles { files: Arc::clone(&directory), group }),
             free_space: Arc::clone(&context.free_space),
             latencies: Arc::clone(latencies),
         };
         let state_db = StateDb {
             thread: disk.state.clone(),
             store: disk.state_store.clone(),
-            files: Arc::clone(&disk.files),
+            files: Arc::new(GroupFiles { files: Arc::clone(&directory), group }),
             ahead: Arc::default(),
         };
-        let watched = (Arc::clone(&context.observer), Arc::clone(faults));
+        let publisher = Publisher::new(Arc::clone(&setup), Arc::clone(&context.observer), Arc::clone(latencies));
         let driver =
-            Driver::new(replica, inbox, disk, outbox.clone(), watched, Arc::clone(&setup), context.table.clone());
+            Driver::new(scheduler, inbox, disk, outbox.clone(), publisher, Arc::clone(faults), Arc::clone(&setup));
         let handle = context.handles[group.position()].clone();
         let context = Arc::new(NodeContext { group, handle, busiest: Arc::default(), ..context.clone() });
         (driver, GroupParts { keys: etcd::start(Arc::clone(&context), client.in_group(group)), context, state_db })

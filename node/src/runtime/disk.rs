@@ -1,76 +1,76 @@
-//! The disk as the driver uses it: writes to the log and to the state database, each on a thread of its own.
+//! Performs the tasks of a scheduler: those on the log and on the state database on their threads, others on any that may block.
 
-use std::{future::Future, pin::Pin, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
+use futures_util::{FutureExt as _, future::BoxFuture};
 use raftdeck_host::{resources::free_space::FreeSpace, telemetry::latency::Latencies};
-use raftdeck_keys::KeyValue;
-use raftdeck_raft::{GroupId, HardState, LogStart, Write, WriteSeq};
-use raftdeck_replica::{
-    group::Changes,
-    storage::{Files, StateStore, StorageError, snapshot},
+use raftdeck_raft::GroupId;
+use raftdeck_replica::storage::{
+    Files, GroupFiles, StateStore, StorageError,
+    snapshot::CHUNK_BYTES,
+    tasks::{Done, FileTask, GroupDisk, LogDone, LogTask, StateDone, StateTask, Task},
 };
 
 use super::{log_writer::LogWriter, state_thread::StateThread};
 
 /// The disk of one group: the log, which all groups share, and its own state database.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Disk {
     pub group: GroupId,
     pub(crate) log: Arc<LogWriter>,
-    /// The whole data directory; `files` are those of this group.
+    /// The whole data directory.
     pub directory: Arc<dyn Files>,
     pub state: StateThread,
     pub state_store: StateStore,
-    pub files: Arc<dyn Files>,
     pub free_space: Arc<FreeSpace>,
     pub latencies: Arc<Latencies>,
 }
 
-pub(super) type Writing = Pin<Box<dyn Future<Output = Result<WriteSeq, StorageError>> + Send>>;
-pub(super) type Persisting = Pin<Box<dyn Future<Output = Result<Option<Box<Changes>>, StorageError>> + Send>>;
-/// The places that were asked for, and what was found there.
-pub(super) type Fetched = (Vec<u64>, Result<Vec<(u64, KeyValue)>, StorageError>);
-pub(super) type Fetching = Pin<Box<dyn Future<Output = Fetched> + Send>>;
+pub(super) type Running = BoxFuture<'static, Result<Done, StorageError>>;
 
 impl Disk {
-    /// Reads changes of keys.
-    pub(super) fn fetch(&self, places: Vec<u64>) -> Fetching {
-        let state = self.state.clone();
-        Box::pin(async move { (places.clone(), state.read(move |conn| StateStore::key_changes(conn, &places)).await) })
+    pub(super) fn perform(&self, task: Task) -> Running {
+        match task {
+            Task::Log(task) => on_log(Arc::clone(&self.log), self.group, task).boxed(),
+            Task::State(task) => self.clone().on_state(task).boxed(),
+            Task::File(task) => self.clone().on_files(task).boxed(),
+        }
     }
 
-    /// Writes to the log. Durable when it is done.
-    pub(super) fn write(&self, writes: Vec<Write>) -> Writing {
-        let last = writes[writes.len() - 1].seq;
-        let written = Arc::clone(&self.log).write(self.group, writes);
-        Box::pin(async move { written.await.map(|()| last) })
+    async fn on_state(self, task: StateTask) -> Result<Done, StorageError> {
+        let thread = self.state.clone();
+        let done = thread.call(move |conn| {
+            let began = Instant::now();
+            let done = self.of_group().run_state(conn, task)?;
+            if matches!(done, StateDone::Written { changes: Some(_), .. }) {
+                self.latencies.state_write.record([began.elapsed()], None);
+            }
+            Ok(Done::State(done))
+        });
+        done.await
     }
 
-    /// Deletes the log and the state of this group. Returns term and vote, which stay.
-    pub(super) async fn delete_all(&self) -> Result<HardState, StorageError> {
-        let (hard, files) = (self.log.delete_group(self.group).await?, Arc::clone(&self.files));
-        self.state.call(move |conn| snapshot::install_empty(conn, &*files)).await?;
-        Ok(hard)
-    }
-
-    /// Writes the changes of the machine to the state database, if there are any, and deletes finished jobs that are no
-    /// longer kept. Durable when it is done.
-    pub(super) fn persist(&self, changes: Option<(Changes, LogStart)>) -> Persisting {
-        let (state, mut store, files) = (self.state.clone(), self.state_store.clone(), Arc::clone(&self.files));
-        store.returns_all_pages = self.free_space.low().is_some();
-        let changes = changes.map(|(changes, start)| (Box::new(changes), start));
-        let latencies = Arc::clone(&self.latencies);
-        Box::pin(async move {
-            let writing = state.call(move |conn| match changes {
-                Some((changes, start)) => {
-                    let began = Instant::now();
-                    store.persist(conn, &*files, &changes, &start)?;
-                    latencies.state_write.record([began.elapsed()], None);
-                    Ok(Some(changes))
-                }
-                None => store.delete_finished(conn, &*files).map(|()| None),
-            });
-            writing.await
+    async fn on_files(self, task: FileTask) -> Result<Done, StorageError> {
+        let done = tokio::task::spawn_blocking(move || self.of_group().run_file(task).map(Done::File));
+        done.await.unwrap_or_else(|ended| match ended.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            Err(ended) => Err(StorageError::Damaged(format!("the storage thread ended: {ended}"))),
         })
     }
+
+    fn of_group(&self) -> GroupDisk<'_> {
+        let files = GroupFiles { files: &*self.directory as &dyn Files, group: self.group };
+        GroupDisk { group: self.group, files, store: &self.state_store, chunk_bytes: CHUNK_BYTES }
+    }
+}
+
+async fn on_log(log: Arc<LogWriter>, group: GroupId, task: LogTask) -> Result<Done, StorageError> {
+    Ok(Done::Log(match task {
+        LogTask::Append(writes) => {
+            let last = writes.last().expect("an append has a write").seq;
+            log.write(group, writes).await?;
+            LogDone::Appended(last)
+        }
+        LogTask::Delete => LogDone::Deleted(log.delete_group(group).await?),
+    }))
 }

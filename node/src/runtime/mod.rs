@@ -1,10 +1,10 @@
-//! The tasks that drive a replica: they bring inputs, write to the disk, and execute effects.
+//! The tasks that host the schedulers: they bring inputs, write to the disk, and pass on the output.
 
 pub(crate) mod controller;
 pub mod disk;
 pub mod driver;
 pub(crate) mod log_writer;
+pub(crate) mod publisher;
 pub(crate) mod setup;
-pub(crate) mod snapshots;
 pub(crate) mod state_thread;
 pub(crate) mod ticks;

@@ -1,16 +1,18 @@
-//! Makes the replicas of this node from the cluster file.
+//! Makes the settings for the schedulers of this node from the cluster file.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use raftdeck_host::{
-    clock::wall_ms,
-    resources::memory::{Budget, Taken},
+use raftdeck_host::{clock::wall_ms, resources::memory::Taken};
+use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
+use raftdeck_replica::{
+    group::{Guard, Retention, founding::Standing},
+    scheduler::{Budget, Pacing, Settings},
 };
-use raftdeck_placement::Steward;
-use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, StorageId};
-use raftdeck_replica::group::{Machine, Replica, Retention, founding::Standing};
 use raftdeck_shared::cluster::ClusterFile;
+use raftdeck_types::duration::millis;
 use tokio::{sync::watch, time::Instant};
+
+use crate::handle::SharedTable;
 
 #[derive(Debug)]
 pub(crate) struct Setup {
@@ -20,12 +22,13 @@ pub(crate) struct Setup {
     pub(crate) started: Instant,
     pub(crate) budget: Budget,
     pub(crate) taken: Taken,
-    /// The driver of group 1 publishes it.
+    /// The driver of group 1 publishes these two.
+    pub(crate) table: SharedTable,
     pub(crate) standing: watch::Sender<Standing>,
 }
 
 impl Setup {
-    pub(crate) fn replica(&self, group: GroupId, bootstrap: Membership, found: Restart, machine: Machine) -> Replica {
+    pub(crate) fn settings(&self, group: GroupId, bootstrap: Membership) -> Settings {
         let (ClusterFile { timing, log, nodes, .. }, budget) = (&*self.cluster, &self.budget);
         // The seeds must differ between replicas and between runs of a node, or elections would tie for ever.
         let seed = wall_ms() ^ (group.0 << 56) ^ (self.node.0 << 48) ^ (u64::from(std::process::id()) << 32);
@@ -38,14 +41,21 @@ impl Setup {
             ..Config::new(self.node, self.storage, bootstrap, seed)
         };
         config.uncommitted_bytes_max = config.uncommitted_bytes_max.min(budget.uncommitted_bytes());
-        let mut replica =
-            Replica::new(group, config, found, machine, Retention::new(log.keep_entries, budget.log_bytes()));
-        replica.set_memory_limit(self.node, budget.share(group, budget.state_bytes, 0));
-        replica
-    }
-
-    pub(crate) fn steward(&self, group: GroupId) -> Steward {
-        Steward::new(group, self.ticks(self.cluster.timing.election_min_ms).into())
+        let pacing = Pacing {
+            leader_wait_ms: millis(timing.stretch(Duration::from_millis(Pacing::DEFAULT.leader_wait_ms))),
+            scrub_bytes_per_s: self.cluster.disk.scrub_bytes_per_s() / budget.replicas,
+            ..Pacing::DEFAULT
+        };
+        Settings {
+            group,
+            has_other_groups: self.cluster.groups.count > 1,
+            raft: config,
+            tick_ms: timing.tick_ms,
+            retention: Retention::new(log.keep_entries, budget.log_bytes()),
+            guard: Guard::new(self.cluster.handlers.keys().cloned(), &self.cluster.keys),
+            budget: *budget,
+            pacing,
+        }
     }
 
     fn ticks(&self, ms: u64) -> u32 {

@@ -1,14 +1,11 @@
 //! The thread that has the state database of a group open.
 //!
-//! To copy a large database takes a long time, and claims need the payloads in it. So reads have a queue of their own, which a copy serves too.
+//! The backup of a group without a quorum copies the database, which takes long. So reads have a queue of their own, which a copy serves too.
 
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex},
 };
 
 use raftdeck_raft::GroupId;
@@ -20,10 +17,9 @@ type Read = Box<dyn FnOnce(&Connection) + Send>;
 
 #[derive(Clone)]
 pub struct StateThread {
-    group: GroupId,
+    pub(crate) group: GroupId,
     thread: tokio_rusqlite::Connection,
     reads: Arc<Mutex<VecDeque<Read>>>,
-    copying: Arc<AtomicBool>,
 }
 
 impl fmt::Debug for StateThread {
@@ -34,7 +30,7 @@ impl fmt::Debug for StateThread {
 
 impl StateThread {
     pub(crate) fn new(group: GroupId, conn: Connection) -> StateThread {
-        StateThread { group, thread: conn.into(), reads: Arc::default(), copying: Arc::default() }
+        StateThread { group, thread: conn.into(), reads: Arc::default() }
     }
 
     /// Runs after all that was called before.
@@ -51,18 +47,7 @@ impl StateThread {
         work: impl FnOnce(&Connection, &dyn Fn()) -> Result<(), StorageError> + Send + 'static,
     ) -> Result<(), StorageError> {
         let own = self.clone();
-        let copied = self.call(move |conn| {
-            own.copying.store(true, Relaxed);
-            let copied = work(conn, &|| own.serve_reads(conn));
-            own.copying.store(false, Relaxed);
-            copied
-        });
-        copied.await
-    }
-
-    /// Whether a write would wait for a copy.
-    pub(crate) fn is_copying(&self) -> bool {
-        self.copying.load(Relaxed)
+        self.call(move |conn| work(conn, &|| own.serve_reads(conn))).await
     }
 
     /// Sees at least what was written when it was called.
@@ -79,7 +64,7 @@ impl StateThread {
         tokio::select! {
             biased;
             Err(error) = turn => Err(error),
-            answer = answered => answer.expect("a read does not panic").map_err(|error| error.in_group(self.group)),
+            answer = answered => answer.expect("a read does not panic"),
         }
     }
 

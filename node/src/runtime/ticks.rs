@@ -5,32 +5,37 @@
 
 use std::{pin::Pin, time::Duration};
 
+use raftdeck_shared::cluster::Timing;
+use raftdeck_types::duration::millis;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 #[derive(Debug)]
 pub(crate) struct Ticks {
     origin: Instant,
     tick_ms: u64,
+    election_ms: u64,
     timer: Pin<Box<Sleep>>,
     /// The numbers of the last tick that was taken, and of the one for which the timer is set.
     last: u64,
     next: u64,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Passed {
+    pub(super) count: u64,
+    /// The process was stopped, or had no CPU time, for an election timeout.
+    pub(super) has_slept: bool,
+}
+
 impl Ticks {
-    pub(crate) fn new(origin: Instant, tick_ms: u64) -> Ticks {
-        Ticks {
-            origin,
-            tick_ms,
-            timer: Box::pin(sleep_until(origin + Duration::from_millis(tick_ms))),
-            last: 0,
-            next: 1,
-        }
+    pub(crate) fn new(origin: Instant, Timing { tick_ms, election_min_ms, .. }: Timing) -> Ticks {
+        let last = millis(origin.elapsed()) / tick_ms;
+        Ticks { origin, tick_ms, election_ms: election_min_ms, timer: Box::pin(sleep_until(origin)), last, next: 0 }
     }
 
-    /// The number of ticks until the next one whose number is a multiple of `stride`.
-    pub(super) fn until_multiple_of(&self, stride: u64) -> u64 {
-        stride - self.last % stride
+    /// The number of the last tick that was taken.
+    pub(super) fn last(&self) -> u64 {
+        self.last
     }
 
     /// Waits until `count` ticks can be taken.
@@ -42,11 +47,13 @@ impl Ticks {
         self.timer.as_mut().await;
     }
 
-    /// Returns the number of ticks that have passed. Those beyond the timer are discarded: a node that was stopped for a while
+    /// Returns the ticks that have passed. Those beyond the timer are discarded: a node that was stopped for a while
     /// must hear its peers before it believes that they are silent.
-    pub(super) fn take(&mut self) -> u64 {
-        let now = u64::try_from(self.origin.elapsed().as_millis()).unwrap_or(u64::MAX) / self.tick_ms;
+    pub(super) fn take(&mut self) -> Option<Passed> {
+        let now = millis(self.origin.elapsed()) / self.tick_ms;
         let last = std::mem::replace(&mut self.last, now);
-        now.min(self.next.max(last + 1)) - last
+        let count = now.min(self.next.max(last + 1)) - last;
+        let discarded_ms = (now - last - count) * self.tick_ms;
+        (count > 0).then_some(Passed { count, has_slept: discarded_ms + self.tick_ms >= self.election_ms })
     }
 }

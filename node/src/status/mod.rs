@@ -49,6 +49,7 @@ impl NodeContext {
         status.disk_space = Some(self.free_space.now());
         status.commit_latency = self.latencies.commit.statistics().filter(|_| status.role() == wire::Role::Leader);
         status.fsync_latency = self.latencies.fsync.statistics();
+        status.repaired_records = self.handle.replica_state().borrow().health.repaired_records;
         status.faults_enabled = self.faults.enabled();
         status.faults = self.faults.active();
         status.ended_faults = self.faults.ended();

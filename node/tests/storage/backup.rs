@@ -7,7 +7,6 @@ use raftdeck_replica::storage::{
     Directory, Identity, Opened, StorageError,
     backup::{self, BackupError},
     restore::{self, SKIPPED, recover, survey},
-    snapshot,
 };
 use raftdeck_shared::wire::BackupHeader;
 
@@ -29,7 +28,7 @@ fn backup_of(home: &Home, opened: &Opened) -> (BackupHeader, Vec<u8>) {
     let mut file = backup::preface(&header);
     let mut at = 0;
     while at < sealed.bytes {
-        let bytes = snapshot::read_chunk(&files, &sealed, at).unwrap().unwrap().bytes;
+        let bytes = sealed.read_chunk(&files, at).unwrap().unwrap().bytes;
         at += bytes.len() as u64;
         file.extend(bytes);
     }

@@ -56,8 +56,8 @@ impl MarkFile for FailingMark {
 }
 
 impl Files for Failing {
-    fn sql_path(&self, name: &str) -> String {
-        self.files.sql_path(name)
+    fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError> {
+        self.files.connect_frozen(name)
     }
 
     fn connect(&self, name: &str) -> Result<Connection, StorageError> {

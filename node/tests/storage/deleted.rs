@@ -7,7 +7,7 @@ use raftdeck_jobs::{Cancel, Delete, FinishedJobs, JobId, JobState, NewJob, Op, S
 use raftdeck_machine::Call;
 use raftdeck_replica::{
     group::Command,
-    storage::{Directory, JobFilter, Opened},
+    storage::{JobFilter, Opened, StateStore},
 };
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 
@@ -36,14 +36,13 @@ fn a_missing_job_that_was_not_deleted_is_reported_as_damage() {
         node.state_store.write(&mut node.state, &changes, &start(index, 3)).unwrap();
         assert_eq!(left(&node), expected);
     }
-    let files = Directory::open(&home.data()).unwrap();
-    node.state_store.scrub(&mut node.state, &files).unwrap();
+    StateStore::check_all(&node.state).unwrap();
     let hash = node.machine.state_hash();
     drop(node);
-    let mut node = home.open();
+    let node = home.open();
     assert_eq!(node.machine.state_hash(), hash);
     node.state.execute("update deleted set jobs = jobs - 1", []).unwrap();
-    let error = node.state_store.scrub(&mut node.state, &files).unwrap_err().to_string();
+    let error = StateStore::check_all(&node.state).unwrap_err().to_string();
     assert_eq!(error, "damaged: state.db: its 4 finished jobs are not the 5 that were written");
 }
 
@@ -122,7 +121,7 @@ fn a_queue_with_its_own_rule_is_kept_apart() {
     assert_eq!(finish_at(&mut node, 2 * DAY_MS, 9, &["noisy"]), [9, 1]);
     node.state_store.retention = keep(2, &[("noisy", 1, 1)]);
     assert_eq!(finish_at(&mut node, 2 * DAY_MS, 10, &[]), [9], "the general rule covers the queue audit now");
-    node.state_store.scrub(&mut node.state, &Directory::open(&home.data()).unwrap()).unwrap();
+    StateStore::check_all(&node.state).unwrap();
 }
 
 #[test]
@@ -148,8 +147,7 @@ fn old_finished_jobs_are_deleted_by_number_and_age() {
         node.state_store.write(&mut node.state, &node.machine.take_changes(), &start(index, 3)).unwrap();
         assert_eq!(listed(&node).len(), left, "at {now_ms} ms");
     }
-    let files = Directory::open(&home.data()).unwrap();
-    node.state_store.scrub(&mut node.state, &files).unwrap();
+    StateStore::check_all(&node.state).unwrap();
     let hash = node.machine.state_hash();
     drop(node);
     assert_eq!(home.open().machine.state_hash(), hash, "the state hash includes deleted jobs");
@@ -171,13 +169,12 @@ fn many_jobs_are_deleted_in_steps_and_hidden_at_once() {
     drop(node);
 
     let mut node = home.open();
-    let files = Directory::open(&home.data()).unwrap();
     while stored(&node) > 0 {
         let before = stored(&node);
-        node.state_store.delete_finished(&mut node.state, &files).unwrap();
+        node.state_store.delete_finished(&mut node.state).unwrap();
         assert!(stored(&node) < before, "the deletion must continue after a restart");
     }
-    node.state_store.scrub(&mut node.state, &files).unwrap();
+    StateStore::check_all(&node.state).unwrap();
 }
 
 #[test]
@@ -195,9 +192,8 @@ fn the_file_shrinks_when_many_jobs_were_deleted() {
     };
     assert!(size(&node) >= 40);
     node.state_store.retention = keep(1, &[]);
-    let files = Directory::open(&home.data()).unwrap();
     for _ in 0..20 {
-        node.state_store.delete_finished(&mut node.state, &files).unwrap();
+        node.state_store.delete_finished(&mut node.state).unwrap();
     }
     assert!(size(&node) < 12, "{} MiB", size(&node));
 }

@@ -9,6 +9,7 @@ mod home;
 mod old_copy;
 mod paused;
 mod release;
+mod repair;
 mod sessions;
 mod set_aside;
 mod snapshots;
@@ -398,8 +399,9 @@ fn a_state_database_found_corrupt_while_the_node_runs_is_rebuilt_at_the_next_sta
     let cancelled = opened.machine.apply(7, &cancel).answers.remove(0).reply;
     assert_eq!(cancelled, group::Reply::Jobs(Reply::Cancelled(Ok(CancelOutcome::Cancelled))));
     let (changes, upto) = (opened.machine.take_changes(), start(opened.machine.applied(), 3));
-    let error = opened.state_store.persist(&mut opened.state, &files, &changes, &upto).unwrap_err();
+    let error = opened.state_store.write(&mut opened.state, &changes, &upto).unwrap_err();
     assert_eq!(error.to_string(), "damaged: state.db: database disk image is malformed");
+    raftdeck_replica::storage::StateStore::move_aside(&mut opened.state, &files).unwrap();
     assert!(home.data().join("state.db.damaged").exists(), "the damaged file is kept");
     drop(opened);
     let mut opened = home.open();

@@ -11,9 +11,9 @@ use raftdeck_replica::{
         recovery::{Order, Source},
     },
     storage::{
-        Directory, Files, GroupFiles, Opened, StateStore, StorageError, backup, open, open_groups,
+        Directory, Files, GroupFiles, Opened, STATE, StateStore, StorageError, backup, open, open_groups,
         recovery::{self, Before, Recovered},
-        set_aside, snapshot,
+        sealed, set_aside, snapshot,
     },
 };
 use tokio_rusqlite::rusqlite::Connection;
@@ -49,7 +49,7 @@ fn ended() -> Home {
         let whole = Write { start: None, ..write.clone() };
         node.log_store.append_groups(&mut node.log, &[(GroupId::FIRST, [whole]), (group, [write])]).unwrap();
     }
-    StateStore::lacks_value(&mut own.state, &GroupFiles { files: &directory, group }, None).unwrap_err();
+    StateStore::move_aside(&mut own.state, &GroupFiles { files: &directory, group }).unwrap();
     home
 }
 
@@ -241,8 +241,8 @@ fn a_group_continues_without_its_corrupt_jobs() {
     let (files, mut opened) = (Directory::open(&home.data()).unwrap(), home.open());
     let recovered = recover(&files, &mut opened, vec![]).unwrap().unwrap();
     assert_eq!((recovered.kept.last, recovered.machine.service().jobs.live_count()), (Index(4), 6));
-    snapshot::copy(&opened.state, &files, &|| ()).unwrap();
-    snapshot::seal(&files, snapshot::CHUNK_BYTES).expect("other nodes can get the group");
+    sealed::freeze(&opened.state, &files).unwrap();
+    sealed::seal(&files, STATE, snapshot::CHUNK_BYTES).expect("other nodes can get the group");
 }
 
 #[test]

@@ -1,11 +1,12 @@
-//! Snapshots: copies of the state database that are sent to another directory.
+//! Snapshots: the state database is sent to another directory.
 
 use std::fs;
 
 use raftdeck_raft::{Chunk, SnapshotMeta, Write};
 use raftdeck_replica::storage::{
-    Directory, Files, Opened, StateStore,
-    snapshot::{self, Sealed},
+    Directory, Files, Opened, STATE, StateStore,
+    sealed::{self, Sealed},
+    snapshot,
 };
 use tokio_rusqlite::rusqlite::Connection;
 
@@ -19,7 +20,7 @@ pub(crate) struct Source {
 
 impl Source {
     fn read(&self, offset: u64) -> Option<Chunk> {
-        snapshot::read_chunk(&self.files, &self.sealed, offset).unwrap()
+        self.sealed.read_chunk(&self.files, offset).unwrap()
     }
 }
 
@@ -31,10 +32,10 @@ pub(crate) fn taken(until: u64) -> (Home, Opened, Source, SnapshotMeta) {
     opened.state.execute("create table ballast (bytes blob)", []).unwrap();
     opened.state.execute("insert into ballast values (randomblob(3000000))", []).unwrap();
     let files = Directory::open(&home.data()).unwrap();
-    snapshot::copy(&opened.state, &files, &|| ()).unwrap();
+    sealed::freeze(&opened.state, &files).unwrap();
     persist(&mut opened, until + 5, 9);
-    let sealed = snapshot::seal(&files, snapshot::CHUNK_BYTES).unwrap();
-    assert_eq!(sealed.id.index.0, until, "the snapshot has the index at which the copy started");
+    let sealed = sealed::seal(&files, STATE, snapshot::CHUNK_BYTES).unwrap();
+    assert_eq!(sealed.id.index.0, until, "the snapshot has the index at which the database was frozen");
     let meta = SnapshotMeta { start: start(until, 9), bytes: sealed.bytes, checksum: sealed.id.checksum };
     (home, opened, Source { files, sealed }, meta)
 }
@@ -158,8 +159,8 @@ fn a_copy_with_a_corrupt_record_is_not_sent() {
     // A finished job, which the state machine does not keep in memory.
     opened.state.execute("insert into finished values (1000, 5, 'default', 'echo', x'00', 1)", []).unwrap();
     let files = Directory::open(&home.data()).unwrap();
-    snapshot::copy(&opened.state, &files, &|| ()).unwrap();
-    assert!(snapshot::seal(&files, snapshot::CHUNK_BYTES).is_err());
+    sealed::freeze(&opened.state, &files).unwrap();
+    assert!(sealed::seal(&files, STATE, snapshot::CHUNK_BYTES).is_err());
 }
 
 /// After a lost write, all pages are valid. Only the digest of all jobs shows that one is missing.
@@ -173,11 +174,11 @@ fn a_copy_that_lacks_a_finished_job_is_not_sent() {
         let (home, mut opened) = with_entries(0);
         finish_jobs(&mut opened, 3);
         let files = Directory::open(&home.data()).unwrap();
-        snapshot::copy(&opened.state, &files, &|| ()).unwrap();
-        snapshot::seal(&files, snapshot::CHUNK_BYTES).unwrap();
+        sealed::freeze(&opened.state, &files).unwrap();
+        sealed::seal(&files, STATE, snapshot::CHUNK_BYTES).unwrap();
         assert_eq!(opened.state.execute(lost, []).unwrap(), 1);
-        snapshot::copy(&opened.state, &files, &|| ()).unwrap();
-        assert!(snapshot::seal(&files, snapshot::CHUNK_BYTES).is_err(), "{lost}");
+        sealed::freeze(&opened.state, &files).unwrap();
+        assert!(sealed::seal(&files, STATE, snapshot::CHUNK_BYTES).is_err(), "{lost}");
     }
 }
 
@@ -185,14 +186,14 @@ fn a_copy_that_lacks_a_finished_job_is_not_sent() {
 #[test]
 fn a_corrupt_chunk_is_not_sent() {
     let (home, _open, source, meta) = taken(40);
-    let path = home.data().join("snapshot.db");
+    let path = home.data().join(STATE);
     let good = fs::read(&path).unwrap();
     let mut corrupt = good.clone();
     corrupt[(1 << 20) + 5] ^= 1;
     fs::write(&path, &corrupt).unwrap();
     assert_eq!(source.read(1 << 20), None);
     assert_eq!(source.read((1 << 20) + 6), None, "the rest of the file is right, but its checksum cannot be checked");
-    assert_eq!(source.read(7).unwrap().bytes, good[7..1 << 20]);
+    assert_eq!(source.read(77).unwrap().bytes, good[77..1 << 20]);
     fs::write(&path, &good[..good.len() - 1]).unwrap();
     assert_eq!(source.read((chunks_of(&meta) - 1) << 20), None);
     assert_eq!(source.read(meta.bytes + (1 << 20)), None, "there is no such chunk");
@@ -207,8 +208,8 @@ fn a_snapshot_without_paused_queues_is_installed() {
     persist(&mut opened, 40, 9);
     opened.state.execute("drop table paused", []).unwrap();
     let files = Directory::open(&home.data()).unwrap();
-    snapshot::copy(&opened.state, &files, &|| ()).unwrap();
-    let sealed = snapshot::seal(&files, snapshot::CHUNK_BYTES).unwrap();
+    sealed::freeze(&opened.state, &files).unwrap();
+    let sealed = sealed::seal(&files, STATE, snapshot::CHUNK_BYTES).unwrap();
     let meta = SnapshotMeta { start: start(40, 9), bytes: sealed.bytes, checksum: sealed.id.checksum };
     let source = Source { files, sealed };
     let (other, mut receiver) = with_entries(0);
@@ -218,4 +219,24 @@ fn a_snapshot_without_paused_queues_is_installed() {
     assert_eq!(taken.machine.state_hash(), opened.machine.state_hash());
     let paused: i64 = taken.state.query_row("select count(*) from paused", [], |r| r.get(0)).unwrap();
     assert_eq!(paused, 0, "the missing table was created");
+}
+
+#[test]
+fn a_frozen_database_stays_as_it_is_under_large_writes_and_has_no_deleted_data() {
+    let (home, mut opened) = with_entries(0);
+    persist(&mut opened, 40, 9);
+    let secrets =
+        "create table t (v); insert into t values ('secret'), ('kept'), (replace(hex(zeroblob(9000)), '0', 'secret'));
+                   delete from t where v like 'secret%'";
+    opened.state.execute_batch(secrets).unwrap();
+    let files = Directory::open(&home.data()).unwrap();
+    sealed::freeze(&opened.state, &files).unwrap();
+    let sealed = sealed::seal(&files, STATE, snapshot::CHUNK_BYTES).unwrap();
+    opened.state.execute_batch("insert into t values (randomblob(20000000)); delete from t").unwrap();
+    persist(&mut opened, 45, 9);
+    let sent = sealed.read_chunk(&files, 0).unwrap().unwrap().bytes;
+    let has = |word: &[u8]| sent.windows(word.len()).any(|bytes| bytes == word);
+    assert_eq!((sent.len() as u64, has(b"kept"), has(b"secret")), (sealed.bytes, true, false));
+    sealed::thaw(&opened.state).unwrap();
+    assert_eq!(sealed.read_chunk(&files, 0).unwrap(), None);
 }

@@ -14,7 +14,7 @@ use toml::{Table, Value};
 use super::ClusterFile;
 
 /// Each setting: its option on the command line, what its value is, and what it does. A switch needs no value.
-pub const SETTINGS: [(&str, &str, &str); 30] = [
+pub const SETTINGS: [(&str, &str, &str); 31] = [
     ("listen-api", "IP:PORT", "Listen for clients here, if that is not the address of the cluster file"),
     ("listen-peer", "IP:PORT", "Listen for other nodes here, if that is not the address of the cluster file"),
     ("listen-etcd", "IP:PORT", "Listen for clients of etcd here, if that is not the address of the cluster file"),
@@ -30,6 +30,7 @@ pub const SETTINGS: [(&str, &str, &str); 30] = [
     ("executor-drain-ms", "MS", "When the node stops, let running jobs finish for this long"),
     ("executor-output-bytes-max", "BYTES", "Keep at most this much of a program's output"),
     ("disk-free-min-mb", "MB", "Report low disk space when less is free"),
+    ("disk-scrub-mb-per-s", "MB", "Check this much of the stored records each second; 0 turns scrubbing off"),
     ("cpu-threads", "N", "Run groups and connections on this many threads"),
     ("memory-budget-mb", "MB", "Use at most this much memory for jobs, keys, logs and caches"),
     ("jobs-keep-finished", "N", "Keep at most this many finished jobs"),

@@ -77,7 +77,7 @@ impl Default for LogSettings {
     }
 }
 
-/// How much disk space stays free.
+/// How much disk space stays free, and how fast stored records are checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DiskSettings {
@@ -85,6 +85,18 @@ pub struct DiskSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "super::units::mb")]
     pub free_min_mb: Option<u64>,
+    /// The rate at which a node scrubs its stored records, in megabytes a second; 0 turns that off. `None`: 2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "super::units::mb")]
+    pub scrub_mb_per_s: Option<u64>,
+}
+
+impl DiskSettings {
+    /// The rate of scrubbing, with its default.
+    #[must_use]
+    pub fn scrub_bytes_per_s(&self) -> u64 {
+        self.scrub_mb_per_s.unwrap_or(2).saturating_mul(crate::wire::MB)
+    }
 }
 
 /// How much memory a node uses.

@@ -198,7 +198,7 @@ fn settings_that_are_given_elsewhere_have_the_names_of_the_file() {
     // Every setting of the file has an option, but for those that all nodes must share.
     let all = ClusterFile {
         tls: Some(TlsSettings { certificates: "c".into(), ..TlsSettings::default() }),
-        disk: DiskSettings { free_min_mb: Some(1) },
+        disk: DiskSettings { free_min_mb: Some(1), scrub_mb_per_s: Some(1) },
         timing: Timing::slow(),
         allow_plaintext: true,
         ..ClusterFile::default()

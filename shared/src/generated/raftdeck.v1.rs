@@ -5302,6 +5302,9 @@ pub struct RaftMessage {
     /// how often the group was recovered
     #[prost(uint32, tag = "7")]
     pub generation: u32,
+    /// instead of a body: a message about a corrupt record or replica; from log format 5 on
+    #[prost(bytes = "bytes", tag = "8")]
+    pub repair: ::prost::bytes::Bytes,
     #[prost(
         oneof = "raft_message::Body",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
@@ -6226,6 +6229,9 @@ pub struct DiskDamaged {
     /// the last entry that may be lost
     #[prost(uint64, tag = "1")]
     pub until: u64,
+    /// if present, only this record is corrupt: no entry is lost, and the node keeps its vote
+    #[prost(message, optional, tag = "2")]
+    pub record: ::core::option::Option<StoredRecord>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -6234,6 +6240,24 @@ pub struct DiskRepaired {
     /// the log agrees with the leader's up to here
     #[prost(uint64, tag = "1")]
     pub index: u64,
+    /// if present, this record is no longer corrupt
+    #[prost(message, optional, tag = "2")]
+    pub record: ::core::option::Option<StoredRecord>,
+    /// that sent the copy of the record; 0: it was written again or deleted meanwhile
+    #[prost(uint64, tag = "3")]
+    pub peer: u64,
+}
+/// A record of the state database. Without any field, it is one of another table, such as a session.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredRecord {
+    /// this job, with its payload and its result
+    #[prost(uint64, tag = "1")]
+    pub job: u64,
+    /// the value of a key
+    #[prost(bool, tag = "2")]
+    pub value: bool,
 }
 /// This node ignored a message that no correct node of its cluster sends.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -6995,6 +7019,9 @@ pub struct NodeStatus {
     /// of a write of this node's log, with its fsync
     #[prost(message, optional, tag = "71")]
     pub fsync_latency: ::core::option::Option<Latency>,
+    /// corrupt records that this replica has rewritten from a peer since its start
+    #[prost(uint64, tag = "95")]
+    pub repaired_records: u64,
     /// the last 32 of this boot, oldest first
     #[prost(message, repeated, tag = "59")]
     pub ended_faults: ::prost::alloc::vec::Vec<Fault>,

@@ -12,7 +12,7 @@
 use std::{
     cmp::Reverse,
     fs::File,
-    io::{self, Seek as _, SeekFrom, Write as _},
+    io::{Seek as _, SeekFrom, Write as _},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -26,7 +26,7 @@ use raftdeck_control::{
     signals::Signals,
     text::{ms, now_ms},
 };
-use raftdeck_replica::storage::{BACKUP, Directory, backup};
+use raftdeck_replica::storage::{Directory, backup};
 use raftdeck_shared::{
     client::ClientError,
     ids::GroupId,
@@ -246,6 +246,7 @@ fn leave_out(target: &Target, view: &View, group: GroupId, file: &mut File) -> a
     let files = Directory::open(folder.path())?;
     let at_ms = view.statuses().map(|status| status.at_ms).fold(now_ms(), u64::max);
     backup::make_empty(&files, group, at_ms, groups.iter().map(|group| group.commit).max().unwrap_or(0))?;
+    let (sealed, header) = backup::seal(&files)?;
     let header = BackupHeader {
         cluster_id: view.cluster_id().unwrap_or_default(),
         at_ms,
@@ -254,10 +255,10 @@ fn leave_out(target: &Target, view: &View, group: GroupId, file: &mut File) -> a
         replicas: groups.iter().map(|group| group.replicas.len()).max().unwrap_or(0) as u32,
         nodes: view.rows.len() as u32,
         source: BackupSource::None.into(),
-        ..backup::seal(&files)?.1
+        ..header
     };
     file.write_all(&preface(target, header))?;
-    io::copy(&mut File::open(folder.path().join(BACKUP))?, file)?;
+    sealed.write_to(&files, file)?;
     Ok(())
 }
 

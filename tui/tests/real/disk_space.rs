@@ -58,12 +58,8 @@ async fn submits_are_refused_while_most_nodes_are_low_on_disk_space() {
 
     low("n3");
     let backup = cluster.path("jobs.backup");
-    let refusal = wait_for("a refusal", WITHIN, async || {
-        wanted(cluster.call(&["backup", "--force", backup.to_str().unwrap()]), |output| output.code == 1)
-            .map(|output| output.err)
-    })
-    .await;
-    assert!(refusal.contains("n3: no disk space for a copy of "), "{refusal}");
+    let saved = cluster.call(&["backup", backup.to_str().unwrap()]);
+    assert_eq!(saved.code, 0, "a backup needs no space on the nodes: {saved:?}");
 
     assert_eq!(cluster.call(&["heal"]).code, 0);
     submit(WITHIN).await.expect("there is room again");

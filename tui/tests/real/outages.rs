@@ -149,8 +149,8 @@ async fn a_restore_keeps_tls_retention_and_handlers() {
     of_format_1[15] = 1;
     of_format_1.extend(&bytes[bytes.len() - usize::try_from(header.bytes).unwrap()..]);
     fs::write(&backup, of_format_1).unwrap();
-    let warned = Cluster::empty().call(&["restore", &backup]);
-    assert!(warned.code == 0 && warned.err.contains("warning: the backup has 1 user, and"), "{warned:?}");
+    let refusal = Cluster::empty().call(&["restore", &backup]);
+    assert!(refusal.code == 1 && refusal.err.starts_with("error: the backup has 1 user, and"), "{refusal:?}");
     assert!(restore(&backup, &["--tls"]).0.run("user list").contains("shop"));
 }
 

@@ -7,7 +7,10 @@ use raftdeck_jobs::{
     Reply::{Acked, Failed, Heartbeats, Released},
 };
 use raftdeck_raft::GroupId;
-use raftdeck_replica::group::{Outcome, Refused, Reply};
+use raftdeck_replica::{
+    group::{Event, Refused, Reply},
+    scheduler::{Answer, Response},
+};
 
 /// How often something has happened since the start of the process.
 #[derive(Debug, Default)]
@@ -16,6 +19,8 @@ pub struct Counts {
     first_leader_changes: AtomicU64,
     failed_proposals: AtomicU64,
     stale_leases: AtomicU64,
+    corrupt_records: AtomicU64,
+    repaired_records: AtomicU64,
     pub calls: super::calls::Calls,
 }
 
@@ -31,13 +36,22 @@ impl Counts {
         self.first_leader_changes.load(Ordering::Relaxed)
     }
 
+    pub(super) fn observed(&self, event: &Event) {
+        let count = match event {
+            Event::Corrupt { .. } => &self.corrupt_records,
+            Event::Repaired { .. } => &self.repaired_records,
+            Event::Core(..) | Event::Applied { .. } => return,
+        };
+        count.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// A request has ended.
-    pub fn ended(&self, outcome: &Outcome<Reply>) {
+    pub fn ended(&self, outcome: &Response) {
         fn stale<T>(leases: &[Result<T, LeaseRefusal>]) -> usize {
             leases.iter().filter(|lease| matches!(lease, Err(LeaseRefusal::StaleLease { .. }))).count()
         }
         let stale = match outcome {
-            Ok(applied) => match &applied.reply {
+            Ok(Answer::Applied(applied)) => match &applied.reply {
                 Reply::Jobs(Acked(leases) | Failed(leases) | Released(leases)) => stale(leases),
                 Reply::Jobs(Heartbeats(leases)) => stale(leases),
                 _ => 0,
@@ -46,7 +60,7 @@ impl Counts {
                 self.failed_proposals.fetch_add(1, Ordering::Relaxed);
                 0
             }
-            Err(_) => 0,
+            Ok(_) | Err(_) => 0,
         };
         if stale > 0 {
             self.stale_leases.fetch_add(stale as u64, Ordering::Relaxed);
@@ -54,7 +68,7 @@ impl Counts {
     }
 
     /// The name of each count, what it is, and its value.
-    pub fn all(&self) -> [(&'static str, &'static str, u64); 3] {
+    pub fn all(&self) -> [(&'static str, &'static str, u64); 5] {
         [
             ("raftdeck_server_leader_changes_seen", "Changes to another leader", &self.leader_changes),
             (
@@ -63,6 +77,12 @@ impl Counts {
                 &self.failed_proposals,
             ),
             ("raftdeck_stale_leases", "Heartbeats and results of workers that had lost the job", &self.stale_leases),
+            ("raftdeck_storage_corruptions", "Records that were found corrupt on the disk", &self.corrupt_records),
+            (
+                "raftdeck_storage_repairs",
+                "Corrupt records that were repaired, overwritten or deleted",
+                &self.repaired_records,
+            ),
         ]
         .map(|(name, help, count)| (name, help, count.load(Ordering::Relaxed)))
     }

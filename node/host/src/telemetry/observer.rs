@@ -139,6 +139,7 @@ impl Observer {
     /// Records the events of a replica.
     pub fn record_events(&self, group: GroupId, tick: Duration, events: Vec<Event>) {
         for event in &events {
+            self.counts.observed(event);
             let Event::Core(Observed { what, .. }, _) = event else { continue };
             let needs_operator = matches!(
                 what,

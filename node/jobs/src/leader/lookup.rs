@@ -61,7 +61,7 @@ impl Jobs {
 impl Lookup {
     /// Takes the record from the state database, if it is needed.
     pub fn complete<E>(&mut self, read: impl FnOnce(JobId) -> Result<Option<Job>, E>) -> Result<(), E> {
-        if std::mem::take(&mut self.is_stored) {
+        if self.is_stored {
             match read(self.id)? {
                 Some(job) if self.is_parent => {
                     (self.remembered, self.result) = (Some(job.state), Some(job.end.result.clone()));
@@ -73,6 +73,7 @@ impl Lookup {
                 }
                 None => self.record = None,
             }
+            self.is_stored = false;
         }
         Ok(())
     }

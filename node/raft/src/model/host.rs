@@ -65,6 +65,7 @@ impl Disk {
             | Body::Heartbeat { .. }
             | Body::HeartbeatReply { .. }
             | Body::TimeoutNow
+            | Body::Repair(_)
             | Body::SnapshotOffer(_)
             | Body::SnapshotWanted { .. }
             | Body::SnapshotChunk(_) => self.hard.term >= envelope.term,

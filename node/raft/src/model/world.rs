@@ -150,9 +150,11 @@ impl World {
             match envelope.body {
                 Body::Vote { pre: true, asked, .. } => asked > known || envelope.term > known,
                 Body::Vote { pre: false, asked, .. } => asked >= known || envelope.term > known,
-                Body::Appended { .. } | Body::Rejected(_) | Body::HeartbeatReply { .. } | Body::TimeoutNow => {
-                    envelope.term >= known
-                }
+                Body::Appended { .. }
+                | Body::Rejected(_)
+                | Body::HeartbeatReply { .. }
+                | Body::TimeoutNow
+                | Body::Repair(_) => envelope.term >= known,
                 Body::SnapshotWanted { .. } => envelope.term >= known,
                 Body::RequestVote { .. }
                 | Body::Append(_)

@@ -16,6 +16,18 @@ use super::membership;
 pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
     // The id of the data directory was sent once, at the start of the stream.
     let Envelope { id, from, storage: _, to, origin, term, body } = envelope;
+    let Origin { generation, id: origin } = origin;
+    let head = wire::RaftMessage {
+        group: group.0,
+        from: from.0,
+        to: to.0,
+        term: term.0,
+        message_id: id,
+        origin,
+        generation,
+        body: None,
+        repair: Bytes::new(),
+    };
     let body = match body {
         Body::RequestVote { pre, transfer, last: (index, term) } => {
             let (last_index, last_term) = (index.0, term.0);
@@ -47,6 +59,7 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
             let state = state.map(state_to_wire);
             raft_message::Body::HeartbeatReply(wire::HeartbeatReply { read: read.0, damaged, state })
         }
+        Body::Repair(repair) => return wire::RaftMessage { repair, ..head },
         Body::TimeoutNow => raft_message::Body::TimeoutNow(wire::TimeoutNow {}),
         Body::SnapshotOffer(meta) => {
             let SnapshotMeta { start, bytes, checksum } = *meta;
@@ -67,8 +80,7 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
             raft_message::Body::SnapshotChunk(wire::SnapshotChunk { index, checksum, offset, data: bytes, crc })
         }
     };
-    let (Origin { generation, id: origin }, body) = (origin, Some(body));
-    wire::RaftMessage { group: group.0, from: from.0, to: to.0, term: term.0, message_id: id, origin, generation, body }
+    wire::RaftMessage { body: Some(body), ..head }
 }
 
 fn append_reply(outcome: Outcome, damaged: bool) -> raft_message::Body {
@@ -123,7 +135,25 @@ pub fn refusal_to_wire(refused: Option<VoteRefusal>) -> (wire::VoteRefusal, u64)
 /// # Errors
 /// The message is invalid.
 pub fn decode(message: wire::RaftMessage, storage: StorageId) -> Result<(GroupId, Envelope), &'static str> {
-    let body = match message.body.ok_or("a message without a body")? {
+    let body = match message.body {
+        Some(body) => body_from_wire(body, message.term)?,
+        None if message.repair.is_empty() => return Err("a message without a body"),
+        None => Body::Repair(message.repair),
+    };
+    let envelope = Envelope {
+        id: message.message_id,
+        from: NodeId(message.from),
+        storage,
+        to: NodeId(message.to),
+        origin: Origin { generation: message.generation, id: message.origin },
+        term: Term(message.term),
+        body,
+    };
+    Ok((GroupId(message.group), envelope))
+}
+
+fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static str> {
+    let body = match body {
         raft_message::Body::VoteRequest(r) => {
             Body::RequestVote { pre: r.pre, transfer: r.transfer, last: (Index(r.last_index), Term(r.last_term)) }
         }
@@ -145,7 +175,7 @@ pub fn decode(message: wire::RaftMessage, storage: StorageId) -> Result<(GroupId
                 entries.push(entry_from_wire(entry)?);
             }
             let terms = std::iter::once(r.prev_term).chain(entries.iter().map(|e| e.term.0));
-            if !terms.is_sorted() || entries.last().is_some_and(|e| e.term.0 > message.term) {
+            if !terms.is_sorted() || entries.last().is_some_and(|e| e.term.0 > term) {
                 return Err("an append whose terms fall, or are above its leader's");
             }
             let prev = (Index(r.prev_index), Term(r.prev_term));
@@ -171,7 +201,7 @@ pub fn decode(message: wire::RaftMessage, storage: StorageId) -> Result<(GroupId
         raft_message::Body::SnapshotOffer(r) => {
             let id = snapshot_id(r.index, &r.checksum)?;
             let membership = membership::from_wire(&r.membership.ok_or("a snapshot without a membership")?)?;
-            if r.term > message.term {
+            if r.term > term {
                 return Err("a snapshot from a term above its leader's");
             }
             let start = LogStart { index: id.index, term: Term(r.term), membership };
@@ -185,16 +215,7 @@ pub fn decode(message: wire::RaftMessage, storage: StorageId) -> Result<(GroupId
             Body::SnapshotChunk(Chunk { id, offset: r.offset, bytes: r.data, checksum: r.crc })
         }
     };
-    let envelope = Envelope {
-        id: message.message_id,
-        from: NodeId(message.from),
-        storage,
-        to: NodeId(message.to),
-        origin: Origin { generation: message.generation, id: message.origin },
-        term: Term(message.term),
-        body,
-    };
-    Ok((GroupId(message.group), envelope))
+    Ok(body)
 }
 
 fn entry_from_wire(entry: wire::LogEntry) -> Result<Entry, &'static str> {
@@ -254,6 +275,7 @@ mod tests {
             Body::Heartbeat { commit: Index(5), read: ReadRound(4), state },
             Body::HeartbeatReply { read: ReadRound(4), damaged: true, state },
             Body::TimeoutNow,
+            Body::Repair(Bytes::from_static(b"x")),
             Body::SnapshotOffer(Box::new(SnapshotMeta { start, bytes: 99, checksum: 5 })),
             Body::SnapshotWanted { id, offset: 77 },
             Body::SnapshotChunk(Chunk { id, offset: 77, bytes: Bytes::from_static(b"chunk"), checksum: 9 }),

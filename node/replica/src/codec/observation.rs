@@ -15,6 +15,13 @@ use crate::group::{Details, Event};
 pub fn to_wire(group: GroupId, tick: Duration, event: Event) -> wire::Observation {
     let (term, message_id, what) = match event {
         Event::Core(Observed { term, what }, details) => (term, message_of(&what), core_to_wire(tick, &what, &details)),
+        Event::Corrupt { term, record } => {
+            (term, 0, What::DiskDamaged(wire::DiskDamaged { until: 0, record: Some(record) }))
+        }
+        Event::Repaired { term, record, peer } => {
+            let peer = peer.map_or(0, |peer| peer.0);
+            (term, 0, What::DiskRepaired(wire::DiskRepaired { index: 0, record: Some(record), peer }))
+        }
         Event::Applied { term, index, what } => {
             (term, 0, What::Job(wire::JobsChanged { index: index.0, event: Some(job_event::to_wire(what)) }))
         }
@@ -134,8 +141,10 @@ fn core_to_wire(tick: Duration, what: &Observation, details: &Details) -> What {
         }
         Observation::Compacted { index } => What::Compacted(wire::LogCompacted { index: index.0 }),
         Observation::SnapshotInstalled { index } => What::SnapshotInstalled(wire::SnapshotInstalled { index: index.0 }),
-        Observation::Damaged { until } => What::DiskDamaged(wire::DiskDamaged { until: until.0 }),
-        Observation::Refilled { index } => What::DiskRepaired(wire::DiskRepaired { index: index.0 }),
+        Observation::Damaged { until } => What::DiskDamaged(wire::DiskDamaged { until: until.0, record: None }),
+        Observation::Refilled { index } => {
+            What::DiskRepaired(wire::DiskRepaired { index: index.0, ..Default::default() })
+        }
     }
 }
 

@@ -1,16 +1,18 @@
 //! Log compaction: which entries are removed from the log, and the replica's side of snapshots.
 //!
 //! When the state database has the result of an entry on disk, this node no longer needs the entry. Only followers that
-//! lag do. So the newest entries are kept for them ([`Retention`]), and a follower that needs older ones gets a copy of
+//! lag do. So the newest entries are kept for them ([`Retention`]), and a follower that needs older ones gets
 //! the state database as a snapshot.
 //!
-//! Law: an entry is removed only when the state database has its result on disk, and never while a snapshot from before
-//! this entry is being made or sent. Otherwise the follower could not continue from that snapshot and would need another one,
-//! for ever. A follower that falls silent during its snapshot is waited for only while memory is free.
+//! A snapshot may be as large as the disk. So the log grows for a follower that answers and is merely behind, and for one that
+//! will continue from a snapshot.
 //!
-//! A snapshot may be as large as the disk. So while memory is free, the log grows for a follower that answers and is merely behind.
+//! Invariants:
+//! - an entry is removed only when the state database has its result on disk;
+//! - what is kept for followers has a bound, whatever they do: see [`Retention::held_bytes_max`]. It never counts against the
+//!   memory limit, so it refuses no client.
 
-use raftdeck_raft::{Index, LogStart, PeerView, Raft, Sending, SnapshotMeta};
+use raftdeck_raft::{Entry, Index, LogStart, PeerView, Raft, Sending, SnapshotId, SnapshotMeta};
 
 use super::{
     effects::{Answers, Refused},
@@ -40,19 +42,43 @@ pub struct Retention {
     pub bytes: usize,
     /// Memory for waiting jobs with their payloads, and as much for the values of keys. Further ones are left to the state database.
     pub warm_bytes: u64,
-    /// The state database is *behind* when it has not taken the results of entries with this many bytes.
-    pub(super) behind_bytes: usize,
+    /// The state database is *behind* when its next write would have this many bytes. At twice as many, no entry is applied.
+    pub behind_bytes: usize,
     /// The state database has everything up to this index on disk.
     pub(super) persisted: Index,
-    /// A snapshot is being made, as of this index or a later one.
-    pub(super) taking_from: Option<Index>,
+    pub(super) hold: LogHold,
+    /// By how much the log is too long without what is kept for followers.
+    unwritten_excess: u64,
+}
+
+/// What the scheduler knows about the followers that depend on a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogHold {
+    /// They need the entries after this one.
+    pub after: Option<Index>,
+    /// The size of their snapshot; 0 if there is none.
+    pub snapshot_bytes: u64,
+    /// The disk space that this node can use before it is low.
+    pub spare_disk_bytes: u64,
+}
+
+impl LogHold {
+    pub const NONE: LogHold = LogHold { after: None, snapshot_bytes: 0, spare_disk_bytes: u64::MAX };
 }
 
 impl Retention {
     #[must_use]
     pub fn new(entries: u64, bytes: usize) -> Retention {
         let behind_bytes = (bytes / 4).max(BEHIND_BYTES_MIN);
-        Retention { entries, bytes, warm_bytes: bytes as u64 / 4, behind_bytes, persisted: Index(0), taking_from: None }
+        Retention {
+            entries,
+            bytes,
+            warm_bytes: bytes as u64 / 4,
+            behind_bytes,
+            persisted: Index(0),
+            hold: LogHold::NONE,
+            unwritten_excess: 0,
+        }
     }
 
     /// Without memory for payloads and values, and with little for results that are not written.
@@ -69,10 +95,13 @@ impl Retention {
     }
 
     /// Removes about `most_bytes` at a time of a log that is too long.
-    fn shorten(&self, raft: &mut Raft, free_bytes: u64, most_bytes: usize) {
+    fn shorten(&mut self, raft: &mut Raft, free_bytes: u64, most_bytes: usize) {
         let log = raft.log();
         let (start, last) = (log.start().index, log.last().0);
         let (entries, bytes) = (last.0 - start.0, log.bytes());
+        let unwritten = if bytes > 2 * self.bytes { log.range(self.persisted.next(), last) } else { &[] };
+        self.unwritten_excess =
+            unwritten.iter().map(Entry::weight_bytes).sum::<usize>().saturating_sub(2 * self.bytes) as u64;
         if entries < 2 * self.entries && bytes < 2 * self.bytes {
             return;
         }
@@ -80,44 +109,56 @@ impl Retention {
         let kept_bytes = 2 * self.bytes - self.bytes.min(STEP_BYTES);
         let by_entries = Index(last.0.saturating_sub(kept_entries));
         let mut by_bytes = log.first_within(kept_bytes);
-        // Half of what is free, so that one follower never makes the leader refuse a write.
-        let held_bytes = (HELD_TIMES * self.bytes).min((free_bytes / 2).try_into().unwrap_or(usize::MAX));
+        let held_bytes = self.held_bytes_max(free_bytes);
         let is_served = |follower: &PeerView| follower.matched >= start && is_heard(follower);
         let needed = raft.followers().map(|(_, follower)| follower).filter(is_served).map(|follower| follower.matched);
         if let Some(needed) = needed.min().filter(|needed| *needed < by_bytes) {
             by_bytes = needed.max(log.first_within(kept_bytes + held_bytes));
         }
         let step = log.first_within(bytes.saturating_sub(most_bytes));
-        let compactable = self.compactable(raft, self.excess_bytes(raft) <= held_bytes as u64);
+        let compactable =
+            if self.excess_bytes(raft) <= held_bytes as u64 { self.compactable(raft) } else { self.persisted };
         raft.compact(by_entries.max(by_bytes).min(step).min(compactable));
     }
 
+    /// By how much the log may grow for followers. More than the size of their snapshot would not be worth sending. It leaves half
+    /// of the free memory, and most of the spare disk space, to clients.
+    fn held_bytes_max(&self, free_bytes: u64) -> usize {
+        let useful = ((HELD_TIMES * self.bytes) as u64).max(self.hold.snapshot_bytes);
+        useful.min(free_bytes / 2).min(self.hold.spare_disk_bytes / 4) as usize
+    }
+
+    /// The bytes of the log that count against the memory limit.
+    pub(super) fn counted_bytes(&self, raft: &Raft) -> u64 {
+        self.excess_bytes(raft).min(self.unwritten_excess)
+    }
+
     /// How much longer the log is than it should be.
-    pub(super) fn excess_bytes(&self, raft: &Raft) -> u64 {
+    fn excess_bytes(&self, raft: &Raft) -> u64 {
         raft.log().bytes().saturating_sub(self.bytes.saturating_mul(2)) as u64
     }
 
-    /// Compacts a log that a snapshot or a follower has held back. There may be no further write, because its length refuses them.
-    pub(super) fn tick(&self, raft: &mut Raft, free_bytes: u64) {
+    /// Compacts a log that a snapshot or a follower has held back. There may be no further write.
+    pub(super) fn tick(&mut self, raft: &mut Raft, free_bytes: u64) {
         if self.excess_bytes(raft) > 0 {
             self.shorten(raft, free_bytes, STEP_BYTES);
         }
     }
 
-    /// The last entry that may be removed.
-    fn compactable(&self, raft: &Raft, waits_for_silent: bool) -> Index {
+    /// The last entry that may be removed without giving up a follower that depends on a snapshot.
+    fn compactable(&self, raft: &Raft) -> Index {
         let start = raft.log().start().index;
-        let is_waited_for =
-            |p: &PeerView| waits_for_silent && p.sending == Sending::Snapshot && p.heard_ticks_ago.is_some();
+        let is_waited_for = |p: &PeerView| p.sending == Sending::Snapshot && p.heard_ticks_ago.is_some();
         let is_sent = raft.followers().any(|(_, p)| (p.next <= start && is_heard(&p)) || is_waited_for(&p));
         let sent = raft.snapshot().map(|meta| meta.start.index).filter(|index| is_sent && *index >= start);
-        let bound = sent.into_iter().chain(self.taking_from).min().unwrap_or(Index(u64::MAX));
+        let bound =
+            sent.into_iter().chain(self.hold.after.filter(|index| *index >= start)).min().unwrap_or(Index(u64::MAX));
         self.persisted.min(bound)
     }
 
     /// Compacts the log as far as possible.
     pub(super) fn compact_now(&self, raft: &mut Raft, ticket: Ticket, answers: &mut Answers) {
-        let upto = self.compactable(raft, true);
+        let upto = self.compactable(raft);
         if upto > raft.log().start().index {
             raft.compact(upto);
             answers.push((ticket, Ok(raft.log().start().index)));
@@ -139,17 +180,11 @@ impl Default for Retention {
 }
 
 /// A snapshot of the state database was made.
-pub(super) fn snapshot_taken(raft: &mut Raft, taken: Option<(Index, u64, u128)>) {
-    let meta = taken.and_then(|(index, bytes, checksum)| {
-        let log = raft.log();
-        let term = log.term_at(index)?;
-        let membership = log.membership_at(index).clone();
-        Some(SnapshotMeta { start: LogStart { index, term, membership }, bytes, checksum })
-    });
-    match meta {
-        Some(meta) => raft.snapshot_taken(meta),
-        None => raft.snapshot_failed(),
-    }
+pub(super) fn snapshot_taken(raft: &mut Raft, SnapshotId { index, checksum }: SnapshotId, bytes: u64) {
+    // The log may have reached its bound meanwhile.
+    let Some(term) = raft.log().term_at(index) else { return raft.snapshot_failed() };
+    let membership = raft.log().membership_at(index).clone();
+    raft.snapshot_taken(SnapshotMeta { start: LogStart { index, term, membership }, bytes, checksum });
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use raftdeck_machine::Service;
 use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observed, SnapshotTask, Term, Write};
-use raftdeck_shared::wire::DiskSpace;
+use raftdeck_shared::wire::{DiskSpace, StoredRecord};
 use thiserror::Error;
 
 use super::{input::Ticket, memory::MemoryUse};
@@ -80,6 +80,10 @@ pub enum Event<E> {
         index: Index,
         what: E,
     },
+    /// A record of the state database was found corrupt.
+    Corrupt { term: Term, record: StoredRecord },
+    /// It no longer is. Without a peer that has sent a copy, it was overwritten or deleted.
+    Repaired { term: Term, record: StoredRecord, peer: Option<NodeId> },
 }
 
 /// What an observation of the core leaves out.
@@ -92,7 +96,7 @@ pub enum Details {
     OnDisk(Box<[NodeId]>),
 }
 
-/// What the driver is to do.
+/// What the scheduler is to do.
 #[derive(Debug)]
 #[must_use]
 pub struct Effects<S: Service> {

@@ -17,6 +17,8 @@ const LISTED_MAX: usize = 20;
 pub struct Guard {
     /// The handlers that need no registered worker.
     declared: BTreeSet<String>,
+    /// Selects further ones, which no error lists.
+    pub is_unlisted: fn(&str) -> bool,
     store_bytes: u64,
 }
 
@@ -25,6 +27,7 @@ impl Guard {
     pub fn new(declared: impl IntoIterator<Item = String>, keys: &KeySettings) -> Guard {
         Guard {
             declared: declared.into_iter().chain(BUILT_IN_HANDLERS.map(String::from)).collect(),
+            is_unlisted: |name| name == BENCH_HANDLER,
             store_bytes: keys.store_bytes(),
         }
     }
@@ -54,7 +57,7 @@ impl Guard {
     fn check_handlers(&self, replica: &Replica, op: &Op) -> Result<(), Refused> {
         let (raft, machine) = (replica.raft(), replica.machine());
         let jobs = &machine.service().jobs;
-        let is_known = |name: &str| self.declared.contains(name) || name == BENCH_HANDLER || jobs.has_handler(name);
+        let is_known = |name: &str| self.declared.contains(name) || (self.is_unlisted)(name) || jobs.has_handler(name);
         let mut handlers = op.as_jobs().into_iter().flat_map(|op| op.required_handlers());
         let Some(name) = handlers.find(|name| !is_known(name)) else { return Ok(()) };
         if raft.log().term_at(Index(machine.applied())) != Some(raft.term()) {

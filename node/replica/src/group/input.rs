@@ -9,6 +9,11 @@ use raftdeck_shared::wire::DiskSpace;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
+impl Ticket {
+    /// The ticket of what a node requests of itself. Nobody waits for the answer.
+    pub const OWN: Ticket = Ticket(0);
+}
+
 /// An event that a replica handles, or a request.
 #[derive(Clone, Debug)]
 pub enum Input<S: Service> {
@@ -42,9 +47,9 @@ pub enum Input<S: Service> {
     StatePersisted(Index),
     /// Compact the log as far as possible.
     Compact(Ticket),
-    /// A snapshot of the state database as of this index was made: its size and checksum. `None`: it could not be made.
-    SnapshotTaken(Option<(Index, u64, u128)>),
-    /// A snapshot that was made here is damaged or cannot be read.
+    /// A snapshot of this size can be sent.
+    SnapshotTaken(SnapshotId, u64),
+    /// A snapshot that was made here can no longer be sent.
     SnapshotLost(SnapshotId),
     /// A chunk was read, for a follower.
     ChunkRead(NodeId, Chunk),

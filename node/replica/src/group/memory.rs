@@ -1,7 +1,7 @@
 //! Whether the members have memory for more jobs and keys.
 //!
 //! Every member holds the whole state, so the leader goes by the one with the least memory. Each node names its limit when it
-//! connects. The log counts as far as it is longer than it should be, as while a snapshot is sent or a backup is made.
+//! connects. The log counts only as far as it is too long because this node's own state database is behind.
 
 use std::collections::BTreeMap;
 

@@ -5,7 +5,6 @@
 
 mod compaction;
 mod comparison;
-mod corruption;
 mod disk_space;
 mod effects;
 mod formats;
@@ -41,11 +40,11 @@ pub type Outcome<R = raftdeck_jobs::Reply> = effects::Outcome<R>;
 pub type Event = effects::Event<raftdeck_jobs::JobEvent>;
 
 pub use self::{
-    compaction::Retention,
+    compaction::{LogHold, Retention},
     effects::{Details, Refused, low_disks},
     guard::Guard,
     input::{Change, Ticket},
     memory::MemoryUse,
     state::{Op, Reply, State},
 };
-pub use replica::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
+pub(crate) use replica::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};

@@ -1,7 +1,7 @@
 //! A replica: the consensus core of one group and the state machine behind its log, under one owner.
 //!
 //! Like the core, it is a plain value. [`Replica::handle`] takes the inputs since the last call and returns what to
-//! write, send and answer. The driver of the server and the simulator drive the same struct; nothing else
+//! write, send and answer. The [scheduler](crate::scheduler) owns it; nothing else
 //! touches core or machine, and there are no locks.
 //!
 //! It knows no rule of the service behind the log: what an operation does, and what the leader may answer without the
@@ -13,24 +13,24 @@
 //!   was applied at its index. If this node no longer leads and learns neither soon, its outcome is unknown;
 //! - the state machine learns the time by the leader's stamps alone (`log_time`);
 //! - the state database only ever gets a state that the log on this disk can reproduce. So while that database is behind, an
-//!   entry is applied only when it is on this disk: otherwise a node that never catches up would never write its state.
+//!   entry is applied only when it is on this disk: otherwise a node that never catches up would never write its state;
+//! - a write of the state database has a bound: when the changes in memory have reached it, the next entry waits for that write.
 
 mod proposals;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raftdeck_machine::{Answer, Call, Changes, Command, LogFormat, Machine, Operation as _, Service};
+use raftdeck_machine::{Answer, Call, Changes, Command, Feature, LogFormat, Machine, Operation as _, Service};
 use raftdeck_raft::{
     Body, Cause, Config, Entry, EntryKind, Envelope, GroupId, Index, LogStart, MessageRefusal, NodeId, Observation,
-    Observed, Raft, Restart, RoleKind, SnapshotMeta, SnapshotTask, StateHash, Term, WriteSeq,
+    Observed, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
 };
 
-pub use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
+pub(crate) use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
 use super::{
-    compaction::{Retention, snapshot_taken},
+    compaction::{LogHold, Retention, snapshot_taken},
     comparison::Comparison,
-    corruption::FailedSnapshots,
     disk_space::DiskSpaces,
     effects::{Applied, Details, Effects, Event, Refused},
     formats::Formats,
@@ -73,6 +73,8 @@ pub struct Replica<S: Service> {
     awaited: Vec<u64>,
     /// The bytes of the entries that were applied since the state database last took the changes.
     untaken_bytes: usize,
+    /// False after the state database has failed a write or a load.
+    is_state_usable: bool,
     /// The state that a snapshot or another replica has replaced.
     replaced: Option<Box<Machine<S>>>,
     held: VecDeque<Held>,
@@ -83,6 +85,8 @@ pub struct Replica<S: Service> {
     ticks: u64,
     /// Ticks after losing leadership until pending requests are answered with [`Refused::Unknown`].
     unknown_after_ticks: u64,
+    /// The longest election timeout.
+    election_ticks: u64,
     /// The same for a leader that was deposed: the next leader may not hear it, and its callers should ask that one.
     deposed_after_ticks: u64,
     /// The tick at which this deposed leader answers them.
@@ -98,7 +102,6 @@ pub struct Replica<S: Service> {
     retention: Retention,
     comparison: Comparison,
     disk_spaces: DiskSpaces,
-    failed_snapshots: FailedSnapshots,
     formats: Formats,
     memory_limits: MemoryLimits,
 }
@@ -108,10 +111,10 @@ impl<S: Founded> Replica<S> {
     #[must_use]
     pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine<S>, retention: Retention) -> Self {
         assert_eq!(found.applied, Index(machine.applied()), "core and machine start at different places");
-        let unknown_after_ticks = 4 * u64::from(config.election_ticks_max);
+        let election_ticks = u64::from(config.election_ticks_max);
+        let unknown_after_ticks = 4 * election_ticks;
         let deposed_after_ticks = u64::from(config.heartbeat_ticks);
         let disk_spaces = DiskSpaces::new(config.election_ticks_max);
-        let failed_snapshots = FailedSnapshots::new(config.election_ticks_max);
         let log_time = LogTime::new(machine.now_ms(), config.election_ticks_max);
         let mut raft = Raft::new(config, found);
         raft.set_origin(machine.service().origin());
@@ -123,6 +126,7 @@ impl<S: Founded> Replica<S> {
             unapplied: VecDeque::new(),
             awaited: Vec::new(),
             untaken_bytes: 0,
+            is_state_usable: true,
             replaced: None,
             held: VecDeque::new(),
             durable: WriteSeq(0),
@@ -130,6 +134,7 @@ impl<S: Founded> Replica<S> {
             tick_in_flight: None,
             ticks: 0,
             unknown_after_ticks,
+            election_ticks,
             deposed_after_ticks,
             give_up_at_tick: None,
             led_in: None,
@@ -141,17 +146,28 @@ impl<S: Founded> Replica<S> {
             retention,
             comparison: Comparison::default(),
             disk_spaces,
-            failed_snapshots,
             formats: Formats::default(),
             memory_limits: MemoryLimits::default(),
         }
     }
 
-    /// Puts another replica of this node in the place of this one. What the peers said when they connected still holds.
-    pub fn replace(&mut self, other: Self) {
-        let (formats, replaced) =
-            (std::mem::take(&mut self.formats), Some(Box::new(std::mem::take(&mut self.machine))));
-        *self = Replica { formats, replaced, memory_limits: std::mem::take(&mut self.memory_limits), ..other };
+    /// Takes the place of another replica of this node. What the peers have said still holds.
+    pub fn take_over_from(&mut self, old: &mut Self) {
+        std::mem::swap(&mut self.formats, &mut old.formats);
+        std::mem::swap(&mut self.memory_limits, &mut old.memory_limits);
+        std::mem::swap(&mut self.disk_spaces, &mut old.disk_spaces);
+        self.replaced = Some(Box::new(std::mem::take(&mut old.machine)));
+    }
+
+    /// Whether a peer has said that it knows a feature.
+    #[must_use]
+    pub fn is_known_to(&self, peer: NodeId, feature: Feature) -> bool {
+        self.formats.is_read_by(peer, feature.since())
+    }
+
+    /// Says what the log keeps for followers from now on.
+    pub fn keep_log(&mut self, hold: LogHold) {
+        self.retention.hold = hold;
     }
 
     /// Records the newest format of log entries that a peer reads.
@@ -167,7 +183,7 @@ impl<S: Founded> Replica<S> {
     #[must_use]
     pub fn memory_use(&self) -> MemoryUse {
         let (limit, node) = self.memory_limits.smallest(&self.raft);
-        let bytes = self.machine.service().memory_bytes() + self.retention.excess_bytes(&self.raft);
+        let bytes = self.machine.service().memory_bytes() + self.retention.counted_bytes(&self.raft);
         MemoryUse { bytes, limit, node }
     }
 
@@ -183,7 +199,7 @@ impl<S: Founded> Replica<S> {
         let state = self.machine.service().memory_before(op, limit)?;
         let unapplied = self.raft.log().range(Index(self.machine.applied()).next(), self.raft.commit());
         let coming = self.raft.uncommitted_bytes() + unapplied.iter().map(Entry::weight_bytes).sum::<usize>();
-        let log = self.retention.excess_bytes(&self.raft) + coming as u64 + proposed();
+        let log = self.retention.counted_bytes(&self.raft) + coming as u64 + proposed();
         (state + log >= limit).then(|| MemoryUse { bytes: self.machine.service().memory_bytes() + log, limit, node })
     }
 
@@ -260,7 +276,7 @@ impl<S: Founded> Replica<S> {
                 Input::Compact(ticket) => {
                     self.retention.compact_now(&mut self.raft, ticket, &mut effects.answers);
                 }
-                Input::SnapshotTaken(taken) => self.snapshot_taken(taken, now_ms),
+                Input::SnapshotTaken(id, bytes) => snapshot_taken(&mut self.raft, id, bytes),
                 Input::SnapshotLost(id) => self.raft.snapshot_lost(id),
                 Input::ChunkRead(to, chunk) => self.raft.chunk_read(to, chunk),
                 Input::ChunkStored(id, bytes) => self.raft.chunk_stored(id, bytes),
@@ -357,16 +373,6 @@ impl<S: Founded> Replica<S> {
         }
     }
 
-    fn snapshot_taken(&mut self, taken: Option<(Index, u64, u128)>, now_ms: u64) {
-        self.retention.taking_from = None;
-        snapshot_taken(&mut self.raft, taken);
-        if taken.is_none()
-            && let Some(successor) = self.failed_snapshots.successor(&self.raft, now_ms)
-        {
-            self.changes.hand_over(&mut self.raft, successor);
-        }
-    }
-
     /// Refuses requests.
     fn refuse(&mut self, tickets: impl IntoIterator<Item = Option<Ticket>>, why: &Refused, effects: &mut Effects<S>) {
         for ticket in tickets.into_iter().flatten() {
@@ -380,9 +386,6 @@ impl<S: Founded> Replica<S> {
         let output = self.raft.take_output();
         effects.write = output.write;
         effects.send = output.send_now;
-        if output.snapshots.iter().any(|task| matches!(task, SnapshotTask::Take { .. })) {
-            self.retention.taking_from = Some(self.retention.persisted);
-        }
         effects.snapshots = output.snapshots;
         let is_cut_off = output.observations.iter().any(|observed| {
             matches!(observed.what, Observation::Became { role: RoleKind::Follower, cause: Cause::MajoritySilent })
@@ -542,6 +545,7 @@ impl<S: Founded> Replica<S> {
         self.replaced = Some(Box::new(std::mem::replace(&mut self.machine, machine)));
         self.unapplied.clear();
         self.awaited.clear();
+        self.is_state_usable = true;
         self.untaken_bytes = 0;
         self.raft.set_origin(self.machine.service().origin());
         let passed = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
@@ -555,13 +559,30 @@ impl<S: Founded> Replica<S> {
     #[must_use]
     pub fn has_unapplied(&self) -> bool {
         let may_apply = |entry: &Entry| entry.index <= self.raft.log().durable() || !self.is_state_behind();
-        self.unapplied.front().is_some_and(may_apply) && self.awaited.is_empty()
+        self.unapplied.front().is_some_and(may_apply)
+            && self.awaited.is_empty()
+            && self.next_write_bytes() <= 2 * self.retention.behind_bytes
     }
 
     /// Whether so much waits for the state database that further entries should wait for it.
     #[must_use]
     pub fn is_state_behind(&self) -> bool {
-        self.untaken_bytes > self.retention.behind_bytes
+        self.next_write_bytes() > self.retention.behind_bytes
+    }
+
+    /// About the size of the next write of the state database. A small entry may change large records.
+    fn next_write_bytes(&self) -> usize {
+        if self.is_state_usable { self.untaken_bytes.max(self.machine.service().changed_bytes() as usize) } else { 0 }
+    }
+
+    #[must_use]
+    pub fn is_state_usable(&self) -> bool {
+        self.is_state_usable
+    }
+
+    /// Until a snapshot replaces the state database, the replica works from its log and its memory alone.
+    pub fn set_state_unusable(&mut self) {
+        self.is_state_usable = false;
     }
 
     /// The values that must be read from the state database before the next entry is applied.

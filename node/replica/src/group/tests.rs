@@ -14,7 +14,7 @@ use raftdeck_shared::wire::DiskSpace;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Refused, Retention, Ticket,
+    LogHold, Refused, Retention, Ticket,
     effects::{Applied, Effects, Event},
     input::Input,
     replica::Replica,
@@ -344,12 +344,15 @@ impl Lagging {
         (0..50).for_each(|_| group.tick());
         assert!(group.log(group.leader).start().index > group.log(group.slow).last().0);
         let index = group.persisted[group.leader];
+        group.nodes.up[group.leader].keep_log(LogHold { after: Some(index), snapshot_bytes: 5_000, ..LogHold::NONE });
         (group, index)
     }
 
     fn snapshot_taken(&mut self, index: Index) -> Option<Index> {
         let leader = &mut self.nodes.up[self.leader];
-        self.nodes.sent.extend(leader.handle(0, [Input::SnapshotTaken(Some((index, 1, 0)))]).send);
+        self.nodes
+            .sent
+            .extend(leader.handle(0, [Input::SnapshotTaken(raftdeck_raft::SnapshotId { index, checksum: 0 }, 1)]).send);
         leader.raft().snapshot().map(|meta| meta.start.index)
     }
 
@@ -397,6 +400,17 @@ fn a_follower_that_dies_during_its_snapshot_does_not_hold_the_log_for_ever() {
     assert_eq!(group.log(group.leader).start().index, index);
     group.tick_without_slow(1_000);
     assert!(group.log(group.leader).bytes() < 3 * 500, "{} bytes", group.log(group.leader).bytes());
+}
+
+#[test]
+fn a_follower_that_answers_and_never_stores_its_snapshot_costs_a_bounded_log_and_no_memory() {
+    let (mut group, index) = Lagging::making_a_snapshot();
+    assert_eq!(group.snapshot_taken(index), Some(index));
+    for _ in 0..1_000 {
+        group.tick();
+        assert!(group.log(group.leader).bytes() < 3 * 500 + 5_000);
+        assert_eq!(group.nodes.up[group.leader].memory_use().bytes, 0);
+    }
 }
 
 #[test]

@@ -25,14 +25,15 @@ use thiserror::Error;
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
-    BACKUP, STATE,
+    BACKUP,
     directory::Files,
     error::StorageError,
     opening::new_machine,
+    sealed::{self, Sealed},
     set_aside::{Merged, Tail},
-    snapshot::{self, CHUNK_BYTES, Sealed},
+    snapshot::{self, CHUNK_BYTES},
     sqlite::{checkpoint, close},
-    state_store::{self, Checked, StateStore},
+    state_store::{self, StateStore},
 };
 use crate::group::{Machine, State, recovery};
 
@@ -75,7 +76,8 @@ pub enum BackupError {
     Storage(#[from] StorageError),
 }
 
-/// Copies the state database. See [`snapshot::copy`].
+/// Copies the state database, so that [`add_entries`] can change it. Calls `between` every few milliseconds, for reads that
+/// cannot wait.
 ///
 /// # Errors
 /// The copy cannot be made. The state database has not changed.
@@ -150,26 +152,27 @@ pub fn count_users(files: &dyn Files) -> Result<usize, StorageError> {
     Ok(state_store::check(&files.connect(BACKUP)?)?.users)
 }
 
-/// Checks the copy and describes it. It can then be sent in chunks, see [`snapshot::read_chunk`].
+/// Checks the copy and describes it. It can then be sent in chunks, see [`Sealed::read_chunk`].
 ///
 /// # Errors
 /// The copy is damaged or cannot be read.
 pub fn seal(files: &dyn Files) -> Result<(Sealed, BackupHeader), StorageError> {
-    let conn = files.connect(BACKUP)?;
-    let Checked { applied, voters, .. } = state_store::check(&conn)?;
-    let jobs = "select (select count(*) from live) + (select count(*) from finished)";
-    let jobs: i64 = conn.query_row(jobs, [], |row| row.get(0)).map_err(StorageError::sqlite(STATE))?;
-    close(conn)?;
-    let sealed = snapshot::sum_chunks(files, BACKUP, applied, CHUNK_BYTES)?;
-    let header = BackupHeader {
+    let sealed = sealed::seal(files, BACKUP, CHUNK_BYTES)?;
+    let header = describe(&sealed);
+    Ok((sealed, header))
+}
+
+/// The header of a backup, as far as it follows from its database.
+#[must_use]
+pub fn describe(sealed: &Sealed) -> BackupHeader {
+    BackupHeader {
         index: sealed.id.index.0,
-        jobs: jobs.cast_unsigned(),
-        voters: u32::try_from(voters).unwrap_or(u32::MAX),
+        jobs: sealed.jobs,
+        voters: u32::try_from(sealed.voters).unwrap_or(u32::MAX),
         bytes: sealed.bytes,
         checksum: sealed.id.checksum.to_le_bytes().to_vec().into(),
         ..BackupHeader::default()
-    };
-    Ok((sealed, header))
+    }
 }
 
 /// Encodes the part of a backup file that precedes the database.

@@ -57,6 +57,15 @@ struct Budget {
     bytes: usize,
 }
 
+/// What a step has done.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Step {
+    /// The file becomes shorter with the next checkpoint.
+    pub(super) has_shrunk: bool,
+    /// The step has ended at its budget.
+    pub(super) has_more: bool,
+}
+
 /// Makes the tables, and enters the jobs that an earlier release wrote.
 pub(super) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     if tx.has_table("finish_order")? {
@@ -133,20 +142,20 @@ pub(super) fn purges(conn: &Connection) -> rusqlite::Result<Vec<FinishedJobs>> {
 }
 
 /// Deletes the next jobs, and returns free pages to the file system: all of them, or those beyond what the next jobs need.
-/// Returns whether there were any. `written` are the jobs that the same transaction has written.
+/// `written` are the jobs that the same transaction has written.
 pub(super) fn step(
     tx: &Transaction<'_>,
     keep: &JobSettings,
     meta: &Meta,
     written: &[Arc<Job>],
     returns_all: bool,
-) -> rusqlite::Result<bool> {
+) -> rusqlite::Result<Step> {
     let mut budget = Budget { jobs: STEP_JOBS, bytes: STEP_BYTES };
     for job in written.iter().filter(|job| job.state.is_final()) {
         budget.jobs += 1;
         budget.bytes += job.payload_bytes() + job.end.result.len();
     }
-    continue_purges(tx, budget)?;
+    let mut has_more = !continue_purges(tx, budget)?;
     let stored = meta.finish_seq.saturating_sub(deleted(tx)?.0);
     let trim_ms: Option<i64> = tx.value("select max(before_ms) from purges where queue = ''")?;
     for rule in retention::rules(tx, keep, stored)? {
@@ -158,12 +167,16 @@ pub(super) fn step(
             surplus: rule.surplus,
         };
         let mut budget = budget;
-        if sweep.run(tx, &mut budget)? && trim_ms.is_some() {
+        let is_complete = sweep.run(tx, &mut budget)?;
+        has_more |= !is_complete;
+        if is_complete && trim_ms.is_some() {
             tx.execute("delete from purges where queue = ''", [])?;
         }
         rule.continue_after(tx, sweep.after_seq)?;
     }
-    shrink(tx, returns_all)
+    // Shrinking moves the last pages of the file, which the next steps may delete anyway.
+    let has_shrunk = (returns_all || !has_more) && shrink(tx, returns_all)?;
+    Ok(Step { has_shrunk, has_more: has_more || has_shrunk })
 }
 
 /// See [`StateStore::kept`](super::StateStore::kept). `finished` jobs have ever finished.
@@ -182,7 +195,8 @@ pub(super) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus
     Ok(Kept { jobs, oldest_ms: times.step_by(Trim::stride(surplus) as usize).collect::<Result<_, _>>()? })
 }
 
-fn continue_purges(tx: &Transaction<'_>, mut budget: Budget) -> rusqlite::Result<()> {
+/// Returns false if the budget ran out first.
+fn continue_purges(tx: &Transaction<'_>, mut budget: Budget) -> rusqlite::Result<bool> {
     type Row = (i64, Option<String>, Option<u8>, i64, i64);
     let first = "select id, queue, state, before_ms, after_seq from purges where queue is not '' order by id limit 1";
     while let Some((id, queue, state, before_ms, after_seq)) = tx.first_row(first, [], |row| Row::try_from(row))? {
@@ -191,11 +205,11 @@ fn continue_purges(tx: &Transaction<'_>, mut budget: Budget) -> rusqlite::Result
         let mut sweep = Sweep { after_seq, matches, before_ms, surplus: 0 };
         if !sweep.run(tx, &mut budget)? {
             tx.execute("update purges set after_seq = ? where id = ?", [sweep.after_seq, id])?;
-            break;
+            return Ok(false);
         }
         tx.execute("delete from purges where id = ?", [id])?;
     }
-    Ok(())
+    Ok(true)
 }
 
 impl Sweep<'_> {
@@ -273,5 +287,5 @@ fn shrink(tx: &Transaction<'_>, all: bool) -> rusqlite::Result<bool> {
             Ok(())
         })?;
     }
-    Ok(is_due)
+    Ok(is_due && tx.value::<i64>("pragma freelist_count")? < free)
 }

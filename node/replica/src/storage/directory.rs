@@ -5,6 +5,7 @@
 //! file, and an emptied directory counts as a new disk.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     fs::{self, Permissions},
     io::{self, Write as _},
@@ -14,7 +15,7 @@ use std::{
 };
 
 use raftdeck_shared::groups::GROUPS_MAX;
-use tokio_rusqlite::rusqlite::Connection;
+use tokio_rusqlite::rusqlite::{Connection, OpenFlags};
 use tracing::warn;
 
 use super::{
@@ -25,8 +26,11 @@ use super::{
 
 /// The files of one node, by name. The simulator implements them in memory.
 pub trait Files: Send + Sync + fmt::Debug {
-    /// The path by which SQLite opens a file.
-    fn sql_path(&self, name: &str) -> String;
+    /// Opens a database that does not change, for reading. Its locks and its write-ahead log are ignored.
+    ///
+    /// # Errors
+    /// The file cannot be opened.
+    fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError>;
 
     /// Opens a database, or makes it.
     ///
@@ -112,6 +116,9 @@ pub struct Directory {
     id_file: PathBuf,
     /// The log, the mark and the state database that this process has open.
     known: Arc<Mutex<Option<[Inode; 3]>>>,
+    /// The state databases that were read as files. They stay open, because closing any descriptor of a file releases the locks
+    /// that SQLite has on it.
+    databases: Arc<Mutex<BTreeMap<String, Arc<fs::File>>>>,
 }
 
 impl Directory {
@@ -126,7 +133,7 @@ impl Directory {
         fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(&error)?;
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".id");
-        Ok(Directory { id_file: path.with_file_name(name), path, known: Arc::default() })
+        Ok(Directory { id_file: path.with_file_name(name), path, known: Arc::default(), databases: Arc::default() })
     }
 
     /// Removes the files of a node that was never started, as far as that is possible.
@@ -164,7 +171,7 @@ impl Directory {
         let known = self.known.lock().expect("no holder panics");
         match (&*known, self.inodes()) {
             (Some(known), Ok(now)) if *known == now => Ok(()),
-            (None, Ok(_)) => Ok(()),
+            (None, _) => Ok(()),
             (Some(_), Ok(_)) => Err(StorageError::Replaced("this node has others open".into())),
             (_, Err(error)) => Err(StorageError::Replaced(error.to_string())),
         }
@@ -185,14 +192,38 @@ impl Directory {
             && !self.id_file.exists()
     }
 
+    fn open_for_reading(&self, name: &str) -> io::Result<Arc<fs::File>> {
+        let path = self.path.join(name);
+        if !name.ends_with(STATE) {
+            return fs::File::open(path).map(Arc::new);
+        }
+        let mut databases = self.databases.lock().expect("no holder panics");
+        if let Some(file) = databases.get(name)
+            && file.metadata()?.ino() == fs::metadata(&path)?.ino()
+        {
+            return Ok(Arc::clone(file));
+        }
+        let file = Arc::new(fs::File::open(path)?);
+        databases.insert(name.to_owned(), Arc::clone(&file));
+        Ok(file)
+    }
+
+    /// Closes a database that was removed or replaced. Its space returns to the file system only then.
+    fn close(&self, name: &str) {
+        self.databases.lock().expect("no holder panics").remove(name);
+    }
+
     fn sync_names(&self) -> io::Result<()> {
         fs::File::open(&self.path)?.sync_all()
     }
 }
 
 impl Files for Directory {
-    fn sql_path(&self, name: &str) -> String {
-        self.path.join(name).to_string_lossy().into_owned()
+    fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError> {
+        let escape = |byte: &u8| format!("%{byte:02x}");
+        let path: String = self.path.join(name).as_os_str().as_encoded_bytes().iter().map(escape).collect();
+        let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        Connection::open_with_flags(format!("file:{path}?immutable=1"), flags).map_err(StorageError::sqlite(STATE))
     }
 
     fn connect(&self, name: &str) -> Result<Connection, StorageError> {
@@ -226,7 +257,7 @@ impl Files for Directory {
     }
 
     fn read_at(&self, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
-        let file = fs::File::open(self.path.join(name))?;
+        let file = self.open_for_reading(name)?;
         let (mut bytes, mut filled) = (vec![0; bytes_max], 0);
         while filled < bytes_max {
             match file.read_at(&mut bytes[filled..], offset + filled as u64)? {
@@ -250,13 +281,20 @@ impl Files for Directory {
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut known = self.known.lock().expect("no holder panics");
         fs::rename(self.path.join(from), self.path.join(to))?;
-        if let Some([.., state]) = known.as_mut().filter(|_| to == STATE) {
-            *state = self.inodes()?[2];
+        self.close(from);
+        self.close(to);
+        match &mut *known {
+            Some([.., state]) if to == STATE => *state = self.inodes()?[2],
+            None if to == STATE => *known = self.inodes().ok(),
+            // There is no state database until the next one is in place.
+            Some(_) if from == STATE => *known = None,
+            Some(_) | None => {}
         }
         self.sync_names()
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        self.close(name);
         match fs::remove_file(self.path.join(name)) {
             Ok(()) => self.sync_names(),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),

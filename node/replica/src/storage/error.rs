@@ -6,7 +6,7 @@ use raftdeck_raft::{GroupId, Index};
 use thiserror::Error;
 use tokio_rusqlite::rusqlite;
 
-use super::{Identity, LOG, STATE, group_files::name_in};
+use super::{Identity, LOG, Record, STATE, group_files::name_in};
 
 /// Why the disk cannot be used.
 #[derive(Debug, Error)]
@@ -20,6 +20,9 @@ pub enum StorageError {
     /// A file does not have the content that was written to it.
     #[error("damaged: {0}")]
     Damaged(String),
+    /// One record of the state database cannot be read. A peer may have a good copy.
+    #[error("damaged: {1}")]
+    CorruptRecord(Record, String),
     /// A file is not the one that belongs here, such as a restored copy or the log of another directory.
     #[error("files in the data directory were replaced: {0}")]
     Replaced(String),
@@ -54,11 +57,23 @@ impl StorageError {
         move |source| StorageError::Io { file, source }
     }
 
+    /// Names the record that was being read, if this error is damage.
+    pub(super) fn in_record(self, record: Record) -> StorageError {
+        match self {
+            StorageError::Damaged(why) => StorageError::CorruptRecord(record, why),
+            StorageError::Sqlite { .. } if self.is_damage() => StorageError::CorruptRecord(record, self.to_string()),
+            other => other,
+        }
+    }
+
     /// Names a damaged state database as the data directory does. The code that reads it does not know its group.
     #[must_use]
     pub fn in_group(self, group: GroupId) -> StorageError {
         match self {
             StorageError::Damaged(why) if why.starts_with(STATE) => StorageError::Damaged(name_in(group, &why)),
+            StorageError::CorruptRecord(record, why) if why.starts_with(STATE) => {
+                StorageError::CorruptRecord(record, name_in(group, &why))
+            }
             StorageError::Sqlite { file: STATE, .. } if self.is_damage() => {
                 StorageError::Damaged(name_in(group, &self.to_string()))
             }
@@ -86,7 +101,7 @@ impl StorageError {
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
-            StorageError::Damaged(_) => true,
+            StorageError::Damaged(_) | StorageError::CorruptRecord(..) => true,
             StorageError::Sqlite { source, .. } => says_damage(source),
             StorageError::Io { .. }
             | StorageError::Replaced(_)

@@ -29,8 +29,8 @@ pub(super) fn name_in(group: GroupId, name: &str) -> String {
 }
 
 impl<F: Deref<Target: Files> + Clone + Send + Sync + fmt::Debug> Files for GroupFiles<F> {
-    fn sql_path(&self, name: &str) -> String {
-        self.files.sql_path(&self.name(name))
+    fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError> {
+        self.files.connect_frozen(&self.name(name))
     }
 
     fn connect(&self, name: &str) -> Result<Connection, StorageError> {

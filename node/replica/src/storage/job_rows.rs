@@ -56,7 +56,7 @@ pub(super) fn head(job: &Job) -> Vec<u8> {
 }
 
 /// Completes a job whose payload is absent from what was written of it before.
-fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
+pub(super) fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
     if job.absent_bytes == 0 {
         return Ok(Cow::Borrowed(job));
     }

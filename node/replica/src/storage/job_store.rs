@@ -12,7 +12,7 @@ use raftdeck_machine::Feature;
 use tokio_rusqlite::rusqlite::{self, Connection, types::Value};
 
 use super::{
-    STATE, deletion,
+    Record, STATE, deletion,
     error::StorageError,
     job_blocks,
     job_rows::{self, read_job, read_whole},
@@ -143,11 +143,11 @@ pub(super) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     deletion::make_tables(tx)
 }
 
-/// With `keeps_corrupt`, a job whose payload is corrupt is written without it, and stays unreadable until it is deleted.
-pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords, keeps_corrupt: bool) -> Result<(), StorageError> {
+/// A job whose payload is corrupt is written without it, and stays unreadable until it is repaired or deleted.
+pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {
     let purging = || records.deleted.iter().try_for_each(|which| deletion::begin_purge(tx, which));
     withdraw(tx, &records.withdrawn)?;
-    write_jobs(tx, records, keeps_corrupt)?;
+    write_jobs(tx, records)?;
     job_blocks::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     purging().map_err(StorageError::sqlite(STATE))
 }
@@ -156,17 +156,24 @@ pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords, keeps_corrupt: b
 /// it was deleted.
 fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageError> {
     let mut records = Vec::new();
+    let mut corrupt = Vec::new();
     for id in withdrawn.jobs.iter().map(|id| id.0.cast_signed()) {
         let sql = "select record, crc from finished where id = ?";
-        records.extend(read_with(tx, sql, vec![Value::Integer(id)], read_job)?);
+        match read_with(tx, sql, vec![Value::Integer(id)], read_job) {
+            Err(error) if error.is_damage() => corrupt.push(JobId(id.cast_unsigned())),
+            read => records.extend(read?),
+        }
         for sql in ["delete from live where id = ?", "delete from payloads where id = ?"] {
             tx.execute(sql, [id]).map_err(StorageError::sqlite(STATE))?;
         }
     }
+    if !corrupt.is_empty() {
+        deletion::delete_unread(tx, &corrupt).map_err(StorageError::sqlite(STATE))?;
+    }
     deletion::withdraw(tx, &records, withdrawn).map_err(StorageError::sqlite(STATE))
 }
 
-fn write_jobs(tx: &Transaction<'_>, records: &JobRecords, keeps_corrupt: bool) -> Result<(), StorageError> {
+fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
     // Most jobs of a short queue finish before they are written, and most payloads are short.
     let last_live: Option<i64> = tx.value("select max(id) from live").map_err(&error)?;
@@ -187,7 +194,7 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords, keeps_corrupt: bool) -
         };
         let record = if is_apart { job_rows::write_head(tx, job) } else { job_rows::whole_record(tx, job) };
         let record = match record {
-            Err(error) if keeps_corrupt && error.is_damage() => job_rows::head(job),
+            Err(error) if error.is_damage() => job_rows::head(job),
             record => record?,
         };
         if !is_apart && Some(id) <= last_payload {
@@ -232,7 +239,8 @@ pub(super) fn find_all(conn: &Connection, ids: &[JobId]) -> Result<Vec<Job>, Sto
         "select record, crc from live where id = ?1 union all select record, crc from finished where id = ?1 limit 1";
     let mut found = Vec::with_capacity(ids.len());
     for id in ids {
-        found.extend(read_with(conn, sql, vec![Value::Integer(id.0.cast_signed())], |row| read_whole(conn, row))?);
+        let read = read_with(conn, sql, vec![Value::Integer(id.0.cast_signed())], |row| read_whole(conn, row));
+        found.extend(read.map_err(|error| error.in_record(Record::Job(*id)))?);
     }
     Ok(found)
 }
@@ -290,9 +298,7 @@ fn for_each_job(
 
 /// One job, finished or live, as last written.
 pub(super) fn find(conn: &Connection, id: JobId) -> Result<Option<Job>, StorageError> {
-    let sql = "select record, crc from finished where id = ?1
-               union all select record, crc from live where id = ?1";
-    let mut found = read_with(conn, sql, vec![Value::Integer(id.0.cast_signed())], |row| read_whole(conn, row))?;
+    let mut found = find_all(conn, &[id])?;
     let purges = deletion::purges(conn).map_err(StorageError::sqlite(STATE))?;
     Ok(found.pop().filter(|job| !purges.iter().any(|purge| purge.contains(job))))
 }
@@ -343,7 +349,8 @@ fn scan(
         let (queue, handler) = (queue.as_str().unwrap_or_default(), handler.as_str().unwrap_or_default());
         let is_possible = state.is_some_and(|state| filter.takes_place(state, queue, handler));
         if is_possible && !filter.withdrawn.contains(&id) {
-            part.jobs.extend(Some(read_job(row)?).filter(&is_listed));
+            let job = read_job(row).map_err(|error| error.in_record(Record::Job(id)))?;
+            part.jobs.extend(Some(job).filter(&is_listed));
         }
         looked_at += 1;
         if looked_at == LOOKED_AT_MAX || part.jobs.len() == limit {
@@ -374,7 +381,7 @@ mod tests {
 
     fn commit(conn: &Connection, records: &JobRecords) {
         let tx = Transaction::begin(conn).unwrap();
-        write(&tx, records, false).unwrap();
+        write(&tx, records).unwrap();
         tx.commit().unwrap();
     }
 

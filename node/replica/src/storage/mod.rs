@@ -4,8 +4,7 @@
 //! DATA/log.db        the log, term and vote      written before any vote or acknowledgement is sent
 //! DATA/mark          how far log.db must reach   synced before any vote, and soon after each acknowledgement
 //! DATA/state.db      the state machine           follows with a delay; the log after it has the rest
-//! DATA/snapshot.db   a copy of state.db          sent to followers that lag; removed at the next start
-//! DATA/backup.db     a copy of state.db          being sent as a backup
+//! DATA/backup.db     a copy of state.db          being sent as the backup of a group without a quorum
 //! DATA/incoming.db   a snapshot being received   the file `incoming` says which one
 //! DATA/g7.state.db   state.db of group 7         each group has its own snapshots too; all share log.db and the mark
 //! DATA/generation    a counter                   advances while the node runs
@@ -24,7 +23,7 @@
 //! Each database has one connection and one thread ([`tokio_rusqlite`]), called once for each batch. The functions here
 //! take a `&mut Connection` or [`Files`] and block. The simulator calls the same functions.
 //!
-//! Caveat: finished jobs are checked when they are read and when a snapshot is made, not at the start.
+//! A start reads neither payloads, long values nor finished jobs. [`scrub`] checks them, and [`repair`] rewrites them.
 
 pub mod backup;
 mod checksum;
@@ -42,13 +41,18 @@ mod log_rows;
 mod log_store;
 mod mark;
 mod opening;
+mod record;
 pub mod recovery;
+pub mod repair;
 pub mod restore;
 mod retention;
+pub mod scrub;
+pub mod sealed;
 pub mod set_aside;
 pub mod snapshot;
 mod sqlite;
 mod state_store;
+pub mod tasks;
 mod transaction;
 
 use std::fmt;
@@ -64,6 +68,7 @@ pub use self::{
     log_store::{Found, LogStore},
     mark::{FileMark, Mark, MarkFile},
     opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups},
+    record::{Record, RowKey},
     sqlite::{SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
     state_store::StateStore,
 };

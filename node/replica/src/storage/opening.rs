@@ -9,7 +9,7 @@
 //! | the log is shorter than the mark says, corrupt or missing | with the entries before the first bad one; damaged if acknowledged entries are missing |
 //! | the state database is corrupt, and the log begins at the first entry | with the log, from which it rebuilds the state database |
 //! | the state database is corrupt or too old, and the log was compacted | empty, and damaged up to the last entry that it is known to have had |
-//! | the state database is missing, because an earlier run found it corrupt ([`StateStore::persist`]) | as with a corrupt one |
+//! | the state database is missing, because an earlier run found it corrupt ([`StateStore::move_aside`]) | as with a corrupt one |
 //! | the last entry of the state database is not in the log | with a log that begins after the state database; damaged, unless the mark ends there too or a snapshot had just been installed |
 //! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state of the only group differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
 //! | the files belong to another node or cluster, are in use, or are an old copy of the only voter | not at all: this is an error |

@@ -102,7 +102,7 @@ impl Merged {
 
     fn write(&mut self, storage_id: &str) -> Result<(), StorageError> {
         let (mut store, changes) = (StateStore::new(storage_id), self.machine.take_changes());
-        (store.retention, store.keeps_corrupt) = (KEEP_ALL.into(), true);
+        store.retention = KEEP_ALL.into();
         store.write(&mut self.conn, &changes, &self.end)?;
         self.machine.persisted(&changes);
         Ok(())

@@ -1,8 +1,7 @@
-//! Snapshots: copies of the state database, made for followers that lag, or received from a leader.
+//! Receives a snapshot, which is the state database of a leader ([`super::sealed`]), and installs it.
 //!
 //! ```text
-//! out:  state.db ──row by row──> snapshot.db.next ──checked, synced──> snapshot.db ──chunks──>
-//! in:   ──chunks──> incoming.db ──checked, renamed──> installing.db ──adopted, synced──> state.db
+//! ──chunks──> incoming.db ──checked, renamed──> installing.db ──adopted, synced──> state.db
 //! ```
 //!
 //! While a snapshot is being received, the file `incoming` says which one it is. So a node that restarts continues the
@@ -11,13 +10,9 @@
 //! Laws:
 //! - before the last rename, a crash leaves the state database as it was. After it, the database itself records that it
 //!   was installed as a snapshot, and `opening` begins the log after it;
-//! - a copy with a corrupt record is neither sent nor installed. The state database from which it was made stays in
-//!   use: it may be the only one left with the other records;
-//! - a chunk that has changed since the copy was made is not sent, and a new copy is made. Otherwise the follower would
-//!   notice only at the end, and ask for the same bytes again.
+//! - a snapshot with a corrupt record is not installed.
 
-use bytes::Bytes;
-use raftdeck_raft::{Chunk, Index, SnapshotId, SnapshotMeta};
+use raftdeck_raft::{Chunk, Index, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 use tokio_rusqlite::rusqlite::Connection;
 
@@ -25,6 +20,7 @@ use super::{
     BACKUP, INSTALLING, STATE,
     directory::Files,
     error::StorageError,
+    sealed,
     sqlite::{checkpoint, close, copy_rows, prepare},
     state_store::{self, StateStore},
 };
@@ -33,10 +29,9 @@ use crate::group::Machine;
 /// Bytes sent at a time.
 pub const CHUNK_BYTES: usize = 1 << 20;
 
-/// The copy that is sent.
-pub const SNAPSHOT: &str = "snapshot.db";
+/// Releases up to 0.3.0 made these copies to send them.
+const OLD_COPIES: [&str; 2] = ["snapshot.db", "snapshot.db.next"];
 
-const NEXT: &str = "snapshot.db.next";
 const INCOMING: &str = "incoming.db";
 const INCOMING_OF: &str = "incoming";
 
@@ -67,7 +62,7 @@ fn io(source: std::io::Error) -> StorageError {
 
 /// Removes the copies that an earlier run was sending or installing. One that it was receiving stays.
 pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
-    for name in [SNAPSHOT, NEXT, INSTALLING, BACKUP, super::set_aside::ASIDE] {
+    for name in [INSTALLING, BACKUP, super::set_aside::ASIDE].into_iter().chain(OLD_COPIES) {
         for suffix in ["", "-journal", "-wal"] {
             files.remove(&format!("{name}{suffix}")).map_err(io)?;
         }
@@ -80,10 +75,6 @@ pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
 ///
 /// # Errors
 /// The copy cannot be made. The state database has not changed.
-pub fn copy(conn: &Connection, files: &dyn Files, between: &dyn Fn()) -> Result<(), StorageError> {
-    copy_to(conn, files, NEXT, between)
-}
-
 pub(super) fn copy_to(
     conn: &Connection,
     files: &dyn Files,
@@ -98,59 +89,6 @@ pub(super) fn copy_to(
     copied.inspect_err(|_| {
         let _ = files.remove(name); // If the disk is full, the log needs the space.
     })
-}
-
-/// A snapshot that can be sent, with the checksums that it had when it was made.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sealed {
-    name: &'static str,
-    pub id: SnapshotId,
-    pub bytes: u64,
-    /// The checksum of each chunk, in order.
-    checksums: Vec<u32>,
-    chunk_bytes: usize,
-}
-
-/// Checks a copy and replaces the previous snapshot with it. It can then be sent in chunks of `chunk_bytes`. Does not
-/// use the connection to the state database, so any thread may call it.
-///
-/// # Errors
-/// The copy is damaged, or a file operation failed.
-pub fn seal(files: &dyn Files, chunk_bytes: usize) -> Result<Sealed, StorageError> {
-    let conn = files.connect(NEXT)?;
-    let index = state_store::check(&conn)?.applied;
-    close(conn)?;
-    files.sync(NEXT).map_err(io)?;
-    files.rename(NEXT, SNAPSHOT).map_err(io)?;
-    sum_chunks(files, SNAPSHOT, index, chunk_bytes)
-}
-
-pub(super) fn sum_chunks(
-    files: &dyn Files,
-    name: &'static str,
-    index: Index,
-    chunk_bytes: usize,
-) -> Result<Sealed, StorageError> {
-    let mut checksums = Vec::new();
-    let (bytes, checksum) = sum(files, name, chunk_bytes, |chunk| checksums.push(crc32fast::hash(chunk)))?;
-    Ok(Sealed { name, id: SnapshotId { index, checksum }, bytes, checksums, chunk_bytes })
-}
-
-/// Reads a sealed snapshot from `offset` to the end of that chunk. `None` if the chunk has changed since.
-///
-/// # Errors
-/// The file cannot be read.
-pub fn read_chunk(files: &dyn Files, sealed: &Sealed, offset: u64) -> Result<Option<Chunk>, StorageError> {
-    let within = offset % sealed.chunk_bytes as u64;
-    let mut bytes = Bytes::from(files.read_at(sealed.name, offset - within, sealed.chunk_bytes).map_err(io)?);
-    let place = usize::try_from(offset / sealed.chunk_bytes as u64).ok();
-    let checksum = place.and_then(|place| sealed.checksums.get(place));
-    if checksum != Some(&crc32fast::hash(&bytes)) {
-        return Ok(None);
-    }
-    // The last chunk may be shorter than `chunk_bytes`, and end before `within`.
-    let bytes = bytes.split_off(bytes.len().min(usize::try_from(within).unwrap_or(usize::MAX)));
-    Ok(Some(Chunk { id: sealed.id, offset, checksum: crc32fast::hash(&bytes), bytes }))
 }
 
 /// Begins or continues to receive a snapshot. Returns how many bytes of it are stored already, in whole chunks of
@@ -196,7 +134,8 @@ pub fn store(files: &dyn Files, chunk: &Chunk) -> Result<u64, StorageError> {
 /// A file operation failed.
 pub fn make_ready(files: &dyn Files, store: &StateStore, meta: &SnapshotMeta) -> Result<Option<Machine>, StorageError> {
     let is_whole = files.size(INCOMING).map_err(io)?.is_some()
-        && sum(files, INCOMING, CHUNK_BYTES, |_| ())? == (meta.bytes, meta.checksum);
+        && sealed::hash(|offset| files.read_at(INCOMING, offset, CHUNK_BYTES).map_err(io))?
+            == (meta.bytes, meta.checksum);
     if !is_whole {
         remove_incoming(files)?;
         return Ok(None);
@@ -260,34 +199,13 @@ pub fn put_in_place(conn: &mut Connection, files: &dyn Files) -> Result<(), Stor
 pub fn install_empty(conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
     sweep(files)?;
     remove_incoming(files)?;
-    let mut empty = files.connect(INSTALLING)?;
-    state_store::read(&mut empty)?; // Makes the tables.
-    checkpoint(&empty)?;
-    close(empty)?;
-    put_in_place(conn, files)
+    // An empty file is a database too. Its tables are made when the old one has returned its space.
+    files.write_at(INSTALLING, 0, &[]).and_then(|()| files.sync(INSTALLING)).map_err(io)?;
+    put_in_place(conn, files)?;
+    state_store::read(conn)?;
+    checkpoint(conn)
 }
 
 fn remove_incoming(files: &dyn Files) -> Result<(), StorageError> {
     [INCOMING, INCOMING_OF].into_iter().try_for_each(|name| files.remove(name)).map_err(io)
-}
-
-/// Returns the size of a file and the first 16 bytes of its BLAKE3 hash. Calls `look` with each chunk.
-fn sum(
-    files: &dyn Files,
-    name: &str,
-    chunk_bytes: usize,
-    mut look: impl FnMut(&[u8]),
-) -> Result<(u64, u128), StorageError> {
-    let (mut hasher, mut at) = (blake3::Hasher::new(), 0);
-    loop {
-        let bytes = files.read_at(name, at, chunk_bytes).map_err(io)?;
-        if bytes.is_empty() {
-            let mut first = [0; 16];
-            first.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
-            return Ok((at, u128::from_le_bytes(first)));
-        }
-        look(&bytes);
-        hasher.update(&bytes);
-        at += bytes.len() as u64;
-    }
 }

@@ -25,6 +25,12 @@ const READ_CACHE_BYTES: u64 = 2 << 20;
 /// What a copy does at a time.
 const COPIED_BYTES_MAX: usize = 1 << 20;
 
+/// SQLite makes a checkpoint when the write-ahead log has so many pages. This is its default.
+const CHECKPOINT_PAGES: i64 = 1_000;
+
+/// A write-ahead log that has grown beyond this is cut after its next checkpoint. A shorter one is reused, which is faster.
+const WAL_BYTES_KEPT: i64 = 32 << 20;
+
 /// The number of the mode `INCREMENTAL` of `auto_vacuum`.
 const INCREMENTAL: i64 = 2;
 
@@ -40,7 +46,7 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     };
     set("locking_mode", &"EXCLUSIVE")?;
     // Only a database that has no page yet can be made one that returns free pages (`deletion`). For an older one, this
-    // takes effect in its snapshots.
+    // has no effect: its free pages wait for the next jobs.
     if file == STATE
         && conn.query_row("pragma auto_vacuum", [], |row| row.get::<_, i64>(0)).map_err(&error)? != INCREMENTAL
     {
@@ -48,6 +54,11 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     }
     set("journal_mode", &"WAL")?;
     set("synchronous", &synchronous)?;
+    if file == STATE {
+        set("journal_size_limit", &WAL_BYTES_KEPT)?;
+        // Snapshots and backups have the pages as they are, so a deleted row must not stay in a page that is in use.
+        set("secure_delete", &"FAST")?;
+    }
     set_cache(conn, READ_CACHE_BYTES).map_err(&error)?;
     conn.set_prepared_statement_cache_capacity(128);
     Ok(())
@@ -83,6 +94,22 @@ pub(super) fn checkpoint(conn: &Connection) -> Result<(), StorageError> {
     let busy: i64 =
         conn.query_row("pragma wal_checkpoint(truncate)", [], |r| r.get(0)).map_err(StorageError::sqlite(STATE))?;
     if busy == 0 { Ok(()) } else { Err(StorageError::InUse(STATE)) }
+}
+
+/// Switches the checkpoints that SQLite makes by itself. Without them, the file of the state database is frozen.
+pub(super) fn set_checkpoints(conn: &Connection, is_on: bool) -> Result<(), StorageError> {
+    let pages = if is_on { CHECKPOINT_PAGES } else { 0 };
+    conn.pragma_update_and_check(None, "wal_autocheckpoint", pages, |_| Ok(())).map_err(StorageError::sqlite(STATE))
+}
+
+pub(super) fn is_frozen(conn: &Connection) -> Result<bool, StorageError> {
+    let pages = conn.pragma_query_value(None, "wal_autocheckpoint", |row| row.get::<_, i64>(0));
+    Ok(pages.map_err(StorageError::sqlite(STATE))? == 0)
+}
+
+/// Lets the next reads take their pages from the file.
+pub(super) fn drop_cache(conn: &Connection) -> Result<(), StorageError> {
+    conn.execute_batch("pragma shrink_memory").map_err(StorageError::sqlite(STATE))
 }
 
 pub(super) fn close(conn: Connection) -> Result<(), StorageError> {

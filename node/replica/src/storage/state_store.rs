@@ -20,19 +20,19 @@ use raftdeck_shared::cluster::JobSettings;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio_rusqlite::{
     params,
-    rusqlite::{self, Connection, OptionalExtension as _, config::DbConfig, types::Value},
+    rusqlite::{self, Connection, OptionalExtension as _, config::DbConfig},
 };
 use tracing::warn;
 
 use super::{
-    STATE,
+    Record, RowKey, STATE,
     damaged_files::put_aside,
     deletion,
     directory::Files,
     error::StorageError,
     job_blocks,
     job_store::{self, JobFilter, JobPart},
-    sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, prepare, read_with, set_cache},
+    sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_with, set_cache},
     transaction::{Database, Transaction},
 };
 use crate::group::{Changes, Machine};
@@ -44,6 +44,9 @@ const SCHEMA: &str = "
     create table if not exists position (one integer primary key check (one = 1), record blob not null) strict;
 ";
 
+/// The checksum in front of a small record.
+pub(super) const CHECKSUM_BYTES: usize = 4;
+
 /// Reads and writes the state database. All state is in the file.
 #[derive(Clone, Debug)]
 pub struct StateStore {
@@ -54,8 +57,6 @@ pub struct StateStore {
     pub returns_all_pages: bool,
     /// Memory for pages of the database.
     pub cache_bytes: u64,
-    /// Write a job without its payload if that is corrupt, even if other voters could refill this database.
-    pub(super) keeps_corrupt: bool,
 }
 
 /// The position of the state database in the log.
@@ -301,108 +302,78 @@ pub(super) fn adopt(conn: &Connection, storage_id: &str, start: &LogStart) -> Re
     adopted.map_err(StorageError::sqlite(STATE))
 }
 
-/// Fails with `error`. If it means that the database is damaged, the file is put aside first: the next start rebuilds
-/// it from the log, or receives a snapshot from a leader.
-///
-/// # Errors
-/// Always: the process must end.
-fn fail<T>(conn: &mut Connection, files: &dyn Files, error: StorageError) -> Result<T, StorageError> {
-    if error.is_damage() {
-        let placeholder = Connection::open_in_memory().map_err(StorageError::sqlite(STATE))?;
-        drop(std::mem::replace(conn, placeholder));
-        put_aside(files, STATE)?;
-        warn!("{error}; at the next start, the state database is rebuilt or refilled");
-    }
-    Err(error)
-}
-
 impl StateStore {
     /// The state database of this directory.
     pub(super) fn new(storage_id: &str) -> StateStore {
         let (storage_id, retention) = (storage_id.into(), Arc::default());
-        StateStore {
-            storage_id,
-            retention,
-            returns_all_pages: false,
-            cache_bytes: STATE_CACHE_BYTES_MAX,
-            keeps_corrupt: false,
-        }
+        StateStore { storage_id, retention, returns_all_pages: false, cache_bytes: STATE_CACHE_BYTES_MAX }
     }
 
     pub(super) fn storage_id(&self) -> &str {
         &self.storage_id
     }
 
-    /// Writes as [`StateStore::write`]. If the database turns out to be damaged, it is put aside and rebuilt at the
-    /// next start: a start does not read every page.
-    ///
-    /// # Errors
-    /// The disk failed, or the database is damaged: the process must end.
-    pub fn persist(
-        &self,
-        conn: &mut Connection,
-        files: &dyn Files,
-        changes: &Changes,
-        start: &LogStart,
-    ) -> Result<(), StorageError> {
-        self.write(conn, changes, start).or_else(|error| fail(conn, files, error))
-    }
-
-    /// Deletes the next finished jobs, if some are to be deleted. Each [`StateStore::write`] does that, too: this is for a
-    /// node that has nothing to write.
-    ///
-    /// # Errors
-    /// As [`StateStore::persist`].
-    pub fn delete_finished(&self, conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
-        let delete = |conn: &mut Connection| {
-            let error = StorageError::sqlite(STATE);
-            let tx = Transaction::begin(conn).map_err(&error)?;
-            let shrinks = match read_meta(&tx)? {
-                Some(meta) => {
-                    deletion::step(&tx, &self.retention, &meta, &[], self.returns_all_pages).map_err(&error)?
-                }
-                None => false,
-            };
-            tx.commit().map_err(&error)?;
-            self.return_space(conn, shrinks)
-        };
-        delete(conn).or_else(|error| fail(conn, files, error))
-    }
-
-    /// Checks everything, and puts a damaged database aside as [`StateStore::persist`] does. Only tests and the
-    /// simulator call this. A node keeps using a database with a corrupt record that it does not need, because it may be
-    /// the only one left with the others.
-    ///
-    /// # Errors
-    /// As [`StateStore::persist`].
-    pub fn scrub(&self, conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
-        check_records(conn).and_then(|_| job_blocks::check(conn)).or_else(|error| fail(conn, files, error))
-    }
-
-    /// Writes all changes as one transaction, and where a log that continues from them begins. Durable when it returns.
+    /// Closes a corrupt database, and keeps its files as `state.db.damaged`. `conn` has no file afterwards.
     ///
     /// # Errors
     /// The disk failed: the process must end.
-    pub fn write(&self, conn: &mut Connection, changes: &Changes, start: &LogStart) -> Result<(), StorageError> {
+    pub fn move_aside(conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
+        let placeholder = Connection::open_in_memory().map_err(StorageError::sqlite(STATE))?;
+        drop(std::mem::replace(conn, placeholder));
+        put_aside(files, STATE)
+    }
+
+    /// Deletes the next finished jobs, if some are to be deleted. Each [`StateStore::write`] does that, too: this is for a
+    /// node that has nothing to write. Returns whether there is more to delete.
+    ///
+    /// # Errors
+    /// As [`StateStore::write`].
+    pub fn delete_finished(&self, conn: &mut Connection) -> Result<bool, StorageError> {
+        let error = StorageError::sqlite(STATE);
+        let tx = Transaction::begin(conn).map_err(&error)?;
+        let step = match read_meta(&tx)? {
+            Some(meta) => deletion::step(&tx, &self.retention, &meta, &[], self.returns_all_pages).map_err(&error)?,
+            None => deletion::Step::default(),
+        };
+        tx.commit().map_err(&error)?;
+        Self::return_space(conn, step)
+    }
+
+    /// Checks all pages, indexes, jobs and blocks at once, for tests. A node [scrubs](super::scrub) in small steps instead.
+    ///
+    /// # Errors
+    /// The disk failed, or the database is damaged.
+    pub fn check_all(conn: &Connection) -> Result<(), StorageError> {
+        check_records(conn).and_then(|_| job_blocks::check(conn))
+    }
+
+    /// Writes all changes as one transaction, and where a log that continues from them begins. Durable when it returns.
+    /// Returns whether there are more finished jobs to delete.
+    ///
+    /// # Errors
+    /// The disk failed, or the database is damaged. Nothing was written.
+    pub fn write(&self, conn: &mut Connection, changes: &Changes, start: &LogStart) -> Result<bool, StorageError> {
         assert_eq!(start.index, Index(changes.applied), "the state and the start of the log are of different entries");
         let error = StorageError::sqlite(STATE);
         // The connection is replaced with each snapshot.
         set_cache(conn, self.cache_bytes).map_err(&error)?;
         let tx = Transaction::begin(conn).map_err(&error)?;
-        job_store::write(&tx, &changes.records, self.keeps_corrupt || !start.membership.can_refill())?;
+        job_store::write(&tx, &changes.records)?;
         changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;
         self.write_meta(&tx, changes).map_err(&error)?;
-        let shrinks =
-            deletion::step(&tx, &self.retention, &changes.meta, &changes.records.jobs, self.returns_all_pages)
-                .map_err(&error)?;
+        let step = deletion::step(&tx, &self.retention, &changes.meta, &changes.records.jobs, self.returns_all_pages)
+            .map_err(&error)?;
         write_position(&tx, start, false).map_err(&error)?;
         tx.commit().map_err(&error)?;
-        self.return_space(conn, shrinks)
+        Self::return_space(conn, step)
     }
 
     /// The file becomes shorter only with a checkpoint, which SQLite makes when much has been written.
-    fn return_space(&self, conn: &Connection, shrinks: bool) -> Result<(), StorageError> {
-        if shrinks && self.returns_all_pages { checkpoint(conn) } else { Ok(()) }
+    fn return_space(conn: &Connection, step: deletion::Step) -> Result<bool, StorageError> {
+        if step.has_shrunk && !is_frozen(conn)? {
+            checkpoint(conn)?;
+        }
+        Ok(step.has_more)
     }
 
     fn write_meta(&self, tx: &Transaction<'_>, changes: &Changes) -> rusqlite::Result<()> {
@@ -428,26 +399,21 @@ impl StateStore {
         job_store::find_all(conn, ids)
     }
 
-    /// Reads jobs again that could not be read for a claim, and puts a damaged database aside as [`StateStore::persist`] does.
-    /// Otherwise their claims would use up their attempts, although other nodes have the payloads.
-    ///
-    /// # Errors
-    /// As [`StateStore::persist`].
-    pub fn check_jobs(conn: &mut Connection, files: &dyn Files, ids: &[JobId]) -> Result<(), StorageError> {
-        job_store::find_all(conn, ids).map(drop).or_else(|error| fail(conn, files, error))
-    }
-
     /// The changes of keys at these places, as far as they are there.
     ///
     /// # Errors
     /// As [`StateStore::job`].
     pub fn key_changes(conn: &Connection, places: &[u64]) -> Result<Vec<(u64, KeyValue)>, StorageError> {
         let [whole, apart] =
-            [CHANGE_TABLE, VALUE_TABLE].map(|table| format!("select record from {table} where id = ?"));
+            [CHANGE_TABLE, VALUE_TABLE].map(|table| (table, format!("select record from {table} where id = ?")));
         let has_apart = conn.table_exists(None, VALUE_TABLE).map_err(StorageError::sqlite(STATE))?;
         let mut found = Vec::with_capacity(places.len());
         for place in places {
-            let read = |sql| read_with(conn, sql, vec![Value::Integer(place.cast_signed())], |r| unpack(blob(r, 0)?));
+            let key = RowKey::Number(place.cast_signed());
+            let read = |(table, sql): &(&str, String)| {
+                let rows = read_with(conn, sql, vec![key.to_sql()], |row| unpack(blob(row, 0)?));
+                rows.map_err(|error| error.in_record(Record::Row { table: (*table).into(), key: key.clone() }))
+            };
             // A snapshot may come from a release without this table.
             let mut rows = if has_apart { read(&apart)? } else { Vec::new() };
             if rows.is_empty() {
@@ -456,18 +422,6 @@ impl StateStore {
             found.extend(rows.pop().map(|change| (*place, change)));
         }
         Ok(found)
-    }
-
-    /// Fails because a value that the next entry needs cannot be read, as [`StateStore::persist`] does.
-    ///
-    /// # Errors
-    /// Always.
-    pub fn lacks_value(
-        conn: &mut Connection,
-        files: &dyn Files,
-        why: Option<StorageError>,
-    ) -> Result<(), StorageError> {
-        fail(conn, files, why.unwrap_or_else(missing_value))
     }
 
     /// The finished jobs under the general rule of retention, with the times of the oldest ones.
@@ -554,8 +508,9 @@ fn pack<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 /// The record behind its checksum.
-fn checked(packed: &[u8]) -> Result<&[u8], StorageError> {
-    let record = packed.split_at_checked(4).filter(|(sum, record)| crc32fast::hash(record).to_le_bytes() == *sum);
+pub(super) fn checked(packed: &[u8]) -> Result<&[u8], StorageError> {
+    let record =
+        packed.split_at_checked(CHECKSUM_BYTES).filter(|(sum, record)| crc32fast::hash(record).to_le_bytes() == *sum);
     let damaged = || StorageError::Damaged(format!("{STATE}: a record does not match its checksum"));
     record.map(|(_, record)| record).ok_or_else(damaged)
 }

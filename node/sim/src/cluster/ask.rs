@@ -1,10 +1,13 @@
 //! Requests of clients and operators. Each has a ticket. Its answer, or that there is none because the node crashed, is
 //! among the events of [`Cluster::take_events`].
 
+use std::time::Duration;
+
 use raftdeck_jobs::{Job, JobId, JobState, Op, Requeue, SessionCall};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{
-    group::{self, Guard, Input, Ticket},
+    group::{self, Ticket},
+    scheduler::{Proposal, Request},
     storage::StorageError,
 };
 
@@ -21,14 +24,6 @@ pub(crate) fn is_numbered(ticket: Ticket) -> bool {
 
 /// The names of the handlers that the cluster file does not declare begin with this.
 pub(crate) const UNDECLARED: &str = "undeclared";
-
-fn guard_for(op: &group::Op) -> Guard {
-    let group::Op::Jobs(op) = op else { return Guard::new([], &Default::default()) };
-    Guard::new(
-        op.new_jobs().map(|job| job.handler.to_string()).filter(|name| !name.starts_with(UNDECLARED)),
-        &Default::default(),
-    )
-}
 
 impl Cluster {
     /// Sends requests without taking a number.
@@ -95,21 +90,30 @@ impl Cluster {
             self.happened(ClusterEvent::Answered(ticket, None));
             return Ok(ticket);
         };
-        if let Err(refused) = guard_for(&op).check(&up.replica, &op, user) {
-            self.happened(ClusterEvent::Answered(ticket, Some(Err(refused))));
-            return Ok(ticket);
-        }
         up.tickets.insert(ticket);
-        let input = match wait_ticks {
-            None => Input::Request(ticket, op, call),
-            Some(ticks) => Input::Wait(ticket, op, call, ticks),
-        };
-        if self.options.round_us > 0 {
-            up.asked.push(input); // Part of the next round, whatever starts it.
-        } else {
-            self.handle(node, vec![input])?;
+        let wait = wait_ticks.map(|ticks| Duration::from_micros(ticks * self.tick_us));
+        self.enqueue(node, ticket, Request::Op(Proposal { op, session: call, wait, user: user.map(Into::into) }))?;
+        // Otherwise it is part of the next round, whatever starts that.
+        if self.options.round_us == 0 {
+            self.handle(node, Vec::new())?;
         }
         Ok(ticket)
+    }
+
+    /// Gives a request to the scheduler of a node, if that is up.
+    fn enqueue(&mut self, node: NodeId, ticket: Ticket, request: Request) -> Result<(), Violation> {
+        match self.up_mut(node).map(|up| up.scheduler.request(ticket, request)) {
+            Some(Err(refused)) => self.respond(node, ticket, Err(refused)),
+            Some(Ok(())) | None => Ok(()),
+        }
+    }
+
+    /// Sends an operation whose reply is kept for a program, instead of being an event.
+    pub(super) fn ask_for_program(&mut self, node: NodeId, op: group::Op) -> Result<Ticket, Violation> {
+        let ticket = self.unnumbered(Cluster::next_ticket);
+        self.passed_on.insert(ticket, None);
+        self.enqueue(node, ticket, Proposal::of(op).into())?;
+        self.handle(node, Vec::new()).map(|()| ticket)
     }
 
     /// Reads the jobs of a node that were cancelled or discarded, as a leader reads them before it retries one.
@@ -120,7 +124,7 @@ impl Cluster {
         let Some((node, up)) = self.nodes.get(&node).and_then(|node| Some((node, node.up.as_ref()?))) else {
             return Ok(Vec::new());
         };
-        let (machine, jobs) = (up.replica.machine(), &up.replica.machine().service().jobs);
+        let (machine, jobs) = (up.scheduler.replica().machine(), &up.scheduler.replica().machine().service().jobs);
         let held = jobs.held_before(JobId(u64::MAX), &[JobState::Discarded]).map(|job| job.id);
         let stored = node.disk.failed_jobs(jobs.withdrawn())?.into_iter().map(|job| job.id);
         let mut failed = Vec::new();
@@ -145,20 +149,16 @@ impl Cluster {
     /// If a law is broken.
     pub fn steer(&mut self, node: NodeId, steer: Steer) -> Result<Ticket, Violation> {
         let ticket = self.next_ticket();
-        let input = match steer {
-            Steer::Read => {
-                self.checks.read_begins(ticket);
-                Input::Read(ticket)
-            }
-            Steer::Transfer(target) => Input::Transfer(ticket, target),
-            Steer::Change(change) => Input::Change(ticket, change),
-            Steer::Compact => Input::Compact(ticket),
-        };
+        if matches!(steer, Steer::Read) {
+            self.checks.read_begins(ticket);
+        }
         match self.nodes.get_mut(&node).and_then(|n| n.up.as_mut()) {
             None => self.happened(ClusterEvent::Steered(ticket, None)),
             Some(up) => {
                 up.steering.insert(ticket);
-                self.handle(node, vec![input])?;
+                up.is_asked_to_change |= matches!(steer, Steer::Change(_));
+                self.enqueue(node, ticket, Request::Control(steer))?;
+                self.handle(node, Vec::new())?;
             }
         }
         Ok(ticket)
@@ -171,7 +171,7 @@ impl Cluster {
     pub fn all_answered(&self) -> Result<(), Violation> {
         let unanswered = |(node, n): (&NodeId, &Node)| {
             let up = n.up.as_ref()?;
-            let count = up.replica.unanswered() + up.tickets.len() + up.steering.len();
+            let count = up.scheduler.replica().unanswered() + up.tickets.len() + up.steering.len();
             (count > 0).then_some(Violation::Unanswered { node: *node, count })
         };
         self.nodes.iter().find_map(unanswered).map_or(Ok(()), Err)

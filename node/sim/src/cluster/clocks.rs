@@ -50,9 +50,9 @@ impl Cluster {
         self.readings.allowed_ms = self.readings.allowed_ms.max(self.ahead_ms(log_ms) - SLACK_MS);
     }
 
-    /// A node is about to handle these inputs.
-    pub(super) fn note_readings(&mut self, id: NodeId, inputs: &[Input]) {
-        for input in inputs {
+    /// A node is about to handle its inputs.
+    pub(super) fn note_readings(&mut self, id: NodeId) {
+        for input in self.nodes[&id].up.iter().flat_map(|up| up.scheduler.inputs()) {
             if let Input::Clock(of, unix_ms) = input
                 && let ahead_ms @ 1.. = self.ahead_ms(*unix_ms)
             {
@@ -67,7 +67,7 @@ impl Cluster {
         // An election timeout on a slow clock, and a short pause of the process.
         let lately_us = self.options.timing.election_max_ms * 25 * node.clock.tick_percent.max(100);
         heard.retain(|_, at_us| self.now_us - *at_us <= lately_us);
-        let membership = node.up.as_ref().map(|up| up.replica.raft().membership());
+        let membership = node.up.as_ref().map(|up| up.scheduler.replica().raft().membership());
         if let Some(membership) = membership.filter(|membership| !membership.voters.is_empty()) {
             let most = |voter| heard.range((voter, 0)..=(voter, i64::MAX)).next_back().map_or(0, |((_, ms), _)| *ms);
             self.readings.allowed_ms = self.readings.allowed_ms.max(membership.reached(most));

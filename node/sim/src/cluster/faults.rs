@@ -5,9 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use raftdeck_jobs::JobId;
 use raftdeck_machine::LogFormat;
 use raftdeck_raft::{Envelope, Index, Membership, NodeId};
-use raftdeck_replica::group::Input;
+use raftdeck_replica::{
+    group::Input,
+    storage::tasks::{StateTask, Task},
+};
 use raftdeck_scenario::messages::{Arrival, Forgery, Traffic};
 use raftdeck_shared::wire::{DiskSpace, MB};
 use rand::RngExt as _;
@@ -89,10 +93,11 @@ impl Cluster {
 
     /// A node connects to the others, and each says which format it reads.
     pub(super) fn tell_formats(&mut self, id: NodeId) {
+        let state_bytes = self.budget().state_bytes;
         for (from, to) in self.ids().into_iter().filter(|peer| *peer != id).flat_map(|peer| [(id, peer), (peer, id)]) {
             let format = self.formats.get(&from).copied().map_or(LogFormat::NEWEST, LogFormat);
             if let Some(up) = self.nodes.get_mut(&to).and_then(|node| node.up.as_mut()) {
-                up.replica.peer_reads(from, format);
+                up.scheduler.hello(from, format, state_bytes);
             }
         }
     }
@@ -122,6 +127,7 @@ impl Cluster {
         let Some(waited) = up.paused.take() else { return Ok(()) };
         let shortest_us = 1000 * self.options.timing.election_min_ms;
         let slept = (now - up.paused_at >= shortest_us).then_some(Input::Slept);
+        self.release_tasks(id);
         self.handle(id, slept.into_iter().chain(waited).collect())
     }
 
@@ -136,7 +142,7 @@ impl Cluster {
         let membership = leader.raft().membership();
         let is_settled = !membership.is_joint() && leader.raft().log().membership_index() <= leader.raft().commit();
         let is_whole = |(node, up): (&NodeId, &Node)| {
-            let Some(replica) = up.up.as_ref().map(|up| &up.replica) else { return false };
+            let Some(replica) = up.up.as_ref().map(|up| up.scheduler.replica()) else { return false };
             let raft = replica.raft();
             let is_bound = |m: &Membership| m.voters.iter().all(|n| m.storages.contains_key(n));
             let is_member = !membership.contains(*node) || membership.admits(*node, raft.storage());
@@ -160,6 +166,11 @@ impl Cluster {
         self.crash(id);
         self.note_damage(id, by_corruption);
         self.drive(id)
+    }
+
+    /// Flips a bit of a job on a node. Returns false unless that node is up and has stored the job.
+    pub(crate) fn flip_job(&self, id: NodeId, job: JobId) -> bool {
+        self.nodes[&id].disk.flip_job(job)
     }
 
     /// Ends a node's process and replaces its data directory by an old copy.
@@ -189,8 +200,12 @@ impl Cluster {
         self.crash(id); // The cache would hide the corruption.
         self.start(id)?;
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.up.is_some()) else { return Ok(()) };
-        if let Err(error) = node.disk.find_corruption() {
-            self.state_failed(id, &error);
+        if let Err(error) = node.disk.check_all() {
+            if error.is_damage() {
+                let _ = node.disk.perform(self.group, Task::State(StateTask::MoveAside { bytes_max: u64::MAX })); // The process ends either way.
+                self.note_damage(id, true);
+            }
+            self.disk_failed(id, &error);
         }
         self.start(id)
     }
@@ -241,10 +256,14 @@ impl Cluster {
     /// Ends the stall of a disk, or its slowness.
     pub fn release_disk(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        (node.disk_held, node.disk_us) = (false, None);
-        if let Some(up) = node.up.as_mut().filter(|up| up.stuck) {
-            up.stuck = false;
-            self.schedule(0, id, Scheduled::DiskDone(id));
+        (node.disk_held, node.disk_hangs, node.disk_us) = (false, false, None);
+        self.release_tasks(id);
+    }
+
+    /// Lets a disk complete no task, also none on the state database or a snapshot.
+    pub fn hang_disk(&mut self, id: NodeId) {
+        if let Some(node) = self.nodes.get_mut(&id) {
+            node.disk_hangs = true;
         }
     }
 

@@ -118,6 +118,7 @@ impl Checks {
             | Body::Heartbeat { .. }
             | Body::HeartbeatReply { .. }
             | Body::TimeoutNow
+            | Body::Repair(_)
             | Body::SnapshotOffer(_)
             | Body::SnapshotWanted { .. }
             | Body::SnapshotChunk(_) => return Ok(()),

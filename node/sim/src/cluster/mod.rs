@@ -1,7 +1,7 @@
 //! A simulated cluster: events in the order of virtual time.
 //!
-//! An event is a tick, a message that arrives, or a write that completes. [`Cluster::step`] takes the next event, lets
-//! the node's replica handle it, and puts the events that follow into the queue. Faults are not events, but a state of
+//! An event is a tick, a message that arrives, or a task of a disk that ends. [`Cluster::step`] takes the next event, lets
+//! the node's scheduler handle it, and puts the events that follow into the queue. Faults are not events, but a state of
 //! the network, the disks and the clocks. The caller takes the observations with [`Cluster::take_events`], or gets
 //! them at once as an observer (`watch`).
 
@@ -18,21 +18,26 @@ mod process;
 mod programs;
 pub(crate) mod renewal;
 mod round;
+mod tasks;
 pub(crate) mod transcript;
 mod watch;
-mod writes;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashSet},
     mem::discriminant,
     ops::RangeInclusive,
 };
 
 use raftdeck_jobs::JobId;
 use raftdeck_keys::Span;
-use raftdeck_placement::{Placement, Steward, Table};
-use raftdeck_raft::{EntryKind, Envelope, GroupId, Index, NodeId, RoleKind, SnapshotTask, StorageId, Write};
-use raftdeck_replica::group::{Change, Command, Input, Op, Outcome, Replica, Reply, Retention, Ticket};
+use raftdeck_placement::{Placement, Table};
+use raftdeck_raft::{EntryKind, Envelope, GroupId, Index, NodeId, RoleKind, StorageId, Write};
+pub use raftdeck_replica::scheduler::Control as Steer;
+use raftdeck_replica::{
+    group::{Command, Input, Op, Outcome, Replica, Reply, Retention, Ticket},
+    scheduler::{Pacing, Scheduler},
+    storage::tasks::{LogTask, Task},
+};
 use raftdeck_shared::{cluster::Timing, wire::DiskSpace};
 use rand::{SeedableRng as _, rngs::StdRng};
 
@@ -41,13 +46,12 @@ use self::{
     laws::Checks,
     network::{Network, NetworkConditions},
     observer::Watch,
+    tasks::Lane,
 };
 use crate::{
     disk::{Disk, vfs::Drive},
     violation::Violation,
 };
-
-const PERSIST_EVERY_US: u64 = 100_000;
 
 /// The start of virtual time in Unix milliseconds.
 const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -73,14 +77,22 @@ pub struct Options {
     pub timing: Timing,
     /// How much of the log is kept.
     pub retention: Retention,
+    /// How long work waits for other work.
+    pub pacing: Pacing,
+    /// Tasks on the state database take no time. Otherwise they take as long as a write of the log.
+    pub is_state_instant: bool,
+    /// The memory budget of each node.
+    pub budget_bytes: u64,
+    /// A node whose drive has a limit is low on disk space with less than this.
+    pub free_bytes_min: u64,
     /// The fraction of truncating writes during which the node crashes.
     pub crash_truncating: f64,
-    /// The fraction of snapshots that become corrupt after they were taken.
+    /// The fraction of snapshots of which a byte is misread after they were sealed.
     pub corrupt_snapshots: f64,
 }
 
 impl Options {
-    /// No faults: a message takes 0.5 ms, a write 0.2 ms.
+    /// No faults: a message takes 0.5 ms, a write 0.2 ms. No request waits for another, so that transcripts are easy to follow.
     #[must_use]
     pub fn calm(nodes: u64, seed: u64) -> Options {
         Options {
@@ -93,23 +105,14 @@ impl Options {
             bound: true,
             timing: Timing::default(),
             retention: Retention::default(),
+            pacing: Pacing { batches: false, leader_wait_ms: 0, write_every_ms: 100, scrub_bytes_per_s: 2_000_000 },
+            is_state_instant: true,
+            budget_bytes: 8 << 30,
+            free_bytes_min: 0,
             crash_truncating: 0.0,
             corrupt_snapshots: 0.0,
         }
     }
-}
-
-/// A request that is not an operation of the state machine.
-#[derive(Clone, Debug)]
-pub enum Steer {
-    /// A linearizable read.
-    Read,
-    /// Transfer leadership.
-    Transfer(NodeId),
-    /// Change the membership.
-    Change(Change),
-    /// Compact the log.
-    Compact,
 }
 
 #[derive(Clone, Debug)]
@@ -119,34 +122,42 @@ enum Scheduled {
     LinkLost { at: NodeId, peer: NodeId },
     Reset { at: NodeId, peer: NodeId },
     FlashEnds { node: NodeId, by_ms: i64, crashes: bool },
-    DiskDone(NodeId),
-    Snapshot(NodeId, Box<SnapshotTask>),
+    TaskEnds(NodeId, Lane),
 }
 
 /// A node that is up.
 #[derive(Debug)]
 struct Up {
-    replica: Replica,
-    steward: Steward,
+    scheduler: Scheduler,
     started_us: u64,
-    /// Writes that wait for the one in flight.
-    gathered: Vec<Write>,
-    in_flight: Vec<Write>,
-    /// The write in flight would have completed, but the disk is stalled.
-    stuck: bool,
-    persisted: Index,
-    persisted_at: u64,
-    /// Jobs whose payloads could not be read for a claim.
-    unreadable: Vec<raftdeck_jobs::JobId>,
+    tasks: BTreeMap<Lane, Task>,
+    /// The tasks that would have ended, if no fault held them up.
+    stuck: Vec<Lane>,
+    /// An operator waits for the tasks, so they take no time.
+    is_recovering: bool,
+    /// The next round has an operator's change of the members.
+    is_asked_to_change: bool,
     /// Unanswered operations of the state machine.
     tickets: BTreeSet<Ticket>,
     /// Unanswered `Steer` requests.
     steering: BTreeSet<Ticket>,
-    /// Requests that wait for the next round.
-    asked: Vec<Input>,
     /// Inputs that wait while the process is paused; `None` while it runs.
     paused: Option<Vec<Input>>,
     paused_at: u64,
+}
+
+impl Up {
+    /// The time as its scheduler counts it.
+    fn ms_at(&self, now_us: u64) -> u64 {
+        (now_us - self.started_us) / 1000
+    }
+
+    fn writes_in_flight(&self) -> &[Write] {
+        match self.tasks.get(&Lane::Log) {
+            Some(Task::Log(LogTask::Append(writes))) => writes,
+            _ => &[],
+        }
+    }
 }
 
 /// How a node's clock differs from virtual time.
@@ -161,17 +172,18 @@ struct Clock {
 #[derive(Debug)]
 struct Node {
     disk: Disk,
-    /// The disk is stalled: no write completes.
+    /// The disk is stalled: no write of the log completes.
     disk_held: bool,
+    /// No task completes.
+    disk_hangs: bool,
     /// The duration of its writes, if it is not the usual one.
     disk_us: Option<u64>,
     low_disk: Option<DiskSpace>,
     clock: Clock,
     /// The data directory of a founding member; `None` for a node that joined later.
     founded: Option<StorageId>,
-    /// Snapshot tasks in flight.
-    tasks: VecDeque<SnapshotTask>,
-    is_installing: bool,
+    /// The byte of its snapshot that is wrong when it is read.
+    misread_byte: Option<usize>,
     /// Counts its starts: events of an earlier run are ignored.
     run: u64,
     up: Option<Up>,
@@ -287,12 +299,12 @@ impl Cluster {
         self.nodes.entry(id).or_insert_with(|| Node {
             disk: Disk::new(id, seed),
             disk_held: false,
+            disk_hangs: false,
             disk_us: None,
             low_disk: None,
             clock: Clock { tick_percent: 100, ahead_ms: 0 },
             founded: None,
-            tasks: VecDeque::new(),
-            is_installing: false,
+            misread_byte: None,
             run: 0,
             up: None,
             is_off: false,
@@ -348,27 +360,27 @@ impl Cluster {
                 }
                 return Ok(());
             }
-            Scheduled::DiskDone(node) => return self.disk_done(node, run),
-            Scheduled::Snapshot(node, task) => return self.snapshot_done(node, run, *task),
+            Scheduled::TaskEnds(node, _) if self.nodes[&node].run != run => return Ok(()),
+            Scheduled::TaskEnds(node, lane) => {
+                return self.end_task(node, lane).and_then(|()| self.handle(node, Vec::new()));
+            }
         };
         if self.nodes[&node].run != run || !self.is_up(node) {
             return Ok(());
         }
-        let is_tick = matches!(input, Input::Tick);
-        if is_tick {
-            self.schedule(self.tick_us * self.nodes[&node].clock.tick_percent / 100, node, Scheduled::Tick(node));
-            if self.is_paused(node) {
-                return Ok(());
-            }
+        if !matches!(input, Input::Tick) {
+            return self.handle(node, vec![input]);
         }
-        self.handle(node, vec![input])?;
-        if is_tick {
-            self.sync_mark(node);
-            self.persist_state(node)?;
-            self.fetch_values(node)?;
-            self.check_unreadable(node);
+        self.schedule(self.tick_us * self.nodes[&node].clock.tick_percent / 100, node, Scheduled::Tick(node));
+        if self.is_paused(node) {
+            return Ok(());
         }
-        Ok(())
+        self.sync_mark(node);
+        let (unix_ms, disk) = (self.wall_ms(node), self.disk_space(node));
+        if let Some(up) = self.up_mut(node) {
+            up.scheduler.tick(1, false, unix_ms, disk);
+        }
+        self.run_scheduler(node)
     }
 
     /// Handles all events of the next `us` microseconds.
@@ -444,15 +456,34 @@ impl Cluster {
 
     /// The inputs that accompany each message of a node: its wall clock, and whether it is low on disk space.
     fn said_by(&self, id: NodeId) -> [Input; 2] {
-        let (ahead_ms, low) = self.nodes.get(&id).map_or((0, None), |node| (node.clock.ahead_ms, node.low_disk));
-        let unix_ms = (EPOCH_MS + self.now_us / 1000).saturating_add_signed(ahead_ms);
-        [Input::Clock(id, unix_ms), Input::DiskSpace(id, low)]
+        [Input::Clock(id, self.wall_ms(id)), Input::DiskSpace(id, Some(self.disk_space(id)).filter(DiskSpace::is_low))]
+    }
+
+    fn wall_ms(&self, id: NodeId) -> u64 {
+        let ahead_ms = self.nodes.get(&id).map_or(0, |node| node.clock.ahead_ms);
+        (EPOCH_MS + self.now_us / 1000).saturating_add_signed(ahead_ms)
+    }
+
+    fn disk_space(&self, id: NodeId) -> DiskSpace {
+        let free_bytes = self.drive(id).and_then(Drive::free_bytes).map_or(1 << 50, |bytes| bytes as u64);
+        let measured = DiskSpace { free_bytes, limit_bytes: self.options.free_bytes_min };
+        self.nodes.get(&id).and_then(|node| node.low_disk).unwrap_or(measured)
+    }
+
+    fn up_mut(&mut self, id: NodeId) -> Option<&mut Up> {
+        self.nodes.get_mut(&id)?.up.as_mut()
+    }
+
+    /// A node's scheduler, if it is up.
+    #[must_use]
+    pub fn scheduler(&self, id: NodeId) -> Option<&Scheduler> {
+        self.nodes.get(&id)?.up.as_ref().map(|up| &up.scheduler)
     }
 
     /// A node's replica, if it is up.
     #[must_use]
     pub fn replica(&self, id: NodeId) -> Option<&Replica> {
-        self.nodes.get(&id)?.up.as_ref().map(|up| &up.replica)
+        self.scheduler(id).map(Scheduler::replica)
     }
 
     /// The drive of a node, to damage it while the node is down, or to plan faults.

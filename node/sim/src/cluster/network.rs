@@ -47,7 +47,8 @@ pub(crate) fn traffic_of(body: &Body) -> Traffic {
         | Body::Rejected(_)
         | Body::SnapshotOffer(_)
         | Body::SnapshotWanted { .. }
-        | Body::SnapshotChunk(_) => Traffic::Entries,
+        | Body::SnapshotChunk(_)
+        | Body::Repair(_) => Traffic::Entries,
         Body::Heartbeat { .. } | Body::HeartbeatReply { .. } => Traffic::Heartbeats,
         Body::TimeoutNow => Traffic::Orders,
     }

@@ -1,17 +1,12 @@
-//! The cluster as one of several groups: its replicas follow the placement table, as the driver makes them.
+//! The cluster as one of several groups: its replicas follow the placement table.
 
 use raftdeck_placement::{Op, Table};
-use raftdeck_raft::{EntryKind, GroupId, Index, LogStart, Membership, NodeId, Restart, StorageId};
-use raftdeck_replica::{
-    group::{
-        Input, Ticket,
-        founding::{Standing, Start},
-        placement,
-    },
-    storage::new_machine,
+use raftdeck_raft::{EntryKind, GroupId, Index, Membership, NodeId, StorageId};
+use raftdeck_replica::group::{
+    Ticket,
+    founding::{Standing, Start},
 };
 use raftdeck_scenario::messages::Traffic;
-use rand::RngExt as _;
 
 use super::{Cluster, Options};
 use crate::{disk::Started, violation::Violation};
@@ -105,9 +100,7 @@ impl Cluster {
 
     /// Proposes a change of the table.
     pub(crate) fn place(&mut self, id: NodeId, op: Op) -> Result<Ticket, Violation> {
-        let ticket = self.unnumbered(Cluster::next_ticket);
-        self.passed_on.insert(ticket, None);
-        self.handle(id, vec![Input::Request(ticket, op.into(), None)]).map(|()| ticket)
+        self.ask_for_program(id, op.into())
     }
 
     pub(crate) fn is_answered(&self, ticket: Ticket) -> bool {
@@ -115,51 +108,31 @@ impl Cluster {
     }
 
     /// Takes a step towards the table that the node has in group 1, which is `first` or this one. Returns whether the
-    /// replica was deleted.
-    pub(crate) fn follow_table(&mut self, id: NodeId, first: Option<&Cluster>) -> Result<bool, Violation> {
-        let ticket = self.unnumbered(Cluster::next_ticket);
+    /// replica is being deleted.
+    pub(crate) fn follow_table(
+        &mut self,
+        id: NodeId,
+        first: Option<&Cluster>,
+        others: &[(GroupId, u64)],
+    ) -> Result<bool, Violation> {
         let node = self.nodes.get_mut(&id).expect("the node exists");
-        let Some(up) = node.up.as_mut().filter(|up| up.paused.is_none()) else { return Ok(false) };
-        let Some(own_first) = first.map_or(Some(&up.replica), |first| first.replica(id)) else { return Ok(false) };
+        let Some(up) = node.up.as_mut().filter(|up| up.paused.is_none() && !up.scheduler.is_replacing()) else {
+            return Ok(false);
+        };
+        let Some(own_first) = first.map_or(Some(up.scheduler.replica()), |first| first.replica(id)) else {
+            return Ok(false);
+        };
         let mut standing = Standing::of(own_first);
         standing.may_found &= !node.joins;
         let own_table = own_first.machine().service().placement.table().filter(|_| first.is_none()).cloned();
         let table = first.map_or(own_table.as_ref(), |first| first.stored_table(id));
         let Some(table) = table else { return Ok(false) };
-        standing.tell(&mut up.replica, table);
-        let now_ms = (self.now_us - up.started_us) / 1000;
-        let input = placement::next_input(&mut up.steward, &up.replica, table, now_ms, ticket);
-        let is_idle = up.in_flight.is_empty() && up.asked.is_empty() && node.tasks.is_empty() && !node.disk_held;
-        if is_idle && placement::has_moved_away(&up.replica, table) {
-            return self.delete(id).map(|()| true);
+        up.scheduler.follow_table(up.ms_at(self.now_us), table, &standing, others);
+        let is_deleted = up.scheduler.is_replacing();
+        if up.scheduler.has_work() {
+            self.handle(id, Vec::new())?;
         }
-        if let Some(input) = input {
-            self.passed_on.insert(ticket, None);
-            self.handle(id, vec![input])?;
-        }
-        Ok(false)
-    }
-
-    fn delete(&mut self, id: NodeId) -> Result<(), Violation> {
-        let replica = self.replica(id).expect("the node is up");
-        let (storage, is_superseded) = (replica.raft().storage(), replica.raft().is_superseded());
-        if placement::may_be_only_copy(replica) && !self.set_aside(id) {
-            return Ok(());
-        }
-        if !is_superseded && self.committed_membership().is_some_and(|membership| membership.counts(id, storage)) {
-            return Err(Violation::VoterDeleted { node: id });
-        }
-        self.checks.note_damage(id);
-        match self.add_node(id).disk.delete_all() {
-            Ok(hard) => {
-                let restart = Restart { hard, start: LogStart::default(), entries: Vec::new(), applied: Index(0) };
-                let started = Started { storage, restart, machine: new_machine(self.group), joins: true };
-                let seed = self.rng.random();
-                self.start_replica(id, started, Membership::default(), seed)?;
-            }
-            Err(error) => self.disk_failed(id, &error),
-        }
-        Ok(())
+        Ok(is_deleted)
     }
 
     /// The newest membership that any node has committed.

@@ -5,17 +5,21 @@ use std::{
     io,
 };
 
-use raftdeck_placement::Steward;
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
 use raftdeck_replica::{
-    group::{Input, Replica},
+    group::Guard,
+    scheduler::{Budget, Scheduler, Settings},
     storage::{StorageError, new_machine},
 };
+use raftdeck_shared::cluster::{ClusterFile, GroupSettings, KeySettings};
 use rand::RngExt as _;
 use tokio_rusqlite::rusqlite::ErrorCode;
 
-use super::{Cluster, Options, Scheduled, Up, event::ClusterEvent};
+use super::{Cluster, Options, Scheduled, Up, ask::UNDECLARED, event::ClusterEvent};
 use crate::{disk::Started, violation::Violation};
+
+/// With several groups, the state is written less often: that saves time, and a restart has more entries to apply.
+const GROUP_WRITE_EVERY_MS: u64 = 1_000;
 
 impl Cluster {
     /// Starts a node that is no member of the group, so that it can be added.
@@ -29,16 +33,23 @@ impl Cluster {
 
     /// Ends a node's process, with everything that its disk had not finished.
     pub fn crash(&mut self, id: NodeId) {
+        self.drop_callers(id);
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(up) = node.up.take() else { return };
         // A stalled disk has not begun the write.
-        node.disk.crash(if node.disk_held { &[] } else { &up.in_flight });
-        let lost = up.tickets.into_iter().map(|ticket| ClusterEvent::Answered(ticket, None));
-        let lost = lost.chain(up.steering.into_iter().map(|ticket| ClusterEvent::Steered(ticket, None)));
-        self.events.extend(lost.map(|what| (self.now_us, what)));
+        node.disk.crash(if node.disk_held || node.disk_hangs { &[] } else { up.writes_in_flight() });
         for at in self.ids() {
             self.schedule(1_000, at, Scheduled::LinkLost { at, peer: id });
         }
+    }
+
+    /// The callers of a node learn that they will get no answer.
+    pub(super) fn drop_callers(&mut self, id: NodeId) {
+        let Some(up) = self.up_mut(id) else { return };
+        let lost = std::mem::take(&mut up.tickets).into_iter().map(|ticket| ClusterEvent::Answered(ticket, None));
+        let lost =
+            lost.chain(std::mem::take(&mut up.steering).into_iter().map(|ticket| ClusterEvent::Steered(ticket, None)));
+        self.events.extend(lost.map(|what| (self.now_us, what)));
     }
 
     /// Starts a node on its disk. Does nothing if it is up.
@@ -70,20 +81,21 @@ impl Cluster {
         self.start_replica(id, started, bootstrap, seed)
     }
 
-    pub(super) fn start_replica(
+    fn start_replica(
         &mut self,
         id: NodeId,
         started: Started,
         bootstrap: Membership,
         seed: u64,
     ) -> Result<(), Violation> {
-        self.inherit_log_time(started.machine.now_ms());
-        self.note_generation(&started);
-        let Options { batch_entries_max, retention, timing, .. } = self.options;
+        let Options { batch_entries_max, retention, timing, mut pacing, .. } = self.options;
+        let has_other_groups = self.first_table.is_some();
+        if has_other_groups {
+            pacing.write_every_ms = GROUP_WRITE_EVERY_MS;
+        }
+        let (budget, disk) = (self.budget(), self.disk_space(id));
         let witnesses = self.later_nodes().filter(|_| self.group == GroupId::FIRST).collect();
         let node = self.nodes.get_mut(&id).expect("the node exists");
-        node.tasks.clear();
-        node.is_installing = false;
         let ticks = |ms: u64| u32::try_from(ms * 1000 / self.tick_us).unwrap_or(u32::MAX);
         let config = Config {
             heartbeat_ticks: ticks(timing.heartbeat_ms),
@@ -94,30 +106,28 @@ impl Cluster {
             witnesses,
             ..Config::new(id, started.storage, bootstrap, seed)
         };
-        let persisted = started.restart.applied;
-        node.run += 1;
-        let steward = Steward::new(self.group, config.election_ticks_min.into());
+        let mut guard = Guard::new([], &KeySettings::default());
+        guard.is_unlisted = |handler| !handler.starts_with(UNDECLARED);
+        let tick_ms = self.tick_us / 1000;
+        let settings =
+            Settings { group: self.group, has_other_groups, raft: config, tick_ms, retention, guard, budget, pacing };
         let machine = if started.machine.applied() == 0 { new_machine(self.group) } else { started.machine };
-        let replica = Replica::new(self.group, config, started.restart, machine, retention);
-        self.checks.started(id, &replica)?;
+        node.run += 1;
         node.up = Some(Up {
-            replica,
-            steward,
+            scheduler: Scheduler::new(settings, started.restart, machine, disk),
             started_us: self.now_us,
-            gathered: Vec::new(),
-            in_flight: Vec::new(),
-            stuck: false,
-            unreadable: Vec::new(),
-            persisted,
-            persisted_at: self.now_us,
+            tasks: BTreeMap::new(),
+            stuck: Vec::new(),
+            is_recovering: false,
+            is_asked_to_change: false,
             tickets: BTreeSet::new(),
             steering: BTreeSet::new(),
-            asked: Vec::new(),
             paused: None,
             paused_at: 0,
         });
+        self.note_start(id)?;
         self.tell_formats(id);
-        self.handle(id, vec![Input::StatePersisted(persisted)])?;
+        self.handle(id, Vec::new())?;
         // Its peers connect to it again.
         for at in self.ids().into_iter().filter(|at| *at != id) {
             self.schedule(1_000, at, Scheduled::LinkLost { at, peer: id });
@@ -125,6 +135,22 @@ impl Cluster {
         // Real nodes do not tick at the same instant.
         self.schedule(self.tick_us + id.0 * 100, id, Scheduled::Tick(id));
         Ok(())
+    }
+
+    /// A node has a new replica, after a start or in the place of another.
+    pub(super) fn note_start(&mut self, id: NodeId) -> Result<(), Violation> {
+        let replica = self.replica(id).expect("the node is up");
+        let (log_ms, start) = (replica.machine().now_ms(), replica.raft().log().start().clone());
+        self.note_generation(replica.machine().service().placement.origin().generation, &start);
+        self.inherit_log_time(log_ms);
+        self.checks.started(id, self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica())
+    }
+
+    pub(crate) fn budget(&self) -> Budget {
+        let count = self.first_table.as_ref().map_or(1, |table| table.groups().len());
+        let file =
+            ClusterFile { groups: GroupSettings { count, ..GroupSettings::default() }, ..ClusterFile::default() };
+        Budget::new(self.options.budget_bytes, &file)
     }
 
     /// The nodes that have `joins` in the cluster file.
@@ -149,6 +175,7 @@ fn says_full(error: &StorageError) -> bool {
         StorageError::Sqlite { source, .. } => source.sqlite_error_code() == Some(ErrorCode::DiskFull),
         StorageError::Io { source, .. } => source.kind() == io::ErrorKind::StorageFull,
         StorageError::Damaged(_)
+        | StorageError::CorruptRecord(..)
         | StorageError::Replaced(_)
         | StorageError::OtherNode { .. }
         | StorageError::Format { .. }

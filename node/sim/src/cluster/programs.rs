@@ -5,7 +5,7 @@ use std::task::Poll;
 use raftdeck_keys::{Op, Reply};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{
-    group::{self, Applied, Input, Ticket},
+    group::{self, Applied, Ticket},
     key_summary::summarize_keys,
 };
 use raftdeck_scenario::messages::Traffic;
@@ -26,10 +26,7 @@ impl Cluster {
     pub(crate) fn pass_on(&mut self, node: NodeId, op: Op) -> Result<Option<Ticket>, Violation> {
         let leader = self.replica(node).and_then(|replica| replica.raft().leader());
         let Some(leader) = leader.filter(|leader| self.reached_by(node).contains(leader)) else { return Ok(None) };
-        let ticket = self.unnumbered(Cluster::next_ticket);
-        self.passed_on.insert(ticket, None);
-        self.handle(leader, vec![Input::Request(ticket, op.into(), None)])?;
-        Ok(Some(ticket))
+        self.ask_for_program(leader, op.into()).map(Some)
     }
 
     /// Takes the reply to such an operation; `None` if it was refused.

@@ -1,21 +1,21 @@
-//! An operator recovers the group from one replica, or restores it from a backup in another cluster.
+//! A replica is deleted, an operator recovers the group from one replica, or restores it from a backup in another cluster.
 //!
 //! Law: the new state has every acknowledged job that its source had, and gives out no id again.
 
 use raftdeck_placement::{Lineage, PER_GENERATION};
-use raftdeck_raft::{Index, Membership, NodeId};
+use raftdeck_raft::{Index, LogStart, Membership, NodeId};
 use raftdeck_replica::{
     group::{
-        Machine,
+        Machine, Ticket,
         recovery::{Order, Source},
     },
-    storage::{recovery::Before, restore::SKIPPED, set_aside::Tail},
+    scheduler::Request,
+    storage::{restore::SKIPPED, set_aside::Tail},
 };
 use raftdeck_shared::groups::job_id_offset;
-use rand::RngExt as _;
 
 use super::Cluster;
-use crate::{disk::Started, violation::Violation};
+use crate::violation::Violation;
 
 /// What a backup has of one group.
 pub(crate) struct Copy {
@@ -39,25 +39,37 @@ impl Cluster {
     }
 
     /// A replica starts. If it is the first of a generation or of a restored cluster, the laws begin with it.
-    pub(super) fn note_generation(&mut self, started: &Started) {
-        let generation = started.machine.service().placement.origin().generation;
+    pub(super) fn note_generation(&mut self, generation: u32, start: &LogStart) {
         let is_restored = self.restored_ids > 0 && self.base() == Index(0);
         if generation > self.generation || is_restored {
             self.generation = generation;
-            self.checks.begin_at(started.restart.start.clone());
+            self.checks.begin_at(start.clone());
             self.damaged_at = Index(0);
-            if started.restart.start.index.0 % PER_GENERATION < SKIPPED {
+            if start.index.0 % PER_GENERATION < SKIPPED {
                 self.restored_ids = 0; // It began empty.
             }
         }
     }
 
-    /// Keeps a copy of a replica that is about to be replaced. Returns whether its process goes on.
-    pub(super) fn set_aside(&mut self, id: NodeId) -> bool {
-        let (node, group) = (&self.nodes[&id], self.group);
-        let up = node.up.as_ref().expect("the node is up");
-        let kept = node.disk.set_aside(group, Tail::of(up.replica.raft(), up.persisted));
-        kept.inspect_err(|error| self.disk_failed(id, error)).is_ok()
+    /// A node is about to delete its log. A voter may do so only to be refilled, and only if a majority without it is undamaged.
+    pub(super) fn check_deletion(&mut self, id: NodeId) -> Result<(), Violation> {
+        let scheduler = self.scheduler(id).expect("the node is up");
+        let (raft, health) = (scheduler.replica().raft(), scheduler.health());
+        let is_resync = health.is_corrupt || health.lacks_room_for.is_some();
+        if let Some(members) =
+            self.committed_membership().filter(|members| !raft.is_superseded() && members.counts(id, raft.storage()))
+        {
+            let is_whole = |node| node != id && self.replica(node).is_none_or(|other| !other.raft().is_damaged());
+            if !is_resync || !members.majority_of(is_whole) {
+                return Err(Violation::VoterDeleted { node: id });
+            }
+        }
+        if is_resync {
+            self.note_damage(id, false);
+        } else {
+            self.checks.note_damage(id);
+        }
+        Ok(())
     }
 
     /// Asks a node to continue the group. Returns whether it does.
@@ -65,26 +77,27 @@ impl Cluster {
         let id = order.recovery.node;
         let (covered, offset) = (self.committed_on(id), self.id_offset());
         let node = self.nodes.get_mut(&id).expect("the node exists");
-        let Some(up) = node.up.as_ref().filter(|up| up.paused.is_none()) else { return Ok(false) };
-        let is_idle = up.in_flight.is_empty() && up.asked.is_empty() && node.tasks.is_empty() && !node.disk_held;
-        if !is_idle || order.check(&up.replica, lineage).is_err() {
+        let Some(up) = node.up.as_mut().filter(|up| up.paused.is_none()) else { return Ok(false) };
+        let is_idle = up.scheduler.is_disk_idle() && !up.scheduler.is_replacing() && !node.disk_held;
+        let before = up.scheduler.replica().raft().origin().generation;
+        if !is_idle
+            || up.scheduler.request(Ticket::OWN, Request::Recover(Box::new((order.clone(), lineage.clone())))).is_err()
+        {
             return Ok(false);
         }
-        let storage = up.replica.raft().storage();
-        let recovered = match node.disk.recover(order, Before::of(up.replica.raft(), up.persisted)) {
-            Ok(Some(recovered)) => recovered,
-            Ok(None) if !node.disk.drive().is_dead() => return Ok(false),
-            Ok(None) | Err(_) => {
-                self.crash(id);
-                return Ok(false);
-            }
-        };
-        if order.source == Source::Replica {
-            self.has_jobs(id, &recovered.machine, offset, covered)?;
+        up.is_recovering = true;
+        self.handle(id, Vec::new())?;
+        if self.nodes[&id].disk.drive().is_dead() {
+            self.crash(id);
         }
-        let (started, seed) =
-            (Started { storage, restart: recovered.found, machine: recovered.machine, joins: true }, self.rng.random());
-        self.start_replica(id, started, Membership::default(), seed).map(|()| true)
+        let Some(up) = self.up_mut(id) else { return Ok(false) };
+        up.is_recovering = false;
+        let replica = self.replica(id).expect("the node is up");
+        let is_recovered = replica.raft().origin().generation > before;
+        if is_recovered && order.source == Source::Replica {
+            self.has_jobs(id, replica.machine(), offset, covered)?;
+        }
+        Ok(is_recovered)
     }
 
     /// The last committed entry that a replica has.
@@ -103,10 +116,15 @@ impl Cluster {
 
     /// Copies the group from a replica that has all committed entries, if there is one whose disk works.
     pub(crate) fn back_up(&self) -> Option<Copy> {
-        let is_complete = |id: &NodeId| self.is_running(*id) && self.committed_on(*id) == self.committed();
+        let is_complete = |id: &NodeId| {
+            self.is_running(*id)
+                && self.scheduler(*id).is_some_and(|scheduler| !scheduler.is_replacing())
+                && self.committed_on(*id) == self.committed()
+        };
         let id = self.ids().into_iter().filter(|id| self.corrupt != Some(*id)).find(is_complete)?;
         let (node, up) = (&self.nodes[&id], self.nodes[&id].up.as_ref()?);
-        let (database, index) = node.disk.back_up(self.group, Tail::of(up.replica.raft(), up.persisted)).ok()?;
+        let (database, index) =
+            node.disk.back_up(self.group, Tail::of(up.scheduler.replica().raft(), up.scheduler.persisted())).ok()?;
         (index > self.base().0).then_some(Copy { database, index })
     }
 
@@ -126,7 +144,7 @@ impl Cluster {
             disk.restore(&copy.database, (self.group, indexes), members(id)).map_err(|e| failed(e.to_string()))?;
             let started = disk.start().map_err(|error| failed(error.to_string()))?;
             old.has_jobs(id, &started.machine, old.id_offset(), old.committed())?;
-            self.note_generation(&started);
+            self.note_generation(started.machine.service().placement.origin().generation, &started.restart.start);
         }
         Ok(())
     }

@@ -1,15 +1,18 @@
-//! A round of a node: it handles inputs, and its effects are checked and executed.
+//! Runs the scheduler of a node, checks its output, and passes it on.
 
 use std::collections::BTreeSet;
 
-use raftdeck_jobs::ClaimedJob;
-use raftdeck_jobs::Reply;
+use raftdeck_jobs::{ClaimedJob, Reply};
+use raftdeck_keys::KeyValue;
 use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observation, Observed, Term};
-use raftdeck_replica::group::{Applied, Effects, Event as ReplicaEvent, Input, Refused, Replica};
-use raftdeck_replica::storage::StorageError;
+use raftdeck_replica::{
+    group::{self, Applied, Event as ReplicaEvent, Input, Outcome, Refused, Ticket},
+    scheduler::{Answer, Output, Proposal, Request, Response, give_back},
+    storage::StorageError,
+};
 use raftdeck_scenario::messages::Traffic;
 
-use super::{Cluster, Scheduled, event::ClusterEvent, network::traffic_of};
+use super::{Cluster, Scheduled, event::ClusterEvent, network::traffic_of, tasks::Lane};
 use crate::violation::Violation;
 
 impl Cluster {
@@ -29,97 +32,134 @@ impl Cluster {
         arrived.filter(|envelope| network.passes(envelope)).collect()
     }
 
-    /// Runs a round, and another one at once if waiting claims can now get jobs, as the driver does.
+    /// Gives a node some inputs, and lets it work.
     pub(super) fn handle(&mut self, id: NodeId, inputs: Vec<Input>) -> Result<(), Violation> {
-        self.round(id, inputs)?;
-        let has_work = self.replica(id).is_some_and(Replica::can_wake) && !self.is_paused(id);
-        if has_work { self.round(id, Vec::new()) } else { Ok(()) }
-    }
-
-    fn round(&mut self, id: NodeId, inputs: Vec<Input>) -> Result<(), Violation> {
         let own = self.said_by(id);
-        let Some(up) = self.nodes.get_mut(&id).and_then(|node| node.up.as_mut()) else { return Ok(()) };
+        let Some(up) = self.up_mut(id) else { return Ok(()) };
         if let Some(waiting) = &mut up.paused {
             waiting.extend(inputs);
             return Ok(());
         }
-        let inputs: Vec<Input> = own.into_iter().chain(std::mem::take(&mut up.asked)).chain(inputs).collect();
-        self.note_readings(id, &inputs);
-        let Some(up) = self.nodes.get_mut(&id).and_then(|node| node.up.as_mut()) else { return Ok(()) };
-        let is_asked_to_change = inputs.iter().any(|input| matches!(input, Input::Change(..)));
-        let effects = up.replica.handle((self.now_us - up.started_us) / 1000, inputs);
-        let Effects { write, send, replies, answers, snapshots, events, diverged } = effects;
+        own.into_iter().chain(inputs).for_each(|input| up.scheduler.input(input));
+        self.run_scheduler(id)
+    }
+
+    /// Runs a scheduler until it waits for something.
+    pub(super) fn run_scheduler(&mut self, id: NodeId) -> Result<(), Violation> {
+        loop {
+            let instant = self.run_once(id)?;
+            instant.iter().try_for_each(|lane| self.end_task(id, *lane))?;
+            if self.scheduler(id).is_none_or(|scheduler| instant.is_empty() && !scheduler.has_work()) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the lanes whose new tasks take no time.
+    fn run_once(&mut self, id: NodeId) -> Result<Vec<Lane>, Violation> {
+        self.note_readings(id);
+        let Some(up) = self.nodes.get_mut(&id).and_then(|node| node.up.as_mut()) else { return Ok(Vec::new()) };
+        let is_asked_to_change = std::mem::take(&mut up.is_asked_to_change)
+            || up.scheduler.inputs().iter().any(|input| matches!(input, Input::Change(..)));
+        let Output { tasks, send, responses, events, diverged, is_renewed, .. } =
+            up.scheduler.run(up.ms_at(self.now_us), |_| false);
         if let Some(index) = diverged {
             return Err(Violation::Diverged { node: id, index });
         }
-        up.gathered.extend(write);
-        self.checks.look(id, &up.replica)?;
+        if is_renewed {
+            self.note_start(id)?;
+        }
+        self.checks.look(id, self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica())?;
         self.check_log_time(id)?;
         for event in events {
             if let ReplicaEvent::Core(observed, _) = &event {
-                let Some(up) = self.nodes[&id].up.as_ref() else { return Ok(()) };
-                self.checks.observed(id, &up.replica, observed)?;
+                self.checks.observed(
+                    id,
+                    self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica(),
+                    observed,
+                )?;
                 self.check_promotion(id, observed, is_asked_to_change)?;
             }
             self.events.push((self.now_us, ClusterEvent::Observed(id, event)));
         }
-        for (ticket, mut reply) in replies {
-            if let Ok(Applied { reply: raftdeck_replica::group::Reply::Keys(reply), .. }) = &mut reply
-                && let Ok(raftdeck_keys::Outcome::Done(done)) = &mut reply.outcome
-            {
-                done.for_each_key(&mut |key| _ = self.add_value(id, key));
-            }
-            if let Some(awaited) = self.passed_on.get_mut(&ticket) {
-                *awaited = Some(reply);
-                continue;
-            }
-            if let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) {
-                up.tickets.remove(&ticket);
-            }
-            if reply.as_ref().is_ok_and(|applied| matches!(applied.reply, raftdeck_replica::group::Reply::Keys(_))) {
-                continue;
-            }
-            let mut reply = reply.map(Applied::of_jobs);
-            if let Ok(Applied { reply: Reply::Claimed(jobs), .. }) = &mut reply
-                && self.add_payloads(id, jobs).is_err()
-            {
-                if let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) {
-                    up.unreadable = jobs.iter().map(|job| job.id).collect();
-                }
-                reply = Err(Refused::Unknown);
-            }
-            self.check_reply(&reply)?;
-            self.happened(ClusterEvent::Answered(ticket, Some(reply)));
+        for (ticket, response) in responses {
+            self.respond(id, ticket, response)?;
         }
-        for (ticket, answer) in answers {
-            if let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) {
-                up.steering.remove(&ticket);
-            }
-            self.checks.read_ends(ticket, answer.as_ref().ok().copied())?;
-            self.happened(ClusterEvent::Steered(ticket, Some(answer)));
+        if is_renewed {
+            self.drop_callers(id);
         }
-        for envelope in send {
-            self.post(&envelope)?;
-        }
-        self.start_write(id);
-        let Some(node) = self.nodes.get_mut(&id).filter(|_| !snapshots.is_empty()) else { return Ok(()) };
-        let is_idle = node.tasks.is_empty();
-        node.tasks.extend(snapshots);
-        if is_idle {
-            self.start_task(id);
-        }
+        send.iter().try_for_each(|envelope| self.post(envelope))?;
+        Ok(tasks.into_iter().filter_map(|task| self.begin_task(id, task)).collect())
+    }
+
+    pub(super) fn respond(&mut self, id: NodeId, ticket: Ticket, response: Response) -> Result<(), Violation> {
+        let is_steered = self.up_mut(id).is_some_and(|up| up.steering.remove(&ticket));
+        let answer = match response {
+            Ok(Answer::Index(index)) => Ok(index),
+            Err(refused) if is_steered => Err(refused),
+            Ok(Answer::Applied(applied)) => return self.reply(id, ticket, Ok(applied)),
+            Err(refused) => return self.reply(id, ticket, Err(refused)),
+            Ok(other) => unreachable!("nobody has asked for {other:?}"),
+        };
+        self.checks.read_ends(ticket, answer.as_ref().ok().copied())?;
+        self.happened(ClusterEvent::Steered(ticket, Some(answer)));
         Ok(())
     }
 
-    /// Reads the payloads of cold jobs. As the server does, leaves out a job that has none.
-    fn add_payloads(&self, id: NodeId, jobs: &mut Vec<ClaimedJob>) -> Result<(), StorageError> {
-        let keeps = self.replica(id).is_some_and(|replica| !replica.raft().membership().can_refill());
-        for job in jobs.iter_mut().filter(|job| job.absent.is_some()) {
-            let stored = self.nodes[&id].disk.job(job.id).or_else(|error| if keeps { Ok(None) } else { Err(error) });
-            stored?.iter().for_each(|stored| job.take_payload(stored));
+    fn reply(&mut self, id: NodeId, ticket: Ticket, mut reply: Outcome<group::Reply>) -> Result<(), Violation> {
+        if let Ok(Applied { reply: group::Reply::Keys(reply), .. }) = &mut reply
+            && let Ok(raftdeck_keys::Outcome::Done(done)) = &mut reply.outcome
+        {
+            done.for_each_key(&mut |key| _ = self.add_value(id, key));
         }
-        jobs.retain(|job| job.absent.is_none());
+        if let Some(awaited) = self.passed_on.get_mut(&ticket) {
+            *awaited = Some(reply);
+            return Ok(());
+        }
+        if let Some(up) = self.up_mut(id) {
+            up.tickets.remove(&ticket);
+        }
+        if reply.as_ref().is_ok_and(|applied| matches!(applied.reply, group::Reply::Keys(_))) {
+            return Ok(());
+        }
+        let mut reply = reply.map(Applied::of_jobs);
+        if let Ok(Applied { reply: Reply::Claimed(jobs), .. }) = &mut reply {
+            self.add_payloads(id, jobs);
+        }
+        self.check_reply(&reply)?;
+        self.happened(ClusterEvent::Answered(ticket, Some(reply)));
         Ok(())
+    }
+
+    /// Reads the payloads of cold jobs. Unlike a server, it does not wait for the repair of a corrupt one.
+    fn add_payloads(&mut self, id: NodeId, jobs: &mut Vec<ClaimedJob>) {
+        let mut requests = Vec::new();
+        for job in jobs.iter_mut().filter(|job| job.absent.is_some()) {
+            match self.nodes[&id].disk.job(job.id) {
+                Ok(Some(stored)) => job.take_payload(&stored),
+                Err(StorageError::CorruptRecord(record, _)) => requests.push(Request::Repair(record)),
+                Ok(None) | Err(_) => {}
+            }
+        }
+        let unread = Vec::from_iter(jobs.extract_if(.., |job| job.absent.is_some()));
+        if !unread.is_empty() {
+            requests.push(Proposal::of(give_back(&unread)).into());
+        }
+        for request in requests {
+            // The repair of an old corruption is refused at once, and goes on all the same.
+            let _ = self.up_mut(id).expect("the node is up").scheduler.request(Ticket::OWN, request);
+        }
+    }
+
+    /// Adds an absent value, as a node does for a client. Returns false if it cannot.
+    pub(crate) fn add_value(&self, id: NodeId, key: &mut KeyValue) -> bool {
+        let keys = self.replica(id).map(|replica| &replica.machine().service().keys);
+        let Some((place, change)) = keys.filter(|_| key.is_absent()).and_then(|keys| keys.stored_as(key)) else {
+            return !key.is_absent();
+        };
+        let stored = || self.nodes[&id].disk.values(&[place]).ok()?.pop().map(|(_, value)| value);
+        let value = if change.is_absent() { stored() } else { Some(change.value.clone()) };
+        value.map(|value| (key.value, key.absent_bytes) = (value, 0)).is_some()
     }
 
     fn check_promotion(&self, id: NodeId, observed: &Observed, is_asked_to: bool) -> Result<(), Violation> {
@@ -143,7 +183,7 @@ impl Cluster {
             nodes.iter().filter(|(_, n)| n.disk.has(index, term)).map(|(id, _)| *id).collect()
         };
         let memberships: Vec<&Membership> =
-            nodes.values().filter_map(|n| Some(n.up.as_ref()?.replica.raft().membership())).collect();
+            nodes.values().filter_map(|n| Some(n.up.as_ref()?.scheduler.replica().raft().membership())).collect();
         self.checks.acknowledged(*index, durable, &memberships)?;
         if let Reply::Submitted(Ok(jobs)) = reply {
             self.acknowledged.extend(jobs.iter().map(|j| j.id));

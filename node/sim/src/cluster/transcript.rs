@@ -105,6 +105,7 @@ pub(crate) fn message(envelope: &Envelope) -> String {
         }
         Body::Heartbeat { commit, .. } => format!("{term} heartbeat, committed {commit}"),
         Body::HeartbeatReply { .. } => format!("{term} heartbeat reply"),
+        Body::Repair(_) => format!("{term} about a repair"),
         Body::TimeoutNow => format!("{term} start an election now"),
         Body::SnapshotOffer(meta) => format!("{term} offers a snapshot up to {}", meta.start.index),
         Body::SnapshotWanted { offset, .. } => format!("{term} requests the snapshot from byte {offset}"),
@@ -144,16 +145,23 @@ pub(crate) fn followers(node: NodeId, replica: Option<&Replica>) -> Vec<String> 
 
 /// Describes an observation, unless it repeats another line: a role change says the term, a voter says its vote.
 fn observation(node: NodeId, event: &Event) -> Option<String> {
-    let Event::Core(Observed { term, what }, _) = event else { return None };
-    let repeats = matches!(
+    let term = match event {
+        Event::Core(Observed { what, .. }, _) if repeats_a_line(what) => return None,
+        Event::Core(Observed { term, .. }, _) | Event::Corrupt { term, .. } | Event::Repaired { term, .. } => term,
+        Event::Applied { .. } => return None,
+    };
+    let observation = to_wire(GroupId::FIRST, TICK, event.clone());
+    let text = describe(&wire::Observation { node: node.0, ..observation }, &|node| node.to_string())?;
+    Some(format!("{term} {text}"))
+}
+
+fn repeats_a_line(what: &Observation) -> bool {
+    matches!(
         what,
         Observation::TermRaised { .. }
             | Observation::VoteReceived { .. }
             | Observation::Sending { cause: Cause::NewLeader | Cause::NewMember, .. }
-    );
-    let observation = to_wire(GroupId::FIRST, TICK, event.clone());
-    let text = describe(&wire::Observation { node: node.0, ..observation }, &|node| node.to_string())?;
-    (!repeats).then(|| format!("{term} {text}"))
+    )
 }
 
 fn refusal(refused: VoteRefusal) -> String {

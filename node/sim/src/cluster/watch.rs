@@ -98,8 +98,13 @@ impl Cluster {
     /// The state of a node's replica; `None` while the node is down.
     pub(crate) fn status(&self, id: NodeId) -> Option<wire::NodeStatus> {
         let up = self.nodes.get(&id)?.up.as_ref()?;
-        let status = replica_status(&up.replica, up.persisted, TICK_US / 1000, &mut BusiestQueues::default());
-        Some(wire::NodeStatus { node: id.0, ..status })
+        let status = replica_status(
+            up.scheduler.replica(),
+            up.scheduler.persisted(),
+            TICK_US / 1000,
+            &mut BusiestQueues::default(),
+        );
+        Some(wire::NodeStatus { node: id.0, repaired_records: up.scheduler.health().repaired_records, ..status })
     }
 
     /// The state of a node; `None` while it is down.

@@ -1,11 +1,11 @@
-//! Corrupts the state database of a node that is down.
+//! Corrupts a state database.
 //!
 //! A simulated database is so small that nearly all of it is in its write-ahead log, whose frames have checksums. The pages of a
-//! real one have none. So these functions make a checkpoint first.
+//! real one have none. So the functions for a node that is down make a checkpoint first.
 
 use raftdeck_replica::storage::STATE;
 use rand::{Rng, RngExt as _, seq::IteratorRandom as _};
-use tokio_rusqlite::rusqlite::{self, Connection};
+use tokio_rusqlite::rusqlite::{self, Connection, OptionalExtension as _};
 
 use super::vfs::Drive;
 
@@ -25,6 +25,21 @@ pub(crate) fn break_finished_jobs(drive: &Drive) {
     if let Ok(byte) = after_checkpoint(drive, |conn| conn.query_row(sql, [], |row| row.get::<_, u32>(0))) {
         drive.flip(STATE, byte as usize, 7);
     }
+}
+
+/// Flips a bit of a job through the connection of a running node: in its long payload, or else in its record. Returns whether the
+/// job is stored.
+pub(super) fn flip_job(conn: &Connection, job: i64) -> rusqlite::Result<bool> {
+    for (table, column) in [("payloads", "bytes"), ("live", "record"), ("finished", "record")] {
+        let stored = conn
+            .query_row(&format!("select {column} from {table} where id = ?"), [job], |row| row.get::<_, Vec<u8>>(0));
+        if let Some(mut bytes) = stored.optional()? {
+            *bytes.last_mut().expect("no record is empty") ^= 1;
+            conn.execute(&format!("update {table} set {column} = ? where id = ?"), (bytes, job))?;
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn after_checkpoint<T>(drive: &Drive, read: impl FnOnce(&Connection) -> rusqlite::Result<T>) -> rusqlite::Result<T> {

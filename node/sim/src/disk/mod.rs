@@ -9,20 +9,17 @@ pub mod vfs;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{Job, JobId, JobState};
-use raftdeck_raft::{
-    GroupId, HardState, Index, LogStart, Membership, NodeId, Restart, SnapshotTask, StorageId, Term, Write, WriteSeq,
-};
+use raftdeck_raft::{GroupId, Index, LogStart, Membership, NodeId, Restart, StorageId, Term, Write, WriteSeq};
 use raftdeck_replica::{
     codec::membership::storage_id,
-    group::{Changes, Input, Machine, recovery::Order},
+    group::Machine,
     storage::{
         self, BACKUP, Files, GENERATION, GroupFiles, INSTALLING, Identity, JobFilter, LOG, LogStore, StateStore,
         StorageError,
         backup::{self, BackupError},
-        recovery::{self, Before, Recovered},
         restore,
-        set_aside::{self, Tail},
-        snapshot::{self, Sealed},
+        set_aside::Tail,
+        tasks::{Done, GroupDisk, LogDone, LogTask, StateTask, Task},
     },
 };
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -62,6 +59,8 @@ pub(crate) struct Disk {
     replaced: BTreeMap<Index, Vec<Value>>,
     /// A copy of the data directory from before the last start.
     old_copy: Image,
+    /// The bytes of the largest transaction on the state database.
+    pub(crate) largest_state_write: usize,
 }
 
 /// The terms of the entries on a disk.
@@ -78,8 +77,6 @@ struct Open {
     state_conn: Connection,
     log: LogStore,
     state: StateStore,
-    /// The snapshot that can be read.
-    sealed: Option<Sealed>,
 }
 
 impl Disk {
@@ -96,6 +93,7 @@ impl Disk {
             held: Holds::default(),
             replaced: BTreeMap::new(),
             old_copy: Image::new(),
+            largest_state_write: 0,
         }
     }
 
@@ -122,7 +120,6 @@ impl Disk {
             state_conn: opened.state,
             log: opened.log_store,
             state: opened.state_store,
-            sealed: None,
         });
         let storage = storage_id(&found.storage_id).expect("the storage wrote a valid id");
         let applied = Index(opened.machine.applied());
@@ -179,11 +176,6 @@ impl Disk {
         is_done
     }
 
-    pub(crate) fn persist(&mut self, changes: &Changes, start: &LogStart) -> Result<(), StorageError> {
-        let open = self.open.as_mut().expect("the node is up");
-        open.state.persist(&mut open.state_conn, &self.drive, changes, start)
-    }
-
     /// Jobs that were cancelled or discarded, the newest first.
     pub(crate) fn failed_jobs(&self, withdrawn: &BTreeSet<JobId>) -> Result<Vec<Job>, StorageError> {
         let open = self.open.as_ref().expect("the node is up");
@@ -197,22 +189,15 @@ impl Disk {
         open.state.job(&open.state_conn, id)
     }
 
-    /// See [`StateStore::check_jobs`].
-    pub(crate) fn check_jobs(&mut self, ids: &[JobId]) -> Result<(), StorageError> {
-        let open = self.open.as_mut().expect("the node is up");
-        StateStore::check_jobs(&mut open.state_conn, &self.drive, ids)
-    }
-
     /// The values of keys at these places.
     pub(crate) fn values(&self, places: &[u64]) -> Result<Vec<(u64, bytes::Bytes)>, StorageError> {
         let changes = StateStore::key_changes(&self.open.as_ref().expect("the node is up").state_conn, places)?;
         Ok(changes.into_iter().map(|(place, change)| (place, change.value)).collect())
     }
 
-    /// See [`StateStore::lacks_value`].
-    pub(crate) fn lacks_value(&mut self, why: Option<StorageError>) -> Result<(), StorageError> {
-        let open = self.open.as_mut().expect("the node is up");
-        StateStore::lacks_value(&mut open.state_conn, &self.drive, why)
+    /// See [`corruption::flip_job`].
+    pub(crate) fn flip_job(&self, job: JobId) -> bool {
+        self.open.as_ref().is_some_and(|open| corruption::flip_job(&open.state_conn, job.0.cast_signed()) == Ok(true))
     }
 
     /// Syncs the mark, if the node is up.
@@ -220,81 +205,39 @@ impl Disk {
         self.open.as_ref().map_or(Ok(()), |open| open.log.mark().sync())
     }
 
-    /// Reads the whole state database, which a working node may never do.
-    pub(crate) fn find_corruption(&mut self) -> Result<(), StorageError> {
-        let open = self.open.as_mut().expect("the node is up");
-        open.state.scrub(&mut open.state_conn, &self.drive)
+    /// Checks the whole state database at once, including the indexes and free pages that scrubbing does not read.
+    pub(crate) fn check_all(&self) -> Result<(), StorageError> {
+        StateStore::check_all(&self.open.as_ref().expect("the node is up").state_conn)
     }
 
-    /// Executes a snapshot task, and returns the answer to the node, if there is one.
-    pub(crate) fn snapshot(&mut self, task: SnapshotTask) -> Result<Option<Input>, StorageError> {
-        let files = &self.drive;
-        let open = self.open.as_mut().expect("the node is up");
-        Ok(match task {
-            SnapshotTask::Take { .. } => {
-                open.sealed = None;
-                match snapshot::copy(&open.state_conn, files, &|| ()).and_then(|()| snapshot::seal(files, CHUNK_BYTES))
-                {
-                    Err(error) if error.is_damage() => {}
-                    sealed => open.sealed = Some(sealed?),
-                }
-                let taken = open.sealed.as_ref().map(|sealed| (sealed.id.index, sealed.bytes, sealed.id.checksum));
-                Some(Input::SnapshotTaken(taken))
-            }
-            SnapshotTask::Read { to, id, offset } => match open.sealed.as_ref().filter(|sealed| sealed.id == id) {
-                Some(sealed) => Some(match snapshot::read_chunk(files, sealed, offset) {
-                    Ok(Some(chunk)) => Input::ChunkRead(to, chunk),
-                    Ok(None) | Err(_) => {
-                        open.sealed = None;
-                        Input::SnapshotLost(id)
-                    }
-                }),
-                None => None,
-            },
-            SnapshotTask::Begin(meta) => {
-                Some(Input::ChunkStored(meta.id(), snapshot::begin(files, &meta, CHUNK_BYTES)?))
-            }
-            SnapshotTask::Store(chunk) => Some(Input::ChunkStored(chunk.id, snapshot::store(files, &chunk)?)),
-            SnapshotTask::Install(meta) => match snapshot::make_ready(files, &open.state, &meta)? {
-                Some(machine) => {
-                    snapshot::put_in_place(&mut open.state_conn, files)?;
-                    Some(Input::SnapshotInstalled(meta, Box::new(machine)))
-                }
-                None => Some(Input::SnapshotRefused(meta.id())),
-            },
-        })
-    }
-
-    /// Deletes the log and the state. Returns term and vote, which stay. Sometimes the process ends in the middle.
-    pub(crate) fn delete_all(&mut self) -> Result<HardState, StorageError> {
-        self.held = std::mem::take(&mut self.holds);
-        if self.rng.random_bool(0.1) {
-            self.drive.kill_after(self.rng.random_range(0..4 * OPERATIONS_MAX));
-        }
-        let open = self.open.as_mut().expect("the node is up");
-        open.sealed = None;
-        let hard = open.log.delete_group(&mut open.log_conn, GroupId::FIRST)?;
-        snapshot::install_empty(&mut open.state_conn, &self.drive).map(|()| hard)
-    }
-
-    /// Keeps a copy of the replica.
-    pub(crate) fn set_aside(&self, group: GroupId, tail: Tail) -> Result<(), StorageError> {
-        let open = self.open.as_ref().expect("the node is up");
-        set_aside::keep(&open.state_conn, &self.drive, &open.state, group, tail)
-    }
-
-    /// Begins a new generation of the group. Sometimes the process ends in the middle.
-    pub(crate) fn recover(&mut self, order: &Order, before: Before) -> Result<Option<Recovered>, StorageError> {
-        if self.rng.random_bool(0.1) {
-            self.drive.kill_after(self.rng.random_range(0..8 * OPERATIONS_MAX));
-        }
-        let open = self.open.as_mut().expect("the node is up");
-        let files = GroupFiles { files: &self.drive as &dyn Files, group: GroupId::FIRST };
-        let Ok(recovered) = recovery::install(&mut open.state_conn, &files, &open.state, order, before)? else {
-            return Ok(None);
+    /// Performs a task of the scheduler. Sometimes the process ends in the middle of replacing its replica.
+    pub(crate) fn perform(&mut self, group: GroupId, task: Task) -> Result<Done, StorageError> {
+        let operations = match task {
+            Task::Log(LogTask::Delete) => 4 * OPERATIONS_MAX,
+            Task::State(StateTask::Recover(_)) => 8 * OPERATIONS_MAX,
+            _ => 0,
         };
-        open.sealed = None;
-        self.write(&[recovered.write()]).map(|_| Some(recovered))
+        if operations > 0 && self.rng.random_bool(0.1) {
+            self.drive.kill_after(self.rng.random_range(0..operations));
+        }
+        let open = self.open.as_mut().expect("the node is up");
+        // Each group has a drive of its own here, so its files have no prefix.
+        let files = GroupFiles { files: &self.drive as &dyn Files, group: GroupId::FIRST };
+        let disk = GroupDisk { group, files, store: &open.state, chunk_bytes: CHUNK_BYTES };
+        Ok(match task {
+            Task::Log(LogTask::Append(writes)) => Done::Log(LogDone::Appended(self.write(&writes)?)),
+            Task::Log(LogTask::Delete) => {
+                self.held = std::mem::take(&mut self.holds);
+                Done::Log(LogDone::Deleted(open.log.delete_group(&mut open.log_conn, GroupId::FIRST)?))
+            }
+            Task::State(task) => {
+                let before = self.drive.state_wal_written();
+                let done = disk.run_state(&mut open.state_conn, task)?;
+                self.largest_state_write = self.largest_state_write.max(self.drive.state_wal_written() - before);
+                Done::State(done)
+            }
+            Task::File(task) => Done::File(disk.run_file(task)?),
+        })
     }
 
     /// The database of a backup, and its last entry.

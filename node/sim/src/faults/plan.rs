@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use raftdeck_replica::group::Retention;
+use raftdeck_replica::{group::Retention, scheduler::Pacing};
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -256,8 +256,6 @@ impl Plan {
 
     pub(crate) fn options(&self, nodes: u64, seed: u64) -> Options {
         Options {
-            nodes,
-            seed,
             conditions: self.conditions.clone(),
             disk_us: self.disk_us.clone(),
             batch_entries_max: self.batch_entries_max,
@@ -267,6 +265,15 @@ impl Plan {
             retention: self.retention,
             crash_truncating: self.crash_truncating,
             corrupt_snapshots: self.corrupt_snapshots,
+            // Most seeds wait as a server does.
+            pacing: Pacing {
+                batches: !seed.is_multiple_of(4),
+                write_every_ms: 100,
+                scrub_bytes_per_s: 2_000_000,
+                ..Pacing::DEFAULT
+            },
+            is_state_instant: false,
+            ..Options::calm(nodes, seed)
         }
     }
 

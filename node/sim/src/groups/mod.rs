@@ -6,6 +6,7 @@
 mod across;
 mod controller;
 mod disaster;
+pub(crate) mod endurance;
 mod laws;
 mod nodes;
 mod operator;

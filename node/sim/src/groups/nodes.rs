@@ -8,7 +8,12 @@ use raftdeck_raft::{GroupId, Membership, NodeId};
 use raftdeck_replica::group::founding::founders;
 use rand::{RngExt as _, rngs::StdRng};
 
-use crate::{cluster::Cluster, disk::vfs::Drive, faults::plan::Plan, violation::Violation};
+use crate::{
+    cluster::{Cluster, Options},
+    disk::vfs::Drive,
+    faults::plan::Plan,
+    violation::Violation,
+};
 
 /// The length of a step and of a tick. Most events are ticks, so they are longer than by default.
 pub(super) const STEP_MS: u64 = 25;
@@ -29,11 +34,20 @@ impl Nodes {
     pub(super) fn draw(count: u64, groups: usize, plan: &Plan, rng: &mut StdRng) -> Nodes {
         let zones = rng.random_range(1..=4);
         let replicas = [1, 2, 3, 3, 3, 3, 3, 3, 3, 5][rng.random_range(0..10)].min(count as usize);
+        Nodes::new(count, groups, (replicas, zones), || plan.options(count, rng.random()))
+    }
+
+    pub(super) fn new(
+        count: u64,
+        groups: usize,
+        (replicas, zones): (usize, u64),
+        mut options: impl FnMut() -> Options,
+    ) -> Nodes {
         let founders = (1..=count).map(|id| (NodeId(id), Zone(id % zones))).collect();
         let first_table = Table::new(&founders, groups, replicas).expect("there are at most 64 groups");
         let place = |group| {
             let table = Some(&first_table).filter(|_| groups > 1);
-            Cluster::placed(plan.options(count, rng.random()), STEP_MS * 1000, group, table)
+            Cluster::placed(options(), STEP_MS * 1000, group, table)
         };
         Nodes { groups: GroupId::all(groups).map(place).collect(), first_table, zones, deleted: 0 }
     }
@@ -109,9 +123,14 @@ impl Nodes {
                 }
             }
             if (step + node.0).is_multiple_of(FOLLOW_EVERY) {
-                first.follow_table(node, None)?;
+                first.follow_table(node, None, &[])?;
+                let taken = |group: &Cluster| {
+                    (group.group(), group.replica(node).map_or(0, |replica| replica.memory_use().bytes))
+                };
+                let taken = Vec::from_iter(others.iter().map(taken));
                 for group in &mut *others {
-                    self.deleted += u64::from(group.follow_table(node, Some(first))?);
+                    let beside = Vec::from_iter(taken.iter().copied().filter(|(other, _)| *other != group.group()));
+                    self.deleted += u64::from(group.follow_table(node, Some(first), &beside)?);
                 }
             }
         }

@@ -26,6 +26,7 @@ use crate::{
         inject::{Injected, inject, repair_node},
         plan::Plan,
     },
+    groups,
     load::{Workload, watchers::Watchers},
     outcome::{Counts, Outcome, SwarmOptions, reached},
     violation::Violation,
@@ -40,10 +41,17 @@ const CALM_US: u64 = 3_000_000;
 /// The delay of a job that a recovered cluster must make available within [`CALM_US`].
 const DELAY_MS: u64 = 1_000;
 
+/// One seed in so many continues with faults that never heal.
+const ENDURANCE_EVERY: u64 = 4;
+
 /// Runs one seed. A failed assertion of the simulated code is a violation like any other.
 #[must_use]
 pub fn run_seed(seed: u64, options: &SwarmOptions) -> Outcome {
-    if options.groups != 1 { crate::groups::run(seed, options) } else { run_watched(seed, options, None) }
+    let mut outcome = if options.groups == 1 { run_watched(seed, options, None) } else { groups::run(seed, options) };
+    if outcome.violation.is_none() && seed.is_multiple_of(ENDURANCE_EVERY) {
+        groups::endurance::run(options, &mut outcome);
+    }
+    outcome
 }
 
 /// Like [`run_seed`], with an observer. When the observer leaves, this panics with [`ObserverLeft`].

@@ -115,7 +115,7 @@ pub(crate) fn run(opened: &mut Opened, calls: &[Call]) -> (usize, Option<Storage
     for (returned, call) in calls.iter().enumerate() {
         let done = match call {
             Call::Append(writes) => opened.log_store.append(&mut opened.log, writes).map(|_| ()),
-            Call::Persist(changes, start) => opened.state_store.write(&mut opened.state, changes, start),
+            Call::Persist(changes, start) => opened.state_store.write(&mut opened.state, changes, start).map(drop),
         };
         if let Err(error) = done {
             return (returned, Some(error));

@@ -1,16 +1,16 @@
-//! Backups: a copy of the state database, made as for a follower that lags, and sent to the caller.
+//! Backups: the state database, frozen as for a follower that lags, and sent to the caller.
 //!
-//! The copy is a file of the data directory until it is sent. It is removed when the caller has it or has gone.
+//! Without a quorum, the end of the log must be added. That needs a copy in the data directory, which is removed when the caller
+//! has it or has gone.
 
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::JobId;
 use raftdeck_raft::GroupId;
-use raftdeck_replica::storage::{
-    BACKUP, Files, STATE, StorageError, backup,
-    set_aside::Tail,
-    snapshot::{self, Sealed},
+use raftdeck_replica::{
+    group::Refused,
+    storage::{BACKUP, Files, STATE, StorageError, backup, sealed::Sealed, set_aside::Tail},
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, RetentionScope},
@@ -25,14 +25,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::info;
 
-use crate::{api::state_db::StateDb, context::NodeContext};
+use crate::{api::state_db::StateDb, context::NodeContext, handle::RequestError};
 
 pub(super) type Parts = ReceiverStream<Result<BackupPart, Status>>;
 
 /// Time for the state database to reach the wanted entry. It is written every 250 ms.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
 
-/// Time for the caller to take a part. One that has stopped must not keep the copy on the disk.
+/// Time for the caller to take a part. One that has stopped must not keep the database frozen.
 const TAKEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// Parts that wait for the caller.
@@ -87,18 +87,13 @@ impl Backup {
         if !timeout(self.context.limit(CAUGHT_UP_WITHIN), caught_up).await.is_ok_and(|is| is) {
             return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
         }
-        let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
-        let bytes = self.on_disk(size).await?.unwrap_or_default();
-        if !self.context.free_space.has_room_for(bytes) {
-            let (mb, space) = (bytes / MB, self.context.free_space.now());
-            return Err(Status::resource_exhausted(format!("no disk space for a copy of {mb} MB: {space}")));
-        }
-        let corrupt = if with_log {
-            self.copy_with_log(without_corrupt_jobs).await?
+        let (sealed, corrupt) = if with_log {
+            let corrupt = self.copy_with_log(without_corrupt_jobs).await?;
+            (Arc::new(self.on_disk(backup::seal).await?.0), corrupt)
         } else {
-            self.copy().await.map(|()| Vec::new())?
+            (self.freeze().await?, Vec::new())
         };
-        let (sealed, header) = self.on_disk(|files| backup::seal(files)).await?;
+        let header = backup::describe(&sealed);
         if header.index < min_index {
             return Err(Status::unavailable("its replica has moved away"));
         }
@@ -125,10 +120,32 @@ impl Backup {
         }
         info!("sending a backup as of {}: {} bytes", header.index, header.bytes);
         self.send(Part::Header(header)).await?;
-        self.send_database(Arc::new(sealed)).await
+        self.send_database(sealed).await
+    }
+
+    async fn freeze(&self) -> Result<Arc<Sealed>, Status> {
+        match self.context.handle.freeze().await {
+            Ok(sealed) => Ok(sealed),
+            // Only an index or the list of free pages may be corrupt. A copy has new ones.
+            Err(RequestError::Refused(Refused::NotNow(_)))
+                if self.context.handle.replica_state().borrow().health.is_corrupt =>
+            {
+                self.copy().await?;
+                Ok(Arc::new(self.on_disk(backup::seal).await?.0))
+            }
+            Err(RequestError::Refused(Refused::NotNow(why))) => Err(failed(&why)),
+            Err(RequestError::Refused(Refused::Full(why))) => Err(Status::resource_exhausted(why)),
+            Err(other) => Err(Status::unavailable(other.to_string())),
+        }
     }
 
     async fn copy(&self) -> Result<(), Status> {
+        let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
+        let bytes = self.on_disk(size).await?.unwrap_or_default();
+        if !self.context.free_space.has_room_for(bytes) {
+            let (mb, space) = (bytes / MB, self.context.free_space.now());
+            return Err(Status::resource_exhausted(format!("no disk space for a copy of {mb} MB: {space}")));
+        }
         let files = Arc::clone(&self.state_db.files);
         let copied = self.state_db.thread.copy(move |conn, between| backup::copy(conn, &*files, between)).await;
         copied.map_err(|error| failed(&error))
@@ -151,8 +168,12 @@ impl Backup {
         let mut sent = 0;
         while sent < sealed.bytes {
             let reading = Arc::clone(&sealed);
-            let chunk = self.on_disk(move |files| snapshot::read_chunk(files, &reading, sent)).await?;
-            let bytes = chunk.ok_or_else(|| Status::data_loss("the copy has changed on the disk"))?.bytes;
+            let chunk = self.on_disk(move |files| reading.read_chunk(files, sent)).await?;
+            let bytes = chunk
+                .ok_or_else(|| {
+                    Status::data_loss("its state database has changed meanwhile; the log of the node says why")
+                })?
+                .bytes;
             sent += bytes.len() as u64;
             self.send(Part::Data(bytes)).await?;
         }
@@ -179,6 +200,6 @@ impl Backup {
     }
 }
 
-fn failed(error: &StorageError) -> Status {
+fn failed(error: &impl std::fmt::Display) -> Status {
     Status::data_loss(format!("no copy of the state can be made: {error}"))
 }

@@ -297,6 +297,7 @@ impl Store {
         let op = self.prepare(op)?;
         loop {
             let reply = reader::read(self.handle(), begin(op.clone()), self.reply_keys_max()).await?;
+            self.check_not_set_back()?;
             let mut reply = accepted(reply.ok_or_else(|| self.too_many_keys())?)?;
             if let Ok(Outcome::Done(done)) = &reply.outcome
                 && done.bytes() > self.reply_bytes_max()
@@ -342,7 +343,17 @@ impl Store {
         &self,
         query: impl FnOnce(&Keys) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        self.handle().query(|replica, _| query(&replica.machine().service().keys)).await.map_err(|_| stopped())
+        let found =
+            self.handle().query(|replica, _| query(&replica.machine().service().keys)).await.map_err(|_| stopped())?;
+        self.check_not_set_back().map(|()| found)
+    }
+
+    /// What was read from a replica that is being refilled is not passed on: it lacks keys, and the users that guard them.
+    fn check_not_set_back(&self) -> Result<(), Status> {
+        if self.handle().replica_state().borrow().is_set_back {
+            return Err(Status::unavailable("this node is being refilled; ask another one"));
+        }
+        Ok(())
     }
 
     /// Why the store takes no more keys, if it does not.

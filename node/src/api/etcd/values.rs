@@ -23,8 +23,10 @@ pub(super) async fn read(handle: &Handle, places: Vec<u64>) -> Result<Vec<(u64, 
 }
 
 async fn read_changes(handle: &Handle, places: Vec<u64>) -> Result<Vec<(u64, KeyValue)>, Status> {
-    let Some(thread) = handle.state_db.get().filter(|_| !places.is_empty()) else { return Ok(Vec::new()) };
-    let changes = thread.read(move |conn| StateStore::key_changes(conn, &places)).await;
+    if places.is_empty() {
+        return Ok(Vec::new());
+    }
+    let changes = handle.read_state(move |conn| StateStore::key_changes(conn, &places)).await;
     changes.map_err(|error| Status::data_loss(error.to_string()))
 }
 

@@ -38,7 +38,9 @@ impl GroupsService {
             Err(_) => return Err(Status::invalid_argument(format!("source {}: expected 0 to 2", request.source))),
         };
         let handle = &self.context.handles[recovery.group.position()];
-        let kept = handle.recover(Order { recovery, source, unix_ms: wall_ms(), is_trial: request.trial }).await;
+        let lineage = self.context.standing.borrow().lineage.clone();
+        let kept =
+            handle.recover(Order { recovery, source, unix_ms: wall_ms(), is_trial: request.trial }, lineage).await;
         let Kept { last, corrupt_jobs } = kept.map_err(|error| refused(&self.context, &error))?;
         let corrupt_ids = corrupt_jobs.iter().take(CORRUPT_IDS_MAX).map(|job| job.0).collect();
         Ok(RecoverReply { last: last.0, corrupt_jobs: corrupt_jobs.len() as u64, corrupt_ids })

@@ -199,7 +199,7 @@ impl JobsService {
         }
         self.read_state_db(move |conn, store| {
             lookups.iter_mut().try_for_each(|lookup| lookup.complete(|id| store.job(conn, id)))?;
-            Ok(lookups)
+            Ok(std::mem::take(&mut lookups))
         })
         .await
     }

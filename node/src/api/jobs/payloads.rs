@@ -5,11 +5,14 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
+use futures_util::future::join_all;
 use raftdeck_jobs::{ClaimedJob, Job, JobId, Reply, limits::JOB_BYTES};
+use raftdeck_replica::scheduler::give_back;
 use tonic::Status;
 use tracing::warn;
 
 use super::service::JobsService;
+use crate::handle::Proposal;
 
 /// Most jobs of one lane that are read ahead.
 const AHEAD_JOBS: usize = 1024;
@@ -44,7 +47,8 @@ pub(super) fn lacking(reply: &mut Reply) -> Option<&mut Vec<ClaimedJob>> {
 }
 
 impl JobsService {
-    /// Leaves out a job whose payload is no longer stored: its lease has ended.
+    /// Leaves out a job whose payload is no longer stored: its lease has ended. One whose payload is corrupt, and is not
+    /// repaired at once, goes back to its queue.
     pub(super) async fn add_payloads(&self, jobs: &mut Vec<ClaimedJob>) -> Result<(), Status> {
         let (missed, reads_ahead) = {
             let mut ahead = self.state_db.ahead.lock();
@@ -64,30 +68,31 @@ impl JobsService {
             tokio::spawn(self.clone().read_ahead(last.clone()));
         }
         if !missed.is_empty() {
-            // The claim is done. Its client asks again, and another leader may be able to read the payloads.
-            let stored = self.read_payloads(missed).await.map_err(|status| Status::unknown(status.message()))?;
+            let stored = self.read_payloads(missed).await;
             let stored = HashMap::<_, _>::from_iter(stored.iter().map(|job| (job.id, job)));
             jobs.iter_mut().for_each(|job| stored.get(&job.id).into_iter().for_each(|stored| job.take_payload(stored)));
         }
-        jobs.retain(|job| job.absent.is_none());
+        let unread = Vec::from_iter(jobs.extract_if(.., |job| job.absent.is_some()));
+        if !unread.is_empty() {
+            // If that fails, the client repeats its claim, and another leader may be able to read the payloads.
+            let given_back = self.handle().request(Proposal::of(give_back(&unread))).await;
+            given_back.map_err(|error| Status::unknown(format!("a payload cannot be read, and {error}")))?;
+        }
         Ok(())
     }
 
-    async fn read_payloads(&self, ids: Vec<JobId>) -> Result<Vec<Job>, Status> {
-        let wanted = ids.clone();
-        let stored = self.read_state_db(move |conn, store| store.jobs(conn, &wanted)).await;
-        if stored.is_ok() {
+    /// Reads the records of jobs, as far as that is possible.
+    async fn read_payloads(&self, ids: Vec<JobId>) -> Vec<Job> {
+        let (store, wanted) = (self.state_db.store.clone(), ids.clone());
+        if let Ok(stored) = self.state_db.thread.read(move |conn| store.jobs(conn, &wanted)).await {
             return stored;
         }
-        if self.handle().query(|replica, _| replica.raft().membership().can_refill()).await.unwrap_or(true) {
-            self.handle().check_jobs(ids).await;
-            return stored;
-        }
-        self.read_state_db(move |conn, store| {
-            let read = |id| store.job(conn, id).inspect_err(|error| warn!("job {id} cannot run: {error}")).ok()?;
-            Ok(ids.into_iter().filter_map(read).collect())
-        })
-        .await
+        // Each is read alone, so that all corrupt ones are repaired at the same time.
+        let reads = ids.into_iter().map(|id| async move {
+            let read = self.read_state_db(move |conn, store| store.job(conn, id)).await;
+            read.inspect_err(|status| warn!("job {id} cannot run: {}", status.message())).ok()?
+        });
+        join_all(reads).await.into_iter().flatten().collect()
     }
 
     /// Reads the jobs that follow one in its lane. They may take half of the room, so that two lanes fit.
@@ -104,7 +109,7 @@ impl JobsService {
         let mut ids = next.await.unwrap_or_default();
         let until_next = ids.len().max(2) / 2;
         ids.retain(|id| !self.state_db.ahead.lock().jobs.contains_key(id));
-        let stored = self.read_payloads(ids).await.unwrap_or_default();
+        let stored = self.read_payloads(ids).await;
         let bytes: u64 = stored.iter().map(|job| size(job.payload.len())).sum();
         let mut ahead = self.state_db.ahead.lock();
         if ahead.bytes + bytes > room {

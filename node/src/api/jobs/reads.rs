@@ -107,10 +107,10 @@ impl JobsService {
 
     pub(super) async fn read_state_db<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&tokio_rusqlite::rusqlite::Connection, &StateStore) -> Result<T, StorageError> + Send + 'static,
+        mut read: impl FnMut(&tokio_rusqlite::rusqlite::Connection, &StateStore) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, Status> {
         let store = self.state_db.store.clone();
-        let read = self.state_db.thread.read(move |conn| read(conn, &store)).await;
+        let read = self.handle().read_state(move |conn| read(conn, &store)).await;
         read.map_err(|error| Status::data_loss(error.to_string()))
     }
 }

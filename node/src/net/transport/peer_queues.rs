@@ -89,8 +89,8 @@ impl Outbox {
         for message in messages {
             if let Some(lanes) = self.lock().lanes(message.to) {
                 lanes.used_at = Instant::now();
-                let is_chunk = matches!(message.body, Body::SnapshotChunk(_));
-                let queue = if is_chunk { &lanes.chunks } else { &lanes.messages };
+                let may_be_large = matches!(message.body, Body::SnapshotChunk(_) | Body::Repair(_));
+                let queue = if may_be_large { &lanes.chunks } else { &lanes.messages };
                 // A full queue means that the peer does not read; to Raft the message is lost.
                 let _ = queue.try_send(encode(group, message));
             }

@@ -47,7 +47,7 @@ impl AsEtcd {
                 compacted,
             ]
         });
-        let ([bytes, memory, keys, leases, revision, compacted], [_, (.., failed), _]) = (query.await?, counts.all());
+        let ([bytes, memory, keys, leases, revision, compacted], [_, (.., failed), ..]) = (query.await?, counts.all());
         let quota = context.cluster.keys.store_bytes().min(memory);
         let numbers = vec![
             (Gauge, "etcd_server_has_leader", "Whether the node knows a leader", (status.leader != 0).into()),

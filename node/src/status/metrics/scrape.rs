@@ -31,7 +31,7 @@ const OTHER_QUEUES: &str = "(others)";
 #[derive(Debug)]
 struct Scrape {
     status: NodeStatus,
-    counts: [(&'static str, &'static str, u64); 3],
+    counts: [(&'static str, &'static str, u64); 5],
     /// The name of each gauge of the keys, its help, and its value.
     keys: [(&'static str, &'static str, f64); 3],
     fsync: Histogram,

@@ -3,6 +3,7 @@
 //! All state is on disk: the call that starts a node ends, and the next call must find the node.
 
 pub mod binary;
+pub mod bit_flip;
 pub mod certificates;
 pub mod folder;
 pub mod log;

@@ -33,6 +33,7 @@ use crate::{
     cluster::{CALL_WITHIN, Row, Target, View, groups, one_node, ready},
     commands,
     launch::Folder,
+    launch::bit_flip::flip_jobs,
 };
 
 /// The label of its faults, which every console shows.
@@ -227,6 +228,13 @@ impl Real {
                 nodes.iter().try_for_each(|node| {
                     let entry = folder.node(&node.to_string()).map_err(Stop::Unexpected)?;
                     folder.wipe(entry, action == NodeAction::Lose).map_err(Stop::Unexpected)
+                })
+            }
+            NodeAction::Flip => {
+                let folder = self.folder("flip")?;
+                nodes.iter().try_for_each(|node| {
+                    let data = folder.home(folder.node(&node.to_string()).map_err(Stop::Unexpected)?);
+                    flip_jobs(&data, usize::MAX).map(drop).map_err(|error| unexpected(format!("{node}: {error}")))
                 })
             }
             NodeAction::Timeout => self.inject(all(Fault::ElectionTimeout(wire::ElectionTimeoutFault {}))),

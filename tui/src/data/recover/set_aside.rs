@@ -1,10 +1,6 @@
 //! `recover NODE --set-aside`: lists the data that a node has given up, and writes it to a backup. The node may run.
 
-use std::{
-    fs::File,
-    io::{self, Write as _},
-    path::Path,
-};
+use std::{io::Write as _, path::Path};
 
 use anyhow::Context as _;
 use raftdeck_control::{
@@ -12,7 +8,8 @@ use raftdeck_control::{
     text::{count, now_ms},
 };
 use raftdeck_replica::storage::{
-    BACKUP, Directory, Files as _, backup,
+    Directory, Files as _, backup,
+    sealed::Sealed,
     set_aside::{self, Exported},
 };
 use raftdeck_shared::{
@@ -49,23 +46,24 @@ pub(super) fn run(
         let folder = tempfile::tempdir()?;
         let mut copy = Directory::open(&folder.path().join("copy"))?;
         let found = if set_aside::has(directory, group)? { describe(directory, group, &copy) } else { Ok(None) };
-        let header = match found {
-            Ok(Some((row, header))) => {
+        let (sealed, header) = match found {
+            Ok(Some((row, sealed, header))) => {
                 rows.push(row);
-                BackupHeader { node: name.to_owned(), source: BackupSource::Replica.into(), ..header }
+                (sealed, BackupHeader { node: name.to_owned(), source: BackupSource::Replica.into(), ..header })
             }
             nothing => {
                 rows.extend(nothing.err().map(|why| json!({ "group": group.0, "error": why.to_string() })));
                 copy.clear();
                 copy = Directory::open(&folder.path().join("copy"))?;
                 backup::make_empty(&copy, group, now_ms(), 0)?;
-                BackupHeader { source: BackupSource::None.into(), ..backup::seal(&copy)?.1 }
+                let (sealed, header) = backup::seal(&copy)?;
+                (sealed, BackupHeader { source: BackupSource::None.into(), ..header })
             }
         };
         headers.push(of_cluster(&file, group, header));
         if let Some(draft) = &mut draft {
             draft.write_all(&backup::preface(&headers[group.position()]))?;
-            io::copy(&mut File::open(folder.path().join("copy").join(BACKUP))?, draft)?;
+            sealed.write_to(&copy, draft)?;
         }
     }
     let has_data = headers.iter().any(|header| header.source() == BackupSource::Replica);
@@ -89,17 +87,22 @@ pub(super) fn run(
     if to.is_some() && !has_data { Err("no backup was written".into()) } else { Ok(()) }
 }
 
-fn describe(directory: &Directory, group: GroupId, copy: &Directory) -> anyhow::Result<Option<(Value, BackupHeader)>> {
+fn describe(
+    directory: &Directory,
+    group: GroupId,
+    copy: &Directory,
+) -> anyhow::Result<Option<(Value, Sealed, BackupHeader)>> {
     let Some(Exported { machine, end, corrupt_jobs }) = set_aside::export(directory, group, copy)? else {
         return Ok(None);
     };
-    let (header, state) = (backup::seal(copy)?.1, machine.service());
+    let (sealed, header) = backup::seal(copy)?;
+    let state = machine.service();
     let row = json!({
         "group": group.0, "last": end.index.0, "term": end.term.0, "generation": state.placement.origin().generation,
         "jobs": header.jobs, "live_jobs": state.jobs.live_count(),
         "corrupt_jobs": Vec::from_iter(corrupt_jobs.iter().map(|job| job.0)),
     });
-    Ok(Some((row, backup::lacking(header, &corrupt_jobs))))
+    Ok(Some((row, sealed, backup::lacking(header, &corrupt_jobs))))
 }
 
 fn of_cluster(file: &ClusterFile, group: GroupId, header: BackupHeader) -> BackupHeader {

@@ -2,15 +2,15 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read as _, Write as _},
+    io::{Read as _, Write as _},
     path::Path,
 };
 
 use raftdeck_control::text::count;
-use raftdeck_host::resources::memory::Budget;
+use raftdeck_host::resources::memory;
 use raftdeck_keys::Keys;
 use raftdeck_raft::GroupId;
-use raftdeck_replica::storage::{BACKUP, Directory, backup};
+use raftdeck_replica::storage::{Directory, backup};
 use raftdeck_shared::{
     cluster::ClusterFile,
     wire::{BackupHeader, BackupSource},
@@ -55,9 +55,10 @@ pub(super) fn convert(path: &Path) -> anyhow::Result<Option<Converted>> {
     let folder = tempfile::tempdir()?;
     let files = Directory::open(folder.path())?;
     backup::make_of_keys(&files, keys)?;
-    let header = BackupHeader { voters: NODES, source: BackupSource::Etcd.into(), ..backup::seal(&files)?.1 };
+    let (sealed, header) = backup::seal(&files)?;
+    let header = BackupHeader { voters: NODES, source: BackupSource::Etcd.into(), ..header };
     converted.backup.write_all(&backup::preface(&header))?;
-    io::copy(&mut File::open(folder.path().join(BACKUP))?, &mut converted.backup)?;
+    sealed.write_to(&files, &mut converted.backup)?;
     Ok(Some(converted))
 }
 
@@ -79,7 +80,7 @@ impl Converted {
             (!has_port).then(|| "no node has a port for clients of etcd; `raftdeck up --etcd-port P` adds one".into());
         let space = (mb >= limit)
             .then(|| format!("the keys take {mb} MB, and keys.store_mb is {limit}: raise it, or writes are refused"));
-        let budget = Budget::of_process(file);
+        let budget = memory::budget(file);
         let room = budget.share(GroupId::FIRST, budget.state_bytes, 0) / 1_000_000;
         let mb = self.memory_bytes / 1_000_000;
         let memory = (mb >= room / 2).then(|| {

@@ -168,8 +168,8 @@ impl Observed {
             15 => What::TransferEnded(wire::TransferEnded { target: peer, leader: number_after(&self.cause, 'n') }),
             16 if granted => What::SnapshotInstalled(wire::SnapshotInstalled { index }),
             16 => What::Compacted(wire::LogCompacted { index }),
-            17 if granted => What::DiskRepaired(wire::DiskRepaired { index }),
-            17 => What::DiskDamaged(wire::DiskDamaged { until: index }),
+            17 if granted => What::DiskRepaired(wire::DiskRepaired { index, ..Default::default() }),
+            17 => What::DiskDamaged(wire::DiskDamaged { until: index, record: None }),
             _ => What::Note(clean(&self.cause)),
         })
     }

@@ -6,7 +6,7 @@ use raftdeck_jobs::{
     Schedule, SetLimits, SetSchedule, Submit, SubmitChecked, SubmitWith, Unique, Until, limits::TICK_MOVES_MAX,
 };
 use raftdeck_keys::{Action, Alarm, AlarmKind, Delete, LeaseId, Op as KeyOp, Put, Span};
-use raftdeck_machine::digest;
+use raftdeck_machine::{LogFormat, digest};
 use raftdeck_placement::{Op as PlacementOp, Table, Zone};
 
 use super::*;
@@ -90,7 +90,7 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
             unused.remove(changes.schema.table);
         }
     }
-    // Only entries of format 4 use the other tables.
+    // Only entries of format 4 or later use the other tables.
     let fence = JobOption::Fence { lock: "l".into(), token: 1 };
     let submit = SubmitWith { jobs: vec![(NewJob { handler: "h".into(), ..NewJob::default() }, vec![fence])] };
     let lock = Some(LockReading { oldest: 1, index: machine.applied() });
@@ -119,6 +119,7 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     for op in [no_alarm, KeyOp::Do(Action::Put(long))] {
         machine.apply(machine.applied() + 1, &Command::of(0, op, None));
     }
+    machine.apply(machine.applied() + 1, &Command::of(0, Op::Upgrade(LogFormat::NEWEST), None));
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);
     }

@@ -11,9 +11,9 @@ use crate::group::{
 };
 
 /// Most calls that share an entry, and the bytes after which it takes no more. An entry is sent and stored whole.
-pub const COMMAND_CALLS_MAX: usize = 256;
+pub(crate) const COMMAND_CALLS_MAX: usize = 256;
 /// See [`COMMAND_CALLS_MAX`].
-pub const COMMAND_FULL_BYTES: usize = 64 << 10;
+pub(crate) const COMMAND_FULL_BYTES: usize = 64 << 10;
 
 /// An entry that is about to be proposed.
 #[derive(Clone, Debug)]
@@ -177,7 +177,7 @@ impl<S: Founded> Replica<S> {
         if self.raft.role() != RoleKind::Leader {
             return;
         }
-        let (term, election_ms) = (self.raft.term(), self.unknown_after_ticks / 4 * now_ms / self.ticks.max(1));
+        let (term, election_ms) = (self.raft.term(), self.election_ticks * now_ms / self.ticks.max(1));
         self.outage.leads(term, now_ms, election_ms);
         if let Some(first) = proposals.first()
             && let Some(ms) = self.outage.end(term, now_ms, election_ms).filter(|_| self.awaited_upgrade().is_none())

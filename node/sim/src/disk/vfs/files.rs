@@ -25,8 +25,9 @@ impl Drive {
 }
 
 impl Files for Drive {
-    fn sql_path(&self, name: &str) -> String {
-        format!("/{}/{name}", self.number)
+    fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError> {
+        super::glue::connect_frozen(self.number, name)
+            .map_err(|source| StorageError::Sqlite { file: "data directory", source })
     }
 
     fn connect(&self, name: &str) -> Result<Connection, StorageError> {

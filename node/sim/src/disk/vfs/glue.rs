@@ -57,6 +57,12 @@ pub(super) fn connect(number: u64, file: &str) -> rusqlite::Result<Connection> {
     Connection::open_with_flags_and_vfs(format!("/{number}/{file}"), flags, NAME)
 }
 
+/// The node has a connection already, so the file system is registered.
+pub(super) fn connect_frozen(number: u64, file: &str) -> rusqlite::Result<Connection> {
+    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    Connection::open_with_flags_and_vfs(format!("file:/{number}/{file}?immutable=1"), flags, NAME)
+}
+
 /// The drive and the file name in a path.
 fn find(path: &str) -> io::Result<(Arc<Mutex<Shared>>, &str)> {
     let parts = path.strip_prefix('/').and_then(|path| path.split_once('/'));

@@ -79,6 +79,7 @@ impl Drive {
             kill_at: None,
             failing: BTreeMap::new(),
             bytes_max: None,
+            state_wal_written: 0,
             seed,
             id_file: None,
             generation_file: Vec::new(),
@@ -171,6 +172,24 @@ impl Drive {
     /// Lets writes fail that would make all files together larger than this.
     pub fn limit(&self, bytes: Option<usize>) {
         self.shared().bytes_max = bytes;
+    }
+
+    /// The bytes of all transactions on the state database so far.
+    pub(crate) fn state_wal_written(&self) -> usize {
+        self.shared().state_wal_written
+    }
+
+    /// The size of all files together.
+    #[must_use]
+    pub fn used_bytes(&self) -> usize {
+        self.shared().files.values().map(|file| file.bytes().len()).sum()
+    }
+
+    /// What is left up to the limit, if there is one.
+    #[must_use]
+    pub fn free_bytes(&self) -> Option<usize> {
+        let bytes_max = self.shared().bytes_max?;
+        Some(bytes_max.saturating_sub(self.used_bytes()))
     }
 
     /// Whether the size is limited.

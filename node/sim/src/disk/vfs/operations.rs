@@ -48,6 +48,7 @@ pub(super) struct Shared {
     /// Operations that are to fail, and how many of their kind succeed before that.
     pub(super) failing: BTreeMap<Operation, u64>,
     pub(super) bytes_max: Option<usize>,
+    pub(super) state_wal_written: usize,
     pub(super) seed: u64,
     /// Stored beside the data directory: the storage id of the directory that was once here.
     pub(super) id_file: Option<String>,
@@ -115,6 +116,9 @@ impl Shared {
         data: &[u8],
     ) -> io::Result<()> {
         self.begin(Operation::Write, name, run)?;
+        if name == "state.db-wal" {
+            self.state_wal_written += data.len();
+        }
         if let Some(bytes_max) = self.bytes_max {
             let used: usize = self.files.values().map(|file| file.bytes().len()).sum();
             let more = (at + data.len()).saturating_sub(self.file(name)?.bytes().len());

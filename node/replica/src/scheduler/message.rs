@@ -1,0 +1,32 @@
+//! The messages between the schedulers of a group. Like those of Raft, they may be lost, late or duplicated.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::storage::Record;
+
+/// The place of a variant is its number on the wire, so new ones go to the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Message {
+    /// The sender's copy of this record is corrupt. A peer without a good one does not answer.
+    CopyWanted(Record),
+    Copy(Record, Bytes),
+    /// A follower asks whether it may give up its replica. The time is by its own clock.
+    ResyncWanted {
+        asked_ms: u64,
+    },
+    ResyncGranted {
+        asked_ms: u64,
+    },
+}
+
+impl Message {
+    pub(super) fn encode(&self) -> Bytes {
+        raftdeck_machine::encode(self, 64).into()
+    }
+
+    /// `None` for a message of a newer release.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Message> {
+        raftdeck_machine::decode(bytes).ok()
+    }
+}

@@ -1,0 +1,645 @@
+//! The scheduler of one group on one node: it decides what happens when, around the [`Replica`].
+//!
+//! It is a plain value without a clock, a disk or a network. Its *host* is the driver of the server, or the simulator. A host
+//! tells it what has happened, calls [`Scheduler::run`], and performs the [`Output`]:
+//!
+//! ```text
+//! request, input, tick, finished ──> run ──> tasks for the disk, messages, responses, events
+//!                          ^                   │
+//!                          └───────────────────┘
+//! ```
+//!
+//! | part | decides |
+//! |---|---|
+//! | `admission` | which requests wait: for a batch, for a leader, or under backpressure |
+//! | `state_writes` | when the state database is written |
+//! | `sending`, `receiving` | snapshots and backups, and what is kept for them |
+//! | `scrubbing`, `repair` | when records are checked, and which peer is asked for a corrupt one |
+//! | `resync`, `replacement` | whether a replica may be given up, and the order of the steps that replace it |
+//! | `handover` | when a leader with a bad disk lets another node lead |
+//! | `budget` | the share of this group in the memory of each node |
+//!
+//! Invariants:
+//! - at most one task of each kind is in flight. Writes of the log that wait meanwhile become one transaction;
+//! - the state database is not written between the end of a snapshot's transfer and its installation, nor after a write of it
+//!   has failed: in both cases, the changes in memory no longer continue it;
+//! - a replica that is being replaced handles no input, and the first step begins only when the disk is idle;
+//! - what is kept for a follower or a backup has a bound. At the bound that party is given up, and no client is refused.
+
+mod admission;
+mod budget;
+mod context;
+mod handover;
+mod message;
+mod receiving;
+mod repair;
+mod replacement;
+mod request;
+mod resync;
+mod scrubbing;
+mod sending;
+mod settings;
+mod state_writes;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raftdeck_machine::LogFormat;
+use raftdeck_placement::{Steward, Table};
+use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Restart, SnapshotTask, Write};
+use raftdeck_shared::wire::DiskSpace;
+
+use self::{
+    admission::Admission,
+    context::Context,
+    handover::Handover,
+    message::Message,
+    receiving::Receiving,
+    repair::Repairs,
+    replacement::{Reason, Replacement},
+    resync::{Grants, Resync},
+    scrubbing::Scrubbing,
+    sending::Sending,
+    state_writes::StateWrites,
+};
+pub use self::{
+    budget::Budget,
+    context::Output,
+    repair::give_back,
+    request::{Answer, Control, Proposal, Request, Response},
+    settings::{Pacing, Settings},
+};
+use crate::{
+    group::{Effects, Input, Machine, Refused, Replica, Ticket, founding::Standing, placement},
+    storage::{
+        StorageError,
+        tasks::{Access, Done, FileDone, LogDone, LogTask, StateDone, StateTask, Task},
+    },
+};
+
+/// See the head of this file.
+#[derive(Debug)]
+pub struct Scheduler {
+    cx: Context,
+    /// The time at which the replica was made. Its own clock begins there.
+    replica_since_ms: u64,
+    /// The last round may have left jobs for claims that wait.
+    may_wake: bool,
+    has_ticked: bool,
+    in_flight: InFlight,
+    /// Writes of the log that wait for the one in flight.
+    log_writes: Vec<Write>,
+    /// The memory that each node has for the jobs and keys of all its replicas.
+    node_memory: BTreeMap<NodeId, u64>,
+    admission: Admission,
+    state_writes: StateWrites,
+    sending: Sending,
+    receiving: Receiving,
+    scrubbing: Scrubbing,
+    repairs: Repairs,
+    resync: Resync,
+    grants: Grants,
+    handover: Handover,
+    steward: Steward,
+    /// Why the replica is to be replaced, until that can begin.
+    to_replace: Option<Reason>,
+    replacement: Option<Replacement>,
+}
+
+/// The kinds of tasks that the host is performing.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct InFlight {
+    log: bool,
+    state: bool,
+    file: bool,
+}
+
+/// The state of the storage of a replica, for its operator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    /// Records for which no peer has sent a good copy yet.
+    pub corrupt_records: usize,
+    /// Records that were rewritten from such a copy.
+    pub repaired_records: u64,
+    /// The state database is corrupt beyond single records.
+    pub is_corrupt: bool,
+    /// The size of a snapshot that this follower needs, and has no room for.
+    pub lacks_room_for: Option<u64>,
+    /// A follower of this leader that answers, and has not stored the snapshot that it was offered.
+    pub stuck_follower: Option<NodeId>,
+}
+
+/// What the host tells the scheduler. None of this has an effect before the next [`Scheduler::run`].
+impl Scheduler {
+    /// Begins with what was found on the disk. The times that the host passes count from now, by a monotonic clock.
+    #[must_use]
+    pub fn new(settings: Settings, found: Restart, machine: Machine, disk: DiskSpace) -> Scheduler {
+        let mut scheduler = Scheduler::with_context(Context::new(settings, found, machine, disk));
+        scheduler.set_node_memory(scheduler.cx.settings.raft.id, scheduler.cx.settings.budget.state_bytes);
+        scheduler
+    }
+
+    fn with_context(cx: Context) -> Scheduler {
+        Scheduler {
+            replica_since_ms: cx.now_ms,
+            may_wake: false,
+            has_ticked: false,
+            in_flight: InFlight::default(),
+            log_writes: Vec::new(),
+            node_memory: BTreeMap::new(),
+            admission: Admission::default(),
+            state_writes: StateWrites::default(),
+            sending: Sending::default(),
+            receiving: Receiving::default(),
+            scrubbing: Scrubbing::default(),
+            repairs: Repairs::default(),
+            resync: Resync::default(),
+            grants: Grants::default(),
+            handover: Handover::default(),
+            steward: cx.settings.steward(),
+            to_replace: None,
+            replacement: None,
+            cx,
+        }
+    }
+
+    /// Takes a request. Its response has the same ticket.
+    ///
+    /// # Errors
+    /// The request is refused at once, and gets no other response.
+    pub fn request(&mut self, ticket: Ticket, request: Request) -> Result<(), Refused> {
+        match request {
+            Request::Op(proposal) => self.admission.add_operation(ticket, proposal),
+            Request::Control(control) => self.admission.add_control(ticket, control),
+            Request::Backup => self.sending.add_backup(&self.cx, ticket),
+            Request::Repair(record) => self.repairs.add_waiter(&mut self.cx, ticket, &record),
+            Request::Recover(_) if self.to_replace.is_some() => {
+                Err(Refused::AskAgain("the replica is being replaced".into()))
+            }
+            Request::Recover(order) => {
+                self.to_replace = Some(Reason::Recover(ticket, order));
+                Ok(())
+            }
+        }
+    }
+
+    /// Takes a message of a peer, or another event of the network or of a clock.
+    pub fn input(&mut self, input: Input) {
+        // To its peers, a replica that is being replaced is down.
+        if self.replacement.is_some() && matches!(input, Input::Message(_) | Input::Clock(..)) {
+            return;
+        }
+        if let Input::Message(envelope) = &input {
+            match &envelope.body {
+                Body::Repair(bytes) => return self.hear(envelope, bytes),
+                // The placement table may want this node to lead, which could serve no claim.
+                Body::TimeoutNow if self.handover.is_state_hanging(&self.cx) || !self.cx.replica.is_state_usable() => {
+                    return;
+                }
+                Body::Appended { .. } | Body::Rejected(_) => self.sending.has_answered(envelope.from),
+                _ => {}
+            }
+        }
+        self.cx.inputs.push(input);
+    }
+
+    /// Ticks have passed. `unix_ms` is the wall clock. With `has_slept`, the process has not run for an election timeout.
+    pub fn tick(&mut self, count: u64, has_slept: bool, unix_ms: u64, disk: DiskSpace) {
+        self.cx.disk = disk;
+        if self.replacement.is_some() {
+            return;
+        }
+        self.has_ticked = true;
+        self.handover.count_ticks(count, self.in_flight.state);
+        let node = self.cx.raft().id();
+        let readings = [Input::Clock(node, unix_ms), Input::DiskSpace(node, disk.is_low().then_some(disk))];
+        let ticks =
+            has_slept.then_some(Input::Slept).into_iter().chain(readings).chain((0..count).map(|_| Input::Tick));
+        // The ticks have passed before the other inputs arrived.
+        self.cx.inputs.splice(..0, ticks);
+    }
+
+    /// A peer has connected. `state_bytes` is its memory for jobs and keys; 0 if it does not say.
+    pub fn hello(&mut self, peer: NodeId, format: LogFormat, state_bytes: u64) {
+        self.cx.replica.peer_reads(peer, format);
+        self.sending.has_answered(peer);
+        if state_bytes > 0 {
+            self.set_node_memory(peer, state_bytes);
+        }
+    }
+
+    /// A task has ended. After one on the state database, the host must call [`Scheduler::run`] before anyone reads the replica:
+    /// the database may be another one by now.
+    pub fn finished(&mut self, now_ms: u64, done: Done) {
+        self.cx.now_ms = now_ms;
+        let in_flight = match done {
+            Done::Log(_) => &mut self.in_flight.log,
+            Done::State(_) => &mut self.in_flight.state,
+            Done::File(_) => &mut self.in_flight.file,
+        };
+        assert!(std::mem::take(in_flight), "a task has ended that was not in flight");
+        if let Some(replacement) = self.replacement.as_mut().filter(|replacement| replacement.has_begun()) {
+            return replacement.finished(&mut self.cx, done);
+        }
+        match done {
+            Done::Log(LogDone::Appended(seq)) => self.cx.inputs.push(Input::Persisted(seq)),
+            Done::Log(LogDone::Deleted(_)) => unreachable!("only a replacement deletes the log"),
+            Done::State(done) => self.state_task_finished(done),
+            Done::File(done) => self.file_task_finished(done),
+        }
+    }
+
+    /// With several groups, takes a step towards the placement table. The host calls this about ten times a second, between two
+    /// runs. `others` has the memory that each other group with queues takes on this node.
+    pub fn follow_table(&mut self, now_ms: u64, table: &Table, standing: &Standing, others: &[(GroupId, u64)]) {
+        if self.is_replacing() || !self.cx.inputs.is_empty() {
+            return;
+        }
+        let is_disk_idle = self.is_disk_idle();
+        let Context { replica, settings, inputs, .. } = &mut self.cx;
+        for (&node, &bytes) in &self.node_memory {
+            let limit =
+                settings.budget.limit_by_table(table, (settings.group, settings.raft.id), (node, bytes), others);
+            replica.set_memory_limit(node, limit);
+        }
+        standing.tell(replica, table);
+        let step =
+            placement::next_input(&mut self.steward, replica, table, now_ms - self.replica_since_ms, Ticket::OWN);
+        if is_disk_idle && placement::has_moved_away(replica, table) {
+            self.begin_replacement(Reason::MovedAway);
+        } else {
+            inputs.extend(step);
+        }
+    }
+
+    /// Keeps values of keys that were read for a client, in the place of older ones.
+    pub fn keep_values(&mut self, values: &[(u64, Bytes)]) {
+        self.cx.replica.keep_values(values);
+    }
+
+    fn set_node_memory(&mut self, node: NodeId, bytes: u64) {
+        if self.node_memory.insert(node, bytes) != Some(bytes) {
+            let share = self.cx.settings.budget.share(self.cx.settings.group, bytes, 0);
+            self.cx.replica.set_memory_limit(node, share);
+        }
+    }
+
+    fn hear(&mut self, envelope: &Envelope, bytes: &[u8]) {
+        // Ids and indexes mean the same only in logs with the same origin.
+        if envelope.origin != self.cx.raft().origin() {
+            return;
+        }
+        let Some(message) = Message::decode(bytes) else { return };
+        let peer = envelope.from;
+        match message {
+            Message::CopyWanted(record) => self.repairs.copy_wanted(peer, record),
+            Message::Copy(record, copy) => self.repairs.copy_received(peer, record, copy),
+            Message::ResyncWanted { asked_ms } => {
+                // A leader with corruption of its own could not refill the follower, and may need that follower's copies.
+                if !self.resync.is_corrupt() && self.repairs.is_empty() {
+                    self.grants.wanted(&mut self.cx, peer, asked_ms);
+                }
+            }
+            Message::ResyncGranted { asked_ms } => self.resync.granted(envelope.term, asked_ms),
+        }
+    }
+
+    fn state_task_finished(&mut self, done: StateDone) {
+        let cx = &mut self.cx;
+        self.handover.state_task_finished();
+        match done {
+            StateDone::Written { changes, has_more, wal_bytes } => {
+                self.state_writes.written(cx, changes.as_deref(), has_more);
+                self.sending.limit_wal(cx, wal_bytes);
+            }
+            StateDone::Loaded { places, values } => {
+                if !cx.replica.take_awaited(&places, &values) {
+                    self.found_corruption(
+                        StorageError::Damaged("the state database lacks the value of a key".into()),
+                        Access::Load,
+                    );
+                }
+            }
+            StateDone::Scrubbed(scrubbed) => {
+                self.scrubbing.advance(cx, scrubbed.next, scrubbed.bytes);
+                self.repairs.add_all(cx, scrubbed.corrupt);
+            }
+            StateDone::CopyRead { peer, record, copy: Some(copy) } => cx.send(peer, &Message::Copy(record, copy)),
+            StateDone::Checked { record, peer, verdict } => self.repairs.checked(cx, &record, peer, verdict),
+            StateDone::Frozen { bytes } => self.sending.frozen(bytes),
+            StateDone::Installed => {
+                self.receiving.installed(cx);
+                self.forget_database();
+            }
+            StateDone::Corrupt(error, access) => self.found_corruption(error, access),
+            StateDone::CopyRead { copy: None, .. } | StateDone::Ended => {}
+            StateDone::Recovered(_) => unreachable!("only a replacement recovers a group"),
+        }
+    }
+
+    fn file_task_finished(&mut self, done: FileDone) {
+        let cx = &mut self.cx;
+        match done {
+            FileDone::Sealed(sealed) => self.sending.sealed(cx, sealed),
+            // A file that was thawed meanwhile only looks corrupt.
+            FileDone::NotSealed { .. } if !self.sending.is_sealing() => {}
+            FileDone::NotSealed { error, corrupt } => {
+                let is_structural = corrupt.is_empty() && error.is_damage();
+                let may_be_repaired = self.repairs.add_all(cx, corrupt);
+                if self.sending.not_sealed(cx, &error) && !may_be_repaired {
+                    self.handover.step_aside(cx, "it cannot make a snapshot");
+                }
+                if is_structural {
+                    self.resync.note_corruption(error);
+                }
+            }
+            FileDone::ChunkRead { to, id, chunk } => self.sending.chunk_read(cx, to, id, chunk),
+            FileDone::Begun { meta, stored, state_bytes } => self.receiving.begun(cx, &meta, stored, state_bytes),
+            FileDone::Stored { id, stored } => cx.inputs.push(Input::ChunkStored(id, stored)),
+            FileDone::Verified { meta, machine } => self.receiving.verified(cx, meta, machine),
+        }
+    }
+
+    /// Takes the smallest step that can end it: one record from a peer, then the own log, and only then a resync.
+    fn found_corruption(&mut self, error: StorageError, access: Access) {
+        match (error, access) {
+            (StorageError::CorruptRecord(record, _), Access::Load) => self.repairs.add_blocking(&mut self.cx, record),
+            (StorageError::CorruptRecord(record, _), Access::Background) => {
+                self.repairs.add_all(&mut self.cx, [record]);
+            }
+            (error, Access::Background) => self.resync.note_corruption(error),
+            (error, Access::Write | Access::Load) => {
+                self.cx.replica.set_state_unusable();
+                self.resync.note_corruption(error);
+            }
+        }
+    }
+
+    /// The state database is another file now.
+    fn forget_database(&mut self) {
+        self.sending.forget_database(&mut self.cx);
+        self.repairs.forget_database(&mut self.cx);
+        self.scrubbing = Scrubbing::default();
+        self.resync = Resync::default();
+    }
+}
+
+/// One run.
+impl Scheduler {
+    /// Lets the replica handle all that has arrived, in one round, and begins the tasks that are due.
+    ///
+    /// `is_gone` says whether the caller of a request has left. If it returns true, that request gets no response.
+    pub fn run(&mut self, now_ms: u64, mut is_gone: impl FnMut(Ticket) -> bool) -> Output {
+        self.cx.now_ms = now_ms;
+        let has_ticked = std::mem::take(&mut self.has_ticked);
+        if self.replacement.is_none() {
+            let holds_writes = self.holds_new_data();
+            self.admission.admit(&mut self.cx, has_ticked, holds_writes, &mut is_gone);
+            self.round(is_gone);
+            self.supervise();
+        }
+        self.begin_log_write();
+        if self.replacement.is_some() {
+            self.continue_replacement();
+        } else {
+            self.begin_tasks(has_ticked);
+        }
+        std::mem::take(&mut self.cx.output)
+    }
+
+    fn round(&mut self, is_gone: impl FnMut(Ticket) -> bool) {
+        let cx = &mut self.cx;
+        let has_news = !cx.inputs.is_empty() || cx.replica.has_unapplied();
+        if !has_news && !self.may_wake {
+            return;
+        }
+        cx.replica.keep_log(self.sending.log_hold(cx));
+        let effects = cx.replica.handle_for(cx.now_ms - self.replica_since_ms, cx.inputs.drain(..), is_gone);
+        self.may_wake = has_news && cx.replica.can_wake();
+        self.admission.note_leader(cx);
+
+        let Effects { write, send, replies, answers, snapshots, events, diverged } = effects;
+        self.log_writes.extend(write);
+        cx.output.send.extend(send);
+        cx.output.events.extend(events);
+        cx.output.garbage = cx.replica.take_replaced();
+        for (ticket, reply) in replies {
+            cx.respond(ticket, reply.map(Answer::Applied));
+        }
+        for (ticket, answer) in answers {
+            cx.respond(ticket, answer.map(Answer::Index));
+        }
+        for task in snapshots {
+            match task {
+                SnapshotTask::Take { .. } => self.sending.snapshot_wanted(),
+                SnapshotTask::Read { to, id, offset } => self.sending.chunk_wanted(cx, to, id, offset),
+                SnapshotTask::Begin(meta) => self.receiving.offered(meta),
+                SnapshotTask::Store(chunk) => self.receiving.store(chunk),
+                SnapshotTask::Install(meta) => self.receiving.verify(meta),
+            }
+        }
+        cx.output.diverged = diverged;
+        if let Some(index) = diverged
+            && let Some(Reason::Recover(ticket, _)) = self.to_replace.replace(Reason::Diverged(index))
+        {
+            cx.respond(
+                ticket,
+                Err(Refused::NotNow("the state of this replica differs from that of a majority".into())),
+            );
+        }
+    }
+
+    /// Acts on what has taken too long, and on what is wrong with the disk.
+    fn supervise(&mut self) {
+        let cx = &mut self.cx;
+        self.resync.set_overdue(self.repairs.overdue(cx));
+        self.repairs.ask_peers(cx);
+        self.sending.expire(cx);
+        self.receiving.expire(cx);
+        if self.resync.is_corrupt() {
+            self.handover.step_aside(cx, "its state database is corrupt");
+        } else if self.handover.is_state_hanging(cx) {
+            self.handover.step_aside(cx, "its state database hangs");
+        }
+        if self.receiving.is_installing() {
+            return; // The snapshot replaces the replica first.
+        }
+        let resync = self.resync.ask_leader(cx, self.receiving.needs_own_space());
+        if let Some(reason) = self.to_replace.take().or(resync).or_else(|| self.resync.rebuild(cx)) {
+            self.begin_replacement(reason);
+        }
+    }
+
+    /// Backpressure. While the state database is behind, its next write sets the pace. Otherwise each write would be larger than
+    /// the last, and would hold up the flushes of the log for seconds.
+    fn is_state_behind(&self) -> bool {
+        self.in_flight.state && self.cx.replica.is_state_behind()
+    }
+
+    /// A leader then holds the requests that add data. It does not hold claims, renewals and results, because leases run on.
+    fn holds_new_data(&self) -> bool {
+        self.cx.leads() && self.is_state_behind()
+    }
+
+    /// A follower holds its log, and so its acknowledgements. Without a leader it does not, because the write may be a vote.
+    fn holds_log(&self) -> bool {
+        let replica = &self.cx.replica;
+        // A replica that cannot write its state goes on serving its group for as long as its log fits into memory.
+        let is_full = || !replica.is_state_usable() && replica.memory_use().reaches_percent(100);
+        self.replacement.is_none()
+            && !self.cx.leads()
+            && (self.is_state_behind() || is_full())
+            && replica.raft().in_touch()
+    }
+
+    fn begin_log_write(&mut self) {
+        if !self.in_flight.log && !self.log_writes.is_empty() && !self.holds_log() {
+            let writes = std::mem::take(&mut self.log_writes);
+            self.begin(Task::Log(LogTask::Append(writes)));
+        }
+    }
+
+    fn begin_tasks(&mut self, has_ticked: bool) {
+        if !self.in_flight.state
+            && let Some(task) = self.next_state_task(has_ticked)
+        {
+            self.state_writes.note_task(&task);
+            self.begin(Task::State(task));
+        }
+        if !self.in_flight.file
+            && let Some(task) = self.receiving.next_file_task().or_else(|| self.sending.next_file_task())
+        {
+            self.begin(Task::File(task));
+        }
+    }
+
+    /// Writes take turns with all other work, so that neither starves under load.
+    fn next_state_task(&mut self, has_ticked: bool) -> Option<StateTask> {
+        if self.receiving.is_installing() {
+            return self.receiving.next_state_task(&self.cx);
+        }
+        if self.state_writes.has_had_its_turn() {
+            self.next_other_task().or_else(|| self.state_writes.next_task(&mut self.cx, has_ticked))
+        } else {
+            self.state_writes.next_task(&mut self.cx, has_ticked).or_else(|| self.next_other_task())
+        }
+    }
+
+    fn next_other_task(&mut self) -> Option<StateTask> {
+        let cx = &self.cx;
+        if !cx.replica.awaited().is_empty() && cx.replica.is_state_usable() && !self.repairs.blocks_apply() {
+            return Some(StateTask::LoadValues(cx.replica.awaited().to_vec()));
+        }
+        self.sending.next_state_task(cx).or_else(|| self.repairs.next_task()).or_else(|| self.scrubbing.next_task(cx))
+    }
+
+    fn begin(&mut self, task: Task) {
+        if matches!(task, Task::State(StateTask::Write { .. })) {
+            let is_current = self.cx.replica.is_state_usable() && !self.receiving.is_installing();
+            assert!(is_current, "the changes in memory do not continue the state database");
+        }
+        let in_flight = match task {
+            Task::Log(_) => &mut self.in_flight.log,
+            Task::State(_) => &mut self.in_flight.state,
+            Task::File(_) => &mut self.in_flight.file,
+        };
+        assert!(!std::mem::replace(in_flight, true), "two tasks of one kind are in flight");
+        self.cx.output.tasks.push(task);
+    }
+
+    fn begin_replacement(&mut self, reason: Reason) {
+        assert!(!self.receiving.is_installing(), "a snapshot is replacing this replica already");
+        self.replacement = Replacement::plan(&mut self.cx, reason);
+    }
+
+    fn continue_replacement(&mut self) {
+        if !self.is_disk_idle() {
+            return;
+        }
+        let Some(mut replacement) = self.replacement.take() else { return };
+        if let Some(task) = replacement.next_task() {
+            self.replacement = Some(replacement);
+            self.begin(task);
+        } else if let Some((found, machine)) = replacement.end(&mut self.cx) {
+            self.renew(found, machine);
+        }
+    }
+
+    /// Continues with another replica. Only what is known about the peers stays.
+    fn renew(&mut self, found: Restart, machine: Machine) {
+        let node_memory = std::mem::take(&mut self.node_memory);
+        *self = Scheduler { node_memory, ..Scheduler::with_context(self.cx.successor(found, machine)) };
+    }
+}
+
+/// What the host may ask.
+impl Scheduler {
+    /// Whether the host must call [`Scheduler::run`] again without waiting for an event.
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        if self.replacement.is_some() {
+            return self.is_disk_idle();
+        }
+        !self.cx.inputs.is_empty()
+            || self.may_wake
+            || self.cx.replica.has_unapplied()
+            || self.admission.has_due(&self.cx, self.holds_new_data())
+    }
+
+    /// For how many ticks the host may sleep, after the tick with this number. All groups of a node count from the same instant.
+    #[must_use]
+    pub fn sleep_ticks(&self, last_tick: u64) -> u64 {
+        if !self.cx.is_idle() || !self.admission.is_empty() {
+            return 1;
+        }
+        let heartbeat = u64::from(self.cx.settings.raft.heartbeat_ticks);
+        let election = u64::from(self.cx.settings.raft.election_ticks_min);
+        let until_multiple_of = |stride: u64| stride - last_tick % stride;
+        match self.cx.raft().election_clock() {
+            // An idle leader wakes three times within an election timeout, together with the other leaders of this node.
+            None => until_multiple_of(heartbeat * (election / heartbeat / 3).max(1)),
+            // Heartbeats wake a follower. Without them it wakes before its timeout: late elections would tie more often.
+            Some((left, _)) if self.cx.raft().in_touch() => left.min(election).saturating_sub(heartbeat).max(1),
+            // This node is not a member, so it starts no election.
+            Some(_) => until_multiple_of(election),
+        }
+    }
+
+    #[must_use]
+    pub fn replica(&self) -> &Replica {
+        &self.cx.replica
+    }
+
+    /// The state database has everything up to this entry.
+    #[must_use]
+    pub fn persisted(&self) -> Index {
+        self.cx.persisted
+    }
+
+    /// What the replica will handle in the next run, beside requests.
+    #[must_use]
+    pub fn inputs(&self) -> &[Input] {
+        &self.cx.inputs
+    }
+
+    #[must_use]
+    pub fn is_disk_idle(&self) -> bool {
+        self.in_flight == InFlight::default() && self.log_writes.is_empty()
+    }
+
+    #[must_use]
+    pub fn is_replacing(&self) -> bool {
+        self.to_replace.is_some() || self.replacement.is_some()
+    }
+
+    #[must_use]
+    pub fn health(&self) -> Health {
+        Health {
+            corrupt_records: self.repairs.len(),
+            repaired_records: self.repairs.repaired,
+            is_corrupt: self.resync.is_corrupt(),
+            lacks_room_for: self.receiving.lacks_room_for(),
+            stuck_follower: self.sending.stuck_follower(&self.cx),
+        }
+    }
+}

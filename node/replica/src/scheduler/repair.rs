@@ -1,0 +1,201 @@
+//! Asks the peers for records that are corrupt here, and answers their requests. [`repair`](crate::storage::repair) verifies and
+//! writes a copy.
+//!
+//! The peers are asked in turn, at growing intervals, for as long as a record stays corrupt. Nothing else waits for it, except
+//! the requests and the log entries that need this very record.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use raftdeck_jobs::{ClaimedJob, Lease, Op, Release, Snooze};
+use raftdeck_raft::NodeId;
+use tracing::{info, warn};
+
+use super::{context::Context, message::Message, request::Answer};
+use crate::{
+    group::{Event, Refused, Ticket},
+    storage::{Record, repair::Verdict, tasks::StateTask},
+};
+
+/// Maximum of the records that are being repaired. Further ones are found again later.
+const RECORDS_MAX: usize = 1024;
+
+/// Maximum of the tasks that wait, and of the requests to peers in one tick. A record may have megabytes.
+const TASKS_MAX: usize = 16;
+const REQUESTS_MAX: usize = 4;
+
+/// The pause before the next peer is asked. It grows with the age of the corruption.
+const PAUSE_MS_MIN: u64 = 100;
+const PAUSE_MS_MAX: u64 = 2_000;
+
+/// How long a read waits for a record that has just been found corrupt.
+const READ_WAIT_MS: u64 = 1_000;
+
+/// After so long, a record that the log needs, or whose copies cannot be verified, needs a resync.
+const GIVE_UP_MS: u64 = 15_000;
+
+/// How long a job whose payload cannot be read stays out of its queue.
+const UNREADABLE_DELAY_MS: u64 = 5_000;
+
+/// The operation that ends the leases of claimed jobs whose payloads are corrupt. It costs them no attempt.
+pub fn give_back<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
+    let leases = jobs.into_iter().map(|job| Lease { job: job.id, token: job.token }).collect();
+    Op::Snooze(Snooze { release: Release { leases }, delay_ms: UNREADABLE_DELAY_MS })
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Repairs {
+    corrupt: BTreeMap<Record, Corrupt>,
+    /// The record without which the next entry cannot be applied, and since when.
+    blocking: Option<(Record, u64)>,
+    /// A record of which the peers have sent only copies that cannot be verified.
+    unverifiable: Option<Record>,
+    tasks: VecDeque<StateTask>,
+    next_look_ms: u64,
+    pub(super) repaired: u64,
+}
+
+#[derive(Debug)]
+struct Corrupt {
+    since_ms: u64,
+    ask_at_ms: u64,
+    attempts: usize,
+    /// When the first copy was rejected. A peer may only be ahead or behind for a moment.
+    rejected_ms: Option<u64>,
+    waiters: Vec<Ticket>,
+}
+
+impl Repairs {
+    /// Returns whether one of the records is new.
+    pub(super) fn add_all(&mut self, cx: &mut Context, records: impl IntoIterator<Item = Record>) -> bool {
+        let before = self.corrupt.len();
+        for record in records {
+            if self.corrupt.len() < RECORDS_MAX {
+                self.add(cx, record);
+            }
+        }
+        self.corrupt.len() > before
+    }
+
+    pub(super) fn add_blocking(&mut self, cx: &mut Context, record: Record) {
+        self.blocking = Some((record.clone(), cx.now_ms));
+        self.add(cx, record);
+    }
+
+    pub(super) fn add_waiter(&mut self, cx: &mut Context, ticket: Ticket, record: &Record) -> Result<(), Refused> {
+        self.add_all(cx, [record.clone()]);
+        let corrupt = self.corrupt.get_mut(record).filter(|corrupt| corrupt.is_worth_waiting(cx));
+        corrupt.ok_or_else(no_copy)?.waiters.push(ticket);
+        Ok(())
+    }
+
+    fn add(&mut self, cx: &mut Context, record: Record) {
+        self.corrupt.entry(record).or_insert_with_key(|record| {
+            warn!("{record} is corrupt on this disk; asking the other replicas for a copy");
+            cx.output.events.push(Event::Corrupt { term: cx.replica.raft().term(), record: record.to_wire() });
+            Corrupt { since_ms: cx.now_ms, ask_at_ms: cx.now_ms, attempts: 0, rejected_ms: None, waiters: Vec::new() }
+        });
+    }
+
+    pub(super) fn ask_peers(&mut self, cx: &mut Context) {
+        if self.corrupt.is_empty() || cx.now_ms < self.next_look_ms {
+            return;
+        }
+        self.next_look_ms = cx.now_ms + cx.settings.tick_ms;
+        for corrupt in self.corrupt.values_mut() {
+            if !corrupt.is_worth_waiting(cx) {
+                corrupt.waiters.drain(..).for_each(|ticket| cx.respond(ticket, Err(no_copy())));
+            }
+        }
+        let peers = Vec::from_iter(cx.raft().membership().members().into_iter().filter(|node| *node != cx.raft().id()));
+        let mut due = Vec::from_iter(self.corrupt.iter_mut().filter(|(_, corrupt)| corrupt.ask_at_ms <= cx.now_ms));
+        due.sort_by_key(|(_, corrupt)| (corrupt.waiters.is_empty(), corrupt.ask_at_ms));
+        // Half of the room stays free for the answers.
+        let room = (TASKS_MAX / 2).saturating_sub(self.tasks.len());
+        for (record, corrupt) in due.into_iter().take(room.min(REQUESTS_MAX)) {
+            if !peers.is_empty() {
+                cx.send(peers[corrupt.attempts % peers.len()], &Message::CopyWanted(record.clone()));
+            }
+            if corrupt.attempts > 0 {
+                // It may have been deleted or overwritten meanwhile, also at the peers.
+                self.tasks.push_back(StateTask::Repair { record: record.clone(), copy: None });
+            }
+            corrupt.attempts += 1;
+            corrupt.ask_at_ms = cx.now_ms + ((cx.now_ms - corrupt.since_ms) / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
+        }
+    }
+
+    pub(super) fn copy_wanted(&mut self, peer: NodeId, record: Record) {
+        if self.tasks.len() < TASKS_MAX && !self.corrupt.contains_key(&record) {
+            self.tasks.push_back(StateTask::ReadCopy { peer, record });
+        }
+    }
+
+    pub(super) fn copy_received(&mut self, peer: NodeId, record: Record, copy: Bytes) {
+        if self.tasks.len() < TASKS_MAX && self.corrupt.contains_key(&record) {
+            self.tasks.push_front(StateTask::Repair { record, copy: Some((peer, copy)) });
+        }
+    }
+
+    pub(super) fn next_task(&mut self) -> Option<StateTask> {
+        self.tasks.pop_front()
+    }
+
+    /// A [`StateTask::Repair`] has ended. `peer` has sent the copy, if there was one.
+    pub(super) fn checked(&mut self, cx: &mut Context, record: &Record, peer: Option<NodeId>, verdict: Verdict) {
+        let Some(corrupt) = self.corrupt.get_mut(record) else { return };
+        if verdict == Verdict::Corrupt {
+            if peer.is_some() && cx.now_ms - *corrupt.rejected_ms.get_or_insert(cx.now_ms) >= GIVE_UP_MS {
+                self.unverifiable = Some(record.clone());
+            }
+            return;
+        }
+        corrupt.waiters.drain(..).for_each(|ticket| cx.respond(ticket, Ok(Answer::Repaired)));
+        self.corrupt.remove(record);
+        self.blocking.take_if(|(blocking, _)| blocking == record);
+        self.unverifiable.take_if(|unverifiable| unverifiable == record);
+        let peer = peer.filter(|_| verdict == Verdict::Repaired);
+        self.repaired += u64::from(peer.is_some());
+        match peer {
+            Some(peer) => info!("repaired {record} with the copy of {peer}"),
+            None => info!("the corrupt copy of {record} was overwritten or deleted"),
+        }
+        cx.output.events.push(Event::Repaired { term: cx.replica.raft().term(), record: record.to_wire(), peer });
+    }
+
+    /// A record for which a resync is the next step, unless it is repaired after all.
+    pub(super) fn overdue(&self, cx: &Context) -> Option<&Record> {
+        let blocking = self.blocking.as_ref().filter(|(_, since_ms)| cx.now_ms - since_ms >= GIVE_UP_MS);
+        blocking.map(|(record, _)| record).or(self.unverifiable.as_ref())
+    }
+
+    /// A snapshot has replaced all records.
+    pub(super) fn forget_database(&mut self, cx: &mut Context) {
+        let old = std::mem::replace(self, Repairs { repaired: self.repaired, ..Repairs::default() });
+        for ticket in old.corrupt.into_values().flat_map(|corrupt| corrupt.waiters) {
+            cx.respond(ticket, Ok(Answer::Repaired));
+        }
+    }
+
+    pub(super) fn blocks_apply(&self) -> bool {
+        self.blocking.is_some()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.corrupt.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.corrupt.is_empty()
+    }
+}
+
+impl Corrupt {
+    fn is_worth_waiting(&self, cx: &Context) -> bool {
+        cx.now_ms - self.since_ms < READ_WAIT_MS
+    }
+}
+
+fn no_copy() -> Refused {
+    Refused::NotNow("no other replica has sent a good copy yet".into())
+}

@@ -1,0 +1,145 @@
+//! The steps that replace a replica, one after the other. A crash between any two leaves files from which the node starts.
+//!
+//! The log is deleted before the state: that marks the replica as damaged, so it does not vote until it is refilled.
+
+use std::collections::VecDeque;
+
+use raftdeck_placement::Lineage;
+use raftdeck_raft::{GroupId, Index, Restart};
+use tracing::{info, warn};
+
+use super::{context::Context, receiving::copy_aside, request::Answer};
+use crate::{
+    group::{Machine, Ticket, placement, recovery::Order},
+    storage::{
+        StorageError, new_machine,
+        recovery::{Before, Kept},
+        tasks::{Done, LogDone, LogTask, StateDone, StateTask, Task},
+    },
+};
+
+/// Why a replica is replaced.
+#[derive(Debug)]
+pub(super) enum Reason {
+    /// The placement table has moved it to another node.
+    MovedAway,
+    /// Its state as of this entry differs from that of a majority.
+    Diverged(Index),
+    /// Its state database is corrupt, and its log begins at the first entry: the next start rebuilds the state.
+    Rebuild(StorageError),
+    /// Its state database is corrupt, and the leader has granted a resync.
+    Corrupt,
+    /// It is outdated and takes the space of the snapshot, and the leader has granted a resync.
+    NoRoom,
+    /// An operator continues the group from this node.
+    Recover(Ticket, Box<(Order, Lineage)>),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Replacement {
+    steps: VecDeque<Task>,
+    has_begun: bool,
+    /// What the next replica begins with. Without it, the old one continues.
+    next: Option<(Restart, Machine)>,
+    recovery: Option<Recovery>,
+}
+
+#[derive(Debug)]
+struct Recovery {
+    ticket: Ticket,
+    order: Order,
+    kept: Option<Kept>,
+}
+
+impl Replacement {
+    /// `None` if the order of an operator is refused.
+    pub(super) fn plan(cx: &mut Context, reason: Reason) -> Option<Replacement> {
+        let mut plan = Replacement::default();
+        let delete_log = Task::Log(LogTask::Delete);
+        let clear = Task::State(StateTask::Clear);
+        let move_aside = |bytes_max| Task::State(StateTask::MoveAside { bytes_max });
+        match reason {
+            Reason::MovedAway => {
+                if placement::may_be_only_copy(&cx.replica) {
+                    plan.steps.push_back(Task::State(copy_aside(cx)));
+                }
+                info!("this replica has moved away; its data is deleted");
+                plan.steps.extend([delete_log, clear]);
+            }
+            Reason::Diverged(index) if !cx.settings.has_other_groups => {
+                plan.steps.push_back(Task::State(StateTask::StartOver(index)));
+            }
+            Reason::Diverged(index) => {
+                plan.steps.extend([Task::State(copy_aside(cx)), delete_log, clear]);
+                // Watches and logins rest on the wrong state of group 1.
+                if cx.settings.group == GroupId::FIRST {
+                    plan.steps.push_back(Task::State(StateTask::Exit(StorageError::Diverged(index))));
+                } else {
+                    warn!("the state as of entry {index} differs from that of a majority; this replica is refilled");
+                }
+            }
+            Reason::Rebuild(error) => {
+                warn!("{error}; at the next start, the state database is rebuilt from the log");
+                plan.steps.extend([move_aside(u64::MAX), Task::State(StateTask::Exit(error))]);
+            }
+            Reason::Corrupt => {
+                warn!("the corrupt state database is given up, and the leader refills this replica");
+                plan.steps.extend([delete_log, move_aside(cx.spare_disk_bytes()), clear]);
+            }
+            Reason::NoRoom => {
+                warn!("this outdated replica is deleted to make room for the snapshot that replaces it");
+                plan.steps.extend([delete_log, clear]);
+            }
+            Reason::Recover(ticket, request) => {
+                let (order, lineage) = *request;
+                if let Err(refused) = order.check(&cx.replica, &lineage) {
+                    cx.respond(ticket, Err(refused));
+                    return None;
+                }
+                let before = Before::of(cx.raft(), cx.persisted);
+                plan.steps.push_back(Task::State(StateTask::Recover(Box::new((order.clone(), before)))));
+                plan.recovery = Some(Recovery { ticket, order, kept: None });
+            }
+        }
+        Some(plan)
+    }
+
+    /// Before the first step, the tasks of the old replica end.
+    pub(super) fn has_begun(&self) -> bool {
+        self.has_begun
+    }
+
+    pub(super) fn next_task(&mut self) -> Option<Task> {
+        self.has_begun = true;
+        self.steps.pop_front()
+    }
+
+    pub(super) fn finished(&mut self, cx: &mut Context, done: Done) {
+        match (done, &mut self.recovery) {
+            (Done::Log(LogDone::Deleted(hard)), _) => {
+                self.next = Some((Restart { hard, ..Restart::default() }, new_machine(cx.settings.group)));
+            }
+            (Done::State(StateDone::Recovered(outcome)), Some(recovery)) => match *outcome {
+                Ok(recovered) if !recovery.order.is_trial => {
+                    self.steps.push_back(Task::Log(LogTask::Append(vec![recovered.write()])));
+                    self.next = Some((recovered.found, recovered.machine));
+                    recovery.kept = Some(recovered.kept);
+                }
+                outcome => cx.respond(recovery.ticket, outcome.map(|tried| Answer::Recovered(tried.kept))),
+            },
+            _ => {}
+        }
+    }
+
+    /// All steps are done. Returns what the next replica begins with, if there is one.
+    pub(super) fn end(self, cx: &mut Context) -> Option<(Restart, Machine)> {
+        if let Some(Recovery { ticket, order, kept: Some(kept) }) = self.recovery {
+            warn!(
+                "continues as generation {}, with what this node had up to entry {}",
+                order.recovery.generation, kept.last
+            );
+            cx.respond(ticket, Ok(Answer::Recovered(kept)));
+        }
+        self.next
+    }
+}

@@ -1,0 +1,77 @@
+//! What callers ask of a scheduler, and what they get.
+
+use std::{sync::Arc, time::Duration};
+
+use raftdeck_machine::SessionCall;
+use raftdeck_placement::Lineage;
+use raftdeck_raft::{Index, NodeId};
+
+use crate::{
+    group::{Applied, Change, Op, Refused, Reply, recovery::Order},
+    storage::{Record, recovery::Kept, sealed::Sealed},
+};
+
+/// Each kind of request has the [`Answer`] at the same place.
+#[derive(Debug)]
+pub enum Request {
+    Op(Proposal<Op>),
+    Control(Control),
+    /// Continue the group from this node. The lineage is that of the node's group 1.
+    Recover(Box<(Order, Lineage)>),
+    /// Freeze and check the state database.
+    Backup,
+    /// A read has found this record corrupt.
+    Repair(Record),
+}
+
+pub type Response = Result<Answer, Refused>;
+
+#[derive(Debug)]
+pub enum Answer {
+    Applied(Applied<Reply>),
+    /// The entry as of which it was done.
+    Index(Index),
+    Recovered(Kept),
+    /// The database stays frozen until the caller has dropped this, unless the disk runs out of space.
+    Backup(Arc<Sealed>),
+    /// The record can be read again.
+    Repaired,
+}
+
+/// An operation as it is requested, by default one on jobs.
+#[derive(Clone, Debug)]
+pub struct Proposal<O = raftdeck_jobs::Op> {
+    pub op: O,
+    /// The call of a client session that this is: it runs once, however often it is requested.
+    pub session: Option<SessionCall>,
+    /// How long a claim may wait for a job.
+    pub wait: Option<Duration>,
+    /// The user that asks: it may use only its own leases.
+    pub user: Option<Arc<str>>,
+}
+
+impl<O: Into<Op>> Proposal<O> {
+    /// An operation without a session or a user.
+    pub fn of(op: O) -> Proposal<O> {
+        Proposal { op, session: None, wait: None, user: None }
+    }
+}
+
+impl<O: Into<Op>> From<Proposal<O>> for Request {
+    fn from(Proposal { op, session, wait, user }: Proposal<O>) -> Request {
+        Request::Op(Proposal { op: op.into(), session, wait, user })
+    }
+}
+
+/// A request to the consensus core.
+#[derive(Clone, Debug)]
+pub enum Control {
+    /// Wait until a linearizable read may be answered.
+    Read,
+    /// Transfer leadership to this node.
+    Transfer(NodeId),
+    /// Change the membership.
+    Change(Change),
+    /// Compact the log as far as possible.
+    Compact,
+}

@@ -1,0 +1,45 @@
+//! What a host tells a scheduler once.
+
+use raftdeck_placement::Steward;
+use raftdeck_raft::{Config, GroupId};
+
+use super::budget::Budget;
+use crate::group::{Guard, Retention};
+
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub group: GroupId,
+    pub has_other_groups: bool,
+    pub raft: Config,
+    pub tick_ms: u64,
+    pub retention: Retention,
+    pub guard: Guard,
+    pub budget: Budget,
+    pub pacing: Pacing,
+}
+
+impl Settings {
+    pub(super) fn steward(&self) -> Steward {
+        Steward::new(self.group, self.raft.election_ticks_min.into())
+    }
+}
+
+/// How long work waits for other work. The simulator varies it, and no invariant depends on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pacing {
+    /// Whether operations wait for the entry in flight, to share the next one.
+    pub batches: bool,
+    /// How long requests wait for a new leader. A healthy cluster elects one sooner; if this node is cut off, its clients should
+    /// ask another one.
+    pub leader_wait_ms: u64,
+    /// The pause between two writes of the state database.
+    pub write_every_ms: u64,
+    /// The share of this replica in the rate of scrubbing; 0 turns it off.
+    pub scrub_bytes_per_s: u64,
+}
+
+impl Pacing {
+    /// That of a server with the default timing, without scrubbing.
+    pub const DEFAULT: Pacing =
+        Pacing { batches: true, leader_wait_ms: 200, write_every_ms: 250, scrub_bytes_per_s: 0 };
+}

@@ -1,0 +1,314 @@
+//! The work that the scheduler gives to a disk, and how it is done. The server and the simulator call the same functions.
+//!
+//! There are three kinds of tasks, which may run beside each other. An error means that the disk has failed, and that the
+//! process must end. Corruption is no error: the scheduler decides what follows from it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raftdeck_raft::{Chunk, GroupId, HardState, Index, LogStart, NodeId, SnapshotId, SnapshotMeta, Write, WriteSeq};
+use tokio_rusqlite::rusqlite::Connection;
+use tracing::warn;
+
+use super::{
+    Files, GroupFiles, Record, STATE, StateStore, StorageError, give_up,
+    recovery::{self, Before, Recovered},
+    repair::{self, Verdict},
+    scrub::{self, Cursor, Scrubbed},
+    sealed::{self, Sealed},
+    set_aside::{self, Tail},
+    snapshot,
+};
+use crate::group::{Changes, Machine, Refused, recovery::Order};
+
+#[derive(Debug)]
+pub enum Task {
+    Log(LogTask),
+    State(StateTask),
+    File(FileTask),
+}
+
+/// The result of a [`Task`] of the same kind.
+#[derive(Debug)]
+pub enum Done {
+    Log(LogDone),
+    State(StateDone),
+    File(FileDone),
+}
+
+/// Work on `log.db`, which all groups share.
+#[derive(Debug)]
+pub enum LogTask {
+    /// Make these writes durable, as one transaction.
+    Append(Vec<Write>),
+    /// Delete the log of this group.
+    Delete,
+}
+
+#[derive(Debug)]
+pub enum LogDone {
+    Appended(WriteSeq),
+    /// Term and vote stay.
+    Deleted(HardState),
+}
+
+/// Work that needs the connection to the state database.
+#[derive(Debug)]
+pub enum StateTask {
+    /// Write the changes, if there are any, and delete finished jobs that are no longer kept.
+    Write {
+        changes: Option<Box<(Changes, LogStart)>>,
+        is_disk_low: bool,
+    },
+    /// Read the values of keys at these places.
+    LoadValues(Vec<u64>),
+    Scrub {
+        from: Cursor,
+        bytes_max: u64,
+        moves_payloads: bool,
+    },
+    /// Read a record that is corrupt at a peer.
+    ReadCopy {
+        peer: NodeId,
+        record: Record,
+    },
+    /// Check a record again, and rewrite it from the copy of a peer.
+    Repair {
+        record: Record,
+        copy: Option<(NodeId, Bytes)>,
+    },
+    Freeze,
+    Thaw,
+    /// Replace the database with the snapshot that [`FileTask::Verify`] has prepared.
+    Install,
+    /// Keep a copy of the replica, with the end of its log applied.
+    CopyAside(Tail),
+    /// Keep the files of a corrupt database as they are, unless they are larger than this. [`StateTask::Clear`]
+    /// or [`StateTask::Exit`] must follow.
+    MoveAside {
+        bytes_max: u64,
+    },
+    /// Replace the database with an empty one.
+    Clear,
+    Recover(Box<(Order, Before)>),
+    /// End the process so that it starts as a new member, because its state as of this entry is wrong.
+    StartOver(Index),
+    /// End the process with this error.
+    Exit(StorageError),
+}
+
+#[derive(Debug)]
+pub enum StateDone {
+    Written {
+        changes: Option<Box<Changes>>,
+        /// More jobs are to be deleted, or more pages to be returned to the file system.
+        has_more: bool,
+        /// The size of the write-ahead log.
+        wal_bytes: u64,
+    },
+    Loaded {
+        places: Vec<u64>,
+        values: Vec<(u64, Bytes)>,
+    },
+    Scrubbed(Scrubbed),
+    CopyRead {
+        peer: NodeId,
+        record: Record,
+        copy: Option<Bytes>,
+    },
+    Checked {
+        record: Record,
+        peer: Option<NodeId>,
+        verdict: Verdict,
+    },
+    Frozen {
+        bytes: u64,
+    },
+    Installed,
+    Recovered(Box<Result<Recovered, Refused>>),
+    /// The task has met corruption, and has changed nothing.
+    Corrupt(StorageError, Access),
+    /// The task has no result.
+    Ended,
+}
+
+/// What has met corruption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Its changes are lost, so the database cannot be written any more.
+    Write,
+    /// The next entry cannot be applied without these values.
+    Load,
+    /// Nothing waits for it.
+    Background,
+}
+
+/// Work on snapshots that needs no connection of the node, and may take long.
+#[derive(Debug)]
+pub enum FileTask {
+    /// Check and hash the frozen state database.
+    Seal,
+    ReadChunk {
+        to: NodeId,
+        sealed: Arc<Sealed>,
+        offset: u64,
+    },
+    /// Begin or continue to receive a snapshot.
+    Begin(SnapshotMeta),
+    Store(Chunk),
+    /// Check a snapshot that was received, and load its state.
+    Verify(SnapshotMeta),
+}
+
+#[derive(Debug)]
+pub enum FileDone {
+    Sealed(Arc<Sealed>),
+    /// `corrupt` are the records that prevent it, if there are such.
+    NotSealed {
+        error: StorageError,
+        corrupt: Vec<Record>,
+    },
+    /// Without a chunk, the file has changed or cannot be read.
+    ChunkRead {
+        to: NodeId,
+        id: SnapshotId,
+        chunk: Option<Chunk>,
+    },
+    /// `state_bytes` is the size of the state database that the snapshot will replace.
+    Begun {
+        meta: SnapshotMeta,
+        stored: u64,
+        state_bytes: u64,
+    },
+    Stored {
+        id: SnapshotId,
+        stored: u64,
+    },
+    /// Without a machine, the snapshot was corrupt and is removed.
+    Verified {
+        meta: SnapshotMeta,
+        machine: Option<Box<Machine>>,
+    },
+}
+
+/// What the tasks of one group work on.
+#[derive(Debug)]
+pub struct GroupDisk<'a> {
+    pub group: GroupId,
+    pub files: GroupFiles<&'a dyn Files>,
+    pub store: &'a StateStore,
+    pub chunk_bytes: usize,
+}
+
+impl GroupDisk<'_> {
+    /// Runs a task on the state database.
+    ///
+    /// # Errors
+    /// The process must end.
+    pub fn run_state(&self, conn: &mut Connection, task: StateTask) -> Result<StateDone, StorageError> {
+        let access = match task {
+            StateTask::Write { .. } => Some(Access::Write),
+            StateTask::LoadValues(_) => Some(Access::Load),
+            StateTask::Scrub { .. } | StateTask::ReadCopy { .. } | StateTask::Repair { .. } => Some(Access::Background),
+            _ => None,
+        };
+        match (self.try_state(conn, task), access) {
+            (Err(error), Some(access)) if error.is_damage() => {
+                Ok(StateDone::Corrupt(error.in_group(self.files.group), access))
+            }
+            (done, _) => done,
+        }
+    }
+
+    fn try_state(&self, conn: &mut Connection, task: StateTask) -> Result<StateDone, StorageError> {
+        let GroupDisk { group, files, store, .. } = self;
+        let ended = |()| StateDone::Ended;
+        match task {
+            StateTask::Write { changes, is_disk_low } => {
+                let mut store = StateStore::clone(store);
+                store.returns_all_pages = is_disk_low;
+                let has_more = match changes.as_deref() {
+                    Some((changes, start)) => store.write(conn, changes, start)?,
+                    None => store.delete_finished(conn)?,
+                };
+                let changes = changes.map(|written| Box::new(written.0));
+                Ok(StateDone::Written { changes, has_more, wal_bytes: self.wal_bytes()? })
+            }
+            StateTask::LoadValues(places) => {
+                let changes = StateStore::key_changes(conn, &places)?;
+                let values = changes.into_iter().map(|(place, change)| (place, change.value)).collect();
+                Ok(StateDone::Loaded { places, values })
+            }
+            StateTask::Scrub { from, bytes_max, moves_payloads } => {
+                scrub::step(conn, from, bytes_max, moves_payloads).map(StateDone::Scrubbed)
+            }
+            StateTask::ReadCopy { peer, record } => {
+                let copy = repair::read_copy(conn, &record)?.map(Bytes::from);
+                Ok(StateDone::CopyRead { peer, record, copy })
+            }
+            StateTask::Repair { record, copy } => {
+                let (peer, copy) = copy.unzip();
+                let verdict = repair::repair(conn, &record, copy.as_deref())?;
+                Ok(StateDone::Checked { record, peer, verdict })
+            }
+            StateTask::Freeze => sealed::freeze(conn, files).map(|bytes| StateDone::Frozen { bytes }),
+            StateTask::Thaw => sealed::thaw(conn).map(ended),
+            StateTask::Install => snapshot::put_in_place(conn, files).map(|()| StateDone::Installed),
+            StateTask::CopyAside(tail) => set_aside::keep(conn, files, store, *group, tail).map(ended),
+            StateTask::MoveAside { bytes_max } if self.size(STATE)? + self.wal_bytes()? > bytes_max => {
+                warn!("the corrupt state database is deleted, because its replacement needs the disk space");
+                Ok(StateDone::Ended)
+            }
+            StateTask::MoveAside { .. } => StateStore::move_aside(conn, files).map(ended),
+            StateTask::Clear => snapshot::install_empty(conn, files).map(ended),
+            StateTask::Recover(recovery) => {
+                let (order, before) = *recovery;
+                Ok(StateDone::Recovered(Box::new(recovery::install(conn, files, store, &order, before)?)))
+            }
+            StateTask::StartOver(index) => Err(give_up(files.files, index)),
+            StateTask::Exit(error) => Err(error),
+        }
+    }
+
+    /// Runs a task on the files of snapshots.
+    ///
+    /// # Errors
+    /// The process must end.
+    pub fn run_file(&self, task: FileTask) -> Result<FileDone, StorageError> {
+        let files = &self.files;
+        Ok(match task {
+            FileTask::Seal => match sealed::seal(files, STATE, self.chunk_bytes) {
+                Ok(sealed) => FileDone::Sealed(Arc::new(sealed)),
+                Err(error) => {
+                    let scrubbed = files
+                        .connect_frozen(STATE)
+                        .and_then(|conn| scrub::step(&conn, Cursor::default(), u64::MAX, false));
+                    FileDone::NotSealed {
+                        error: error.in_group(files.group),
+                        corrupt: scrubbed.unwrap_or_default().corrupt,
+                    }
+                }
+            },
+            FileTask::ReadChunk { to, sealed, offset } => {
+                FileDone::ChunkRead { to, id: sealed.id, chunk: sealed.read_chunk(files, offset).ok().flatten() }
+            }
+            FileTask::Begin(meta) => {
+                let stored = snapshot::begin(files, &meta, self.chunk_bytes)?;
+                FileDone::Begun { meta, stored, state_bytes: self.size(STATE)? + self.wal_bytes()? }
+            }
+            FileTask::Store(chunk) => FileDone::Stored { id: chunk.id, stored: snapshot::store(files, &chunk)? },
+            FileTask::Verify(meta) => {
+                let machine = snapshot::make_ready(files, self.store, &meta)?.map(Box::new);
+                FileDone::Verified { meta, machine }
+            }
+        })
+    }
+
+    fn wal_bytes(&self) -> Result<u64, StorageError> {
+        self.size(&format!("{STATE}-wal"))
+    }
+
+    fn size(&self, name: &str) -> Result<u64, StorageError> {
+        Ok(self.files.size(name).map_err(StorageError::io(STATE))?.unwrap_or(0))
+    }
+}

@@ -1,0 +1,117 @@
+//! Performs the tasks of the schedulers. Each takes some virtual time, and has its effect on the disk at the end of that time. An
+//! error of the disk ends the process of its node.
+
+use raftdeck_raft::NodeId;
+use raftdeck_replica::storage::{
+    STATE, StorageError,
+    tasks::{Done, FileDone, FileTask, LogTask, StateTask, Task},
+};
+use rand::RngExt as _;
+
+use super::{Cluster, Scheduled, event::ClusterEvent};
+use crate::violation::Violation;
+
+/// The kind of a task. A node has at most one of each in flight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    Log,
+    State,
+    File,
+}
+
+impl Cluster {
+    /// Returns the lane of the task if it takes no time.
+    pub(super) fn begin_task(&mut self, id: NodeId, task: Task) -> Option<Lane> {
+        let node = self.nodes.get_mut(&id)?;
+        let up = node.up.as_mut()?;
+        let mut usual_us = || self.rng.random_range(self.options.disk_us.clone());
+        let (lane, time_us) = match task {
+            Task::Log(_) => (Lane::Log, node.disk_us.unwrap_or_else(usual_us)),
+            Task::State(_) if self.options.is_state_instant => (Lane::State, 0),
+            Task::State(_) => (Lane::State, node.disk_us.unwrap_or_else(usual_us)),
+            Task::File(_) => (Lane::File, usual_us()),
+        };
+        up.tasks.insert(lane, task);
+        if time_us == 0 || up.is_recovering {
+            return Some(lane);
+        }
+        self.schedule(time_us, id, Scheduled::TaskEnds(id, lane));
+        None
+    }
+
+    /// Performs the task of a lane, unless its disk hangs. Its result waits for the next run of the scheduler.
+    pub(super) fn end_task(&mut self, id: NodeId, lane: Lane) -> Result<(), Violation> {
+        let node = self.nodes.get_mut(&id).expect("the node exists");
+        let Some(up) = node.up.as_mut() else { return Ok(()) };
+        // A paused process does not replace its state database either.
+        if node.disk_hangs || (node.disk_held && lane == Lane::Log) || (up.paused.is_some() && lane == Lane::State) {
+            up.stuck.push(lane);
+            return Ok(());
+        }
+        if lane == Lane::Log
+            && node.disk.truncates(up.writes_in_flight())
+            && self.rng.random_bool(self.options.crash_truncating)
+        {
+            self.crash(id);
+            return Ok(());
+        }
+        let task = up.tasks.remove(&lane).expect("the lane has a task");
+        match &task {
+            Task::Log(LogTask::Append(writes)) => {
+                node.work.entries += writes.iter().map(|write| write.entries.len() as u64).sum::<u64>();
+            }
+            Task::Log(LogTask::Delete) => self.check_deletion(id)?,
+            Task::State(StateTask::MoveAside { .. }) => self.note_damage(id, true),
+            Task::State(_) | Task::File(_) => {}
+        }
+        match self.perform(id, task) {
+            Ok(done) => {
+                let now_us = self.now_us;
+                let up = self.up_mut(id).expect("the node is up");
+                up.scheduler.finished(up.ms_at(now_us), done);
+            }
+            Err(error) => self.disk_failed(id, &error),
+        }
+        Ok(())
+    }
+
+    fn perform(&mut self, id: NodeId, task: Task) -> Result<Done, StorageError> {
+        let node = self.nodes.get_mut(&id).expect("the node exists");
+        let misread = node.misread_byte.filter(|_| matches!(task, Task::File(FileTask::ReadChunk { .. })));
+        misread.inspect(|byte| _ = node.disk.drive().flip(STATE, *byte, 0));
+        let done = node.disk.perform(self.group, task);
+        misread.inspect(|byte| _ = node.disk.drive().flip(STATE, *byte, 0));
+        match &done {
+            Ok(Done::File(FileDone::Sealed(sealed))) if self.options.corrupt_snapshots > 0.0 => {
+                let is_misread = self.rng.random_bool(self.options.corrupt_snapshots);
+                node.misread_byte = is_misread.then(|| self.rng.random_range(0..sealed.bytes) as usize);
+            }
+            Ok(Done::File(FileDone::ChunkRead { chunk: None, .. })) => self.snapshots_lost += 1,
+            _ => {}
+        }
+        done
+    }
+
+    pub(crate) fn largest_state_write(&self, id: NodeId) -> usize {
+        self.nodes[&id].disk.largest_state_write
+    }
+
+    /// Lets the tasks end that a fault has held up.
+    pub(super) fn release_tasks(&mut self, id: NodeId) {
+        for lane in self.up_mut(id).map(|up| std::mem::take(&mut up.stuck)).unwrap_or_default() {
+            self.schedule(0, id, Scheduled::TaskEnds(id, lane));
+        }
+    }
+
+    pub(crate) fn sync_mark(&mut self, id: NodeId) {
+        if let Some(Err(error)) = self.nodes.get_mut(&id).map(|node| node.disk.sync_mark()) {
+            self.disk_failed(id, &error);
+        }
+    }
+
+    /// Ends the process, because nothing is known about its disk any more.
+    pub(super) fn disk_failed(&mut self, id: NodeId, error: &StorageError) {
+        self.happened(ClusterEvent::DiskFailed(id, error.to_string()));
+        self.crash(id);
+    }
+}

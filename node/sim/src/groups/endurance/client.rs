@@ -1,0 +1,182 @@
+//! The producer, the worker and the operator of one group. Each method does the next step of a phase, and returns whether that
+//! phase is done.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raftdeck_jobs::{Cancel, Claim, JobId, NewJob, Op, Purge, Reply, Submit};
+use raftdeck_raft::NodeId;
+use raftdeck_replica::group::{Refused, Ticket};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+
+use crate::{
+    cluster::{Cluster, event::ClusterEvent},
+    violation::Violation,
+};
+
+/// The queue whose jobs run, and the one whose jobs are cancelled.
+const WORK: &str = "work";
+const BACKLOG: &str = "backlog";
+const HANDLER: &str = "h";
+
+const SUBMITS_IN_FLIGHT: usize = 2;
+const LEASE_MS: u64 = 3_000;
+
+/// After so long without an answer, the client asks the node that leads by then.
+const TIMEOUT_MS: u64 = 2_000;
+
+pub(super) struct Client {
+    rng: StdRng,
+    /// The time of the last answer that has brought the client further.
+    pub(super) progress_ms: u64,
+    /// The requests without an answer, with their times.
+    asked: BTreeMap<Ticket, (u64, Op)>,
+    submitted: usize,
+    to_run: BTreeMap<JobId, Bytes>,
+    to_cancel: BTreeSet<JobId>,
+    /// Jobs of the backlog that only scrubbing reads, with the node on which each is corrupt.
+    flipped: Vec<(NodeId, JobId)>,
+    /// A claim may have cost attempts, because its outcome is unknown.
+    may_have_lost_claim: bool,
+}
+
+impl Client {
+    pub(super) fn new(seed: u64) -> Client {
+        Client {
+            rng: StdRng::seed_from_u64(seed),
+            progress_ms: 0,
+            asked: BTreeMap::new(),
+            submitted: 0,
+            to_run: BTreeMap::new(),
+            to_cancel: BTreeSet::new(),
+            flipped: Vec::new(),
+            may_have_lost_claim: false,
+        }
+    }
+
+    pub(super) fn submit(&mut self, group: &mut Cluster, count: usize) -> Result<bool, Violation> {
+        if self.submitted >= count {
+            return Ok(self.in_flight(group) == 0);
+        }
+        for _ in self.in_flight(group)..SUBMITS_IN_FLIGHT {
+            let mut payload = vec![0_u8; self.rng.random_range(4_000..8_000)];
+            self.rng.fill(&mut payload[..]);
+            let queue = if self.rng.random_bool(0.15) { WORK } else { BACKLOG };
+            let job = NewJob {
+                queue: queue.into(),
+                handler: HANDLER.into(),
+                payload: payload.into(),
+                max_attempts: 100,
+                ..NewJob::default()
+            };
+            self.ask(group, Op::Submit(Submit { jobs: vec![job] }))?;
+        }
+        Ok(false)
+    }
+
+    /// Corrupts other jobs on each node, as soon as the nodes have stored them all.
+    pub(super) fn flip_bits(&mut self, group: &Cluster, healthy: &[NodeId]) -> bool {
+        let last = *group.acknowledged().last().expect("jobs were submitted");
+        if self.flipped.is_empty() && healthy.iter().all(|node| matches!(group.stored_job(*node, last), Ok(Some(_)))) {
+            self.flipped = healthy.iter().copied().zip(self.to_cancel.iter().copied()).collect();
+            let claimed = healthy.iter().copied().zip(self.to_run.keys().rev().copied());
+            claimed.chain(self.flipped.iter().copied()).for_each(|(node, job)| assert!(group.flip_job(node, job)));
+        }
+        !self.flipped.is_empty()
+    }
+
+    pub(super) fn work(&mut self, group: &mut Cluster) -> Result<bool, Violation> {
+        if self.in_flight(group) == 0 && !self.to_run.is_empty() {
+            let (queues, handlers) = (vec![WORK.into()], vec![HANDLER.into()]);
+            self.ask(
+                group,
+                Op::Claim(Claim { worker: "w".into(), queues, handlers, max_jobs: 10, lease_ms: LEASE_MS }),
+            )?;
+        }
+        Ok(self.to_run.is_empty())
+    }
+
+    pub(super) fn is_repaired(&self, group: &Cluster) -> bool {
+        self.flipped.iter().all(|(node, job)| group.stored_job(*node, *job).is_ok())
+    }
+
+    /// Cancels the whole backlog at once.
+    pub(super) fn cancel(&mut self, group: &mut Cluster) -> Result<bool, Violation> {
+        if self.in_flight(group) == 0 {
+            self.to_cancel.clone().into_iter().try_for_each(|job| self.ask(group, Op::Cancel(Cancel { job })))?;
+        }
+        Ok(self.to_cancel.is_empty())
+    }
+
+    pub(super) fn purge(&mut self, group: &mut Cluster, healthy: &[NodeId]) -> Result<bool, Violation> {
+        let (_, job) = self.flipped[0];
+        let is_gone = healthy.iter().all(|node| matches!(group.stored_job(*node, job), Ok(None)));
+        if !is_gone && self.in_flight(group) == 0 {
+            self.ask(group, Op::Purge(Purge { queue: Some(BACKLOG.into()), state: None, older_than_ms: 0 }))?;
+        }
+        Ok(is_gone)
+    }
+
+    pub(super) fn happened(&mut self, now_ms: u64, event: ClusterEvent) -> Result<(), Violation> {
+        let ClusterEvent::Answered(ticket, answer) = event else { return Ok(()) };
+        let Some((_, op)) = self.asked.remove(&ticket) else { return Ok(()) };
+        let reply = match answer {
+            Some(Ok(applied)) => applied.reply,
+            Some(Err(
+                refused @ (Refused::NoMemory(_) | Refused::LowDisks(_) | Refused::Full(_) | Refused::Overloaded { .. }),
+            )) => {
+                return Err(Violation::NotServed(format!("a request was refused: {refused}")));
+            }
+            None | Some(Err(_)) => {
+                self.may_have_lost_claim |= matches!(op, Op::Claim(_));
+                return Ok(());
+            }
+        };
+        match (op, reply) {
+            (Op::Submit(Submit { mut jobs }), Reply::Submitted(Ok(made))) => {
+                let job = jobs.remove(0);
+                if job.queue == WORK {
+                    self.to_run.insert(made[0].id, job.payload);
+                } else {
+                    self.to_cancel.insert(made[0].id);
+                }
+                self.submitted += 1;
+                self.progress_ms = now_ms;
+            }
+            (_, Reply::Claimed(jobs)) => {
+                for job in jobs {
+                    // The worker does not report, so a job comes again after its lease. Only its first delivery counts.
+                    let Some(payload) = self.to_run.remove(&job.id) else { continue };
+                    if job.payload != payload || (job.attempt > 1 && !self.may_have_lost_claim) {
+                        return Err(Violation::NotServed(format!(
+                            "job {} has lost its payload or its first attempt",
+                            job.id
+                        )));
+                    }
+                    self.progress_ms = now_ms;
+                }
+            }
+            (Op::Cancel(Cancel { job }), _) => {
+                self.to_cancel.remove(&job);
+                self.progress_ms = now_ms;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn ask(&mut self, group: &mut Cluster, op: Op) -> Result<(), Violation> {
+        if let Some(leader) = group.leader() {
+            self.asked.insert(group.request(leader, op.clone())?, (group.now_us() / 1000, op));
+        }
+        Ok(())
+    }
+
+    /// Counts the requests that have not timed out.
+    fn in_flight(&mut self, group: &Cluster) -> usize {
+        for (_, (_, op)) in self.asked.extract_if(.., |_, (at_ms, _)| group.now_us() / 1000 - *at_ms > TIMEOUT_MS) {
+            self.may_have_lost_claim |= matches!(op, Op::Claim(_));
+        }
+        self.asked.len()
+    }
+}

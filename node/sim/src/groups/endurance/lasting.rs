@@ -1,0 +1,95 @@
+//! The ways in which a node stays half alive.
+
+use raftdeck_raft::NodeId;
+use raftdeck_scenario::messages::{Arrival, Traffic};
+use rand::{RngExt as _, rngs::StdRng};
+
+use crate::{cluster::Cluster, disk::corruption, groups::nodes::STEP_MS, violation::Violation};
+
+/// A service manager starts a node again after so long.
+const RESTART_EVERY_MS: u64 = 1_000;
+
+/// A corrupt disk loses another page after so long.
+const CORRUPT_EVERY_MS: u64 = 4_000;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Lasting {
+    FullDisk {
+        free_bytes: usize,
+    },
+    HangingDisk,
+    SlowDisk {
+        write_us: u64,
+    },
+    CorruptDisk,
+    /// Its messages, and those for it, arrive only at this interval.
+    SlowLink {
+        every_ms: u64,
+    },
+    OneWayLink {
+        can_send: bool,
+    },
+}
+
+impl Lasting {
+    pub(super) fn draw(rng: &mut StdRng) -> Lasting {
+        match rng.random_range(0..6) {
+            0 => Lasting::FullDisk { free_bytes: rng.random_range(0..2 << 20) },
+            1 => Lasting::HangingDisk,
+            2 => Lasting::SlowDisk { write_us: rng.random_range(50_000..2_000_000) },
+            3 => Lasting::CorruptDisk,
+            4 => Lasting::SlowLink { every_ms: STEP_MS * rng.random_range(2..40) },
+            _ => Lasting::OneWayLink { can_send: rng.random() },
+        }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Lasting::FullDisk { .. } => "lasting-full-disk",
+            Lasting::HangingDisk => "lasting-hanging-disk",
+            Lasting::SlowDisk { .. } => "lasting-slow-disk",
+            Lasting::CorruptDisk => "lasting-corrupt-disk",
+            Lasting::SlowLink { .. } => "lasting-slow-link",
+            Lasting::OneWayLink { .. } => "lasting-one-way-link",
+        }
+    }
+
+    pub(super) fn begin(self, group: &mut Cluster, node: NodeId) {
+        match self {
+            Lasting::FullDisk { free_bytes } => {
+                let drive = group.drive(node).expect("the node exists");
+                drive.limit(Some(drive.used_bytes() + free_bytes));
+            }
+            Lasting::HangingDisk => group.hang_disk(node),
+            Lasting::SlowDisk { write_us } => group.slow_disk(node, write_us),
+            Lasting::OneWayLink { can_send } => {
+                for (from, to) in links(group, node).into_iter().filter(|(_, to)| (*to == node) == can_send) {
+                    group.cut_one_way(from, to, Traffic::All);
+                }
+            }
+            Lasting::CorruptDisk | Lasting::SlowLink { .. } => {}
+        }
+    }
+
+    /// Called after each step.
+    pub(super) fn go_on(self, group: &mut Cluster, node: NodeId) -> Result<(), Violation> {
+        let now_ms = group.now_us() / 1000;
+        match self {
+            Lasting::SlowLink { every_ms } if now_ms.is_multiple_of(every_ms) => {
+                for (from, to) in links(group, node) {
+                    group.unclog(from, to, Arrival::Once);
+                    group.clog(from, to, Traffic::All);
+                }
+            }
+            Lasting::CorruptDisk if now_ms.is_multiple_of(CORRUPT_EVERY_MS) => {
+                group.damage(node, true).into_iter().for_each(corruption::break_finished_jobs);
+            }
+            _ => {}
+        }
+        if now_ms.is_multiple_of(RESTART_EVERY_MS) { group.start(node) } else { Ok(()) }
+    }
+}
+
+fn links(group: &Cluster, node: NodeId) -> Vec<(NodeId, NodeId)> {
+    group.ids().into_iter().filter(|peer| *peer != node).flat_map(|peer| [(node, peer), (peer, node)]).collect()
+}

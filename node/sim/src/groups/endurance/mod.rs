@@ -1,0 +1,207 @@
+//! Faults that never heal. Memory and disks are small, and a minority of the nodes stays broken to the end of the run. Each
+//! healthy node also has a flipped bit in some jobs.
+//!
+//! Clients submit more than fits into memory, run some of the jobs, and cancel and purge the others. Invariants:
+//! - each group keeps acknowledging requests, and refuses none for lack of memory or disk space;
+//! - each job that runs has its payload and its first attempt, and each flipped bit is repaired;
+//! - a healthy node stays up and keeps its vote. Its log, its state and each write of its state database stay within their bounds.
+
+mod client;
+mod lasting;
+
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+use raftdeck_placement::Patience;
+use raftdeck_raft::{NodeId, Term};
+use raftdeck_replica::{group::Retention, scheduler::Pacing};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use self::{client::Client, lasting::Lasting};
+use super::{
+    controller::Controller,
+    nodes::{Nodes, STEP_MS},
+};
+use crate::{
+    cluster::{Cluster, Options, transcript},
+    outcome::{Outcome, SwarmOptions},
+    violation::Violation,
+};
+
+/// The memory budget for each group.
+const BUDGET_BYTES: u64 = 2 << 20;
+
+/// What the log keeps, and from which size on the state database is behind.
+const KEPT_BYTES: usize = 16 << 10;
+
+/// The disk of one replica. Each of the two write-ahead logs takes 4 MiB of it.
+const DISK_BYTES: usize = 20 << 20;
+const FREE_BYTES_MIN: u64 = 1 << 20;
+
+/// The bound of one write of the state database, with an entry beyond it and the pages that every write touches.
+const WRITE_BYTES_MAX: usize = 400 << 10;
+
+/// The longest time without progress. It includes the pause between two passes of scrubbing.
+const STALL_MS_MAX: u64 = 20_000;
+
+/// Adds such a run to the outcome of a seed.
+pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
+    let mut run = Run::new(options, outcome);
+    let ended = catch_unwind(AssertUnwindSafe(|| run.phases()));
+    let violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
+    outcome.violation = violation;
+}
+
+struct Run<'a> {
+    outcome: &'a mut Outcome,
+    has_transcript: bool,
+    rng: StdRng,
+    nodes: Nodes,
+    controllers: BTreeMap<(NodeId, Term), Controller>,
+    broken: BTreeMap<NodeId, Lasting>,
+    /// One for each group. Of several, group 1 has no queues.
+    clients: Vec<Option<Client>>,
+}
+
+impl<'a> Run<'a> {
+    fn new(options: &SwarmOptions, outcome: &'a mut Outcome) -> Run<'a> {
+        let mut rng = StdRng::seed_from_u64(!outcome.seed);
+        let groups = if options.groups == 1 { 1 } else { rng.random_range(2..=3) };
+        let count = if rng.random_bool(0.8) { 3 } else { 5 };
+        let mut retention = Retention::new(10_000, KEPT_BYTES);
+        retention.behind_bytes = KEPT_BYTES;
+        let disk_us = 50..=rng.random_range(200..10_000);
+        let nodes = Nodes::new(count, groups, (count as usize, 1), || Options {
+            retention,
+            disk_us: disk_us.clone(),
+            pacing: Pacing { scrub_bytes_per_s: 2_000_000, ..Pacing::DEFAULT },
+            is_state_instant: false,
+            budget_bytes: BUDGET_BYTES * groups as u64,
+            free_bytes_min: FREE_BYTES_MIN,
+            ..Options::calm(count, rng.random())
+        });
+        let clients = (0..groups).map(|at| (at > 0 || groups == 1).then(|| Client::new(rng.random()))).collect();
+        Run {
+            outcome,
+            has_transcript: options.transcript,
+            rng,
+            nodes,
+            controllers: BTreeMap::new(),
+            broken: BTreeMap::new(),
+            clients,
+        }
+    }
+
+    fn phases(&mut self) -> Result<(), Violation> {
+        self.say("a new cluster, with faults that never heal");
+        let ids = self.nodes.first().ids();
+        for &node in &ids {
+            self.nodes.add(node)?;
+            self.nodes
+                .groups
+                .iter()
+                .filter_map(|group| group.drive(node))
+                .for_each(|drive| drive.limit(Some(DISK_BYTES)));
+        }
+        self.until("the first submits", |client, group| client.submit(group, 30))?;
+        for node in ids.iter().copied().sample(&mut self.rng, ids.len() / 2) {
+            let fault = Lasting::draw(&mut self.rng);
+            *self.outcome.counts.faults.entry(fault.name()).or_default() += 1;
+            self.say(&format!("{} {node}", fault.name()));
+            self.nodes.groups.iter_mut().for_each(|group| fault.begin(group, node));
+            self.broken.insert(node, fault);
+        }
+        let healthy = Vec::from_iter(ids.into_iter().filter(|node| !self.broken.contains_key(node)));
+        self.until("the submits", |client, group| client.submit(group, 200))?;
+        self.until("the writes of the state", |client, group| Ok(client.flip_bits(group, &healthy)))?;
+        self.until("the claims", Client::work)?;
+        self.until("the repairs", |client, group| Ok(client.is_repaired(group)))?;
+        self.until("the cancels", Client::cancel)?;
+        self.until("the purge", |client, group| client.purge(group, &healthy))
+    }
+
+    /// Lets each client work until it says that it is done.
+    fn until(
+        &mut self,
+        what: &'static str,
+        mut work: impl FnMut(&mut Client, &mut Cluster) -> Result<bool, Violation>,
+    ) -> Result<(), Violation> {
+        let began_ms = self.nodes.now_ms();
+        loop {
+            self.step()?;
+            let now_ms = self.nodes.now_ms();
+            let mut is_done = true;
+            for (client, group) in self.clients.iter_mut().zip(&mut self.nodes.groups) {
+                let Some(client) = client else { continue };
+                if work(client, group)? {
+                    continue;
+                }
+                is_done = false;
+                if now_ms - client.progress_ms.max(began_ms) > STALL_MS_MAX {
+                    return Err(Violation::NotServed(format!(
+                        "{what} made no progress for {STALL_MS_MAX} ms; {}",
+                        group.describe()
+                    )));
+                }
+            }
+            if is_done {
+                return Ok(());
+            }
+        }
+    }
+
+    fn step(&mut self) -> Result<(), Violation> {
+        self.nodes.step()?;
+        for at in 0..self.nodes.groups.len() {
+            for (node, fault) in &self.broken {
+                fault.go_on(&mut self.nodes.groups[at], *node)?;
+            }
+            for (at_us, event) in self.nodes.groups[at].take_events() {
+                if let Some(line) = self.has_transcript.then(|| transcript::line(&event)).flatten() {
+                    self.say(&format!("g{} {line}", at + 1));
+                }
+                self.clients[at].as_mut().map_or(Ok(()), |client| client.happened(at_us / 1000, event))?;
+            }
+            let group = &self.nodes.groups[at];
+            group
+                .ids()
+                .into_iter()
+                .filter(|node| !self.broken.contains_key(node))
+                .try_for_each(|node| check_healthy(group, node))?;
+        }
+        let first = self.nodes.first();
+        let leader = first.leader().and_then(|node| Some((node, first.replica(node)?.raft().term())));
+        let Some(leader) = leader.filter(|_| self.nodes.groups.len() > 1) else { return Ok(()) };
+        let controller =
+            self.controllers.entry(leader).or_insert_with(|| Controller::new(leader.0, self.nodes.now_ms()));
+        // Every node has every group, so no replica can move away from a broken one.
+        let patience = Patience { tick_ms: STEP_MS, silent_after_ms: 600, dead_after_ms: 3_600_000 };
+        controller.step(&mut self.nodes, patience, &mut self.rng)
+    }
+
+    fn say(&mut self, line: &str) {
+        if self.has_transcript {
+            self.outcome.transcript.push(format!("{:>10.1} {line}", self.nodes.now_ms() as f64));
+        }
+    }
+}
+
+fn check_healthy(group: &Cluster, node: NodeId) -> Result<(), Violation> {
+    let Some(replica) = group.replica(node).filter(|replica| !replica.raft().is_damaged()) else {
+        return Err(Violation::NotServed(format!(
+            "the healthy node {node} has ended or lost its vote; {}",
+            group.describe()
+        )));
+    };
+    let memory = replica.memory_use();
+    let bounds = [
+        ("a log and a state", replica.raft().log().bytes() + memory.bytes as usize, memory.limit as usize),
+        ("a write of the state database", group.largest_state_write(node), WRITE_BYTES_MAX),
+    ];
+    match bounds.into_iter().find(|(_, found, limit)| found > limit) {
+        Some((what, found, limit)) => Err(Violation::Unbounded { node, what, found, limit }),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,142 @@
+//! Tells the rest of the node what has changed in a replica: other tasks, observers, and the node's own log.
+
+use std::{sync::Arc, time::Duration};
+
+use raftdeck_host::telemetry::{
+    latency::{Commits, Latencies},
+    observer::Observer,
+};
+use raftdeck_placement::Table;
+use raftdeck_raft::{GroupId, Index, RoleKind, Term};
+use raftdeck_replica::{
+    group::{Event, Replica, founding::Standing},
+    scheduler::{Response, Scheduler},
+    status::is_refilling,
+};
+use raftdeck_shared::wire::{ClockCompared, observation::What};
+use tracing::{error, info, warn};
+
+use super::setup::Setup;
+use crate::{
+    handle::{Inbox, ReplicaState},
+    net::transport::Outbox,
+};
+
+#[derive(Debug)]
+pub(crate) struct Publisher {
+    setup: Arc<Setup>,
+    observer: Arc<Observer>,
+    latencies: Arc<Latencies>,
+    commits: Commits,
+    known: Known,
+}
+
+/// What was published last.
+#[derive(Debug, Default)]
+struct Known {
+    applied: u64,
+    role: Option<RoleKind>,
+    off_by_ms: i64,
+    users_digest: u64,
+    /// Index and term of the membership that the outbox has.
+    membership: Option<(Index, Option<Term>)>,
+    is_second_copy: bool,
+}
+
+impl Publisher {
+    pub(crate) fn new(setup: Arc<Setup>, observer: Arc<Observer>, latencies: Arc<Latencies>) -> Publisher {
+        Publisher { setup, observer, latencies, commits: Commits::default(), known: Known::default() }
+    }
+
+    pub(super) fn publish(&mut self, scheduler: &Scheduler, events: Vec<Event>, inbox: &Inbox, outbox: &Outbox) {
+        let replica = scheduler.replica();
+        // A replica that is being refilled begins empty. Until it is back, the node goes by the users and members that it knew.
+        let is_set_back = replica.machine().applied() < self.known.applied;
+        if !is_set_back {
+            self.known.applied = replica.machine().applied();
+            publish_keys(replica, inbox);
+            if replica.group() == GroupId::FIRST {
+                self.publish_cluster(replica, inbox, outbox);
+            }
+        }
+        self.observer.record_events(replica.group(), Duration::from_millis(self.setup.cluster.timing.tick_ms), events);
+        self.log_changes(replica);
+
+        let raft = replica.raft();
+        let leads = raft.role() == RoleKind::Leader;
+        self.commits.follow(leads, raft.log().last().0, raft.commit(), &self.latencies.commit);
+        let state = ReplicaState {
+            applied: replica.machine().applied(),
+            persisted: scheduler.persisted().0,
+            leads,
+            leader: raft.leader(),
+            term: raft.term().0,
+            in_touch: raft.in_touch(),
+            is_refilling: is_refilling(raft),
+            is_set_back,
+            keys_in_flight: replica.machine().service().keys.in_flight(),
+            health: scheduler.health(),
+        };
+        inbox.replica_state.send_if_modified(|known| {
+            if state.leader.is_some() && known.leader != state.leader {
+                self.observer.counts.leader_changed(replica.group());
+            }
+            std::mem::replace(known, state) != state
+        });
+    }
+
+    pub(super) fn count(&self, response: &Response) {
+        self.observer.counts.ended(response);
+    }
+
+    /// Passes on what group 1 knows about the whole cluster: users, placement and members.
+    fn publish_cluster(&mut self, replica: &Replica, inbox: &Inbox, outbox: &Outbox) {
+        let state = replica.machine().service();
+        if std::mem::replace(&mut self.known.users_digest, state.users.digest()) != state.users.digest() {
+            inbox.users.send_replace(state.users.clone());
+        }
+        if let Some(table) = state.placement.table()
+            && self.setup.table.borrow().as_ref().map(Table::epoch) != Some(table.epoch())
+        {
+            self.setup.standing.send_replace(Standing::of(replica));
+            self.setup.table.send_replace(Some(table.clone()));
+        }
+        // The term is compared too, because a truncation may have put another entry at the same index.
+        let log = replica.raft().log();
+        let entry = Some((log.membership_index(), log.term_at(log.membership_index())));
+        if std::mem::replace(&mut self.known.membership, entry) != entry {
+            outbox.follow(log.membership());
+        }
+    }
+
+    fn log_changes(&mut self, replica: &Replica) {
+        let raft = replica.raft();
+        if self.known.role.replace(raft.role()).unwrap_or(RoleKind::Follower) != raft.role() {
+            info!("{} in {}, log ends at {}", raft.role().as_str(), raft.term(), raft.log().last().0);
+        }
+        if raft.is_second_copy() && !std::mem::replace(&mut self.known.is_second_copy, true) {
+            error!(
+                "this replica is a second copy of its group: it keeps its data and halts; give this node an empty directory"
+            );
+            if replica.group() == GroupId::FIRST {
+                self.setup.standing.send_replace(Standing::of(replica));
+            }
+        }
+        let ahead_ms = replica.clock_off_by_ms();
+        if std::mem::replace(&mut self.known.off_by_ms, ahead_ms) != ahead_ms {
+            match ahead_ms {
+                0 => info!("this node's clock agrees with the others again"),
+                _ => warn!("this node's clock is {ahead_ms} ms ahead: it does not lead if another node can"),
+            }
+            self.observer.record(What::Clock(ClockCompared { ahead_ms }));
+        }
+    }
+}
+
+fn publish_keys(replica: &Replica, inbox: &Inbox) {
+    let keys = &replica.machine().service().keys;
+    if keys.auth().revision != inbox.key_auth.borrow().revision {
+        inbox.key_auth.send_replace(keys.auth().clone());
+    }
+    inbox.revision.send_if_modified(|known| std::mem::replace(known, keys.revision()) != keys.revision());
+}

@@ -1,0 +1,119 @@
+//! Scrubbing finds each corrupt record, and only the same version from a peer repairs it.
+
+use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
+use raftdeck_keys::{Action, Put};
+use raftdeck_machine::LogFormat;
+use raftdeck_replica::{
+    group::{self, Command},
+    storage::{
+        Opened, Record, StateStore,
+        repair::{Verdict, read_copy, repair},
+        scrub::{self, Cursor},
+    },
+};
+use raftdeck_test_support::noise;
+
+use super::home::{Home, start, with_entries};
+
+fn apply(node: &mut Opened, op: impl Into<group::Op>) {
+    let index = node.machine.applied() + 1;
+    node.machine.apply(index, &Command::of(index, op, None));
+    let changes = node.machine.take_changes();
+    node.state_store.write(&mut node.state, &changes, &start(index, 3)).unwrap();
+    node.machine.persisted(&changes);
+    node.machine.leave_to_disk(&changes, 0);
+}
+
+/// A short and a long one of each: live job, finished job, and value. `more` bytes make them other records.
+fn filled(format: LogFormat, more: usize) -> (Home, Opened) {
+    let (home, mut node) = with_entries(0);
+    apply(&mut node, group::Op::Upgrade(format));
+    let jobs =
+        [100, 9_000, 100, 9_000].map(|bytes| NewJob { payload: noise(bytes + more).into(), ..NewJob::default() });
+    apply(&mut node, Op::Submit(Submit { jobs: jobs.into() }));
+    for (job, bytes) in [(JobId(3), 100), (JobId(4), 9_000)] {
+        apply(&mut node, Op::Cancel(Cancel { job }));
+        let put = Put { key: "k".into(), value: noise(bytes + more).into(), ..Put::default() };
+        apply(&mut node, raftdeck_keys::Op::Do(Action::Put(put)));
+    }
+    (home, node)
+}
+
+/// A pass with one row in each step.
+fn scrubbed(node: &Opened) -> Vec<Record> {
+    let (mut next, mut corrupt) = (Some(Cursor::default()), Vec::new());
+    while let Some(cursor) = next {
+        let step = scrub::step(&node.state, cursor, 1, true).unwrap();
+        corrupt.extend(step.corrupt);
+        next = step.next;
+    }
+    corrupt
+}
+
+fn flip(node: &Opened, (table, column, id): (&str, &str, i64), percent: usize) {
+    let select = format!("select {column} from {table} where id = ?");
+    let mut bytes: Vec<u8> = node.state.query_row(&select, [id], |row| row.get(0)).unwrap();
+    let at = 1 + (bytes.len() - 2) * percent / 100;
+    bytes[at] ^= 4;
+    node.state.execute(&format!("update {table} set {column} = ? where id = ?"), (bytes, id)).unwrap();
+}
+
+#[test]
+fn each_kind_of_record_is_found_and_repaired_only_from_the_same_version() {
+    let [(_a, node), (_b, peer), (_c, other)] = [0, 0, 1].map(|more| filled(LogFormat::NEWEST, more));
+    let assert_repaired = |what: &str| {
+        let [record] = &scrubbed(&node)[..] else { panic!("{what}: {:?}", scrubbed(&node)) };
+        let verdicts = [&other, &peer, &peer]
+            .map(|from| repair(&node.state, record, read_copy(&from.state, record).unwrap().as_deref()).unwrap());
+        assert_eq!(verdicts, [Verdict::Corrupt, Verdict::Repaired, Verdict::Healthy], "{what}");
+        assert_eq!(read_copy(&node.state, record).unwrap(), read_copy(&peer.state, record).unwrap());
+        StateStore::check_all(&node.state).unwrap();
+    };
+    let places = [
+        ("live", "record", 1),
+        ("live", "record", 2),
+        ("payloads", "bytes", 2),
+        ("finished", "record", 3),
+        ("finished", "record", 4),
+        ("payloads", "bytes", 4),
+        ("key_changes", "record", 1),
+        ("key_changes", "record", 2),
+        ("key_values", "record", 2),
+    ];
+    for (place, percent) in places.into_iter().flat_map(|place| [0, 50, 100].map(|percent| (place, percent))) {
+        flip(&node, place, percent);
+        assert_repaired(&format!("{place:?} at {percent} %"));
+    }
+    // Release 0.3.0 could lose a payload on a full disk.
+    for sql in [
+        "update live set crc = 1 where id = 1",
+        "update finished set queue = 'x' where id = 3",
+        "delete from payloads where id = 2",
+    ] {
+        node.state.execute(sql, []).unwrap();
+        assert_repaired(sql);
+    }
+}
+
+#[test]
+fn a_job_that_changes_while_it_is_corrupt_is_repaired_from_a_peer_that_is_behind() {
+    let [(_a, mut node), (_b, peer)] = [0, 0].map(|more| filled(LogFormat::NEWEST, more));
+    flip(&node, ("live", "record", 1), 50);
+    apply(&mut node, Op::Cancel(Cancel { job: JobId(1) }));
+    let record = Record::Job(JobId(1));
+    let copy = read_copy(&peer.state, &record).unwrap();
+    assert_eq!(repair(&node.state, &record, copy.as_deref()).unwrap(), Verdict::Repaired);
+    let job = node.state_store.job(&node.state, JobId(1)).unwrap().unwrap();
+    assert_eq!((job.state.is_final(), &job.payload[..]), (true, &noise(100)[..]));
+    StateStore::check_all(&node.state).unwrap();
+}
+
+#[test]
+fn a_pass_moves_the_long_payloads_of_an_old_format_to_rows_of_their_own() {
+    let (_home, node) = filled(LogFormat::default(), 0);
+    let rows = || node.state.query_row("select count(*) from payloads", [], |row| row.get::<_, i64>(0)).unwrap();
+    let before = node.state_store.job(&node.state, JobId(2)).unwrap();
+    assert_eq!((rows(), scrubbed(&node), rows()), (0, Vec::new(), 1));
+    assert_eq!(node.state_store.job(&node.state, JobId(2)).unwrap(), before);
+    StateStore::check_all(&node.state).unwrap();
+}
