@@ -17,7 +17,8 @@ use super::{
     snapshots::{install, install_in, taken},
 };
 
-/// A drive that fails after some steps: writes and syncs of the mark, and renames and removals of files. Earlier steps are kept.
+/// A drive that fails after some steps: writes and syncs of the mark, writes beside the directory, and renames and removals
+/// of files. Earlier steps are kept.
 #[derive(Debug)]
 pub(super) struct Failing {
     files: Directory,
@@ -101,6 +102,7 @@ impl Files for Failing {
     }
 
     fn set_storage_id(&self, storage_id: &str) -> io::Result<()> {
+        step(&self.left)?;
         self.files.set_storage_id(storage_id)
     }
 
@@ -109,6 +111,7 @@ impl Files for Failing {
     }
 
     fn set_last_generation(&self, record: &[u8]) -> io::Result<()> {
+        step(&self.left)?;
         self.files.set_last_generation(record)
     }
 }

@@ -13,6 +13,7 @@ mod repair;
 mod sessions;
 mod set_aside;
 mod snapshots;
+mod volume;
 
 use std::{fs, os::unix::fs::FileExt as _};
 
@@ -261,12 +262,14 @@ fn a_state_with_an_altered_storage_id_is_rebuilt_and_that_of_another_directory_i
 fn a_replaced_directory_is_refused() {
     let (home, opened) = with_entries(3);
     drop(opened);
-    let id_file = home.0.path().join("n1.id");
-    let (_, id) = (fs::rename(home.data(), home.0.path().join("kept")).unwrap(), fs::read_to_string(&id_file).unwrap());
-    fs::remove_file(&id_file).unwrap();
-    drop(home.open());
-    fs::write(&id_file, id).unwrap();
-    assert!(matches!(home.open_as(1), Err(StorageError::Replaced(_))));
+    let (other, opened) = with_entries(3);
+    drop(opened);
+    fs::rename(home.data(), home.0.path().join("kept")).unwrap();
+    fs::rename(other.data(), home.data()).unwrap();
+    for _ in 0..2 {
+        let error = home.open_as(1).unwrap_err();
+        assert!(matches!(&error, StorageError::Replaced(why) if why.contains("delete the files *.id")), "{error}");
+    }
     fs::remove_dir_all(home.data()).unwrap();
     fs::rename(home.0.path().join("kept"), home.data()).unwrap();
     assert_eq!(home.open().found.entries.len(), 3);

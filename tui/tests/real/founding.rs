@@ -11,6 +11,7 @@ use raftdeck_replica::{
 use raftdeck_shared::{
     groups::group_of_queue,
     ids::{GroupId, NodeId},
+    wire::MemberRole,
 };
 use raftdeck_test_support::{
     cluster::Cluster,
@@ -283,4 +284,39 @@ async fn a_wrong_state_of_one_group_costs_no_other() {
     let is_aside = |prefix| cluster.path(&node.to_string()).join(format!("{prefix}state.db.damaged")).exists();
     assert_eq!(["", "g2.", "g3."].map(is_aside), [false, true, false]);
     jobs.iter().for_each(|job| has(&cluster, *job, "old"));
+}
+
+#[tokio::test]
+async fn a_volume_gets_its_vote_back_from_the_stand_in() {
+    let cluster = Cluster::with_options("--nodes 3 --groups 2");
+    let mut jobs = vec![submit(&cluster, 2, "kept")];
+    settled(&cluster, |_| true).await;
+    fs::create_dir(cluster.path("hidden")).unwrap();
+    // The volume of n3 is missing twice, and the files of the stand-in stay under the mount point.
+    for _ in 0..4 {
+        cluster.run("kill n3 --hard");
+        for (from, to) in [("n3", "moving"), ("hidden", "n3"), ("moving", "hidden")] {
+            fs::rename(cluster.path(from), cluster.path(to)).unwrap();
+        }
+        cluster.run("restart n3");
+        jobs.push(submit(&cluster, 2, "kept"));
+        let storage_id = cluster.node_until(3, "its status", |_| true).await.storage_id;
+        let client = cluster.client(None);
+        for group in GroupId::all(2) {
+            wait_for("n3 to vote with this directory", WITHIN, async || {
+                let reply = client.in_group(group).members(WITHIN).await.map_err(|error| error.to_string())?;
+                wanted(reply, |reply| {
+                    reply
+                        .members
+                        .iter()
+                        .any(|member| member.storage_id == storage_id && member.role() == MemberRole::Voter)
+                })
+            })
+            .await;
+        }
+        settled(&cluster, |_| true).await;
+    }
+    cluster.run("kill n1 --hard");
+    jobs.push(submit(&cluster, 2, "kept"));
+    jobs.into_iter().for_each(|job| has(&cluster, job, "kept"));
 }

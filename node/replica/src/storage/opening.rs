@@ -12,13 +12,16 @@
 //! | the state database is missing, because an earlier run found it corrupt ([`StateStore::move_aside`]) | as with a corrupt one |
 //! | the last entry of the state database is not in the log | with a log that begins after the state database; damaged, unless the mark ends there too or a snapshot had just been installed |
 //! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state of the only group differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
-//! | the files belong to another node or cluster, are in use, or are an old copy of the only voter | not at all: this is an error |
+//! | the files belong to another node or cluster, are in use, were never here, or are an old copy of the only voter | not at all: this is an error |
 //!
 //! Term and vote are taken from the mark or the log, whichever has the higher term. The mark is on disk before any vote
 //! is sent, and soon after each acknowledgement. So without a readable mark, the node cannot know what it has sent.
 //! It then starts under a new storage id, and the group adds it again as a learner.
 //!
 //! All groups share the log file, the mark and the storage id, so the last two rows concern them all. The others are decided for each group.
+//!
+//! A directory that returns after a stand-in has run, such as a volume that was not mounted once, keeps its storage id and starts
+//! by the same table. [`Plan::inherit`] says why that is safe.
 //!
 //! A file that is replaced is kept as `NAME.damaged`, the newest of each name that has data ([`super::set_aside`]).
 //!
@@ -29,7 +32,7 @@
 
 use std::io;
 
-use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, Membership, Write, WriteSeq};
+use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, Membership, NodeId, Term, Write, WriteSeq};
 use raftdeck_shared::groups::job_id_offset;
 use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
 use tracing::warn;
@@ -39,7 +42,7 @@ use super::{
     damaged_files::{damaged, exists, put_aside, put_aside_unless_empty},
     directory::{Directory, Files},
     error::StorageError,
-    generation::{advance_generation, is_old_copy},
+    generation::{self, Generations, Promise},
     group_files::{GroupFiles, name_in},
     log_read::{Beginning, LogRead, Owner, newest_membership, read_logs},
     log_store::{Found, LogStore},
@@ -59,7 +62,7 @@ const REWRITE_BYTES: usize = 1 << 20;
 /// The id file as errors name it, see [`Files::storage_id`].
 const ID_FILE: &str = "the id file beside the data directory";
 
-/// How an operator makes a node accept an old copy.
+/// How an operator makes a node accept an old copy, or a directory that was never here.
 const KEEP_OLD_COPY: &str = "delete the files *.id and *.generation beside it";
 
 /// The open files of a node.
@@ -121,7 +124,7 @@ pub(super) struct Plan {
 /// The files belong to another node or are in use, or the disk fails. Damage is not an error.
 pub fn open_groups(files: &dyn Files, groups: usize, identity: &Identity) -> Result<OpenedNode, StorageError> {
     let opened = open_files(files, groups, identity)?;
-    if let Err(error) = advance_generation(files, &opened.groups[0].found.storage_id) {
+    if let Err(error) = generation::record_start(files, &opened.groups[0].found.storage_id, groups) {
         warn!("cannot advance the generation of the data directory: {error}");
     }
     Ok(opened)
@@ -145,20 +148,18 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
     let (mark, reading) = Mark::open(mark, groups)?;
     let read = &reads[0];
     let known_id = files.storage_id().map_err(StorageError::io(ID_FILE))?;
+    let generations = Generations::read(files).map_err(StorageError::io(GENERATION))?;
     if let (Some(owner), Some(known_id)) = (&read.owner, &known_id) {
-        if owner.instead_of == *known_id {
-            // An earlier run began this log as a new member, and ended before it wrote the id file.
-            write_id_file(files, &owner.storage_id)?;
-        } else if owner.storage_id != *known_id {
-            let here = &owner.storage_id;
-            return Err(StorageError::Replaced(format!(
-                "log.db has the storage id {here}, the id file beside the directory has {known_id}"
-            )));
-        }
+        accept_directory(files, owner, known_id, &generations)?;
     }
     GroupFiles::all(files, groups)
         .try_for_each(|files| recovery::settle(&files).and_then(|()| snapshot::sweep(&files)))?;
     let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).or(known_id.clone());
+    if read.owner.is_none() && known_id.as_ref().is_some_and(|known_id| generations.belongs_to_other(known_id)) {
+        // With the storage id of its stand-in, this directory would be trusted for promises that it does not have.
+        drop(log);
+        return start_anew(files, &reads, identity, id, "an earlier data directory is back without its log");
+    }
     let (marked, is_first_start) = match reading {
         Reading::Found(ends) => (ends, false),
         Reading::Absent | Reading::Unreadable => {
@@ -181,8 +182,8 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
     };
     let states: Vec<State> =
         GroupFiles::all(files, groups).map(|files| open_state(&files, files.group, &id)).collect::<Result<_, _>>()?;
-    let plans: Vec<Plan> = (0..groups).map(|at| plan(&reads[at], &marked[at], &states[at])).collect();
-    if is_old_copy(files, &id).map_err(StorageError::io(GENERATION))? {
+    let mut plans: Vec<Plan> = (0..groups).map(|at| plan(&reads[at], &marked[at], &states[at])).collect();
+    if generations.is_old_copy(&id) {
         if plans.iter().any(|plan| plan.membership().voters.iter().eq([&identity.node])) {
             return Err(StorageError::Replaced(format!(
                 "it is an old copy, and no other node can refill it; to use it, {KEEP_OLD_COPY}"
@@ -193,6 +194,10 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
         );
         drop((log, states));
         return start_anew(files, &reads, identity, Some(id), "the data directory is an old copy");
+    }
+    let missed = generations.missed_promises(&id).unwrap_or_default();
+    for ((plan, state), promise) in plans.iter_mut().zip(&states).zip(missed) {
+        plan.inherit(promise, state, identity.node);
     }
     for (group, plan) in GroupId::all(groups).zip(&plans) {
         match &plan.why {
@@ -213,6 +218,30 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
     let parts = GroupFiles::all(files, groups).zip(plans).zip(states);
     let groups = parts.map(|((files, plan), state)| carry_out_state(&files, &owner, plan, Some(state)));
     Ok(OpenedNode { log, log_store, groups: groups.collect::<Result<_, _>>()? })
+}
+
+/// Lets the id file name this directory, or refuses a directory that was never here.
+fn accept_directory(
+    files: &dyn Files,
+    owner: &Owner,
+    known_id: &str,
+    generations: &Generations,
+) -> Result<(), StorageError> {
+    let here = &owner.storage_id;
+    if here == known_id {
+        return Ok(());
+    }
+    // An earlier run may have begun this log as a new member, and ended before it wrote the id file.
+    let is_successor = owner.instead_of == known_id;
+    if generations.was_here(here) {
+        warn!("the data directory with storage id {here} is back; the last start used the one with {known_id}");
+    } else if !is_successor {
+        return Err(StorageError::Replaced(format!(
+            "log.db has the storage id {here}, the id file beside the directory has {known_id}; mount the right volume, \
+             or, if this is the node's own directory and no older copy of it, {KEEP_OLD_COPY}"
+        )));
+    }
+    write_id_file(files, here)
 }
 
 /// Keeps the state database of a group, or makes a new one, as the plan says.
@@ -257,11 +286,13 @@ fn new_id() -> String {
     uuid::Uuid::new_v4().simple().to_string()
 }
 
-/// Writes the id file, unless it is right already.
+/// Writes the id file, unless it is right already. The directory that it named before can return.
 fn write_id_file(files: &dyn Files, id: &str) -> Result<(), StorageError> {
     let error = StorageError::io(ID_FILE);
-    if files.storage_id().map_err(&error)?.as_deref() == Some(id) {
-        return Ok(());
+    match files.storage_id().map_err(&error)? {
+        Some(before) if before == id => return Ok(()),
+        Some(before) => generation::remember(files, &before).map_err(StorageError::io(GENERATION))?,
+        None => {}
     }
     files.set_storage_id(id).map_err(error)
 }
@@ -401,6 +432,46 @@ impl Plan {
     /// The newest membership in the log.
     pub(super) fn membership(&self) -> &Membership {
         newest_membership(&self.beginning, &self.entries)
+    }
+
+    /// Takes over what a stand-in has promised, if the group may not tell the two directories apart.
+    ///
+    /// A membership that binds this node to a storage id counts one directory only, also while it is joint. To Raft, the two are
+    /// then different servers, and this one was merely down: if the group has taken in the stand-in, the leader replaces that
+    /// like any lost disk. A directory that has such a membership committed votes only for candidates that have it, too.
+    ///
+    /// Without one, a candidate may count this directory where another has counted the stand-in. So it gives no new vote in
+    /// the terms of the stand-in, and none at all while it lacks entries that the stand-in has acknowledged.
+    /// The promise is as old as the last generation, so it may lack the last second of the stand-in, or more after a power cut.
+    fn inherit(&mut self, promise: &Promise, state: &State, node: NodeId) {
+        let applied = match state {
+            State::Sound(_, state) if self.keeps_state => state.position.as_ref(),
+            State::Sound(..) | State::Corrupt(_) => None,
+        };
+        let committed = &applied.map_or(&self.beginning.start, |position| &position.start).membership;
+        let counts_any_directory = |members: &Membership| {
+            members.voters.is_empty() || (members.is_voter(node) && !members.storages.contains_key(&node))
+        };
+        if !counts_any_directory(committed) && !counts_any_directory(self.membership()) {
+            return;
+        }
+        // A vote for itself uses up the vote of a term, and elects no one: a campaign begins a new term.
+        if promise.term > self.hard.term {
+            self.hard.term = promise.term;
+            self.hard.voted_for = Some(node);
+        } else if promise.term == self.hard.term && promise.term > Term(0) {
+            self.hard.voted_for.get_or_insert(node);
+        }
+        let start = &self.beginning.start;
+        let log_end = self.entries.last().map_or((start.term, start.index), |entry| (entry.term, entry.index));
+        if log_end < promise.log_end {
+            let (_, acknowledged) = promise.log_end;
+            let until = self.hard.damage.map_or(acknowledged, |damage| damage.until.max(acknowledged));
+            self.hard.damage = Some(Damage { until, term: self.hard.term });
+            self.why = Some(format!(
+                "damaged: another data directory of this node acknowledged entries up to {acknowledged}; waits for a leader to send them"
+            ));
+        }
     }
 
     /// Begins with an empty log and a new state database.
