@@ -7,7 +7,7 @@
 //!
 //! A backup takes what there is. A group without a quorum is copied from the replica with the newest log, and a group without
 //! a replica is left out. If that log has no sound replica, corrupt jobs are left out. The file records all this, so that
-//! `restore` reports it, too.
+//! `restore` reports it, too. Such a copy never replaces a file, which may be the last complete backup.
 
 use std::{
     cmp::Reverse,
@@ -55,7 +55,7 @@ const IDS_SHOWN: usize = 5;
 pub struct Backup {
     /// File to write
     file: PathBuf,
-    /// Replace the file if it exists, unless a group or a corrupt job must be left out
+    /// Replace the file if it exists, unless the copy is incomplete or was made without a quorum
     #[arg(long)]
     force: bool,
 }
@@ -141,19 +141,29 @@ pub(super) fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
 fn put_in_place(draft: NamedTempFile, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
     draft.as_file().sync_all()?;
     let headers = backup::read(draft.reopen()?, |_, _, _| Ok(()))?;
-    let is_partial = |header: &BackupHeader| header.source() == BackupSource::None || header.corrupt_jobs > 0;
-    if let Some(place) = headers.iter().position(is_partial) {
-        let why = format!("the copy lacks data of group {}, so this file is not replaced; name a new one", place + 1);
-        anyhow::ensure!(!args.file.exists(), why);
+    let defect = headers.iter().zip(1..).find_map(|(header, group)| defect(header, group));
+    if let Some(defect) = &defect {
+        anyhow::ensure!(!args.file.exists(), "{defect}, so this file is not replaced; name a new one");
     }
     let folder = draft.path().parent().map(File::open).transpose()?;
-    if args.force {
+    if args.force && defect.is_none() {
         draft.persist(&args.file)?
     } else {
         draft.persist_noclobber(&args.file)?
     };
     folder.map_or(Ok(()), |folder| folder.sync_all())?;
     Ok(headers)
+}
+
+/// Says why the copy of a group may have less than an earlier backup.
+fn defect(header: &BackupHeader, group: u64) -> Option<String> {
+    if header.source() == BackupSource::None || header.corrupt_jobs > 0 {
+        Some(format!("the copy lacks data of group {group}"))
+    } else if header.source() == BackupSource::Replica {
+        Some(format!("group {group} was copied without a quorum and may be stale"))
+    } else {
+        None
+    }
 }
 
 async fn copy_all(target: &Target, file: &mut File) -> Result<(), Failure> {

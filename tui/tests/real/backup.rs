@@ -220,6 +220,27 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
     }
 }
 
+#[tokio::test]
+async fn a_copy_without_a_quorum_replaces_no_file() {
+    let cluster = Cluster::start(3, "");
+    let file = cluster.path("nightly").display().to_string();
+    let backup = || cluster.call(&["backup", &file, "--force", "--json"]);
+    cluster.run("submit echo kept --delay 1h");
+    cluster.wait_until_equal().await;
+    fs::write(&file, "older").unwrap();
+    assert_eq!(backup().json()["complete"], true);
+    let complete = fs::read(&file).unwrap();
+
+    cluster.run("down");
+    cluster.run("restart n3");
+    let output = backup();
+    assert!(output.code == 1 && output.err.contains("may be stale, so this file is not replaced"), "{output:?}");
+    assert!(fs::read(&file).unwrap() == complete);
+
+    fs::remove_file(&file).unwrap();
+    assert_eq!(backup().json()["complete"], false);
+}
+
 fn corrupt(cluster: &Cluster, node: &str, job: u32) {
     let state = tokio_rusqlite::rusqlite::Connection::open(cluster.path(node).join("state.db")).unwrap();
     assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes)) where id = ?", [job]), Ok(1));
