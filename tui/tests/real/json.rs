@@ -26,6 +26,7 @@ const NOT_SHOWN: &[&str] = &[
     "bench lost",
     "bench open_loop_rate",
     "bench unsent",
+    "chaos longest_outage_ms",
     "chaos violations[]",
     "doctor problems[]",
     "faults unreachable[]",

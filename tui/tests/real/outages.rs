@@ -164,3 +164,18 @@ fn chaos_replaces_the_disk_of_a_drained_node_and_checks_all_its_load() {
     assert_eq!((&verdict["passed"], &verdict["faults"]["drained disks"]), (&json!(true), &json!(1)), "{verdict}");
     assert!(verdict["checked"].as_object().unwrap().values().all(|count| count.as_u64() > Some(0)), "{verdict}");
 }
+
+#[test]
+fn chaos_checks_that_the_majority_serves_beside_a_broken_minority() {
+    for (groups, kind, fault) in [(1, "hanging-disk", "hanging disk"), (3, "one-way-link", "one-way cut")] {
+        let folder = tempfile::tempdir().unwrap();
+        let report = folder.path().join("report.html");
+        let minority = format!("--broken-minority {kind} --max-outage 1m");
+        let options = format!("--nodes 3 --groups {groups} --seed 1 --for 3s --leader-within 30s {minority} --json");
+        let line = format!("chaos {options} --dir {} --report {}", folder.path().display(), report.display());
+        let verdict = Cluster::call_elsewhere(&Vec::from_iter(line.split(' '))).json();
+        assert_eq!((&verdict["passed"], &verdict["faults"]), (&json!(true), &json!({ fault: 1 })), "{verdict}");
+        assert!(verdict["longest_outage_ms"].is_u64() && verdict["jobs"]["completed"].as_u64() > Some(0), "{verdict}");
+        assert!(fs::read_to_string(report).unwrap().contains(&minority));
+    }
+}

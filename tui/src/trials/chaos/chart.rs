@@ -82,7 +82,7 @@ impl Chart {
     /// A row for each kind of fault. The numbers are those of the table below the picture.
     fn faults(&mut self, faults: &[Fault]) {
         self.title("Faults");
-        for kind in Kind::FAULTS.into_iter().chain(Kind::ACTS) {
+        for kind in Kind::FAULTS.into_iter().chain(Kind::LASTING).chain(Kind::ACTS) {
             let of_kind = |(_, fault): &(usize, &Fault)| fault.kind == kind && fault.refused.is_none();
             let of_kind: Vec<(usize, &Fault)> = faults.iter().enumerate().filter(of_kind).collect();
             if of_kind.is_empty() {

@@ -2,11 +2,13 @@
 //!
 //! `plan` draws the faults, `run` injects them and checks what happens, and `report` and `chart` show it. `acts` changes
 //! disks and members. `checks` has the load of schedules, keys and locks, and `audit` reads finished jobs again.
+//! `minority` has the faults that do not heal.
 
 mod acts;
 mod audit;
 mod chart;
 mod checks;
+mod minority;
 mod plan;
 mod report;
 mod run;
@@ -28,7 +30,10 @@ use raftdeck_shared::{
 };
 use serde_json::json;
 
-use self::run::Settings;
+use self::{
+    minority::{Defect, Minority},
+    run::Settings,
+};
 use crate::Out;
 
 /// Short leases: jobs of a killed node soon continue elsewhere.
@@ -63,6 +68,12 @@ pub struct Chaos {
     /// Time in which nodes must start, replicas must move or be refilled, and the last jobs must end
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = values::duration)]
     recover_within: Duration,
+    /// Keep a minority of the nodes broken for the whole run, instead of injecting faults that heal; draw from these kinds, or from all
+    #[arg(long, value_name = "KINDS", num_args = 0..=1, value_delimiter = ',')]
+    broken_minority: Option<Vec<Defect>>,
+    /// Time in which each group must acknowledge a write while the minority is broken
+    #[arg(long, value_name = "DURATION", default_value = "15s", requires = "broken_minority", value_parser = values::duration)]
+    max_outage: Duration,
     /// HTML file for the report; an older one is replaced [default: raftdeck-chaos-SEED.html]
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -97,7 +108,15 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: Out) -> Result<(
         None => Target::find(cluster_args)?,
     };
     let Chaos { length, rate, leader_within, recover_within, .. } = *args;
-    let settings = Settings { seed, length, rate, leader_within, recover_within, is_throwaway: own.is_some() };
+    let settings = Settings {
+        seed,
+        length,
+        rate,
+        leader_within,
+        recover_within,
+        is_throwaway: own.is_some(),
+        minority: args.minority(),
+    };
     out.note(&format!("chaos with seed {seed} for {}", format_duration(args.length)))?;
     // A folder that cannot be written is noticed before the run.
     fs::write(&path, "").with_context(|| path.display().to_string())?;
@@ -115,6 +134,10 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: Out) -> Result<(
 }
 
 impl Chaos {
+    fn minority(&self) -> Option<Minority> {
+        Some(Minority { defects: self.broken_minority.clone()?, max_outage: self.max_outage })
+    }
+
     fn group_settings(&self, nodes: u8) -> Result<GroupSettings, Failure> {
         let (count, default) = (self.groups.unwrap_or(1).into(), GroupSettings::default());
         match self.replicas {
@@ -139,6 +162,11 @@ impl Chaos {
             [("nodes", self.nodes), ("groups", self.groups), ("replicas", self.replicas), ("slower", self.slower)];
         let nodes: String =
             options.iter().filter_map(|(name, value)| Some(format!(" --{name} {}", (*value)?))).collect();
-        format!("raftdeck chaos --seed {seed} --for {} --rate {}{nodes}", format_duration(self.length), self.rate)
+        let minority = self.minority().map(|minority| minority.options()).unwrap_or_default();
+        format!(
+            "raftdeck chaos --seed {seed} --for {} --rate {}{nodes}{minority}",
+            format_duration(self.length),
+            self.rate
+        )
     }
 }

@@ -32,6 +32,8 @@ pub(super) enum Kind {
     SlowDisk,
     Freeze,
     Clock,
+    FullDisk,
+    HangingDisk,
     NewDisk,
     DrainedDisks,
     Drain,
@@ -62,6 +64,9 @@ impl Kind {
         Kind::Clock,
     ];
 
+    /// The faults that only a broken minority has.
+    pub(super) const LASTING: [Kind; 2] = [Kind::FullDisk, Kind::HangingDisk];
+
     /// In the order of their first turn.
     pub(super) const ACTS: [Kind; 5] = [Kind::DrainedDisks, Kind::NewDisk, Kind::Add, Kind::Remove, Kind::Drain];
 
@@ -75,6 +80,8 @@ impl Kind {
             Kind::SlowDisk => "slow disk",
             Kind::Freeze => "freeze",
             Kind::Clock => "clock",
+            Kind::FullDisk => "full disk",
+            Kind::HangingDisk => "hanging disk",
             Kind::NewDisk => "new disk",
             Kind::DrainedDisks => "drained disks",
             Kind::Drain => "drain",
@@ -127,7 +134,7 @@ pub(super) fn draw_act(seed: u64, number: u64) -> Option<Act> {
 }
 
 /// The first node of the order is the one that is hit.
-fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<String> {
+pub(super) fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<String> {
     let (victim, others) = (order[0], &order[1..]);
     let peers = if random.random_bool(0.5) { others } else { &others[..others.len().min(1)] };
     let mut ms = |from: u32, to: u32| format!("{}ms", random.random_range(from..to));
@@ -157,6 +164,9 @@ fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<String> {
             peers.iter().map(|peer| format!("link {victim} {peer} --flap {period}")).collect()
         }
         Kind::SlowDisk => vec![format!("disk {victim} --stall {}", ms(20, 1_500))],
+        // With `--full` the node would exit, which is no harder for the others than a kill.
+        Kind::FullDisk => vec![format!("disk {victim} --low")],
+        Kind::HangingDisk => vec![format!("disk {victim} --stall 10m")],
         Kind::Freeze => vec![format!("freeze {victim}")],
         Kind::Clock => {
             let sign = if random.random_bool(0.5) { "-" } else { "" };

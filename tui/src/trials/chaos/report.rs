@@ -56,7 +56,7 @@ fn summary(record: &Record, verdict: &Verdict) -> String {
     let bad = format!("{} lost, {} ended in another way", jobs.lost, jobs.wrong);
     let outages = record.leaderships().filter(|(_, _, leader)| leader.is_none()).map(|(from, to, _)| to - from);
     let (sum, longest) = outages.fold((Duration::ZERO, Duration::ZERO), |(sum, most), one| (sum + one, most.max(one)));
-    let rows = [
+    let mut rows = vec![
         ("Cluster", format!("{}, {} nodes, release {}", record.cluster, verdict.nodes, record.version)),
         ("Time", format!("{} for {}", date(record.started_at_ms), since(record.length))),
         ("Acknowledged jobs", format!("{}: {ended}, {bad}", jobs.submitted)),
@@ -72,6 +72,7 @@ fn summary(record: &Record, verdict: &Verdict) -> String {
         ("Without a leader", format!("{:.1} s in all, {:.1} s the longest", sum.as_secs_f64(), longest.as_secs_f64())),
         ("Leader after the end of the faults", format!("within {} ms", verdict.leader_after_ms)),
     ];
+    rows.extend(verdict.longest_outage_ms.map(|ms| ("Longest outage with a broken minority", format!("{ms} ms"))));
     let row = |(name, value): &(&str, String)| format!("<tr><td>{name}</td><td>{}</td></tr>\n", xml(value));
     format!("<table>\n{}</table>\n", rows.iter().map(row).collect::<String>())
 }

@@ -4,6 +4,8 @@
 //! - after each round, killed nodes come back, and each group elects a leader within a stated time;
 //! - after each act of an operator, and at the end, all groups are whole; at the end, their replicas have the same state.
 //!
+//! With a broken minority there is one round, which lasts until the last job has ended.
+//!
 //! Laws:
 //! - however the run ends, its faults are healed and killed nodes are started;
 //! - disks and members change only in a throwaway cluster.
@@ -38,7 +40,8 @@ use super::{
     acts::{Begun, Operator, STATUS_WITHIN, look, rest, whole},
     audit::{self, Finished},
     checks::{Checked, Checks},
-    plan::{self, Kind, Round},
+    minority::{self, Minority, Probes},
+    plan::{self, Kind, Planned, Round},
 };
 use crate::Out;
 
@@ -51,7 +54,7 @@ const LEADER_LOOK_EACH: Duration = Duration::from_millis(50);
 /// Faults end by themselves this long after their round, if this program cannot heal them.
 const SPARE: Duration = Duration::from_secs(5);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) seed: u64,
     pub(super) length: Duration,
@@ -62,6 +65,7 @@ pub(super) struct Settings {
     /// The time for everything else that the cluster must do by itself.
     pub(super) recover_within: Duration,
     pub(super) is_throwaway: bool,
+    pub(super) minority: Option<Minority>,
 }
 
 /// What happened, for the report. Times are since the start.
@@ -82,6 +86,8 @@ pub(super) struct Record {
     pub(super) submits: Vec<Submit>,
     /// When jobs have ended.
     pub(super) ends: Vec<Duration>,
+    /// Measured only with a broken minority.
+    pub(super) longest_outage: Option<Duration>,
     pub(super) totals: Totals,
     pub(super) checked: Checked,
     pub(super) violations: Vec<String>,
@@ -124,6 +130,8 @@ pub(super) struct Verdict {
     pub(super) checked: Checked,
     /// The longest time from the end of a round to the election of a leader.
     pub(super) leader_after_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) longest_outage_ms: Option<u64>,
     pub(super) submit_p50_ms: f64,
     pub(super) submit_p99_ms: f64,
     pub(super) submit_max_ms: f64,
@@ -151,6 +159,11 @@ pub(super) async fn run(
         started_at_ms: now_ms(),
         ..Record::default()
     };
+    let lasting = match &settings.minority {
+        Some(minority) => minority.draw(settings.seed, view.clone())?,
+        None => Vec::new(),
+    };
+    let probes = Probes::default();
     let mut rounds = Rounds::new(target, &view, settings, out)?;
     let (start, clients, targets) = (rounds.start, rounds.clients.subscribe(), rounds.targets.subscribe());
     let checks = Checks::new(clients.clone(), targets.clone());
@@ -171,11 +184,27 @@ pub(super) async fn run(
     };
     let watching = watch_leader(&targets, start, &mut record.leaders);
     let working = async {
-        let load = async { tokio::join!(checks.run(settings.length, settings.rate), jobs.follow(None)) };
+        let faults = async {
+            let Some(minority) = &settings.minority else { return jobs.during(&checks, rounds.run()).await };
+            rounds.inject_lasting(&lasting).await?;
+            let serving = async {
+                let queues = queues(record.groups);
+                let probing = probes.run(target, record.groups, &queues, settings.length, minority.max_outage);
+                jobs.during(&checks, probing).await?;
+                out.note("the minority stays broken until the last jobs have ended")?;
+                jobs.drain().await;
+                Ok::<_, Failure>(())
+            };
+            tokio::select! {
+                done = serving => done?,
+                why = minority::renew(target, &lasting) => rounds.violated(format!("cannot renew {}", why.message())),
+            }
+            rounds.repair().await;
+            rounds.await_leaders().await
+        };
         let done = tokio::select! {
-            done = rounds.run() => done,
+            done = faults => done,
             _ = signals.next() => Ok(()),
-            _ = load => Ok(()),
         };
         jobs.load.stop();
         signals.or("chaos", rounds.repair().map(Ok::<_, Failure>)).await?;
@@ -197,7 +226,10 @@ pub(super) async fn run(
     }
     let checked = Checked { children: jobs.load.children, audited: jobs.audited, ..checks.checked.take() };
     let totals = jobs.load.totals;
-    let violations = [jobs.load.violations, jobs.violations, checks.violations.take(), rounds.violations].concat();
+    record.longest_outage = settings.minority.is_some().then(|| probes.longest_outage.get());
+    let violations =
+        [probes.violations.take(), jobs.load.violations, jobs.violations, checks.violations.take(), rounds.violations]
+            .concat();
     let Rounds { nodes, faults, heals, .. } = rounds;
     let Jobs { submits, ends, .. } = jobs;
     Ok(Record { nodes, faults, heals, submits, ends, totals, checked, violations, length: start.elapsed(), ..record })
@@ -247,6 +279,29 @@ struct Jobs<'a> {
 }
 
 impl Jobs<'_> {
+    /// Runs the whole load until `work` is done.
+    async fn during(
+        &mut self,
+        checks: &Checks,
+        work: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let load = async { tokio::join!(checks.run(self.settings.length, self.settings.rate), self.follow(None)) };
+        tokio::select! {
+            done = work => done,
+            _ = load => Ok(()),
+        }
+    }
+
+    /// Submits no more jobs, and checks that the open ones end while the minority is broken.
+    async fn drain(&mut self) {
+        self.load.stop();
+        self.follow(Some(self.settings.recover_within)).await;
+        if self.load.open() > 0 {
+            let jobs = count(self.load.open(), "acknowledged job");
+            self.violations.push(format!("{jobs} did not end while the minority was broken"));
+        }
+    }
+
     /// Runs until no more jobs are submitted and all have ended, or until there was no news for `patience`.
     async fn follow(&mut self, patience: Option<Duration>) {
         loop {
@@ -409,6 +464,19 @@ impl<'a> Rounds<'a> {
         Ok(())
     }
 
+    /// A run without these faults would prove nothing, so one that is refused is an error.
+    async fn inject_lasting(&mut self, faults: &[Planned]) -> Result<(), Failure> {
+        for Planned { kind, commands } in faults {
+            for line in commands {
+                minority::inject(&self.operator.target, line).await?;
+                let from = self.start.elapsed();
+                self.faults.push(Fault { kind: *kind, command: line.clone(), from, to: from, refused: None });
+                self.say(line)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Ends the active faults, and starts killed nodes.
     async fn repair(&mut self) {
         if let Ok(heal) = Command::parse(["heal"]) {
@@ -537,6 +605,9 @@ impl fmt::Display for Verdict {
              {wrong} ended in another way, {unanswered} submits without an answer"
         )?;
         writeln!(f, "also checked: {}", self.checked)?;
+        if let Some(outage_ms) = self.longest_outage_ms {
+            writeln!(f, "longest outage of a group with the minority broken: {outage_ms} ms")?;
+        }
         let (p50, p99, max) = (self.submit_p50_ms, self.submit_p99_ms, self.submit_max_ms);
         write!(f, "latency of a submit: median {p50} ms, 99 % within {p99} ms, slowest {max} ms")
     }
@@ -570,6 +641,7 @@ impl Record {
             jobs: self.totals,
             checked: self.checked,
             leader_after_ms: self.heals.iter().filter_map(|heal| heal.leader_after).max().map_or(0, ms),
+            longest_outage_ms: self.longest_outage.map(ms),
             submit_p50_ms: at(50),
             submit_p99_ms: at(99),
             submit_max_ms: at(100),
