@@ -13,6 +13,7 @@ use raftdeck_control::{
     cluster::{CALL_WITHIN, Target, View},
     commands::Command,
     failure::Failure,
+    launch::{Folder, bit_flip::flip_jobs},
     text::{format_duration, now_ms},
 };
 use raftdeck_shared::{client::KeyRange, groups::group_of_queue, ids::GroupId, wire::NewJob};
@@ -34,12 +35,16 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause between two probes of a group.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The bits that flip in each file of a corrupt disk, at each renewal.
+const FLIPS_MAX: usize = 100;
+
 /// A way in which a node stays broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Defect {
     FullDisk,
     HangingDisk,
     SlowDisk,
+    CorruptDisk,
     SlowLink,
     OneWayLink,
 }
@@ -50,6 +55,7 @@ impl Defect {
             Defect::FullDisk => Kind::FullDisk,
             Defect::HangingDisk => Kind::HangingDisk,
             Defect::SlowDisk => Kind::SlowDisk,
+            Defect::CorruptDisk => Kind::CorruptDisk,
             Defect::SlowLink => Kind::SlowLink,
             Defect::OneWayLink => Kind::OneWayCut,
         }
@@ -63,11 +69,16 @@ pub(super) struct Minority {
     pub(super) defects: Vec<Defect>,
     /// The time in which each group must acknowledge a write.
     pub(super) max_outage: Duration,
+    /// Only the files of a cluster that this run has made may be corrupted.
+    pub(super) is_throwaway: bool,
 }
 
 impl Minority {
     /// Draws faults for as many nodes as each group can lose, wherever its replicas are.
     pub(super) fn draw(&self, seed: u64, view: View) -> Result<Vec<plan::Planned>, Failure> {
+        if !self.is_throwaway && self.defects.contains(&Defect::CorruptDisk) {
+            return Err("--broken-minority corrupt-disk: expected a temporary cluster; add --nodes".into());
+        }
         let nodes: Vec<String> = view.rows.iter().map(|row| row.name()).collect();
         let leader = view.leader_id().map(|id| view.name_of(id));
         let groups = view.listing_groups().groups();
@@ -87,6 +98,8 @@ impl Minority {
         order.sort_by_key(|node| (Some(*node) == leader) != hits_leader);
         let (broken, healthy) = order.split_at(count);
         let defects = if self.defects.is_empty() { Defect::value_variants() } else { &self.defects };
+        let defects =
+            Vec::from_iter(defects.iter().filter(|defect| self.is_throwaway || **defect != Defect::CorruptDisk));
         let faults = broken.iter().map(|node| {
             let kind = defects.choose(&mut random).expect("there are defects").kind();
             plan::Planned { kind, commands: plan::commands(kind, &[&[*node], healthy].concat(), &mut random) }
@@ -105,6 +118,10 @@ impl Minority {
 
 /// Injects a fault, or gives it a new end.
 pub(super) async fn inject(target: &Target, line: &str) -> Result<(), Failure> {
+    if let Some(node) = line.strip_prefix(plan::FLIP) {
+        let folder = Folder::open(&target.local("a corrupt disk")?.dir)?;
+        return Ok(flip_jobs(&folder.home(folder.node(node)?), FLIPS_MAX).map(drop)?);
+    }
     let command = Command::parse(line.split(' '))?;
     let injected = retry(2 * RENEW_INTERVAL, async || command.run(target).await.map(drop)).await;
     injected.map_err(|why| format!("{line}: {}", why.message()).into())
@@ -197,14 +214,14 @@ mod tests {
 
     #[test]
     fn seeds_draw_every_defect_as_valid_commands() {
-        let minority = Minority { defects: Vec::new(), max_outage: Duration::ZERO };
+        let minority = Minority { defects: Vec::new(), max_outage: Duration::ZERO, is_throwaway: true };
         let nodes: Vec<String> = (1..=5).map(|id| format!("n{id}")).collect();
         let mut kinds = BTreeSet::new();
         for seed in 0..50 {
             let faults = minority.draw_among(seed, &nodes, Some("n1"), 2);
             assert_eq!(faults, minority.draw_among(seed, &nodes, Some("n1"), 2));
             assert_eq!(faults.len(), 2);
-            for line in faults.iter().flat_map(|fault| &fault.commands) {
+            for line in faults.iter().flat_map(|fault| &fault.commands).filter(|line| !line.starts_with(plan::FLIP)) {
                 Command::parse(line.split(' ')).unwrap_or_else(|why| panic!("{line}: {why}"));
             }
             kinds.extend(faults.iter().map(|fault| fault.kind));

@@ -135,7 +135,11 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: Out) -> Result<(
 
 impl Chaos {
     fn minority(&self) -> Option<Minority> {
-        Some(Minority { defects: self.broken_minority.clone()?, max_outage: self.max_outage })
+        Some(Minority {
+            defects: self.broken_minority.clone()?,
+            max_outage: self.max_outage,
+            is_throwaway: self.nodes.is_some(),
+        })
     }
 
     fn group_settings(&self, nodes: u8) -> Result<GroupSettings, Failure> {

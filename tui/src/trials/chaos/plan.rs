@@ -34,6 +34,7 @@ pub(super) enum Kind {
     Clock,
     FullDisk,
     HangingDisk,
+    CorruptDisk,
     NewDisk,
     DrainedDisks,
     Drain,
@@ -65,7 +66,7 @@ impl Kind {
     ];
 
     /// The faults that only a broken minority has.
-    pub(super) const LASTING: [Kind; 2] = [Kind::FullDisk, Kind::HangingDisk];
+    pub(super) const LASTING: [Kind; 3] = [Kind::FullDisk, Kind::HangingDisk, Kind::CorruptDisk];
 
     /// In the order of their first turn.
     pub(super) const ACTS: [Kind; 5] = [Kind::DrainedDisks, Kind::NewDisk, Kind::Add, Kind::Remove, Kind::Drain];
@@ -82,6 +83,7 @@ impl Kind {
             Kind::Clock => "clock",
             Kind::FullDisk => "full disk",
             Kind::HangingDisk => "hanging disk",
+            Kind::CorruptDisk => "corrupt disk",
             Kind::NewDisk => "new disk",
             Kind::DrainedDisks => "drained disks",
             Kind::Drain => "drain",
@@ -133,6 +135,9 @@ pub(super) fn draw_act(seed: u64, number: u64) -> Option<Act> {
     })
 }
 
+/// Begins the one fault that is no command, but a statement of scenarios.
+pub(super) const FLIP: &str = "flip ";
+
 /// The first node of the order is the one that is hit.
 pub(super) fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<String> {
     let (victim, others) = (order[0], &order[1..]);
@@ -167,6 +172,7 @@ pub(super) fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<S
         // With `--full` the node would exit, which is no harder for the others than a kill.
         Kind::FullDisk => vec![format!("disk {victim} --low")],
         Kind::HangingDisk => vec![format!("disk {victim} --stall 10m")],
+        Kind::CorruptDisk => vec![format!("{FLIP}{victim}")],
         Kind::Freeze => vec![format!("freeze {victim}")],
         Kind::Clock => {
             let sign = if random.random_bool(0.5) { "-" } else { "" };
