@@ -34,7 +34,17 @@ OLD_PAGES = {
 # The programs of their own that these pages let users run.
 OWN_PROGRAMS = ("report.sh", "scheduler.sh", "server")
 
-JOB_ID = re.compile(r"(raftdeck (?:job|retry|cancel|suspend|unsuspend|terminate) |--after |/v1/jobs/)(\d+)\b")
+JOB_ID = re.compile(
+    r"(raftdeck (?:--dir \S+ )?(?:job|retry|cancel|suspend|unsuspend|terminate) |--after |/v1/jobs/)(\d+)\b"
+)
+
+# What a reader does without a command for it in the page: a pattern, and its replacement.
+BY_HAND = {
+    # An election may have chosen that node, and every release refuses a transfer to the leader.
+    r"^raftdeck transfer \w+(?= *(#|$))": r"\g<0> 2>refusal || grep 'is already the leader' refusal || ! cat refusal",
+    # Nodes take seconds to read the certificates that the commands before have changed.
+    r"^raftdeck user set ": r"until raftdeck status; do sleep 0.2; done; \g<0>",
+}
 
 
 def pages(release):
@@ -57,6 +67,8 @@ def with_groups(commands, count):
     if any("raftdeck up" in command and "--groups" in command for command in commands):
         return commands
     commands = [re.sub(r"raftdeck up (?=--nodes|--http)", rf"\g<0>--groups {count} ", line) for line in commands]
+    every_group = ",".join(str(group) for group in range(1, count + 1))
+    commands = [line.replace("recover --group 1 ", f"recover --group {every_group} ") for line in commands]
     return [JOB_ID.sub(lambda found: f"{found[1]}{first_id + int(found[2])}", line) for line in commands]
 
 
@@ -67,6 +79,8 @@ def test_the_commands_of_a_page(release, page, groups):
     commands = written if groups == "1" else with_groups(written, int(groups))
     if groups != "1" and commands == written:
         pytest.skip("the page starts no cluster with one group")
+    for pattern, replacement in BY_HAND.items():
+        commands = [re.sub(pattern, replacement, command) for command in commands]
     programs = Programs(BIN)
     with programs.home() as home:
         for folder in (*examples.COPIED, "node/sim/scenarios"):
