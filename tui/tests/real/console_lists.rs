@@ -6,10 +6,13 @@ use std::{
     os::unix::ffi::OsStrExt as _,
     process::{Child, Stdio},
     sync::Arc,
+    time::Duration,
 };
 
 use raftdeck_shared::{
     client::Client,
+    ids::JobId,
+    wire::NewJob,
     worker::{Options, Worker},
 };
 use raftdeck_test_support::{
@@ -34,6 +37,22 @@ fn spawn(cluster: &Cluster, line: &str) -> Running {
     let mut command = cluster.command(&[]);
     command.args(line.split(' '));
     Running(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
+}
+
+/// Runs one job after the other. A fixed rate would overload a slow machine, until the commands of the test time out.
+async fn keep_busy(client: Client, queue: &str) {
+    const PAUSE: Duration = Duration::from_millis(250);
+    loop {
+        let job = NewJob { handler: "echo".into(), queue: queue.into(), ..NewJob::default() };
+        let submitted = client.submit(job, WITHIN).await;
+        tokio::time::sleep(PAUSE).await;
+        while let Ok(job) = &submitted
+            && let Ok(reply) = client.get(JobId(job.id), job.index, WITHIN).await
+            && reply.job.is_some_and(|job| job.finished_at_ms.is_none())
+        {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
 }
 
 fn json(cluster: &Cluster, line: &str) -> Value {
@@ -73,7 +92,15 @@ fn assert_follows(terminal: &Terminal, list: &str, filter: &str, mut change: imp
 fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     let cluster = Cluster::with_options(&format!("--tls --enable-faults --nodes 3 {options}"));
     let Some(terminal) = Terminal::open(name, (180, 60)) else { return };
-    let _load = spawn(&cluster, "load --rate 10 --for 10m");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let client = || {
+        let _context = runtime.enter();
+        let addresses = cluster.file.nodes.iter().map(|node| node.api.to_string());
+        Client::with_credentials(cluster.credentials(), addresses).unwrap()
+    };
+    for queue in ["default", "mail", "reports"] {
+        runtime.spawn(keep_busy(client(), queue));
+    }
     cluster.run("pause parked");
     terminal.run(&console(&cluster, ""));
     terminal.until("the console", |screen| screen.contains("LIVE") && screen.contains("(admin)"));
@@ -110,12 +137,9 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     };
     assert_follows(&terminal, "locks", "", |number| format!("l{number} {}", lock(format!("l{number}"))["revision"]));
     assert_follows(&terminal, "leases", "", |number| lock(format!("m{number}"))["lease"].as_str().unwrap().into());
-    let runtime = tokio::runtime::Runtime::new().unwrap();
     assert_follows(&terminal, "workers", "", |number| {
         let _context = runtime.enter();
-        let addresses = cluster.file.nodes.iter().map(|node| node.api.to_string());
-        let client = Client::with_credentials(cluster.credentials(), addresses).unwrap();
-        let worker = Worker::new(format!("w{number}"), Arc::new(client), Options::default());
+        let worker = Worker::new(format!("w{number}"), Arc::new(client()), Options::default());
         let worker = worker.handle("idle", |_| async { Ok("".into()) });
         runtime.spawn(worker.run(std::future::pending::<()>()));
         runtime.block_on(cluster.until("workers", &format!("w{number} ")));
