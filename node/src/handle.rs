@@ -57,7 +57,7 @@ impl Waiter {
         match self {
             Waiter::One(caller) => drop(caller.send(outcome)),
             Waiter::Stream(number, callers) => {
-                drop(callers.try_send((number, outcome.map(|answer| applied(answer).of_jobs()))))
+                drop(callers.try_send((number, outcome.map(|answer| applied(answer).of_jobs()))));
             }
         }
     }

@@ -91,7 +91,8 @@ impl Work for State {
         let index = Index(self.machine.applied());
         let start = LogStart { index, term: Term(1), membership: Membership::of([NodeId(1)]) };
         let Opened { state_store, state, .. } = &mut self.disk.opened;
-        let took = timed(1, || state_store.write(state, &changes, &start).expect("the state database can be written"));
+        let took =
+            timed(1, || _ = state_store.write(state, &changes, &start).expect("the state database can be written"));
         self.machine.persisted(&changes);
         took
     }

@@ -68,7 +68,7 @@ impl Host {
         for task in output.tasks {
             match task {
                 Task::Log(LogTask::Append(writes)) => {
-                    self.scheduler.finished(0, Done::Log(LogDone::Appended(writes.last().unwrap().seq)))
+                    self.scheduler.finished(0, Done::Log(LogDone::Appended(writes.last().unwrap().seq)));
                 }
                 Task::Log(LogTask::Delete) => panic!("the replica is deleted"),
                 Task::State(task) => self.state_task = Some(task),

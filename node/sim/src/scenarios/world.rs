@@ -176,7 +176,7 @@ impl Simulated {
                 corruption::break_finished_jobs(self.cluster.damage(node, true).expect("the node exists"));
             }
             NodeAction::Flip => {
-                self.cluster.acknowledged().iter().for_each(|job| _ = self.cluster.flip_job(node, *job))
+                self.cluster.acknowledged().iter().for_each(|job| _ = self.cluster.flip_job(node, *job));
             }
             NodeAction::Wipe => self.damaged(node).wipe(),
             NodeAction::Lose => self.damaged(node).lose(),
