@@ -284,7 +284,8 @@ async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
 
 /// Five stopped nodes with equal logs, and the payload of their only job.
 async fn equal_replicas() -> (Cluster, String) {
-    let cluster = Cluster::start(5, "");
+    // Scrubbing would repair the corrupt job from an equal replica, sometimes before the recovery sees it.
+    let cluster = Cluster::start(5, "[disk]\nscrub_mb_per_s = 0");
     cluster.wait_until_equal().await;
     let payload = "a".repeat(600);
     cluster.run(&format!("submit echo {payload} --delay 1h"));
