@@ -1,41 +1,28 @@
 //! The list of all verbs. The arguments of each are in its own file.
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::Parser;
 use raftdeck_console::io::settings::ConsoleArgs;
 use raftdeck_control::{
-    cluster::{ClusterArgs, InGroup},
-    commands,
+    cluster::ClusterArgs,
+    commands::{self, Verb},
+    verbs::{Family, Verbs},
 };
 
 use crate::{
-    cluster::{
-        audit::Audit,
-        cert::Cert,
-        doctor::Doctor,
-        init::Init,
-        logs::Logs,
-        placement::Placement,
-        up::Up,
-        user::{Token, User},
-    },
-    console::{Record, Replay},
-    data::{backup::Backup, recover::Recover, restore::Restore},
-    jobs::{
-        list::{ListArgs, ShowArgs},
-        load::LoadArgs,
-        schedule::Schedule,
-        submit::Submit,
-    },
-    keys::{
-        KeysCommand,
-        lock::{Elect, Lock},
-    },
-    trials::{chaos::Chaos, demo::Demo, learn::Learn, scenario, sim::Sim},
+    cluster::{audit, cert, doctor, faults, groups, init, logs, members, placement, status, up, user, watch},
+    completions, console,
+    data::{backup, recover, restore},
+    jobs::{limits, list, load, queues, schedule, submit, workers},
+    keys::{self, lock},
+    man,
+    trials::{bench, chaos, demo, learn, scenario, sim},
+    with_console::WithConsole,
 };
 
 /// Run, inspect and break a Raftdeck cluster. Without a command, opens the console.
 #[derive(Debug, Parser)]
 #[command(name = "raftdeck", version = raftdeck_shared::version::with_commit(), arg_required_else_help = false)]
+#[command(subcommands = verbs().subcommands())]
 pub struct Cli {
     #[command(flatten)]
     pub cluster_args: ClusterArgs,
@@ -44,128 +31,134 @@ pub struct Cli {
     pub json: bool,
     #[command(flatten)]
     pub console_args: ConsoleArgs,
-    #[command(subcommand)]
-    pub verb: Option<Verb>,
 }
 
-#[derive(Debug, Subcommand)]
-pub enum Verb {
-    /// Try it: start a throwaway cluster with sample jobs and open the console
-    Demo(Demo),
-    /// List the lessons about Raft, or take one
-    Learn(Learn),
-    /// Start a local cluster, or any of its nodes that are down
-    Up(Up),
-    /// Stop the local cluster (its data is kept); running jobs get some time to finish
-    Down {
-        /// Give running jobs back at once
-        #[arg(long)]
-        now: bool,
-    },
-    /// Prepare a cluster on several machines: its file, its certificates, and a folder for each machine
-    Init(Init),
-    /// Show cluster health: nodes, leader, quorum, queues
-    Status(InGroup),
-    /// List Raft groups with their leaders and replicas
-    Groups,
-    /// List cluster members and how far each has caught up
-    Members(InGroup),
-    /// Stream cluster events, one per line (UTC)
-    Watch {
-        /// Print lines, as always: for scripts that say so
-        #[arg(long, hide = true)]
-        plain: bool,
-        #[command(flatten)]
-        group: InGroup,
-    },
-    /// Show node logs, merged by time
-    Logs(Logs),
-    /// Name problems with their remedies, and collect what a bug report needs in a folder, without secrets
-    Doctor(Doctor),
-    /// Submit a job, or many
-    Submit(Box<Submit>),
-    /// Submit jobs at the times of a cron expression
-    #[command(subcommand)]
-    Schedule(Schedule),
-    /// List jobs, newest first
-    Jobs(ListArgs),
-    /// Show a job and its history
-    Job(ShowArgs),
-    /// List queues with job counts
-    Queues,
-    /// List queues with limits, and which jobs wait for which
-    Limits,
-    /// List registered workers with their handlers and labels
-    Workers,
-    #[command(flatten)]
-    Command(commands::Arguments),
-    /// Back up the jobs of a running cluster to a file
-    Backup(Backup),
-    /// Prepare a new cluster with the jobs of a backup; `up` then starts it
-    Restore(Restore),
-    /// Show the audit log: operator requests with their time, user and address
-    Audit(Audit),
-    /// Make and list the certificates of a cluster with TLS
-    Cert(Cert),
-    /// Manage the users of a cluster with TLS: roles, queues, lockouts
-    #[command(subcommand)]
-    User(User),
-    /// Create and revoke tokens, with which users call without a certificate
-    #[command(subcommand)]
-    Token(Token),
-    /// Continue a group or a cluster from a surviving node, after most nodes are lost for good
-    Recover(Recover),
-    /// List active and past faults, with their effect
-    Faults,
-    /// Record cluster activity to a file (Ctrl-C stops)
-    Record(Record),
-    /// Replay a recording: pause, step, slow motion
-    Replay(Replay),
-    /// Run a scenario on the running cluster, and judge it
-    Scenario(scenario::Run),
-    /// Simulate a scenario, or many seeds of random faults
-    Sim(Sim),
-    /// Calculate how Raft groups would spread over nodes
-    ///
-    /// Compares a hash ring with 64 virtual nodes per node, rendezvous hashing and a placement table: the replicas on
-    /// each node, and the moves when a node joins or leaves. It neither reads nor changes a cluster.
-    Placement(Placement),
-    /// Benchmark a temporary cluster, or a running one
-    Bench(raftdeck_bench::Args),
-    /// Put a light, mixed load on a running cluster, and check that every job ends as it should
-    Load(LoadArgs),
-    /// Inject random faults while jobs run, judge the result, and write a report
-    Chaos(Chaos),
-    /// Run a command while holding a lock
-    Lock(Lock),
-    /// Wait to be elected, then run a command as the leader
-    Elect(Elect),
-    /// Read, write and watch coordination keys
-    ///
-    /// Without a command, lists the key bindings of the console, as `bindings` does.
-    Keys {
-        #[command(subcommand)]
-        command: Option<KeysCommand>,
-        #[command(flatten)]
-        group: InGroup,
-    },
-    /// List services and their addresses: the keys below services/
-    Services(InGroup),
-    /// List console key bindings
-    Bindings,
-    /// Print the script that completes command lines: `source <(raftdeck completions bash)`
-    Completions {
-        /// The shell that runs it
-        shell: Shell,
-    },
-    /// Print the manual page: `raftdeck man | man -l -`
-    Man,
+/// Returns all commands of the program.
+pub fn verbs() -> Verbs {
+    Verbs::new(FIRST.iter().chain(commands::VERBS).chain(LATER), FAMILIES)
 }
 
-/// The shells that completions are for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Shell {
-    Bash,
-    Zsh,
-    Fish,
-}
+const FAMILIES: &[Family] = &[
+    Family { name: "schedule", help: "Submit jobs at the times of a cron expression" },
+    Family { name: "cert", help: "Make and list the certificates of a cluster with TLS" },
+    Family { name: "user", help: "Manage the users of a cluster with TLS: roles, queues, lockouts" },
+    Family { name: "token", help: "Create and revoke tokens, with which users call without a certificate" },
+];
+
+static FIRST: &[Verb] = &[
+    Verb::of::<WithConsole<demo::Demo>>(
+        "demo",
+        "Try it: start a throwaway cluster with sample jobs and open the console",
+    ),
+    Verb::of::<WithConsole<learn::Learn>>("learn", "List the lessons about Raft, or take one"),
+    Verb::of::<up::Up>("up", "Start a local cluster, or any of its nodes that are down"),
+    Verb::of::<up::Down>("down", "Stop the local cluster (its data is kept); running jobs get some time to finish"),
+    Verb::of::<init::Init>(
+        "init",
+        "Prepare a cluster on several machines: its file, its certificates, and a folder for each machine",
+    ),
+    Verb::of::<status::Status>("status", "Show cluster health: nodes, leader, quorum, queues"),
+    Verb::of::<groups::Groups>("groups", "List Raft groups with their leaders and replicas"),
+    Verb::of::<members::Members>("members", "List cluster members and how far each has caught up"),
+    Verb::of::<watch::Watch>("watch", "Stream cluster events, one per line (UTC)"),
+    Verb::of::<logs::Logs>("logs", "Show node logs, merged by time"),
+    Verb::of::<doctor::Doctor>(
+        "doctor",
+        "Name problems with their remedies, and collect what a bug report needs in a folder, without secrets",
+    ),
+    Verb::of::<submit::Submit>("submit", "Submit a job, or many"),
+    Verb::of::<schedule::Add>(
+        "schedule add",
+        "Add a schedule, e.g. `add report --cron '0 6 * * mon-fri' --time-zone Europe/Berlin build-report`",
+    ),
+    Verb::of::<schedule::List>("schedule list", "List schedules and their next times"),
+    Verb::of::<schedule::History>("schedule history", "List the last 1000 scheduled times, and the job of each"),
+    Verb::of::<schedule::Pause>("schedule pause", "Pause a schedule; times that come during the pause are left out"),
+    Verb::of::<schedule::Resume>("schedule resume", "Resume a paused schedule"),
+    Verb::of::<schedule::Remove>("schedule remove", "Remove a schedule and its history; its jobs stay"),
+    Verb::of::<schedule::Backfill>(
+        "schedule backfill",
+        "Submit a job for each past scheduled time that has none, at most 1000",
+    ),
+    Verb::of::<list::ListArgs>("jobs", "List jobs, newest first"),
+    Verb::of::<list::ShowArgs>("job", "Show a job and its history"),
+    Verb::of::<queues::Queues>("queues", "List queues with job counts"),
+    Verb::of::<limits::Limits>("limits", "List queues with limits, and which jobs wait for which"),
+    Verb::of::<workers::Workers>("workers", "List registered workers with their handlers and labels"),
+];
+
+/// These follow [`commands::VERBS`] in the palette and in completions.
+static LATER: &[Verb] = &[
+    Verb::of::<backup::Backup>("backup", "Back up the jobs of a running cluster to a file"),
+    Verb::of::<restore::Restore>("restore", "Prepare a new cluster with the jobs of a backup; `up` then starts it"),
+    Verb::of::<audit::Audit>("audit", "Show the audit log: operator requests with their time, user and address"),
+    Verb::of::<cert::Ca>("cert ca", "Create the authority that signs certificates"),
+    Verb::of::<cert::Node>("cert node", "Make the certificate of a node, or those of all nodes of the cluster file"),
+    Verb::of::<cert::Client>("cert client", "Make a certificate for a person or a program"),
+    Verb::of::<cert::All>(
+        "cert all",
+        "Make what is missing or expires soon: the authority, and the certificates of the nodes and of these commands",
+    ),
+    Verb::of::<cert::Renew>("cert renew", "Make all certificates of the folder again, with the same names and roles"),
+    Verb::of::<cert::Check>(
+        "cert check",
+        "Check the certificates of the folder, also those of another authority; exits with 1 if one cannot be used",
+    ),
+    Verb::of::<cert::List>("cert list", "List certificates, with their owners and when they expire"),
+    Verb::of::<user::Set>(
+        "user set",
+        "Add a user, or replace its role and queues; this also applies to certificates with its name",
+    )
+    .alias("add"),
+    Verb::of::<user::List>("user list", "List users and the ids of their tokens"),
+    Verb::of::<user::Disable>(
+        "user disable",
+        "Lock a user out: revoke its tokens, and refuse certificates with its name until the next `user set`",
+    ),
+    Verb::of::<user::Remove>(
+        "user remove",
+        "Remove a user and its tokens; certificates with its name get their own role back",
+    ),
+    Verb::of::<user::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
+    Verb::of::<user::RevokeToken>("token revoke", "Revoke a token"),
+    Verb::of::<recover::Recover>(
+        "recover",
+        "Continue a group or a cluster from a surviving node, after most nodes are lost for good",
+    ),
+    Verb::of::<faults::Faults>("faults", "List active and past faults, with their effect"),
+    Verb::of::<console::Record>("record", "Record cluster activity to a file (Ctrl-C stops)"),
+    Verb::of::<WithConsole<console::Replay>>("replay", "Replay a recording: pause, step, slow motion"),
+    Verb::of::<scenario::Run>("scenario", "Run a scenario on the running cluster, and judge it"),
+    Verb::of::<WithConsole<sim::Sim>>("sim", "Simulate a scenario, or many seeds of random faults"),
+    Verb::of::<placement::Placement>(
+        "placement",
+        "Calculate how Raft groups would spread over nodes\n\n\
+         Compares a hash ring with 64 virtual nodes per node, rendezvous hashing and a placement table: the replicas on \
+         each node, and the moves when a node joins or leaves. It neither reads nor changes a cluster.",
+    ),
+    Verb::of::<bench::Bench>("bench", "Benchmark a temporary cluster, or a running one"),
+    Verb::of::<load::LoadArgs>(
+        "load",
+        "Put a light, mixed load on a running cluster, and check that every job ends as it should",
+    ),
+    Verb::of::<chaos::Chaos>("chaos", "Inject random faults while jobs run, judge the result, and write a report"),
+    Verb::of::<lock::Lock>("lock", "Run a command while holding a lock"),
+    Verb::of::<lock::Elect>("elect", "Wait to be elected, then run a command as the leader"),
+    Verb::of::<WithConsole<console::BareKeys>>(
+        "keys",
+        "Read, write and watch coordination keys\n\n\
+         Without a command, lists the key bindings of the console, as `bindings` does.",
+    ),
+    Verb::of::<keys::Get>("keys get", "Print keys with their values"),
+    Verb::of::<keys::put::Put>("keys put", "Give a key a value; with a command, only while the command runs"),
+    Verb::of::<keys::delete::Delete>("keys delete", "Delete keys"),
+    Verb::of::<keys::revoke::Revoke>("keys revoke", "End a lease now, and delete its keys"),
+    Verb::of::<keys::Watch>("keys watch", "Print each change of keys as it happens"),
+    Verb::of::<keys::Services>("services", "List services and their addresses: the keys below services/"),
+    Verb::of::<WithConsole<console::Bindings>>("bindings", "List console key bindings"),
+    Verb::of::<completions::Completions>(
+        "completions",
+        "Print the script that completes command lines: `source <(raftdeck completions bash)`",
+    ),
+    Verb::of::<man::Manual>("man", "Print the manual page: `raftdeck man | man -l -`"),
+];

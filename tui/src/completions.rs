@@ -5,22 +5,28 @@
 
 use std::{env, path::PathBuf};
 
-use clap::{Arg, CommandFactory as _};
+use clap::{Arg, Args, CommandFactory as _, ValueEnum};
 use clap_complete::{
     ArgValueCandidates, CompleteEnv, CompletionCandidate,
     env::{Bash, EnvCompleter, Fish, Zsh},
 };
 use raftdeck_control::{
     cluster::{ClusterArgs, Target},
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
 };
 use raftdeck_jobs::JobState;
 use raftdeck_shared::cluster::{BUILT_IN_HANDLERS, ClusterFile};
 
-use crate::{
-    Out,
-    args::{Cli, Shell},
-};
+use crate::{Out, args::Cli};
+
+/// The shells that completions are for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Shell {
+    Bash,
+    Zsh,
+    Fish,
+}
 
 /// Set by the script: this program then completes words, and does nothing else.
 const VARIABLE: &str = "RAFTDECK_COMPLETE";
@@ -32,12 +38,29 @@ if [ \"$funcstack[1]\" = \"_raftdeck\" ]; then
 fi
 ";
 
+#[derive(Debug, Args)]
+pub struct Completions {
+    /// The shell that runs it
+    shell: Shell,
+}
+
+impl Execute for Completions {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const RUNS: Runs = Runs::InShellOnly("its output is for another program");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(self.shell, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 /// Completes the words of a command line and exits, if the script of a shell asks for it.
 pub fn complete() {
     CompleteEnv::with_factory(parser).var(VARIABLE).complete();
 }
 
-pub fn run(shell: Shell, out: Out) -> Result<(), Failure> {
+fn run(shell: Shell, out: &Out) -> Result<(), Failure> {
     let (completer, first): (&dyn EnvCompleter, &str) = match shell {
         Shell::Bash => (&Bash, ""),
         Shell::Zsh => (&Zsh, ZSH_FIRST),

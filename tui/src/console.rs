@@ -15,13 +15,14 @@ use raftdeck_console::{
     io::{headless::Headless, settings::ConsoleArgs},
 };
 use raftdeck_control::{
-    cluster::{InGroup, Target},
+    cluster::{InGroup, Target, View},
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, roles},
     failure::Failure,
     text::{count, ms, values},
 };
 use serde_json::{Value, json};
 
-use crate::Out;
+use crate::{Out, with_console::WithConsole};
 
 #[derive(Debug, Args)]
 pub struct Record {
@@ -32,6 +33,16 @@ pub struct Record {
     length: Option<Duration>,
     #[command(flatten)]
     group: InGroup,
+}
+
+impl Execute for Record {
+    const ROLES: Roles = roles::READERS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        record(&View::complete(context.target()?).await, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
 }
 
 #[derive(Debug, Args)]
@@ -55,7 +66,18 @@ pub struct Replay {
     length: Option<Duration>,
 }
 
-pub async fn record(target: &Target, args: &Record, out: Out) -> Result<(), Failure> {
+impl Execute for WithConsole<Replay> {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const RUNS: Runs = Runs::InShellOnly("it opens a console of its own");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        replay(&self.args, self.for_own_cluster()?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn record(target: &Target, args: &Record, out: &Out) -> Result<(), Failure> {
     let target = &args.group.select(target.clone()).await?;
     let until = async {
         match args.length {
@@ -74,14 +96,14 @@ pub async fn record(target: &Target, args: &Record, out: Out) -> Result<(), Fail
     })
 }
 
-pub async fn replay(args: &Replay, console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+async fn replay(args: &Replay, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     match &args.svg {
         Some(picture) => draw(args, picture, console_args, out),
         None => Ok(raftdeck_console::replay(&args.file, console_args).await?),
     }
 }
 
-fn draw(args: &Replay, picture: &Path, console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+fn draw(args: &Replay, picture: &Path, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     let mut headless = Headless::replaying(&args.file, console_args)?;
     let end_ms = headless.length_ms();
     let default_ms = if args.length.is_some() { 0 } else { end_ms };
@@ -96,20 +118,50 @@ fn draw(args: &Replay, picture: &Path, console_args: &ConsoleArgs, out: Out) -> 
 }
 
 /// Writes a picture to a new file.
-pub(super) fn write_svg(picture: &Path, svg: &str, out: Out) -> Result<(), Failure> {
+pub(super) fn write_svg(picture: &Path, svg: &str, out: &Out) -> Result<(), Failure> {
     let file = picture.display().to_string();
     let written = File::create_new(picture).and_then(|mut file| file.write_all(svg.as_bytes()));
     written.with_context(|| file.clone())?;
     out.print(&json!({ "file": file, "bytes": svg.len() }), || format!("{} bytes in {file}", svg.len()))
 }
 
+#[derive(Debug, Args)]
+pub struct BareKeys {
+    // The commands below `keys` accept this option before their own name, too.
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Execute for WithConsole<BareKeys> {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        keys_as_text(&self.console_args, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 /// `keys` without a command. Its JSON is the page as one string.
-pub fn keys_as_text(console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+fn keys_as_text(console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     let (page, _) = raftdeck_console::keys(console_args).map_err(|mistakes| mistakes.join("; "))?;
     out.print(&page, || raftdeck_control::legacy::keys_text(&page))
 }
 
-pub fn keys(console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+#[derive(Debug, Args)]
+pub struct Bindings {}
+
+impl Execute for WithConsole<Bindings> {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        keys(&self.console_args, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+fn keys(console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     let (page, rows) = raftdeck_console::keys(console_args).map_err(|mistakes| mistakes.join("; "))?;
     let json = |[keys, name, does, place]: &[String; 4]| {
         let keys: Vec<&str> = keys.split_whitespace().collect();

@@ -2,13 +2,30 @@
 
 use std::io;
 
-use clap::CommandFactory as _;
+use clap::{Args, CommandFactory as _};
 use clap_mangen::Man;
-use raftdeck_control::failure::Failure;
+use raftdeck_control::{
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
+    failure::Failure,
+};
 
 use crate::{Out, args::Cli, help};
 
-pub fn run(out: Out) -> Result<(), Failure> {
+#[derive(Debug, Args)]
+pub struct Manual {}
+
+impl Execute for Manual {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const RUNS: Runs = Runs::InShellOnly("its output is for another program");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+fn run(out: &Out) -> Result<(), Failure> {
     let page = page()?;
     out.print(&page, || page.trim_end().to_owned())
 }

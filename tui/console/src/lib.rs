@@ -28,10 +28,7 @@ mod views;
 use std::{io::IsTerminal as _, path::Path};
 
 use anyhow::{Context as _, bail};
-use raftdeck_control::{
-    cluster::{Caller, Target},
-    signals::Signals,
-};
+use raftdeck_control::{caller::Caller, cluster::Target, signals::Signals};
 use raftdeck_scenario::lesson::Lesson;
 use raftdeck_world::{history, style, world};
 use tokio::sync::{mpsc, oneshot};
@@ -80,7 +77,7 @@ pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) 
     let mut model = model(Some(target), console_args, sender.clock.now());
     model.lesson = Some(Box::new(Progress::new(&lesson)));
     let mut rpc = Rpc::open(target, &sender)?;
-    let target = Target { caller: Caller::Console, ..target.clone() };
+    let target = Target { caller: Caller::Silent, ..target.clone() };
     let (_interrupt, orders) = io::lesson::start(&target, lesson, sender.clone());
     rpc.lesson = Some(orders);
     open(model, Some(rpc), None, (sender, inbox), console_args).await
@@ -125,7 +122,7 @@ pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()
     let (sender, mut inbox) = sender();
     sender.select(target.group);
     let rpc = Rpc::open(target, &sender)?;
-    let mut signals = Signals::listen().context("cannot listen for signals")?;
+    let mut signals = Signals::of(&target.caller).context("cannot listen for signals")?;
     let mut model = model(Some(target), &ConsoleArgs::default(), sender.clock.now());
     if let Some(group) = target.group {
         model.add_fact(Fact::Group(group));
@@ -153,7 +150,11 @@ pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()
 /// Returns the page of all keys and its rows, with the changes of the config file; or the mistakes in that file.
 pub fn keys(console_args: &ConsoleArgs) -> Result<(String, Vec<[String; 4]>), Vec<String>> {
     let config = config::read(console_args.config.as_deref());
-    if config.mistakes.is_empty() { Ok((config.keys.page(), config.keys.table())) } else { Err(config.mistakes) }
+    if config.mistakes.is_empty() {
+        Ok((config.keys.page(&console_args.verbs), config.keys.table(&console_args.verbs)))
+    } else {
+        Err(config.mistakes)
+    }
 }
 
 pub fn need_terminal(instead: &str) -> anyhow::Result<()> {

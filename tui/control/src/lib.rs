@@ -1,14 +1,16 @@
 //! What the command line and the console share.
 //!
 //! - [`commands`]: what an operator can do to a cluster;
-//! - [`verbs`]: all verbs of the command line, as the console offers them;
+//! - [`verbs`]: the parser of a list of commands, and its completion;
 //! - [`cluster`]: a running cluster as seen from outside: its nodes, members and quorum;
 //! - [`launch`]: nodes as processes of this machine: in tabs, in panes, in the background;
 //! - [`scenario`]: runs scenarios and lessons on a real cluster;
 //! - [`load`]: jobs that are submitted and followed to their end;
 //! - [`text`]: what people type and read;
+//! - [`caller`], [`out`], [`progress`]: where the output of a command goes;
 //! - [`failure`], [`signals`]: how a command ends.
 
+pub mod caller;
 pub mod cluster;
 pub mod commands;
 pub mod failure;
@@ -16,6 +18,7 @@ pub mod launch;
 pub mod legacy;
 pub mod load;
 pub mod node_names;
+pub mod out;
 pub mod progress;
 pub mod scenario;
 pub mod signals;

@@ -1,4 +1,4 @@
-//! The line on a terminal that says how far a long command is. It is overwritten, and removed at the end.
+//! The line on a terminal or in the console that says how far a long command is. It is overwritten, and removed at the end.
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
@@ -8,7 +8,7 @@ use std::{
 
 use raftdeck_shared::plain::plain;
 
-use crate::{cluster::Caller, text::progress_bar};
+use crate::{caller::Caller, text::progress_bar};
 
 /// A shorter command shows nothing.
 const SILENT_MAX: Duration = Duration::from_millis(500);
@@ -21,9 +21,12 @@ const CHARS_MAX: usize = 79;
 /// Goes to the start of the line, and erases it.
 const ERASE: &str = "\r\x1b[K";
 
-/// `None` without a terminal.
 #[derive(Debug)]
-pub struct Progress(Option<Mutex<Line>>);
+pub struct Progress {
+    caller: Caller,
+    /// There is none if nobody would see it.
+    line: Option<Mutex<Line>>,
+}
 
 #[derive(Debug)]
 struct Line {
@@ -33,17 +36,30 @@ struct Line {
 }
 
 impl Progress {
-    pub fn new(caller: Caller) -> Progress {
-        let has_terminal = caller == Caller::CommandLine && io::stderr().is_terminal();
-        Progress(has_terminal.then(|| Mutex::new(Line { due: Instant::now() + SILENT_MAX, is_drawn: false })))
+    pub fn new(caller: &Caller) -> Progress {
+        let is_shown = match caller {
+            Caller::CommandLine => io::stderr().is_terminal(),
+            Caller::Capturing(_) => true,
+            Caller::Silent => false,
+        };
+        let line = Line { due: Instant::now() + SILENT_MAX, is_drawn: false };
+        Progress { caller: caller.clone(), line: is_shown.then(|| Mutex::new(line)) }
     }
 
-    pub fn has_terminal(&self) -> bool {
-        self.0.is_some()
+    pub fn is_shown(&self) -> bool {
+        self.line.is_some()
     }
 
     fn line(&self) -> Option<MutexGuard<'_, Line>> {
-        self.0.as_ref()?.lock().ok()
+        self.line.as_ref()?.lock().ok()
+    }
+
+    fn draw(&self, text: String) {
+        match &self.caller {
+            Caller::CommandLine => drop(write!(io::stderr(), "{ERASE}{text:.CHARS_MAX$}")),
+            Caller::Capturing(sink) => sink.progress(text),
+            Caller::Silent => {}
+        }
     }
 
     /// Shows `retrying jobs [###-------] 3/10`.
@@ -56,7 +72,7 @@ impl Progress {
     pub fn show(&self, text: impl FnOnce() -> String) {
         if let Some(mut line) = self.line().filter(|line| line.due <= Instant::now()) {
             *line = Line { due: Instant::now() + REDRAW_EVERY, is_drawn: true };
-            let _ = write!(io::stderr(), "{ERASE}{:.CHARS_MAX$}", plain(&text()));
+            self.draw(plain(&text()));
         }
     }
 
@@ -64,7 +80,7 @@ impl Progress {
     pub fn clear(&self) {
         if let Some(mut line) = self.line().filter(|line| line.is_drawn) {
             *line = Line { due: Instant::now(), is_drawn: false };
-            let _ = write!(io::stderr(), "{ERASE}");
+            self.draw(String::new());
         }
     }
 }

@@ -4,11 +4,14 @@ use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::failure::Failure;
+use crate::{caller::Caller, failure::Failure};
 
 /// SIGINT, SIGTERM and SIGHUP. Created before the command starts anything that it has to clean up.
 #[derive(Debug)]
-pub struct Signals {
+pub struct Signals(Option<Handlers>);
+
+#[derive(Debug)]
+struct Handlers {
     interrupt: Signal,
     terminate: Signal,
     hangup: Signal,
@@ -16,19 +19,25 @@ pub struct Signals {
 
 impl Signals {
     pub fn listen() -> io::Result<Signals> {
-        Ok(Signals {
+        Ok(Signals(Some(Handlers {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
             hangup: signal(SignalKind::hangup())?,
-        })
+        })))
+    }
+
+    /// Listens only on the command line. Any other caller owns the signals itself, and stops a command by dropping it.
+    pub fn of(caller: &Caller) -> io::Result<Signals> {
+        if caller.is_command_line() { Signals::listen() } else { Ok(Signals(None)) }
     }
 
     /// Waits for one of them, and says what it means.
     pub async fn next(&mut self) -> &'static str {
+        let Some(handlers) = &mut self.0 else { return std::future::pending().await };
         tokio::select! {
-            _ = self.interrupt.recv() => "interrupted",
-            _ = self.terminate.recv() => "terminated",
-            _ = self.hangup.recv() => "the terminal was closed",
+            _ = handlers.interrupt.recv() => "interrupted",
+            _ = handlers.terminate.recv() => "terminated",
+            _ = handlers.hangup.recv() => "the terminal was closed",
         }
     }
 

@@ -4,6 +4,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_control::{
     cluster::{Target, View, one_node},
+    commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,
     text::{clock, day},
 };
@@ -20,10 +21,20 @@ use crate::Out;
 pub struct Audit {
     /// Number of requests
     #[arg(short = 'n', long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    lines: u32,
+    pub(super) lines: u32,
 }
 
-pub async fn run(target: &Target, args: &Audit, out: Out) -> Result<(), Failure> {
+impl Execute for Audit {
+    const ROLES: Roles = roles::READERS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
     let (reached, silent): (Vec<_>, Vec<_>) = view.rows.iter().partition(|row| row.status.is_some());
     let asked = reached

@@ -2,23 +2,27 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use raftdeck_control::{
     cluster::ClusterArgs,
+    commands::{ANYBODY, ActionKind, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Shown, roles},
     failure::Failure,
     launch::{
         certificates::{self, AUTHORITY_LASTS, Authority, CERTIFICATE_LASTS, DAY},
         machines,
     },
-    text::{Table, count, day, host, ms},
+    text::{
+        Table,
+        certificates::{Listed, days, listed, paths},
+        count, host,
+    },
 };
 use raftdeck_shared::{
-    certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, chain_expires, expires, read_certificates},
+    certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, expires, read_certificates},
     cluster::{ClusterFile, check_name},
     identity::{Identity, Owner, Role},
 };
@@ -29,136 +33,234 @@ use crate::Out;
 /// The folder of a cluster file that does not name one.
 pub const FOLDER: &str = "certs";
 
+/// Nodes load new certificates while they run, so a command that writes one changes the cluster.
+const WRITES: Impact = Impact::Changes(ActionKind::Request);
+
+const REPLACED: &str = "new certificates replace those of the same name";
+
 #[derive(Debug, Args)]
-pub struct Cert {
-    #[command(subcommand)]
-    what: What,
+pub struct Ca {
+    /// Add a new authority and trust both; make all certificates again afterwards
+    #[arg(long, conflicts_with = "forget_old")]
+    replace: bool,
+    /// Trust only the newest authority
+    #[arg(long)]
+    forget_old: bool,
+    /// Days until it expires
+    #[arg(long, value_name = "N", default_value_t = days(AUTHORITY_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
 }
 
-impl Cert {
-    /// Nodes load new certificates while they run.
-    pub fn changes_cluster(&self) -> bool {
-        !matches!(self.what, What::List | What::Check)
+impl Execute for Ca {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = WRITES;
+    const SHOWN: Shown = Shown::Page;
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview {
+            after: "nodes refuse each other if an authority of their certificates is missing".into(),
+            loses_quorum: true,
+            ..Preview::default()
+        })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        let out = &context.out;
+        if self.forget_old {
+            Authority::forget_others(&place.folder, &place.file.nodes)?;
+            place.print_files(&[AUTHORITIES.to_owned()], out)?;
+            for why in problems(&place.folder, &place.file)?.iter().filter_map(|(_, why)| why.as_ref()) {
+                out.note(why)?;
+            }
+        } else {
+            let existing = place.folder.join(AUTHORITIES);
+            if !self.replace && existing.exists() {
+                return Err(format!("{} exists; --replace adds a new authority", existing.display()).into());
+            }
+            Authority::create(&place.folder, DAY * self.days)?;
+            place.print_files(&[AUTHORITIES.to_owned(), AUTHORITY_KEY.to_owned()], out)?;
+        }
+        place.finish(out)
     }
 }
 
-#[derive(Debug, Subcommand)]
-enum What {
-    /// Create the authority that signs certificates
-    Ca {
-        /// Add a new authority and trust both; make all certificates again afterwards
-        #[arg(long, conflicts_with = "forget_old")]
-        replace: bool,
-        /// Trust only the newest authority
-        #[arg(long)]
-        forget_old: bool,
-        /// Days until it expires
-        #[arg(long, value_name = "N", default_value_t = days(AUTHORITY_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
-        days: u32,
-    },
-    /// Make the certificate of a node, or those of all nodes of the cluster file
-    Node {
-        /// Name of the node
-        node: Option<String>,
-        /// More names and IP addresses of its machine, for clients that check them [default: those of its last certificate]
-        #[arg(requires = "node", value_parser = host_or_wildcard)]
-        hosts: Vec<String>,
-        /// Days until it expires
-        #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
-        days: u32,
-    },
-    /// Make a certificate for a person or a program
-    Client {
-        /// Name of the person or the program
-        name: String,
-        /// Role of the client: viewer, submitter, worker, operator or admin
-        #[arg(long)]
-        role: Role,
-        /// Days until it expires
-        #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
-        days: u32,
-    },
-    /// Make what is missing or expires soon: the authority, and the certificates of the nodes and of these commands
-    All,
-    /// Make all certificates of the folder again, with the same names and roles
-    Renew {
-        /// Days until they expire
-        #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
-        days: u32,
-    },
-    /// Check the certificates of the folder, also those of another authority; exits with 1 if one cannot be used
-    Check,
-    /// List certificates, with their owners and when they expire
-    List,
+#[derive(Debug, Args)]
+pub struct Node {
+    /// Name of the node
+    node: Option<String>,
+    /// More names and IP addresses of its machine, for clients that check them [default: those of its last certificate]
+    #[arg(requires = "node", value_parser = host_or_wildcard)]
+    hosts: Vec<String>,
+    /// Days until it expires
+    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+}
+
+impl Execute for Node {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = WRITES;
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview { after: REPLACED.into(), ..Preview::default() })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        let authority = Authority::open(&place.folder)?;
+        let is_meant = |name: &str| self.node.as_ref().is_none_or(|node| node == name);
+        let mut made = Vec::new();
+        for node in place.file.nodes.iter().filter(|node| is_meant(&node.name)) {
+            authority.sign_node(&place.file.cluster_id, node, &self.hosts, DAY * self.days)?;
+            made.extend(["crt", "key"].map(|kind| format!("node.{}.{kind}", node.name)));
+        }
+        if made.is_empty() {
+            let node = self.node.as_deref().unwrap_or_default();
+            return Err(format!("{}: there is no node {node:?}", place.path.display()).into());
+        }
+        place.print_files(&made, &context.out)?;
+        place.finish(&context.out)
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Client {
+    /// Name of the person or the program
+    name: String,
+    /// Role of the client: viewer, submitter, worker, operator or admin
+    #[arg(long)]
+    role: Role,
+    /// Days until it expires
+    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+}
+
+impl Execute for Client {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = WRITES;
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview { after: REPLACED.into(), ..Preview::default() })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        let name = &self.name;
+        check_name("client", name).map_err(Failure::Usage)?;
+        Authority::open(&place.folder)?.sign_client(&place.file.cluster_id, name, self.role, DAY * self.days)?;
+        place.print_files(&["crt", "key"].map(|kind| format!("client.{name}.{kind}")), &context.out)?;
+        place.finish(&context.out)
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct All {}
+
+impl Execute for All {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = WRITES;
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview { after: REPLACED.into(), ..Preview::default() })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        certificates::complete(&place.folder, &place.file)?;
+        list(&place.folder, &context.out)?;
+        refresh_machines(&place.path, &place.file, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Renew {
+    /// Days until they expire
+    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+}
+
+impl Execute for Renew {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = WRITES;
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview { after: REPLACED.into(), ..Preview::default() })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        let made = renew(&place.folder, &place.file, DAY * self.days, &context.out)?;
+        place.print_files(&made, &context.out)?;
+        place.finish(&context.out)
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Check {}
+
+impl Execute for Check {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        check(&place.folder, &place.file, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct List {}
+
+impl Execute for List {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        list(&place.folder, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
 }
 
 fn host_or_wildcard(text: &str) -> Result<String, String> {
     text.strip_prefix("*.").map_or_else(|| host(text), |domain| Ok(format!("*.{}", host(domain)?)))
 }
 
-fn days(time: Duration) -> u32 {
-    u32::try_from(time.as_secs() / DAY.as_secs()).unwrap_or(u32::MAX)
+/// A cluster file, and the folder of its certificates.
+struct Place {
+    path: PathBuf,
+    file: ClusterFile,
+    folder: PathBuf,
 }
 
-pub fn run(cluster_args: &ClusterArgs, args: &Cert, out: Out) -> Result<(), Failure> {
-    let path = cluster_args.cluster_file("cert")?;
-    let file = ClusterFile::load(&path)?;
-    let folder = file.tls.as_ref().map(|tls| tls.folder(&path));
-    let has_tls = folder.is_some();
-    let folder = folder.unwrap_or_else(|| path.with_file_name(FOLDER));
-    let made = match &args.what {
-        What::List => return list(&folder, out),
-        What::Check => return check(&folder, &file, out),
-        What::Renew { days } => renew(&folder, &file, DAY * *days, out)?,
-        What::All => {
-            certificates::complete(&folder, &file)?;
-            list(&folder, out)?;
-            return refresh_machines(&path, &file, out);
-        }
-        What::Ca { forget_old: true, .. } => {
-            Authority::forget_others(&folder, &file.nodes)?;
-            vec![AUTHORITIES.to_owned()]
-        }
-        What::Ca { replace, days, .. } => {
-            if !replace && folder.join(AUTHORITIES).exists() {
-                let exists = folder.join(AUTHORITIES);
-                return Err(format!("{} exists; --replace adds a new authority", exists.display()).into());
-            }
-            Authority::create(&folder, DAY * *days)?;
-            vec![AUTHORITIES.to_owned(), AUTHORITY_KEY.to_owned()]
-        }
-        What::Node { node, hosts, days } => {
-            let authority = Authority::open(&folder)?;
-            let is_meant = |name: &str| node.as_ref().is_none_or(|node| node == name);
-            let nodes: Vec<_> = file.nodes.iter().filter(|node| is_meant(&node.name)).collect();
-            if nodes.is_empty() {
-                let node = node.as_deref().unwrap_or_default();
-                return Err(format!("{}: there is no node {node:?}", path.display()).into());
-            }
-            for node in &nodes {
-                authority.sign_node(&file.cluster_id, node, hosts, DAY * *days)?;
-            }
-            nodes.iter().flat_map(|node| ["crt", "key"].map(|kind| format!("node.{}.{kind}", node.name))).collect()
-        }
-        What::Client { name, role, days } => {
-            check_name("client", name).map_err(Failure::Usage)?;
-            Authority::open(&folder)?.sign_client(&file.cluster_id, name, *role, DAY * *days)?;
-            ["crt", "key"].map(|kind| format!("client.{name}.{kind}")).into()
-        }
-    };
-    out.print(&json!({ "folder": folder, "files": made }), || format!("{}: {}", folder.display(), made.join(", ")))?;
-    if matches!(args.what, What::Ca { forget_old: true, .. }) {
-        problems(&folder, &file)?.iter().filter_map(|(_, why)| why.as_ref()).try_for_each(|why| out.note(why))?;
+impl Place {
+    fn find(cluster_args: &ClusterArgs) -> Result<Place, Failure> {
+        let path = cluster_args.cluster_file("cert")?;
+        let file = ClusterFile::load(&path)?;
+        let folder = file.tls.as_ref().map_or_else(|| path.with_file_name(FOLDER), |tls| tls.folder(&path));
+        Ok(Place { path, file, folder })
     }
-    refresh_machines(&path, &file, out)?;
-    if has_tls {
-        return Ok(());
+
+    fn print_files(&self, made: &[String], out: &Out) -> Result<(), Failure> {
+        out.print(&json!({ "folder": self.folder, "files": made }), || {
+            format!("{}: {}", self.folder.display(), made.join(", "))
+        })
     }
-    out.note(&format!("to use them, add to {}:\n[tls]\ncertificates = \"{FOLDER}\"", path.display()))
+
+    /// Passes new certificates on to the folders for machines, and says what is left to do.
+    fn finish(&self, out: &Out) -> Result<Outcome, Failure> {
+        refresh_machines(&self.path, &self.file, out)?;
+        if self.file.tls.is_none() {
+            out.note(&format!("to use them, add to {}:\n[tls]\ncertificates = \"{FOLDER}\"", self.path.display()))?;
+        }
+        Ok(Outcome::PRINTED)
+    }
 }
 
 /// Updates the folders for machines, if `init` has made them.
-fn refresh_machines(path: &Path, file: &ClusterFile, out: Out) -> Result<(), Failure> {
+fn refresh_machines(path: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
     let folder = machines::folder(path);
     if !folder.is_dir() {
         return Ok(());
@@ -169,17 +271,8 @@ fn refresh_machines(path: &Path, file: &ClusterFile, out: Out) -> Result<(), Fai
     out.note(&format!("copy the folders in {} to their machines, {how}", folder.display()))
 }
 
-/// The files of certificates in a folder, by name.
-fn paths(folder: &Path) -> Result<Vec<PathBuf>, String> {
-    let entries = fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
-    let is_certificate = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "crt");
-    let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).filter(is_certificate).collect();
-    paths.sort();
-    Ok(paths)
-}
-
 /// Returns the names of the files that it has written.
-fn renew(folder: &Path, file: &ClusterFile, lasts: Duration, out: Out) -> Result<Vec<String>, Failure> {
+fn renew(folder: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Result<Vec<String>, Failure> {
     let (authority, mut made) = (Authority::open(folder)?, Vec::new());
     for node in &file.nodes {
         authority.sign_node(&file.cluster_id, node, &[], lasts)?;
@@ -245,7 +338,7 @@ fn problems(folder: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<Str
         .collect())
 }
 
-fn check(folder: &Path, file: &ClusterFile, out: Out) -> Result<(), Failure> {
+fn check(folder: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
     let all = problems(folder, file)?;
     if all.iter().all(|(name, _)| name == AUTHORITIES) {
         return Err(format!("{} has no certificate of a node or a client", folder.display()).into());
@@ -269,27 +362,9 @@ const TABLE: Table<4> = Table {
     optional: &[2],
 };
 
-fn list(folder: &Path, out: Out) -> Result<(), Failure> {
-    let mut all = Vec::new();
-    for path in paths(folder)? {
-        let is_authority = path.ends_with(AUTHORITIES);
-        let file = path.file_name().unwrap_or_default().to_string_lossy();
-        let Ok(chain) = read_certificates(&path) else {
-            all.push(json!({ "file": file, "owner": "no certificate in PEM", "expires": null, "days": null }));
-            continue;
-        };
-        for certificate in chain.iter().take(if is_authority { usize::MAX } else { 1 }) {
-            let (owner, expires) = match is_authority {
-                true => ("authority".to_owned(), expires(certificate)),
-                false => {
-                    (Identity::of(certificate).map_or_else(|why| why, |owner| owner.to_string()), chain_expires(&chain))
-                }
-            };
-            let expires = expires.map_err(|why| format!("{}: {why}", path.display()))?;
-            let days = days(expires.duration_since(SystemTime::now()).unwrap_or_default());
-            let date = day(ms(expires.duration_since(UNIX_EPOCH).unwrap_or_default()));
-            all.push(json!({ "file": file, "owner": owner, "expires": date, "days": days }));
-        }
-    }
-    out.print(&json!({ "folder": folder, "certificates": all }), || TABLE.of(out.columns, &all))
+fn list(folder: &Path, out: &Out) -> Result<(), Failure> {
+    let all = listed(folder)?;
+    out.print(&json!({ "folder": folder, "certificates": all }), || {
+        TABLE.text(out.columns, &Vec::from_iter(all.iter().map(Listed::row)))
+    })
 }

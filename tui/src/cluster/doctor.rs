@@ -3,11 +3,13 @@
 //! Law: no file has a payload or a result of a job, a private key, or an argument, variable, header or path of a
 //! handler, which may be a password.
 
-use std::{env, fmt, fs, path::PathBuf, process::Stdio};
+use std::{fmt, fs, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use raftdeck_control::{
+    caller::{Buffer, Caller},
     cluster::{Target, View, diagnosis::Finding},
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
     text::{clock, day, now_ms},
 };
@@ -18,9 +20,12 @@ use raftdeck_shared::{
 };
 use serde::Serialize;
 use serde_json::json;
-use tokio::process::Command;
 
-use crate::Out;
+use super::{audit::Audit, cert, faults::Faults, logs::Logs, members::Members, status::Status};
+use crate::{
+    Out,
+    jobs::{limits::Limits, queues::Queues},
+};
 
 #[derive(Debug, Args)]
 pub struct Doctor {
@@ -29,26 +34,26 @@ pub struct Doctor {
     output: Option<PathBuf>,
 }
 
-/// The files that have the output of other commands.
-const COMMANDS: [(&str, &[&str]); 8] = [
-    ("status.json", &["status", "--json"]),
-    ("members.json", &["members", "--json"]),
-    ("queues.json", &["queues", "--json"]),
-    ("limits.json", &["limits", "--json"]),
-    ("faults.json", &["faults", "--json"]),
-    ("audit.json", &["audit", "--lines", "1000", "--json"]),
-    ("certificates.json", &["cert", "list", "--json"]),
-    ("nodes.log", &["logs", "--lines", "20000"]),
-];
+impl Execute for Doctor {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+const AUDIT_LINES: u32 = 1_000;
+const LOG_LINES: usize = 20_000;
 
 const REMOVED: &str = "(removed)";
 
-pub async fn run(target: &Target, args: &Doctor, out: Out) -> Result<(), Failure> {
+async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
     let now = now_ms();
     let time = clock(now).split('.').next().unwrap_or_default().replace(':', "");
     let folder = args.output.clone().unwrap_or_else(|| format!("raftdeck-doctor-{}-{time}", day(now)).into());
     fs::create_dir(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-    let program = env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
     let view = View::gather(target).await;
     let findings = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
     let found: String = findings.iter().map(|finding| format!("{finding}\n")).collect();
@@ -58,15 +63,16 @@ pub async fn run(target: &Target, args: &Doctor, out: Out) -> Result<(), Failure
     if let Some(file) = &target.file {
         files.push(("cluster.toml", without_secrets(file.clone()).to_toml()));
     }
-    for (name, words) in COMMANDS {
-        // The error of a failed command belongs in the report, too.
-        let output = Command::new(&program).args(words).args(&target.flags).stdin(Stdio::null()).output().await;
-        let text = output.map_or_else(
-            |error| error.to_string(),
-            |output| String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
-        );
-        files.push((name, text));
-    }
+    files.extend([
+        ("status.json", output_of(Status::default(), target, Format::Json).await),
+        ("members.json", output_of(Members::default(), target, Format::Json).await),
+        ("queues.json", output_of(Queues {}, target, Format::Json).await),
+        ("limits.json", output_of(Limits {}, target, Format::Json).await),
+        ("faults.json", output_of(Faults {}, target, Format::Json).await),
+        ("audit.json", output_of(Audit { lines: AUDIT_LINES }, target, Format::Json).await),
+        ("certificates.json", output_of(cert::List {}, target, Format::Json).await),
+        ("nodes.log", output_of(Logs { node: None, follow: false, lines: LOG_LINES }, target, Format::Text).await),
+    ]);
     for (name, text) in &files {
         let path = folder.join(name);
         fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -79,6 +85,23 @@ pub async fn run(target: &Target, args: &Doctor, out: Out) -> Result<(), Failure
             "{sqlite}{found}{folder}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them."
         )
     })
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Format {
+    Text,
+    Json,
+}
+
+/// Returns what another command prints. The error of a failed command belongs in the report, too.
+async fn output_of(command: impl Execute, target: &Target, format: Format) -> String {
+    let buffer = Arc::new(Buffer::default());
+    let target = Target { caller: Caller::Capturing(buffer.clone()), ..target.clone() };
+    let context = Context::of_target(&target, format == Format::Json);
+    if let Err(failure) = command.run(&context).await.and_then(|outcome| context.out.outcome(outcome)) {
+        target.caller.tell(&format!("error: {}", failure.message()));
+    }
+    buffer.text()
 }
 
 /// A build of SQLite, and the nodes that run it.

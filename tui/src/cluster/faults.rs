@@ -1,8 +1,9 @@
 //! `faults`: active and past faults, with their measured effect.
 
+use clap::Args;
 use raftdeck_control::{
     cluster::{Row, Target, View},
-    commands::faults::timed::place,
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, faults::timed::place},
     failure::Failure,
     text::Table,
 };
@@ -22,7 +23,20 @@ const TABLE: Table<5> = Table {
     optional: &[],
 };
 
-pub async fn list(target: &Target, out: Out) -> Result<(), Failure> {
+#[derive(Debug, Args)]
+pub struct Faults {}
+
+impl Execute for Faults {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        list(&context.target()?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
     let mut faults = Vec::new();
     for has_ended in [false, true] {
@@ -38,7 +52,7 @@ pub async fn list(target: &Target, out: Out) -> Result<(), Failure> {
         let row = |fault: &Value| {
             let mut row = TABLE.row(fault);
             if fault["ended"].is_null() {
-                row[3] = format!("{} s", fault["left_ms"].as_u64().unwrap_or_default().div_ceil(1000));
+                row.set("ended", format!("{} s", fault["left_ms"].as_u64().unwrap_or_default().div_ceil(1000)));
             }
             row
         };

@@ -1,11 +1,13 @@
 //! `groups`: the leader and the replicas of each Raft group, and how many of them each node has.
 
+use clap::Args;
 use raftdeck_control::{
     cluster::{
         Row, Target, View,
         groups::{Group, State},
         quorum::Nodes,
     },
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
     text::Table,
 };
@@ -21,8 +23,8 @@ const GROUPS: Table<7> = Table {
         ("TERM", "term"),
         ("COMMIT", "commit"),
         ("JOBS", "live_jobs"),
-        ("REPLICAS", ""),
-        ("STATE", ""),
+        ("REPLICAS", "replicas"),
+        ("STATE", "state"),
     ],
     short: None,
     optional: &[3, 4, 2],
@@ -34,13 +36,27 @@ const NODES: Table<5> = Table {
     optional: &[1],
 };
 
-pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
+#[derive(Debug, Args)]
+pub struct Groups {}
+
+impl Execute for Groups {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?.listing_groups();
     let groups = view.groups();
     out.print(&Vec::from_iter(groups.iter().map(|group| to_json(&view, group))), || {
         let row = |group: &Group| {
             let mut row = GROUPS.row(&to_json(&view, group));
-            (row[5], row[6]) = (names(&view, &group.replicas).join(" "), state(&view, group));
+            row.set("replicas", names(&view, &group.replicas).join(" "));
+            row.set("state", state(&view, group));
             row
         };
         let rows: Vec<_> = groups.iter().map(row).collect();

@@ -9,6 +9,7 @@ use std::{
 
 use clap::Args;
 use raftdeck_control::{
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
     launch::{
         CLUSTER_FILE,
@@ -67,6 +68,17 @@ pub struct Init {
     handlers: Option<PathBuf>,
 }
 
+impl Execute for Init {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const RUNS: Runs = Runs::InShellOnly("it prepares another cluster");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(self, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 fn round_trip(text: &str) -> Result<Duration, String> {
     duration(text)
         .and_then(|time| if time <= Duration::from_secs(10) { Ok(time) } else { Err("the limit is 10s".into()) })
@@ -76,7 +88,7 @@ fn is_loopback(host: &str) -> bool {
     host.parse::<IpAddr>().map_or(host == "localhost", |address| address.is_loopback())
 }
 
-pub fn run(args: &Init, out: Out) -> Result<(), Failure> {
+fn run(args: &Init, out: &Out) -> Result<(), Failure> {
     let (file, dir) = (args.file()?, &args.output);
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(format!("{} is not empty; name another folder with --output", dir.display()).into());

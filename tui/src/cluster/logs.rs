@@ -10,6 +10,7 @@ use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
     cluster::ClusterArgs,
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Shown},
     failure::Failure,
     launch::{Folder, Log},
 };
@@ -21,13 +22,24 @@ use crate::Out;
 #[derive(Debug, Args)]
 pub struct Logs {
     /// Only this node
-    node: Option<String>,
+    pub(super) node: Option<String>,
     /// Follow: keep printing new lines
     #[arg(short, long)]
-    follow: bool,
+    pub(super) follow: bool,
     /// Number of lines to start with
     #[arg(short = 'n', long, value_name = "N", default_value_t = 50)]
-    lines: usize,
+    pub(super) lines: usize,
+}
+
+impl Execute for Logs {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const SHOWN: Shown = Shown::Followed;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.cluster_args, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
 }
 
 /// At most this much of the end of each log is read.
@@ -89,7 +101,7 @@ fn merge(mut lines: Vec<Line>) -> Vec<Line> {
     lines
 }
 
-pub async fn run(cluster_args: &ClusterArgs, args: &Logs, out: Out) -> Result<(), Failure> {
+async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<(), Failure> {
     let folder = Folder::open(&cluster_args.local_dir("logs")?)?;
     let nodes = match &args.node {
         Some(name) => vec![folder.node(name)?],

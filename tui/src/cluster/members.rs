@@ -5,11 +5,13 @@
 
 use std::time::Duration;
 
+use clap::Args;
 use raftdeck_control::{
     cluster::{
-        CALL_WITHIN, Target, View,
+        CALL_WITHIN, InGroup, Target, View,
         members::{name, role},
     },
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
     text::Table,
 };
@@ -39,11 +41,27 @@ const TABLE: Table<9> = Table {
         ("STORAGE", "storage"),
         ("MATCH", "match"),
         ("LAG", "lag"),
-        ("NOTE", ""),
+        ("NOTE", "note"),
     ],
     short: None,
     optional: &[4, 3, 5, 6, 1],
 };
+
+#[derive(Debug, Default, Args)]
+pub struct Members {
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Execute for Members {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&self.group.select(context.target()?).await?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
 
 /// The members as the node with the newest log knows them.
 fn last_known(view: &View, status: &wire::NodeStatus) -> MembersReply {
@@ -73,7 +91,7 @@ fn last_known(view: &View, status: &wire::NodeStatus) -> MembersReply {
     }
 }
 
-pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
+async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
     let within = if view.leader_id().is_some() { CALL_WITHIN } else { ELECTION_WITHIN };
     let reply = match (target.client_of_caller()?.members(within).await, view.newest()) {
@@ -83,7 +101,7 @@ pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
     print(&reply, out)
 }
 
-fn print(reply: &MembersReply, out: Out) -> Result<(), Failure> {
+fn print(reply: &MembersReply, out: &Out) -> Result<(), Failure> {
     let member = |m: &wire::Member| {
         let storage = (!m.storage_id.is_empty()).then(|| m.storage_id.chars().take(STORAGE_SHORT).collect::<String>());
         json!({
@@ -107,7 +125,7 @@ fn print(reply: &MembersReply, out: Out) -> Result<(), Failure> {
     out.print(&json!({ "leader": leader, "term": term, "settled": settled, "members": members }), || {
         let row = |(json, member): (&Value, &wire::Member)| {
             let mut row = TABLE.row(json);
-            row[8] = notes(member, reply.leader);
+            row.set("note", notes(member, reply.leader));
             row
         };
         let table = TABLE.text(out.columns, &members.iter().zip(&reply.members).map(row).collect::<Vec<_>>());

@@ -1,6 +1,10 @@
 //! `raftdeck placement`: compares three ways to place many groups on nodes. It needs no cluster.
 
-use raftdeck_control::{failure::Failure, text::placement};
+use raftdeck_control::{
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
+    failure::Failure,
+    text::placement,
+};
 use raftdeck_placement::{Change, Comparison, compare};
 use serde_json::json;
 
@@ -26,7 +30,17 @@ pub struct Placement {
     zones: usize,
 }
 
-pub fn run(args: &Placement, out: Out) -> Result<(), Failure> {
+impl Execute for Placement {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(self, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+fn run(args: &Placement, out: &Out) -> Result<(), Failure> {
     let Placement { nodes, groups, replicas, zones } = *args;
     let schemes = compare(nodes, groups, replicas, zones).map_err(|refusal| Failure::Usage(refusal.to_string()))?;
     let change = |c: &Change| json!({"moves": c.moves, "minimum": c.minimum, "imbalance": c.load.imbalance()});

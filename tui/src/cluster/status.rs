@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use raftdeck_control::{
-    cluster::{Row, Target, View, diagnosis::Finding, groups::State},
+    cluster::{InGroup, Row, Target, View, diagnosis::Finding, groups::State},
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
     text::{Table, count},
 };
@@ -85,6 +87,22 @@ struct Quorum {
     ok: bool,
     #[serde(skip)]
     voters: usize,
+}
+
+#[derive(Debug, Default, Args)]
+pub struct Status {
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Execute for Status {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&self.group.select(context.target()?).await?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
 }
 
 fn as_json<S: serde::Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
@@ -186,12 +204,12 @@ impl Report {
         let row = |node: &Value| {
             let mut row = NODES.row(node);
             if node["role"].is_null() {
-                row[4] = "down".to_owned();
-            } else if self.learners.contains(&row[0]) {
-                row[4] = "learner".to_owned();
+                row.set("role", "down".to_owned());
+            } else if self.learners.contains(&row.cell("id")) {
+                row.set("role", "learner".to_owned());
             }
             if let Some(ms) = node["fsync_p99_ms"].as_f64() {
-                row[10] = format!("{ms}ms");
+                row.set("fsync_p99_ms", format!("{ms}ms"));
             }
             row
         };
@@ -240,7 +258,7 @@ impl Report {
     }
 }
 
-pub fn print(view: &View, out: Out) -> Result<(), Failure> {
+pub fn print(view: &View, out: &Out) -> Result<(), Failure> {
     let report = report(view);
     out.print(&report, || report.text(out.columns))
 }
@@ -256,7 +274,7 @@ async fn gather(target: &Target) -> Result<View, Failure> {
     Ok(view)
 }
 
-pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
+async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     let mut view = gather(target).await?;
     let start = Instant::now();
     while report(&view).outages.iter().max() == Some(&State::Electing) && start.elapsed() < ELECTION_WITHIN {

@@ -16,6 +16,9 @@ use raftdeck_control::{
         ready::{self, Answer},
         target::DEFAULT_DIR,
     },
+    commands::{
+        ActionKind, Cluster, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles,
+    },
     failure::Failure,
     launch::{CLUSTER_FILE, Folder, Shape, Stopped, Terminal, new_file, ports},
     text::{count, duration, shell_line, shell_path},
@@ -51,6 +54,22 @@ pub struct Up {
     /// Print the commands without running them
     #[arg(long)]
     dry_run: bool,
+}
+
+impl Execute for Up {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InChild;
+    const SHOWN: Shown = Shown::Page;
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::None
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        up(&context.cluster_args, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
 }
 
 /// The options of a new cluster. Those that an existing one contradicts are refused.
@@ -102,7 +121,7 @@ fn whole_seconds(text: &str) -> Result<u32, String> {
     }
 }
 
-pub async fn up(cluster_args: &ClusterArgs, args: &Up, out: Out) -> Result<(), Failure> {
+async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<(), Failure> {
     let dir = cluster_args.local_dir("up")?;
     let is_new = !Folder::exists(&dir);
     let folder = match is_new {
@@ -306,7 +325,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<Folder, 
     Ok(folder.change(change)?)
 }
 
-fn dry_run(folder: &Folder, absent: &[&NodeEntry], terminal: Option<&Terminal>, out: Out) -> Result<(), Failure> {
+fn dry_run(folder: &Folder, absent: &[&NodeEntry], terminal: Option<&Terminal>, out: &Out) -> Result<(), Failure> {
     let plans = absent.iter().enumerate().map(|(at, node)| folder.plan(node, terminal, at == 0));
     let plans = plans.collect::<Result<Vec<_>, String>>()?;
     let node =
@@ -331,11 +350,38 @@ fn next_steps(folder: &Folder, dir: &Path, started: usize) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-pub async fn down(cluster_args: &ClusterArgs, is_now: bool, out: Out) -> Result<(), Failure> {
+#[derive(Debug, Args)]
+pub struct Down {
+    /// Give running jobs back at once
+    #[arg(long)]
+    now: bool,
+}
+
+impl Execute for Down {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::Uninterrupted;
+    const SHOWN: Shown = Shown::Page;
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview {
+            after: "all local nodes are stopped, until `up`".into(),
+            loses_quorum: true,
+            ..Preview::default()
+        })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        down(&context.cluster_args, self.now, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn down(cluster_args: &ClusterArgs, is_now: bool, out: &Out) -> Result<(), Failure> {
     let folder = Folder::open(&cluster_args.local_dir("down")?)?;
     let nodes: Vec<&NodeEntry> = folder.file.nodes.iter().collect();
     join_all(nodes.iter().map(|node| ready::adopt(&folder, node))).await;
-    let notice = (!is_now).then(|| folder.tell_if_jobs_take_long());
+    let notice = (!is_now).then(|| folder.tell_if_jobs_take_long(out.caller.clone()));
     let stopped = if is_now { folder.stop_now(&nodes) } else { folder.stop(&nodes) };
     drop(notice);
     nodes.iter().for_each(|node| folder.close_tab(node));

@@ -2,11 +2,18 @@
 
 use std::time::Duration;
 
-use clap::Subcommand;
+use clap::Args;
 use raftdeck_control::{
     cluster::{CALL_WITHIN, Target},
+    commands::{
+        ActionKind, Bound, Condition, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, Shown, roles,
+    },
     failure::Failure,
-    text::{Table, day, duration, ms},
+    text::{
+        Table, count, day, duration, ms,
+        row::Row,
+        users::{queue_list, user_row},
+    },
 };
 use raftdeck_shared::{
     identity::Role,
@@ -15,91 +22,222 @@ use raftdeck_shared::{
 };
 use serde_json::{Value, json};
 
-use crate::out::Out;
+use crate::Out;
 
-#[derive(Debug, Subcommand)]
-pub enum User {
-    /// Add a user, or replace its role and queues; this also applies to certificates with its name
-    #[command(visible_alias = "add")]
-    Set {
-        /// Name of the user
-        name: String,
-        /// Role of the user: viewer, submitter, worker, operator or admin
-        #[arg(long)]
-        role: Role,
-        /// Limit the user to these queues [default: all]
-        #[arg(long, value_name = "QUEUE,..", value_delimiter = ',')]
-        queue: Vec<String>,
-    },
-    /// List users and the ids of their tokens
-    List,
-    /// Lock a user out: revoke its tokens, and refuse certificates with its name until the next `user set`
-    Disable {
-        /// Name of the user or the certificate
-        name: String,
-    },
-    /// Remove a user and its tokens; certificates with its name get their own role back
-    Remove {
-        /// Name of the user
-        name: String,
-    },
+#[derive(Clone, Debug, Args)]
+pub struct Set {
+    /// Name of the user
+    name: String,
+    /// Role of the user: viewer, submitter, worker, operator or admin
+    #[arg(long)]
+    role: Role,
+    /// Limit the user to these queues [default: all]
+    #[arg(long, value_name = "QUEUE,..", value_delimiter = ',')]
+    queue: Vec<String>,
+    #[arg(skip)]
+    condition: Condition<Option<wire::User>>,
 }
 
-#[derive(Debug, Subcommand)]
-pub enum Token {
-    /// Create a token and print it; it cannot be shown again
-    Create {
-        /// Name of the user
-        user: String,
-        /// How long the token is valid
-        #[arg(long = "for", value_name = "DURATION", default_value = "365d", value_parser = duration)]
-        valid_for: Duration,
-    },
-    /// Revoke a token
-    Revoke {
-        /// Name of the user
-        user: String,
-        /// Id of the token, as `user list` shows it
-        id: String,
-    },
+impl Execute for Set {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::Bound
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let old = find(&context.target()?, &self.name).await?;
+        let preview = Preview {
+            question: format!("Set the role and the queues of user {}?", self.name),
+            now: summary(old.as_ref()),
+            after: format!("role {}; queues: {}; also on open connections", self.role, queue_list(&self.queue)),
+            ..Preview::default()
+        };
+        Ok(Bound { preview, command: Self { condition: Condition::Unchanged(old), ..self.clone() } })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let grant = wire::Grant { role: self.role.to_string(), queues: self.queue.clone() };
+        let done = format!("has the role {}; queues: {}", self.role, queue_list(&self.queue));
+        change_user(context, &self.name, &self.condition, Change::Set(grant), &done).await
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct List {}
+
+impl Execute for List {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        list(&context.target()?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Disable {
+    /// Name of the user or the certificate
+    name: String,
+    #[arg(skip)]
+    condition: Condition<Option<wire::User>>,
+}
+
+impl Execute for Disable {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::Bound
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let old = find(&context.target()?, &self.name).await?;
+        let preview = Preview {
+            question: format!("Disable user {}?", self.name),
+            now: summary(old.as_ref()),
+            after: "its tokens are revoked, and its certificates are refused".into(),
+            ..Preview::default()
+        };
+        Ok(Bound { preview, command: Self { condition: Condition::Unchanged(old), ..self.clone() } })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        change_user(context, &self.name, &self.condition, Change::Disable(true), "is disabled").await
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Remove {
+    /// Name of the user
+    name: String,
+    #[arg(skip)]
+    condition: Condition<Option<wire::User>>,
+}
+
+impl Execute for Remove {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::Bound
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let old = find(&context.target()?, &self.name).await?;
+        let preview = Preview {
+            question: format!("Remove user {}?", self.name),
+            now: summary(old.as_ref()),
+            after: "its tokens are revoked, and its certificates have their own role".into(),
+            ..Preview::default()
+        };
+        Ok(Bound { preview, command: Self { condition: Condition::Unchanged(old), ..self.clone() } })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let done = "is removed; `user disable` would also refuse its certificates";
+        change_user(context, &self.name, &self.condition, Change::Remove(true), done).await
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct CreateToken {
+    /// Name of the user
+    user: String,
+    /// How long the token is valid
+    #[arg(long = "for", value_name = "DURATION", default_value = "365d", value_parser = duration)]
+    valid_for: Duration,
+}
+
+impl Execute for CreateToken {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const SHOWN: Shown = Shown::Page;
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::None
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let reply = change(&context.target()?, &self.user, Change::CreateTokenMs(ms(self.valid_for))).await?;
+        let wire::TokenInfo { id, expires_ms } = reply.created.unwrap_or_default();
+        let json = json!({ "user": self.user, "id": id, "token": reply.token, "expires_ms": expires_ms });
+        Ok(Outcome::new(&json, plain(&reply.token)))
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct RevokeToken {
+    /// Name of the user
+    user: String,
+    /// Id of the token, as `user list` shows it
+    id: String,
+}
+
+impl Execute for RevokeToken {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::Bound
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let RevokeToken { user, id } = self;
+        let tokens = find(&context.target()?, user).await?.unwrap_or_default().tokens;
+        let token =
+            tokens.iter().find(|token| token.id == *id).ok_or_else(|| format!("user {user} has no token {id}"))?;
+        let preview = Preview {
+            question: format!("Revoke token {id} of user {user}?"),
+            now: format!("it is valid until {}", day(token.expires_ms)),
+            after: "calls with this token are refused".into(),
+            ..Preview::default()
+        };
+        // A token never changes, so its id is all the condition that is needed.
+        Ok(Bound { preview, command: self.clone() })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let RevokeToken { user, id } = self;
+        change(&context.target()?, user, Change::RevokeToken(id.clone())).await?;
+        Ok(Outcome::new(&json!({ "user": user, "id": id }), format!("token {id} of user {user} is revoked")))
+    }
 }
 
 const TABLE: Table<5> = Table {
-    columns: [("USER", "name"), ("ROLE", "role"), ("DISABLED", "disabled"), ("QUEUES", "queues"), ("TOKENS", "tokens")],
+    columns: [("USER", "user"), ("ROLE", "role"), ("DISABLED", "disabled"), ("QUEUES", "queues"), ("TOKENS", "tokens")],
     short: None,
     optional: &[],
 };
 
-pub async fn user(target: &Target, command: &User, out: Out) -> Result<(), Failure> {
-    let (name, asked, done) = match command {
-        User::List => return list(target, out).await,
-        User::Set { name, role, queue } => {
-            let grant = wire::Grant { role: role.to_string(), queues: queue.clone() };
-            (name, Change::Set(grant), format!("has the role {role}; queues: {}", queue_list(queue)))
-        }
-        User::Disable { name } => (name, Change::Disable(true), "is disabled".into()),
-        User::Remove { name } => {
-            (name, Change::Remove(true), "is removed; `user disable` would also refuse its certificates".into())
-        }
-    };
-    let reply = change(target, name, asked).await?;
-    out.print(&json!({ "user": name, "index": reply.index }), || format!("user {name} {done}"))
+async fn find(target: &Target, name: &str) -> Result<Option<wire::User>, Failure> {
+    let users = target.client_of_caller()?.users(CALL_WITHIN).await?.users;
+    Ok(users.into_iter().find(|user| user.name == name))
 }
 
-pub async fn token(target: &Target, command: &Token, out: Out) -> Result<(), Failure> {
-    match command {
-        Token::Create { user, valid_for } => {
-            let reply = change(target, user, Change::CreateTokenMs(ms(*valid_for))).await?;
-            let wire::TokenInfo { id, expires_ms } = reply.created.unwrap_or_default();
-            out.print(&json!({ "user": user, "id": id, "token": reply.token, "expires_ms": expires_ms }), || {
-                plain(&reply.token)
-            })
-        }
-        Token::Revoke { user, id } => {
-            change(target, user, Change::RevokeToken(id.clone())).await?;
-            out.print(&json!({ "user": user, "id": id }), || format!("token {id} of user {user} is revoked"))
-        }
+/// Describes a user for a question.
+fn summary(user: Option<&wire::User>) -> String {
+    let Some(user) = user else { return "there is no such user".into() };
+    if user.disabled {
+        return "disabled".into();
     }
+    let grant = user.grant.clone().unwrap_or_default();
+    format!("role {}; queues: {}; {}", grant.role, queue_list(&grant.queues), count(user.tokens.len(), "token"))
+}
+
+async fn change_user(
+    context: &Context,
+    name: &str,
+    condition: &Condition<Option<wire::User>>,
+    asked: Change,
+    done: &str,
+) -> Result<Outcome, Failure> {
+    let target = context.target()?;
+    condition.check(&format!("user {name}"), find(&target, name)).await?;
+    let reply = change(&target, name, asked).await?;
+    Ok(Outcome::new(&json!({ "user": name, "index": reply.index }), format!("user {name} {done}")))
 }
 
 async fn change(target: &Target, name: &str, change: Change) -> Result<wire::ChangeUserReply, Failure> {
@@ -107,14 +245,15 @@ async fn change(target: &Target, name: &str, change: Change) -> Result<wire::Cha
     Ok(target.client_of_caller()?.change_user(request, CALL_WITHIN).await?)
 }
 
-async fn list(target: &Target, out: Out) -> Result<(), Failure> {
+async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
     let users = target.client_of_caller()?.users(CALL_WITHIN).await?.users;
     let (values, rows): (Vec<_>, Vec<_>) = users.into_iter().map(describe).unzip();
     out.print(&json!({ "users": values }), || TABLE.text(out.columns, &rows))
 }
 
 /// A user as JSON and as a row of the table.
-fn describe(user: wire::User) -> (Value, [String; 5]) {
+fn describe(user: wire::User) -> (Value, Row) {
+    let mut row = user_row(&user);
     let wire::Grant { role, queues } = user.grant.unwrap_or_default();
     let tokens: Vec<_> =
         user.tokens.iter().map(|token| json!({ "id": token.id, "expires_ms": token.expires_ms })).collect();
@@ -122,12 +261,10 @@ fn describe(user: wire::User) -> (Value, [String; 5]) {
         json!({ "name": user.name, "role": role, "disabled": user.disabled, "queues": queues, "tokens": tokens });
     let tokens: Vec<_> =
         user.tokens.iter().map(|token| format!("{} until {}", token.id, day(token.expires_ms))).collect();
-    let mut texts = value.clone();
-    texts["queues"] = queue_list(&queues).into();
-    texts["tokens"] = tokens.join(", ").into();
-    (value, TABLE.row(&texts))
-}
-
-fn queue_list(queues: &[String]) -> String {
-    if queues.is_empty() { "all".into() } else { queues.join(", ") }
+    if user.disabled {
+        row = row.field("disabled", "yes").field("role", role);
+    }
+    // The console counts the tokens, because it has a list of its own for them.
+    row.set("tokens", if tokens.is_empty() { "-".into() } else { tokens.join(", ") });
+    (value, row)
 }

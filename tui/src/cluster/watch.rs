@@ -9,13 +9,15 @@ use std::{
     time::Duration,
 };
 
+use clap::Args;
 use raftdeck_console::{
     self,
     io::streams::{self, EventSender},
     model::msg::{Body, Msg},
 };
 use raftdeck_control::{
-    cluster::{Member, Target, View},
+    cluster::{InGroup, Member, Target, View},
+    commands::{Context, Execute, Impact, Outcome, Roles, Shown, roles},
     failure::Failure,
     text::clock,
 };
@@ -68,7 +70,7 @@ pub struct Line {
 }
 
 impl Line {
-    pub fn print(&self, out: Out) -> Result<(), Failure> {
+    pub fn print(&self, out: &Out) -> Result<(), Failure> {
         out.print(self, || format!("{} {}", clock(self.at_ms), self.text))
     }
 }
@@ -159,7 +161,28 @@ impl Streams {
     }
 }
 
-pub async fn run(target: &Target, out: Out) -> Result<(), Failure> {
+#[derive(Debug, Args)]
+pub struct Watch {
+    /// Print lines, as always: for scripts that say so
+    #[arg(long, hide = true)]
+    plain: bool,
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Execute for Watch {
+    const ROLES: Roles = roles::READERS;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const SHOWN: Shown = Shown::Followed;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = View::complete(context.target()?).await;
+        run(&self.group.select(target).await?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     View::gather(target).await.reached()?;
     let (mut streams, _sender) = Streams::open(target, &[]);
     loop {

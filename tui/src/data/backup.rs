@@ -20,8 +20,10 @@ use std::{
 use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Caller, Target, View, groups::State, members::name, one_node, view::log_end},
-    failure::{Failure, print_to_stderr},
+    caller::Caller,
+    cluster::{CALL_WITHIN, Target, View, groups::State, members::name, one_node, view::log_end},
+    commands::{Context, Execute, Impact, Outcome, Roles, roles},
+    failure::Failure,
     progress::Progress,
     signals::Signals,
     text::{ms, now_ms},
@@ -60,13 +62,23 @@ pub struct Backup {
     force: bool,
 }
 
-pub async fn run(target: &Target, args: &Backup, out: Out) -> Result<(), Failure> {
+impl Execute for Backup {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn run(target: &Target, args: &Backup, out: &Out) -> Result<(), Failure> {
     let start = Instant::now();
     let path = args.file.display().to_string();
     if !args.force && args.file.exists() {
         return Err(format!("{path} exists; --force replaces it").into());
     }
-    let mut signals = Signals::listen()?;
+    let mut signals = Signals::of(&target.caller)?;
     // A file that is not complete is removed when this ends, also by a signal.
     let mut draft = new_draft(&args.file).with_context(|| path.clone())?;
     signals.or("backup", copy_all(target, draft.as_file_mut())).await?;
@@ -205,15 +217,18 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
         }
         Err(_) => replicas(&View::gather_within(target, STATUS_WITHIN).await.reached()?),
     };
-    let (start, mut whys, mut is_lost) = (file.stream_position()?, Vec::new(), true);
+    let start = file.stream_position()?;
+    let mut whys: Vec<(&String, String)> = Vec::new();
+    let mut is_lost = true;
     let mut corrupt = Vec::new();
     for source in &sources {
         if source.request.without_corrupt_jobs && !corrupt.contains(&&source.name) {
             continue;
         }
         let Err(why) = copy_from(target, source, file).await else {
-            let is_of_other = |why: &&String| !why.starts_with(&format!("{}: ", source.name));
-            whys.iter().filter(|why| source.request.with_log && is_of_other(why)).for_each(|why| print_to_stderr(why));
+            if source.request.with_log {
+                whys.iter().filter(|(node, _)| **node != source.name).for_each(|(_, why)| target.caller.tell(why));
+            }
             return Ok(true);
         };
         file.set_len(start)?;
@@ -223,14 +238,16 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
         is_lost &= source.request.with_log && is_corrupt;
         corrupt.extend(is_corrupt.then_some(&source.name));
         let why = format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::why));
-        if !whys.contains(&why) {
-            whys.push(why);
+        let failure = (&source.name, why);
+        if !whys.contains(&failure) {
+            whys.push(failure);
         }
     }
     if !is_lost {
+        let whys: Vec<String> = whys.into_iter().map(|(_, why)| why).collect();
         return Err(format!("no node can make a backup: {}", whys.join("; ")).into());
     }
-    whys.iter().for_each(|why| print_to_stderr(why));
+    whys.iter().for_each(|(_, why)| target.caller.tell(why));
     Ok(false)
 }
 
@@ -294,14 +311,14 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File) -> anyhow:
             admin.backup(one_node::for_group(tonic::Request::new(source.request), target.group)).await?.into_inner();
         Ok::<_, Status>((parts.message().await?, parts))
     };
-    let (first, mut parts) = patiently(&format!("{} copies its state", source.name), first).await?;
+    let (first, mut parts) = patiently(&target.caller, &format!("{} copies its state", source.name), first).await?;
     let Some(Part::Header(mut header)) = first.and_then(|first| first.part) else {
         anyhow::bail!("expected a header first");
     };
     if source.request.with_log {
         header.set_source(BackupSource::Replica); // A node of release 0.2.0 does not say so.
     }
-    let (progress, mut done, total) = (Progress::new(target.caller), 0, header.bytes);
+    let (progress, mut done, total) = (Progress::new(&target.caller), 0, header.bytes);
     let group = target.group.map(|group| format!(" of group {}", group.0)).unwrap_or_default();
     let what = format!("copying MB{group} from {}", source.name);
     file.write_all(&preface(target, header))?;
@@ -316,9 +333,9 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File) -> anyhow:
 }
 
 /// Waits for `work`, and says so if it takes long: on a terminal, with the time so far.
-pub async fn patiently<T>(what: &str, work: impl Future<Output = T>) -> T {
-    let (mut work, progress, start) = (std::pin::pin!(work), Progress::new(Caller::CommandLine), Instant::now());
-    while progress.has_terminal() {
+pub async fn patiently<T>(caller: &Caller, what: &str, work: impl Future<Output = T>) -> T {
+    let (mut work, progress, start) = (std::pin::pin!(work), Progress::new(caller), Instant::now());
+    while progress.is_shown() {
         match tokio::time::timeout(SILENT_MAX, &mut work).await {
             Ok(done) => return done,
             Err(_) => progress.show(|| format!("waiting, {what}: {}s", start.elapsed().as_secs())),
@@ -327,7 +344,7 @@ pub async fn patiently<T>(what: &str, work: impl Future<Output = T>) -> T {
     match tokio::time::timeout(SILENT_MAX, &mut work).await {
         Ok(done) => done,
         Err(_) => {
-            print_to_stderr(&format!("waiting, {what}"));
+            caller.tell(&format!("waiting, {what}"));
             work.await
         }
     }

@@ -17,7 +17,9 @@ use std::{
 
 use clap::Args;
 use raftdeck_control::{
+    caller::Caller,
     cluster::ClusterArgs,
+    commands::{ANYBODY, ActionKind, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
     launch::{CLUSTER_FILE, Folder, new_cluster_id},
     text::{count, ms, shell_path},
@@ -57,6 +59,17 @@ pub struct Restore {
     drop_settings: bool,
 }
 
+impl Execute for Restore {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InShellOnly("it prepares another cluster");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.cluster_args, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 /// The directories to prepare.
 struct Plan {
     file: ClusterFile,
@@ -65,7 +78,7 @@ struct Plan {
     folder: Option<PathBuf>,
 }
 
-pub async fn run(cluster_args: &ClusterArgs, args: &Restore, out: Out) -> Result<(), Failure> {
+async fn run(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<(), Failure> {
     let start = Instant::now();
     let path = args.file.clone();
     let convert = move || etcd::convert(&path).map_err(|error| format!("{}: {error}", path.display()));
@@ -122,7 +135,7 @@ pub async fn blocking<T: Send + 'static>(
     what: &str,
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, Failure> {
-    Ok(patiently(what, tokio::task::spawn_blocking(work)).await??)
+    Ok(patiently(&Caller::CommandLine, what, tokio::task::spawn_blocking(work)).await??)
 }
 
 fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {
@@ -132,7 +145,7 @@ fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {
 }
 
 /// Refuses a new cluster that protects less than the old one did, and warns of other differences.
-async fn check_settings(args: &Restore, old: Option<&ClusterFile>, plan: &Plan, out: Out) -> Result<(), Failure> {
+async fn check_settings(args: &Restore, old: Option<&ClusterFile>, plan: &Plan, out: &Out) -> Result<(), Failure> {
     let mut losses = old.map(|old| settings::losses(old, &plan.file)).unwrap_or_default();
     // Handlers that the operator names replace those of the backup.
     losses.retain(|loss| args.new.handlers.is_none() || !matches!(loss, settings::Loss::Handler(_)));

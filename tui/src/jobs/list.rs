@@ -3,7 +3,11 @@
 use clap::Args;
 use raftdeck_control::{
     cluster::{CALL_WITHIN, Target},
-    commands::jobs::selection::{self, JobFilter},
+    commands::{
+        Context, Execute, Impact, Outcome, Roles,
+        jobs::selection::{self, JobFilter},
+        roles,
+    },
     failure::Failure,
     text::{
         Table, add_bytes, clock, excerpt, job_details, job_due_ms, job_error, job_output, job_state, now_ms, span_ms,
@@ -30,6 +34,16 @@ pub struct ListArgs {
     before: Option<u64>,
 }
 
+impl Execute for ListArgs {
+    const ROLES: Roles = roles::READERS_OF_JOBS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        list(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct ShowArgs {
     /// Id of the job
@@ -40,6 +54,16 @@ pub struct ShowArgs {
     /// Print only the output, unmodified
     #[arg(long, conflicts_with = "json")]
     output: bool,
+}
+
+impl Execute for ShowArgs {
+    const ROLES: Roles = roles::READERS_OF_JOBS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        show(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
 }
 
 const TABLE: Table<9> = Table {
@@ -153,7 +177,7 @@ fn describe(job: &wire::Job) -> String {
     words
 }
 
-pub async fn list(target: &Target, args: &ListArgs, out: Out) -> Result<(), Failure> {
+async fn list(target: &Target, args: &ListArgs, out: &Out) -> Result<(), Failure> {
     let client = target.client_of_caller()?;
     if args.summary {
         return out.outcome(selection::summarize(&client, &args.filter).await?);
@@ -179,11 +203,11 @@ pub async fn list(target: &Target, args: &ListArgs, out: Out) -> Result<(), Fail
     out.print(&json!({ "jobs": jobs, "applied": reply.applied, "more": reply.more, "next_before": next }), || {
         let row = |(json, job): (&Value, &wire::Job)| {
             let mut row = TABLE.row(json);
-            row[4] = format!("{}/{}", job.attempt, job.max_attempts);
-            row[5] = clock(job.submitted_at_ms);
-            row[6] = ran(job).unwrap_or_else(|| "-".into());
-            row[7] = job_due_ms(job).map_or_else(|| "-".into(), date_time);
-            row[8] = row[8].chars().take(ERROR_CHARS).collect();
+            row.set("attempt", format!("{}/{}", job.attempt, job.max_attempts));
+            row.set("submitted_at_ms", clock(job.submitted_at_ms));
+            row.set("started_at_ms", ran(job).unwrap_or_else(|| "-".into()));
+            row.set("run_at_ms", job_due_ms(job).map_or_else(|| "-".into(), date_time));
+            row.set("error", row.cell("error").chars().take(ERROR_CHARS).collect());
             row
         };
         let table = TABLE.text(out.columns, &jobs.iter().zip(&reply.jobs).map(row).collect::<Vec<_>>());
@@ -191,7 +215,7 @@ pub async fn list(target: &Target, args: &ListArgs, out: Out) -> Result<(), Fail
     })
 }
 
-pub async fn show(target: &Target, args: &ShowArgs, out: Out) -> Result<(), Failure> {
+async fn show(target: &Target, args: &ShowArgs, out: &Out) -> Result<(), Failure> {
     let id = args.id;
     let reply =
         target.client_of_caller()?.get(JobId(id), 0, CALL_WITHIN).await.map_err(|error| job_error(id, &error))?;

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
     cluster::{CALL_WITHIN, Target},
+    commands::{ActionKind, Confirmation, Context, Execute, Impact, Outcome, Roles, Shown, roles},
     failure::Failure,
     load::{Load, News, Totals},
     signals::Signals,
@@ -28,6 +29,21 @@ pub struct LoadArgs {
     /// Stop after this long [default: when interrupted]
     #[arg(long = "for", value_name = "DURATION", value_parser = values::duration)]
     length: Option<Duration>,
+}
+
+impl Execute for LoadArgs {
+    const ROLES: Roles = roles::SUBMITTERS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const SHOWN: Shown = Shown::Page;
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::None
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
 }
 
 /// What happened in one second.
@@ -67,7 +83,7 @@ impl Second {
         self
     }
 
-    fn print(&self, row: u64, out: Out) -> Result<(), Failure> {
+    fn print(&self, row: u64, out: &Out) -> Result<(), Failure> {
         if row.is_multiple_of(ROWS_PER_HEAD) {
             out.note("TIME (UTC)    SUBMITTED  ENDED   OPEN  UNANSWERED  SUBMIT MEDIAN   SLOWEST")?;
         }
@@ -80,8 +96,8 @@ impl Second {
     }
 }
 
-pub async fn run(target: &Target, args: &LoadArgs, out: Out) -> Result<(), Failure> {
-    let mut signals = Signals::listen().context("load")?;
+async fn run(target: &Target, args: &LoadArgs, out: &Out) -> Result<(), Failure> {
+    let mut signals = Signals::of(&target.caller).context("load")?;
     // Fails at once without a cluster, or if it accepts no jobs.
     target.client_of_caller()?.members(CALL_WITHIN).await?;
     let mut load = Load::start(Arc::new(target.client()?), args.rate);
@@ -101,7 +117,7 @@ pub async fn run(target: &Target, args: &LoadArgs, out: Out) -> Result<(), Failu
 }
 
 /// Prints a line a second until `until` is over.
-async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: Out) -> Result<(), Failure> {
+async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> Result<(), Failure> {
     let mut until = std::pin::pin!(until);
     let mut seconds = interval(Duration::from_secs(1));
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -120,7 +136,7 @@ async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: Out) -> Re
 }
 
 /// Prints how the jobs of a load have ended. Fails if one was lost or did not end as it was meant to.
-pub fn conclude(command: &str, load: &Load, out: Out) -> Result<(), Failure> {
+pub fn conclude(command: &str, load: &Load, out: &Out) -> Result<(), Failure> {
     let Totals { submitted, completed, discarded, unanswered, lost, wrong } = load.totals;
     out.print(&json!(load.totals), || {
         let open = if unanswered == 0 { String::new() } else { format!(", {unanswered} submits without an answer") };

@@ -11,7 +11,7 @@ const UNIX_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
 
 /// RFC 3339 or unix milliseconds. Scripts pass small numbers such as 1 for "long ago", so only unix seconds are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moment {
+pub(super) struct Moment {
     unix_ms: u64,
     /// The number may have been meant as a date or a time of day.
     is_doubtful: bool,
@@ -37,7 +37,7 @@ impl FromStr for Moment {
 
 impl Moment {
     /// Returns the unix milliseconds, after a warning if they are doubtful.
-    pub(super) fn resolve(self, option: &str, out: Out) -> u64 {
+    pub(super) fn resolve(self, option: &str, out: &Out) -> u64 {
         if self.is_doubtful {
             let time = moment::rfc3339(self.unix_ms);
             out.warn(&format!("{option} {} is read as unix milliseconds: {time}", self.unix_ms));

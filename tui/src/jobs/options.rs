@@ -10,7 +10,7 @@ use raftdeck_control::{
 use raftdeck_jobs::{IfExists, IfFailed, limits};
 use raftdeck_shared::wire::{After, NewJob, Unique};
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(group = clap::ArgGroup::new("parents").multiple(true))]
 pub(super) struct JobArgs {
     /// Queue of the job

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use raftdeck_control::{
     cluster::{Row, Target, View, one_node},
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
     text::{Table, span_ms},
 };
@@ -55,6 +57,19 @@ const HANDLERS: Table<9> = Table {
 /// The status of a queue in each group that has a part of it.
 type Partitions = BTreeMap<GroupId, QueueStatus>;
 
+#[derive(Debug, Args)]
+pub struct Queues {}
+
+impl Execute for Queues {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        list(&context.target()?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 /// Formats groups to follow the name of a queue: ` (g2,g3)`. Many groups are only counted.
 fn in_groups(ids: &[Value]) -> String {
     match ids.len() {
@@ -84,10 +99,10 @@ fn handlers(queues: &[Value], columns: Option<usize>) -> String {
     for queue in queues {
         for handler in queue["handlers"].as_array().into_iter().flatten() {
             let mut row = HANDLERS.row(handler);
-            row[0] = plain(queue["name"].as_str().unwrap_or_default());
-            row[0] += &in_groups(handler.get("group").cloned().as_slice());
-            for (column, field) in [2, 5, 6, 7, 8].map(|column| (column, HANDLERS.columns[column].1)) {
-                row[column] = handler[field].as_u64().map_or_else(|| "-".into(), span_ms);
+            let name = plain(queue["name"].as_str().unwrap_or_default());
+            row.set("queue", name + &in_groups(handler.get("group").cloned().as_slice()));
+            for field in ["oldest_waits_ms", "wait_p50_ms", "wait_p99_ms", "run_p50_ms", "run_p99_ms"] {
+                row.set(field, handler[field].as_u64().map_or_else(|| "-".into(), span_ms));
             }
             rows.push(row);
         }
@@ -116,7 +131,7 @@ pub fn table(queues: &[Value], columns: Option<usize>) -> String {
     let row = |queue: &Value| {
         let mut row = TABLE.row(queue);
         if let Some(groups) = queue["groups"].as_array() {
-            row[0] += &in_groups(groups);
+            row.set("name", row.cell("name") + &in_groups(groups));
         }
         row
     };
@@ -181,7 +196,7 @@ fn details(name: &str, parts: &Partitions, has_groups: bool, now_ms: u64) -> Val
     queue
 }
 
-pub async fn list(target: &Target, out: Out) -> Result<(), Failure> {
+async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
     let queues = all(target, &view).await?;
     let now_ms = view.most_applied().map_or(0, |status| status.at_ms);

@@ -2,68 +2,34 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::CALL_WITHIN,
+    commands::{
+        ActionKind, Bound, Cluster, Condition, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles,
+    },
     failure::Failure,
-    text::{Table, count_jobs, ms, schedules, values},
+    text::{Table, count_jobs, ms, row::Row, schedules, values},
 };
 use raftdeck_jobs::{CatchUp, ClockChange, Cron, Overlap, Timing};
 use raftdeck_shared::{
-    client::Client,
+    client::{Client, ClientError},
     plain::plain,
     wire::{
         self, ChangeScheduleRequest, ScheduleReply, SetScheduleRequest, TimeRange, change_schedule_request::Change,
     },
 };
 use serde_json::{Value, json};
+use tonic::Code;
 
-use super::{moment::Moment, options::JobArgs, submit::payload};
+use super::{
+    moment::Moment,
+    options::JobArgs,
+    submit::{payload, refuse_stdin},
+};
 use crate::Out;
 
-#[derive(Debug, Subcommand)]
-pub enum Schedule {
-    /// Add a schedule, e.g. `add report --cron '0 6 * * mon-fri' --time-zone Europe/Berlin build-report`
-    Add(Box<Add>),
-    /// List schedules and their next times
-    List,
-    /// List the last 1000 scheduled times, and the job of each
-    History {
-        /// Name of the schedule
-        name: String,
-    },
-    /// Pause a schedule; times that come during the pause are left out
-    Pause {
-        /// Name of the schedule
-        name: String,
-        /// Reason for the pause
-        #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
-        note: String,
-    },
-    /// Resume a paused schedule
-    Resume {
-        /// Name of the schedule
-        name: String,
-    },
-    /// Remove a schedule and its history; its jobs stay
-    Remove {
-        /// Name of the schedule
-        name: String,
-    },
-    /// Submit a job for each past scheduled time that has none, at most 1000
-    Backfill {
-        /// Name of the schedule
-        name: String,
-        /// First time: RFC 3339 or unix milliseconds
-        #[arg(long, value_name = "TIME")]
-        from: Moment,
-        /// Last time [default: now]
-        #[arg(long, value_name = "TIME")]
-        to: Option<Moment>,
-    },
-}
-
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Add {
     /// Name of the schedule
     name: String,
@@ -104,50 +70,277 @@ pub struct Add {
     replace: bool,
     #[command(flatten)]
     job: JobArgs,
+    #[arg(skip)]
+    condition: Definition,
 }
 
-impl Schedule {
-    pub fn changes_cluster(&self) -> bool {
-        !matches!(self, Schedule::List | Schedule::History { .. })
+impl Execute for Add {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn subject(&self) -> Option<&str> {
+        Some(&self.name)
+    }
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        refuse_stdin(self.payload.as_deref())?;
+        Ok(Preview::default())
+    }
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::Bound
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (now, condition) = confirm(context, &self.name).await?;
+        let job = self.job.job(&self.handler, None)?;
+        let verb = if self.replace { "Replace" } else { "Add" };
+        let preview = Preview {
+            question: format!("{verb} schedule {}?", self.name),
+            now,
+            after: format!("{} at {}, queue {}", job.handler, self.cron, job.queue),
+            ..Preview::default()
+        };
+        Ok(Bound { preview, command: Self { condition, ..self.clone() } })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let client = checked_client(context, &self.name, &self.condition).await?;
+        add(&client, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct List {}
+
+impl Execute for List {
+    const ROLES: Roles = roles::READERS_OF_JOBS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let client = context.target()?.client_of_caller()?;
+        let reply = client.schedules("", CALL_WITHIN).await?;
+        let all: Vec<Value> = reply.schedules.iter().map(schedules::schedule_json).collect();
+        let json = json!({ "schedules": all, "applied": reply.applied });
+        Ok(Outcome::new(&json, schedules::schedules(&reply.schedules, context.out.columns)))
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct History {
+    /// Name of the schedule
+    name: String,
+}
+
+impl Execute for History {
+    const ROLES: Roles = roles::READERS_OF_JOBS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let client = context.target()?.client_of_caller()?;
+        history(&client, &self.name, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Pause {
+    /// Name of the schedule
+    name: String,
+    /// Reason for the pause
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    note: String,
+    #[arg(skip)]
+    condition: Definition,
+}
+
+impl Execute for Pause {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::Bound
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (now, condition) = confirm(context, &self.name).await?;
+        let preview = Preview {
+            question: format!("Pause schedule {}?", self.name),
+            now,
+            after: "its times are left out until it is resumed".into(),
+            ..Preview::default()
+        };
+        Ok(Bound { preview, command: Self { condition, ..self.clone() } })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let client = checked_client(context, &self.name, &self.condition).await?;
+        let reply = change(&client, &self.name, Change::Pause(self.note.clone())).await?;
+        done(&self.name, &reply, if reply.changed { "paused" } else { "is already paused" }, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Resume {
+    /// Name of the schedule
+    name: String,
+}
+
+impl Execute for Resume {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::None
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let client = context.target()?.client_of_caller()?;
+        let reply = change(&client, &self.name, Change::Resume(true)).await?;
+        done(&self.name, &reply, if reply.changed { "resumed" } else { "is not paused" }, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Remove {
+    /// Name of the schedule
+    name: String,
+    #[arg(skip)]
+    condition: Definition,
+}
+
+impl Execute for Remove {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::Bound
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (now, condition) = confirm(context, &self.name).await?;
+        let preview = Preview {
+            question: format!("Remove schedule {}?", self.name),
+            now,
+            after: "the schedule and its history are gone; its jobs stay".into(),
+            ..Preview::default()
+        };
+        Ok(Bound { preview, command: Self { condition, ..self.clone() } })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let client = checked_client(context, &self.name, &self.condition).await?;
+        let reply = change(&client, &self.name, Change::Remove(true)).await?;
+        done(&self.name, &reply, "removed", &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Backfill {
+    /// Name of the schedule
+    name: String,
+    /// First time: RFC 3339 or unix milliseconds
+    #[arg(long, value_name = "TIME")]
+    from: Moment,
+    /// Last time [default: now]
+    #[arg(long, value_name = "TIME")]
+    to: Option<Moment>,
+    #[arg(skip)]
+    condition: Definition,
+    /// Times that come after the question was asked get no job.
+    #[arg(skip)]
+    confirmed_until_ms: Option<u64>,
+}
+
+impl Backfill {
+    fn range(&self, out: &Out) -> TimeRange {
+        let from_ms = self.from.resolve("--from", out);
+        let to_ms = self.to.map_or(u64::MAX, |to| to.resolve("--to", out));
+        TimeRange { from_ms, until_ms: self.confirmed_until_ms.unwrap_or(to_ms) }
+    }
+}
+
+impl Execute for Backfill {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::Bound
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (now, condition) = confirm(context, &self.name).await?;
+        let range = self.range(&context.out);
+        let until_ms = range.until_ms.min(values::now_ms());
+        let preview = Preview {
+            question: format!("Backfill schedule {}?", self.name),
+            now,
+            after: format!(
+                "each of its times from {} to {} UTC has a job",
+                values::date_time(range.from_ms),
+                values::date_time(until_ms)
+            ),
+            ..Preview::default()
+        };
+        Ok(Bound { preview, command: Self { condition, confirmed_until_ms: Some(until_ms), ..self.clone() } })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let client = checked_client(context, &self.name, &self.condition).await?;
+        let reply = change(&client, &self.name, Change::Backfill(self.range(&context.out))).await?;
+        done(&self.name, &reply, &format!("submitted {}", count_jobs(reply.submitted)), &context.out)?;
+        Ok(Outcome::PRINTED)
     }
 }
 
 const HISTORY: Table<2> = Table { columns: [("TIME (UTC)", "time"), ("JOB", "job")], short: None, optional: &[] };
 
-pub async fn run(target: &Target, schedule: &Schedule, out: Out) -> Result<(), Failure> {
-    let client = target.client_of_caller()?;
-    match schedule {
-        Schedule::Add(args) => add(&client, args, out).await,
-        Schedule::List => {
-            let reply = client.schedules("", CALL_WITHIN).await?;
-            let schedules: Vec<Value> = reply.schedules.iter().map(schedules::schedule_json).collect();
-            out.print(&json!({ "schedules": schedules, "applied": reply.applied }), || {
-                schedules::schedules(&reply.schedules, out.columns)
-            })
-        }
-        Schedule::History { name } => history(&client, name, out).await,
-        Schedule::Pause { name, note } => {
-            let reply = change(&client, name, Change::Pause(note.clone())).await?;
-            done(name, &reply, if reply.changed { "paused" } else { "is already paused" }, out)
-        }
-        Schedule::Resume { name } => {
-            let reply = change(&client, name, Change::Resume(true)).await?;
-            done(name, &reply, if reply.changed { "resumed" } else { "is not paused" }, out)
-        }
-        Schedule::Remove { name } => done(name, &change(&client, name, Change::Remove(true)).await?, "removed", out),
-        Schedule::Backfill { name, from, to } => {
-            let range = TimeRange {
-                from_ms: from.resolve("--from", out),
-                until_ms: to.map_or(u64::MAX, |to| to.resolve("--to", out)),
-            };
-            let reply = change(&client, name, Change::Backfill(range)).await?;
-            done(name, &reply, &format!("submitted {}", count_jobs(reply.submitted)), out)
-        }
+/// Reads a schedule with its history.
+async fn find(client: &Client, name: &str) -> Result<Option<wire::ScheduleStatus>, Failure> {
+    match client.schedules(name, CALL_WITHIN).await {
+        Ok(reply) => Ok(reply
+            .schedules
+            .into_iter()
+            .find(|status| status.schedule.as_ref().is_some_and(|found| found.name == name))),
+        Err(ClientError::Refused { code: Code::NotFound, .. }) => Ok(None),
+        Err(error) => Err(error.into()),
     }
 }
 
-async fn add(client: &Client, args: &Add, out: Out) -> Result<(), Failure> {
-    let job = wire::NewJob { payload: payload(args.payload.as_deref())?, ..args.job.job(&args.handler, None)? };
+/// A schedule must still have the confirmed definition. Its history grows by itself, and is no part of that.
+type Definition = Condition<Option<wire::Schedule>>;
+
+/// Reads a schedule for a question. Returns it in words, and the condition that it stays so.
+async fn confirm(context: &Context, name: &str) -> Result<(String, Definition), Failure> {
+    let status = find(&context.target()?.client_of_caller()?, name).await?;
+    let words = match status.as_ref().map(schedules::schedule_row) {
+        Some(row) => format!(
+            "{} at {}, queue {}; {}",
+            row.cell("handler"),
+            row.cell("cron"),
+            row.cell("queue"),
+            row.cell("state")
+        ),
+        None => "there is no such schedule".into(),
+    };
+    Ok((words, Condition::Unchanged(status.and_then(|status| status.schedule))))
+}
+
+/// Returns a client, unless the schedule differs from the confirmed one.
+async fn checked_client(context: &Context, name: &str, condition: &Definition) -> Result<Client, Failure> {
+    let client = context.target()?.client_of_caller()?;
+    let current = async { Ok(find(&client, name).await?.and_then(|status| status.schedule)) };
+    condition.check(&format!("schedule {name}"), current).await?;
+    Ok(client)
+}
+
+async fn add(client: &Client, args: &Add, out: &Out) -> Result<(), Failure> {
+    let job =
+        wire::NewJob { payload: payload(args.payload.as_deref(), &out.caller)?, ..args.job.job(&args.handler, None)? };
     if Timing::parse(&args.cron).is_ok_and(|timing| Cron::has_unusual_question_mark(timing.expression)) {
         out.warn("--cron: `?` is read as `*`; it is usual only for the day of the month or of the week");
     }
@@ -180,11 +373,11 @@ async fn change(client: &Client, name: &str, change: Change) -> Result<ScheduleR
     Ok(client.call(request, CALL_WITHIN).await?)
 }
 
-fn done(name: &str, reply: &ScheduleReply, what: &str, out: Out) -> Result<(), Failure> {
+fn done(name: &str, reply: &ScheduleReply, what: &str, out: &Out) -> Result<(), Failure> {
     print(name, reply, what, reply.next_ms.as_slice(), out)
 }
 
-fn print(name: &str, reply: &ScheduleReply, what: &str, upcoming_ms: &[u64], out: Out) -> Result<(), Failure> {
+fn print(name: &str, reply: &ScheduleReply, what: &str, upcoming_ms: &[u64], out: &Out) -> Result<(), Failure> {
     let ScheduleReply { changed, next_ms, submitted, index } = reply;
     let json = json!({
         "name": name, "changed": changed, "next_ms": next_ms, "upcoming_ms": upcoming_ms, "submitted": submitted, "index": index,
@@ -194,7 +387,7 @@ fn print(name: &str, reply: &ScheduleReply, what: &str, upcoming_ms: &[u64], out
     out.print(&json, || format!("schedule {}: {what}{times}", plain(name)))
 }
 
-async fn history(client: &Client, name: &str, out: Out) -> Result<(), Failure> {
+async fn history(client: &Client, name: &str, out: &Out) -> Result<(), Failure> {
     let reply = client.schedules(name, CALL_WITHIN).await?;
     let fires = reply.schedules.into_iter().next().map(|status| status.history).unwrap_or_default();
     let to_json = |fire: &wire::ScheduleFire| {
@@ -207,7 +400,7 @@ async fn history(client: &Client, name: &str, out: Out) -> Result<(), Failure> {
     out.print(&fires.iter().map(to_json).collect::<Vec<_>>(), || {
         let row = |fire: &wire::ScheduleFire| {
             let job = fire.job.map_or_else(|| format!("none ({})", plain(&fire.skipped)), |job| job.to_string());
-            [values::date_time(fire.scheduled_at_ms), job]
+            Row::default().field("time", values::date_time(fire.scheduled_at_ms)).field("job", job)
         };
         HISTORY.text(out.columns, &fires.iter().map(row).collect::<Vec<_>>())
     })

@@ -20,10 +20,12 @@ use clap::{
     builder::{FalseyValueParser, NonEmptyStringValueParser},
 };
 use raftdeck_control::{
+    caller::Caller,
     cluster::{
         CALL_WITHIN, Target,
         poll::{self, Seen},
     },
+    commands::{ActionKind, Cluster, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     failure::Failure,
     progress::Progress,
     text::{add_bytes, excerpt, job_output, job_state, values},
@@ -78,13 +80,36 @@ pub struct Submit {
     within: Duration,
 }
 
+impl Execute for Submit {
+    const ROLES: Roles = roles::SUBMITTERS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn subject(&self) -> Option<&str> {
+        Some(&self.handler)
+    }
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::None
+    }
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        refuse_stdin(self.payload.as_deref())?;
+        Ok(Preview::default())
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 fn fence(text: &str) -> Result<Fence, &'static str> {
     let fence =
         text.rsplit_once(':').and_then(|(lock, token)| Some(Fence { lock: lock.into(), token: token.parse().ok()? }));
     fence.ok_or("expected a lock and a token such as nightly:17")
 }
 
-pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure> {
+async fn run(target: &Target, args: &Submit, out: &Out) -> Result<(), Failure> {
     let template = NewJob {
         idempotency_key: args.idempotency_key.clone().unwrap_or_default(),
         fence: args.fence.clone().map(Box::new),
@@ -99,12 +124,12 @@ pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure
     let client = target.client_of_caller()?;
     let wait = args.wait.then_some(args.within);
     if files.is_empty() {
-        let job = NewJob { payload: payload(args.payload.as_deref())?, ..template };
+        let job = NewJob { payload: payload(args.payload.as_deref(), &out.caller)?, ..template };
         return finish(&client, &[(client.submit(job, CALL_WITHIN).await?, None)], wait, out).await;
     }
     let is_single = args.bulk.is_empty() && files.len() == 1;
     let mut waiting = Vec::new();
-    let (mut done, progress) = (0, Progress::new(target.caller));
+    let (mut done, progress) = (0, Progress::new(&target.caller));
     for bulk in bulks(&files)? {
         progress.count("submitting jobs", done as u64, Some(files.len() as u64));
         let jobs = bulk.iter().map(|path| Ok(NewJob { payload: read(path)?, ..template.clone() }));
@@ -124,7 +149,17 @@ pub async fn run(target: &Target, args: &Submit, out: Out) -> Result<(), Failure
     finish(&client, &waiting, wait, out).await
 }
 
-pub fn payload(given: Option<&OsStr>) -> Result<Bytes, Failure> {
+pub(super) fn refuse_stdin(payload: Option<&OsStr>) -> Result<(), Failure> {
+    if payload.is_some_and(|payload| payload == "-") {
+        return Err("the payload - means stdin, which the console does not have: use --file".into());
+    }
+    Ok(())
+}
+
+pub(super) fn payload(given: Option<&OsStr>, caller: &Caller) -> Result<Bytes, Failure> {
+    if !caller.is_command_line() {
+        refuse_stdin(given)?;
+    }
     let text = given.unwrap_or_default();
     if text != "-" {
         return Ok(Bytes::copy_from_slice(text.as_encoded_bytes()));
@@ -155,7 +190,7 @@ fn read(path: &Path) -> Result<Bytes, Failure> {
 }
 
 /// Returns all files to submit. A folder stands for the files in it, sorted by name, without its subfolders.
-fn files(args: &Submit, out: Out) -> Result<Vec<PathBuf>, Failure> {
+fn files(args: &Submit, out: &Out) -> Result<Vec<PathBuf>, Failure> {
     let mut files = args.file.clone();
     for path in &args.bulk {
         if !path.is_dir() {
@@ -175,6 +210,13 @@ fn files(args: &Submit, out: Out) -> Result<Vec<PathBuf>, Failure> {
         }
         inside.sort();
         files.extend(inside);
+    }
+    // A device may be the terminal of the console, and the read of a pipe could not be stopped.
+    let is_special = |file: &&PathBuf| fs::metadata(file).is_ok_and(|found| !found.is_file() && !found.is_dir());
+    if !out.caller.is_command_line()
+        && let Some(file) = files.iter().find(is_special)
+    {
+        return Err(format!("{} is no regular file, so the console does not read it", file.display()).into());
     }
     Ok(files)
 }
@@ -213,7 +255,7 @@ async fn finish(
     client: &Client,
     submitted: &[(Submitted, Option<PathBuf>)],
     wait: Option<Duration>,
-    out: Out,
+    out: &Out,
 ) -> Result<(), Failure> {
     let deadline = wait.map(|within| Instant::now() + within);
     let mut incomplete = None;
@@ -226,7 +268,9 @@ async fn finish(
                 true => client.get(JobId(job.id), job.index, CALL_WITHIN).await.ok().and_then(|reply| reply.job),
                 false => None,
             };
-            out.print(&to_json(job, known.as_ref(), file), || label)?;
+            // Scripts read the bare id.
+            let text = if out.caller.is_command_line() { label } else { format!("job {label} submitted") };
+            out.print(&to_json(job, known.as_ref(), file), || text)?;
             continue;
         };
         let ended = wait_final(client, job, deadline).await?;

@@ -5,6 +5,7 @@ use std::{ffi::OsString, time::Duration};
 use clap::Args;
 use raftdeck_control::{
     cluster::{InGroup, Target},
+    commands::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
     failure::Failure,
     text::duration,
 };
@@ -28,6 +29,17 @@ pub struct Lock {
     command: Vec<OsString>,
 }
 
+impl Execute for Lock {
+    const ROLES: Roles = roles::USERS_OF_JOBS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InShellOnly("it runs a program, which needs the terminal");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        lock(&context.target()?, self).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct Elect {
     /// Name of the election
@@ -45,19 +57,30 @@ pub struct Elect {
     command: Vec<OsString>,
 }
 
+impl Execute for Elect {
+    const ROLES: Roles = roles::USERS_OF_JOBS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InShellOnly("it runs a program, which needs the terminal");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        elect(&context.target()?, self).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 /// This process, as others see it: `HOST:PID`.
 fn own_name() -> String {
     format!("{}:{}", raftdeck_shared::system::host_name().unwrap_or_default(), std::process::id())
 }
 
-pub async fn lock(target: &Target, args: &Lock) -> Result<(), Failure> {
+async fn lock(target: &Target, args: &Lock) -> Result<(), Failure> {
     let Lock { name, limit, ttl, group, command } = args;
     let target = &group.select(target.clone()).await?;
     let (value, what) = (own_name(), format!("lock {name}"));
     held::run(target, &Hold { key: name, limit: Some(*limit), value, ttl: *ttl, what }, command).await
 }
 
-pub async fn elect(target: &Target, args: &Elect) -> Result<(), Failure> {
+async fn elect(target: &Target, args: &Elect) -> Result<(), Failure> {
     let Elect { name, value, ttl, group, command } = args;
     let target = &group.select(target.clone()).await?;
     let (value, what) = (value.clone().unwrap_or_else(own_name), format!("election {name}"));

@@ -1,15 +1,19 @@
-//! `raftdeck keys`: reads, writes and watches coordination keys. `services` lists those below `services/`.
+//! `raftdeck keys`: reads and watches coordination keys. `services` lists those below `services/`. Each command that
+//! writes has a file of its own.
 
+pub mod delete;
 pub mod held;
 pub mod lock;
+pub mod put;
+mod range;
+pub mod revoke;
 
-use std::{ffi::OsString, time::Duration};
-
-use clap::{Args, Subcommand};
+use clap::Args;
 use raftdeck_control::{
-    cluster::Target,
+    cluster::{InGroup, Target},
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Shown},
     failure::Failure,
-    text::{Table, add_bytes, duration},
+    text::{Table, add_bytes},
 };
 use raftdeck_shared::{
     client::{KeyRange, Keys},
@@ -18,7 +22,7 @@ use raftdeck_shared::{
 };
 use serde_json::{Value, json};
 
-use self::held::Hold;
+use self::range::Range;
 use crate::Out;
 
 /// Where services say that they are there: `services/NAME/INSTANCE`.
@@ -30,49 +34,23 @@ const TABLE: Table<3> = Table {
     optional: &[],
 };
 
-#[derive(Debug, Subcommand)]
-pub enum KeysCommand {
-    /// Print keys with their values
-    Get(Range),
-    /// Give a key a value; with a command, only while the command runs
-    Put(Put),
-    /// Delete keys
-    Delete(Range),
-    /// End a lease now, and delete its keys
-    Revoke {
-        /// Id of the lease, in hexadecimal
-        #[arg(value_parser = lease_id)]
-        lease: i64,
-    },
-    /// Print each change of keys as it happens
-    Watch(Watch),
+#[derive(Debug, Args)]
+pub struct Get {
+    #[command(flatten)]
+    range: Range,
+    #[command(flatten)]
+    group: InGroup,
 }
 
-#[derive(Debug, Args)]
-pub struct Range {
-    /// Name of the key
-    key: String,
-    /// All keys whose names begin with this
-    #[arg(long)]
-    prefix: bool,
-}
+impl Execute for Get {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
 
-#[derive(Debug, Args)]
-pub struct Put {
-    /// Name of the key
-    key: String,
-    /// Its new value
-    #[arg(allow_negative_numbers = true)]
-    value: String,
-    /// Write only if this is the revision of its last change; 0: only if it does not exist
-    #[arg(long, value_name = "N", conflicts_with = "command", value_parser = clap::value_parser!(i64).range(0..))]
-    if_revision: Option<i64>,
-    /// If this machine fails while the command runs, the key expires after this time
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration, requires = "command")]
-    ttl: Duration,
-    /// Command that runs while the key exists, such as a service whose address it is
-    #[arg(last = true)]
-    command: Vec<OsString>,
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let keys = self.group.select(context.target()?).await?.keys()?;
+        get(&keys, &self.range, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
 }
 
 #[derive(Debug, Args)]
@@ -82,56 +60,19 @@ pub struct Watch {
     /// Begin with the changes of this revision
     #[arg(long, value_name = "REVISION")]
     from: Option<i64>,
+    #[command(flatten)]
+    group: InGroup,
 }
 
-fn lease_id(text: &str) -> Result<i64, &'static str> {
-    u64::from_str_radix(text, 16).map(u64::cast_signed).map_err(|_| "expected up to 16 hexadecimal digits")
-}
+impl Execute for Watch {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const SHOWN: Shown = Shown::Followed;
 
-impl KeysCommand {
-    pub fn changes_cluster(&self) -> bool {
-        matches!(self, KeysCommand::Put(_) | KeysCommand::Delete(_) | KeysCommand::Revoke { .. })
-    }
-}
-
-impl Range {
-    fn keys(&self) -> KeyRange {
-        match self.key.clone() {
-            key if self.prefix => KeyRange::prefix(key),
-            key if key.is_empty() => KeyRange::one("\0"),
-            key => KeyRange::one(key),
-        }
-    }
-}
-
-pub async fn run(target: &Target, command: &KeysCommand, out: Out) -> Result<(), Failure> {
-    if let KeysCommand::Put(Put { key, value, ttl, command, .. }) = command
-        && !command.is_empty()
-    {
-        let (value, what) = (value.clone(), format!("key {key}"));
-        return held::run(target, &Hold { key, limit: None, value, ttl: *ttl, what }, command).await;
-    }
-    let keys = target.keys()?;
-    match command {
-        KeysCommand::Get(range) => get(&keys, range, out).await,
-        KeysCommand::Put(put) => {
-            let (key, value) = (put.key.clone(), put.value.clone());
-            let revision = match put.if_revision {
-                None => keys.put(key, value).await?,
-                Some(revision) => (keys.replace(key, value, revision).await?)
-                    .ok_or_else(|| format!("{} was not written: it is not at revision {revision}", put.key))?,
-            };
-            out.print(&json!({ "revision": revision }), || format!("{} written at revision {revision}", put.key))
-        }
-        KeysCommand::Delete(range) => {
-            let deleted = keys.delete(range.keys()).await?;
-            out.print(&json!({ "deleted": deleted }), || format!("{deleted} deleted"))
-        }
-        KeysCommand::Revoke { lease } => {
-            keys.revoke(*lease).await?;
-            out.print(&json!({ "lease": format!("{lease:x}") }), || format!("lease {lease:x} revoked"))
-        }
-        KeysCommand::Watch(Watch { keys: range, from }) => watch(&keys, range, from.unwrap_or(0), out).await,
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let keys = self.group.select(context.target()?).await?.keys()?;
+        watch(&keys, &self.keys, self.from.unwrap_or(0), &context.out).await?;
+        Ok(Outcome::PRINTED)
     }
 }
 
@@ -145,11 +86,7 @@ fn to_json(key: &KeyValue) -> Value {
     json
 }
 
-fn text(bytes: &[u8]) -> String {
-    plain(&String::from_utf8_lossy(bytes))
-}
-
-async fn get(keys: &Keys, range: &Range, out: Out) -> Result<(), Failure> {
+async fn get(keys: &Keys, range: &Range, out: &Out) -> Result<(), Failure> {
     let (found, revision) = keys.read_all(range.keys()).await?;
     if found.is_empty() && !range.prefix {
         return Err(format!("there is no key {:?}", range.key).into());
@@ -165,7 +102,7 @@ async fn get(keys: &Keys, range: &Range, out: Out) -> Result<(), Failure> {
 }
 
 /// Prints changes until it is interrupted. If a node fails, another one continues where it was.
-async fn watch(keys: &Keys, range: &Range, mut from: i64, out: Out) -> Result<(), Failure> {
+async fn watch(keys: &Keys, range: &Range, mut from: i64, out: &Out) -> Result<(), Failure> {
     loop {
         let mut changes = keys.watch(range.keys().watch(from)).await?;
         while let Ok(Some(response)) = changes.message().await {
@@ -194,8 +131,24 @@ async fn watch(keys: &Keys, range: &Range, mut from: i64, out: Out) -> Result<()
     }
 }
 
+#[derive(Debug, Args)]
+pub struct Services {
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Execute for Services {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        services(&self.group.select(context.target()?).await?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 /// Lists the services that are there.
-pub async fn services(target: &Target, out: Out) -> Result<(), Failure> {
+async fn services(target: &Target, out: &Out) -> Result<(), Failure> {
     let (found, _) = target.keys()?.read_all(KeyRange::prefix(SERVICES)).await?;
     let service = |key: &KeyValue| {
         let path = text(&key.key[SERVICES.len()..]);
@@ -204,4 +157,8 @@ pub async fn services(target: &Target, out: Out) -> Result<(), Failure> {
     };
     let services: Vec<Value> = found.iter().map(service).collect();
     out.print(&json!({ "services": services }), || TABLE.of(out.columns, &services))
+}
+
+fn text(bytes: &[u8]) -> String {
+    plain(&String::from_utf8_lossy(bytes))
 }

@@ -14,6 +14,7 @@ use futures_util::future::LocalBoxFuture;
 use raftdeck_bench::{Args, Case, Cluster, Measured, Plan, WAITING_HANDLER};
 use raftdeck_control::{
     cluster::{ClusterArgs, Target, View, ready, temporary::Temporary},
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
     launch::{Folder, binary, new_file, ports, process},
     signals::Signals,
@@ -22,7 +23,24 @@ use raftdeck_shared::{client::Credentials, cluster::Handler};
 
 use crate::Out;
 
-pub async fn run(cluster_args: &ClusterArgs, args: &Args, out: Out) -> Result<(), Failure> {
+#[derive(Debug, clap::Args)]
+pub struct Bench {
+    #[command(flatten)]
+    args: Args,
+}
+
+impl Execute for Bench {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ChangesIfNamed;
+    const RUNS: Runs = Runs::InShellOnly("the console would distort its figures");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.cluster_args, &self.args, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn run(cluster_args: &ClusterArgs, args: &Args, out: &Out) -> Result<(), Failure> {
     // The environment does not count: a running cluster gets load only if this very call names it.
     let is_running = cluster_args.name_running();
     let plan = raftdeck_bench::plan(args, is_running).map_err(Failure::Usage)?;
@@ -33,7 +51,7 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Args, out: Out) -> Result<()
         .await
 }
 
-async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path>, out: Out) -> Result<(), Failure> {
+async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path>, out: &Out) -> Result<(), Failure> {
     let (mut violations, mut is_first) = (0, true);
     let mut measure = async |case: &Case| -> Result<Measured, Failure> {
         let site = match running {

@@ -24,7 +24,7 @@ use raftdeck_control::{
         ready,
         temporary::Temporary,
     },
-    commands::faults::kill::kill,
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, faults::kill::kill},
     failure::Failure,
     launch::{new_file, ports},
     load::{self, Load},
@@ -36,7 +36,7 @@ use raftdeck_shared::{
     wire::Topic,
 };
 
-use crate::{Out, Streams, jobs::load::conclude};
+use crate::{Out, Streams, jobs::load::conclude, with_console::WithConsole};
 
 /// Length without a terminal, unless set.
 const SECONDS_DEFAULT: u64 = 20;
@@ -67,7 +67,18 @@ pub struct Demo {
     seconds: Option<u64>,
 }
 
-pub async fn run(args: &Demo, console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+impl Execute for WithConsole<Demo> {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const RUNS: Runs = Runs::InShellOnly("it opens a console of its own");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&self.args, self.for_own_cluster()?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     let mut signals = Signals::listen().context("demo")?;
     let mut file = new_file(ports::free(usize::from(args.nodes))?);
     file.enable_faults = true;
@@ -88,7 +99,7 @@ pub async fn run(args: &Demo, console_args: &ConsoleArgs, out: Out) -> Result<()
     Ok(tokio::time::timeout(length, raftdeck_console::run(&target, console_args)).await.unwrap_or(Ok(()))?)
 }
 
-async fn narrate(target: &Target, args: &Demo, out: Out) -> Result<(), Failure> {
+async fn narrate(target: &Target, args: &Demo, out: &Out) -> Result<(), Failure> {
     let mut load = Load::start(Arc::new(target.client()?), RATE);
     let (mut streams, sender) = Streams::open(target, &TOPICS);
     let length = Duration::from_secs(args.seconds.unwrap_or(SECONDS_DEFAULT));

@@ -14,6 +14,7 @@ use raftdeck_console::{
 };
 use raftdeck_control::{
     cluster::Target,
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::{Failure, print_to_stderr},
     scenario::{
         library::{self, Entry},
@@ -27,7 +28,7 @@ use raftdeck_world::history::simulation::Simulation;
 use serde_json::json;
 
 use super::{handout, simulation};
-use crate::{Out, console::write_svg};
+use crate::{Out, console::write_svg, with_console::WithConsole};
 
 #[derive(Debug, Args)]
 pub struct Learn {
@@ -51,6 +52,17 @@ pub struct Learn {
     svg: Option<PathBuf>,
 }
 
+impl Execute for WithConsole<Learn> {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const RUNS: Runs = Runs::InShellOnly("it opens a console of its own");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&self.args, self.for_own_cluster()?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 /// The seed of simulated lessons.
 const SEED: u64 = 1;
 
@@ -72,7 +84,7 @@ const TABLE: Table<5> = Table {
     optional: &[4, 0, 3],
 };
 
-pub async fn run(args: &Learn, console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     let chosen = match (&args.from, &args.name) {
         (Some(file), _) => Some(Entry::read(file)?),
         (None, Some(name)) => Some(library::find(name)?),
@@ -118,7 +130,7 @@ async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn list(lessons: &[Entry], out: Out) -> Result<(), Failure> {
+fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
     let lessons: Vec<_> = lessons.iter().map(Entry::to_json).collect();
     out.print(&lessons, || {
         let table = TABLE.text(out.columns, &lessons.iter().map(|lesson| TABLE.row(lesson)).collect::<Vec<_>>());
@@ -130,7 +142,7 @@ fn list(lessons: &[Entry], out: Out) -> Result<(), Failure> {
 const CLUSTERS_MAX: usize = 4;
 
 /// Runs lessons as tests, and prints how each of them ended.
-async fn check(lessons: Vec<Entry>, is_simulated: bool, out: Out) -> Result<(), Failure> {
+async fn check(lessons: Vec<Entry>, is_simulated: bool, out: &Out) -> Result<(), Failure> {
     let (all, mut failed) = (lessons.len(), 0);
     let tests = lessons.into_iter().map(|entry| async move {
         let start = Instant::now();
@@ -169,7 +181,7 @@ fn simulation(entry: &Entry) -> Simulation {
 }
 
 /// Shows the lesson in the simulator: in the console, or as a transcript.
-async fn simulate(entry: &Entry, console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+async fn simulate(entry: &Entry, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     if io::stdout().is_terminal() && io::stdin().is_terminal() {
         return Ok(raftdeck_console::learn_simulated(simulation(entry), &entry.lesson, console_args).await?);
     }

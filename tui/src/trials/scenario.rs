@@ -5,6 +5,7 @@ use std::time::Instant;
 use clap::Args;
 use raftdeck_control::{
     cluster::{ClusterArgs, Target, View},
+    commands::{ActionKind, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles},
     failure::Failure,
     scenario::{
         library, play,
@@ -26,10 +27,30 @@ pub struct Run {
     scenario: Option<String>,
 }
 
+impl Execute for Run {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InChild;
+    const SHOWN: Shown = Shown::Page;
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview {
+            after: "nodes are killed and cut off until it ends".into(),
+            loses_quorum: true,
+            ..Preview::default()
+        })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.cluster_args, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
 const TABLE: Table<2> = Table { columns: [("SCENARIO", "name"), ("RUNS ON", "runs_on")], short: None, optional: &[1] };
 
 /// Lists the built-in scenarios.
-fn list(out: Out) -> Result<(), Failure> {
+fn list(out: &Out) -> Result<(), Failure> {
     let scenarios: Result<Vec<_>, String> = library::scenarios()
         .map(|(name, text)| {
             let scenario = Scenario::parse(text).map_err(|error| format!("{name}: {error}"))?;
@@ -49,7 +70,7 @@ fn list(out: Out) -> Result<(), Failure> {
     })
 }
 
-pub async fn run(cluster_args: &ClusterArgs, args: &Run, out: Out) -> Result<(), Failure> {
+async fn run(cluster_args: &ClusterArgs, args: &Run, out: &Out) -> Result<(), Failure> {
     let Some(name) = &args.scenario else { return list(out) };
     let text = library::read(name)?;
     let scenario = Scenario::parse(&text).map_err(|error| format!("{name}: {error}"))?;
@@ -61,8 +82,9 @@ pub async fn run(cluster_args: &ClusterArgs, args: &Run, out: Out) -> Result<(),
     }
     let start = Instant::now();
     let mut signals = Signals::listen().map_err(|error| format!("scenario: {error}"))?;
+    let lines_out = out.clone();
     let print = move |line: &Line| {
-        let _ = out.note(&line.text); // A closed pipe does not end the scenario.
+        let _ = lines_out.note(&line.text); // A closed pipe does not end the scenario.
     };
     let played =
         async { play(target, scenario.lines.clone(), print).await.map_err(|error| format!("{name}: {error}")) };

@@ -17,14 +17,19 @@ use std::{
 
 use clap::Args;
 use raftdeck_console::{self, io::settings::ConsoleArgs};
-use raftdeck_control::{failure::Failure, scenario::library, text::count};
+use raftdeck_control::{
+    commands::{self, ANYBODY, Context, Execute, Impact, Roles, Runs},
+    failure::Failure,
+    scenario::library,
+    text::count,
+};
 use raftdeck_scenario::statement::Scenario;
 use raftdeck_shared::groups::GROUPS_MAX;
 use raftdeck_sim::{ANY_GROUPS, Outcome, SwarmOptions, run_seeds, shrink};
 use serde_json::json;
 
 use super::simulation;
-use crate::Out;
+use crate::{Out, with_console::WithConsole};
 
 #[derive(Debug, Args)]
 pub struct Sim {
@@ -56,6 +61,17 @@ pub struct Sim {
     trace: bool,
 }
 
+impl Execute for WithConsole<Sim> {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const RUNS: Runs = Runs::InChild;
+
+    async fn run(&self, context: &Context) -> Result<commands::Outcome, Failure> {
+        run(&self.args, self.for_own_cluster()?, &context.out).await?;
+        Ok(commands::Outcome::PRINTED)
+    }
+}
+
 fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
     let range = text.split_once("..").and_then(|(first, last)| Some(first.parse().ok()?..=last.parse().ok()?));
     let range = range.filter(|range: &RangeInclusive<u64>| !range.is_empty());
@@ -75,7 +91,7 @@ const PROGRESS_EACH: Duration = Duration::from_secs(5);
 /// Runs to reduce one seed.
 const SHRINK_TRIES_MAX: usize = 200;
 
-pub async fn run(args: &Sim, console_args: &ConsoleArgs, out: Out) -> Result<(), Failure> {
+async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     let has_console = io::stdout().is_terminal() && io::stdin().is_terminal() && !out.json && !args.trace;
     let simulation = match (&args.file, args.seed) {
         (Some(file), seed) => {
@@ -110,7 +126,7 @@ fn options(args: &Sim) -> SwarmOptions {
     }
 }
 
-fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: Out) -> Result<(), Failure> {
+fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failure> {
     let started = Instant::now();
     let options = options(args);
     // Seeds that are done, those of them that broke a law, and the time of the last report.

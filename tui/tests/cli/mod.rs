@@ -480,7 +480,18 @@ fn an_animated_picture_starts_at_the_start_of_the_recording_by_default() {
 
 #[test]
 fn read_only_refuses_commands_that_change_the_cluster() {
-    for command in [&["kill", "n1"][..], &["submit", "echo"], &["purge", "--state", "completed"], &["down"], &["up"]] {
+    for command in [
+        &["kill", "n1"][..],
+        &["submit", "echo"],
+        &["purge", "--state", "completed"],
+        &["down"],
+        &["up"],
+        &["keys", "delete", "k"],
+        &["schedule", "resume", "s"],
+        &["cert", "renew"],
+        &["token", "create", "u"],
+        &["bench", "--cluster", "missing.toml"],
+    ] {
         let line = "error: --read-only allows no command that changes the cluster\n".to_owned();
         assert_eq!(call(&[&["--read-only"], command].concat()), (2, String::new(), line), "{command:?}");
     }

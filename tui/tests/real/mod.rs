@@ -9,6 +9,7 @@ mod bench;
 mod certificates;
 mod connections;
 mod console;
+mod console_commands;
 mod console_lists;
 mod diagnosis;
 mod disk_space;

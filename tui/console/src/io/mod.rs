@@ -10,6 +10,7 @@ pub mod headless;
 mod key_summaries;
 pub(crate) mod lesson;
 pub(crate) mod rpc;
+mod runner;
 pub(crate) mod screenshot;
 pub mod settings;
 pub(crate) mod simulator;

@@ -1,28 +1,22 @@
 //! Runs the commands that `update` returns. Each has its own task and answers with a message, so the event loop never waits.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use futures_util::future::join;
 use raftdeck_control::{
-    cluster::{Caller, Target},
-    commands::Command,
-    failure::Failure,
+    caller::Caller,
+    cluster::Target,
     launch::{Folder, Log},
-    verbs::{program, table::Kind},
 };
 use raftdeck_shared::{cluster::NodeEntry, ids::NodeId, wire::ProcessLogRequest};
-use tokio::{
-    sync::{Notify, Semaphore, mpsc, watch},
-    task::AbortHandle,
-    time::timeout,
-};
+use tokio::{sync::watch, task::AbortHandle, time::timeout};
 
 use super::{
     key_summaries,
+    runner::Runner,
     streams::{self, EventSender},
 };
 use crate::{
@@ -42,17 +36,12 @@ use crate::{
 /// At most this much of the end of a log is read.
 const LOG_BYTES_MAX: u64 = 256 << 10;
 
-/// Most commands for marked rows that run at a time.
-const CHANGES_MAX: usize = 4;
-
 #[derive(Clone)]
 pub(crate) struct Rpc {
     /// The tasks, by slot.
     connections: Arc<Mutex<Vec<AbortHandle>>>,
     api: Arc<Api>,
-    /// What stops each command that runs as a program.
-    programs: Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>,
-    changes: Arc<Semaphore>,
+    runner: Runner,
     sender: EventSender,
     keys_every: watch::Sender<Option<Duration>>,
     /// What the reader of a lesson wants next.
@@ -62,26 +51,25 @@ pub(crate) struct Rpc {
 impl Rpc {
     /// Starts a task for each node, without waiting for any node.
     pub(crate) fn open(target: &Target, sender: &EventSender) -> anyhow::Result<Rpc> {
-        let api = Api::new(Target { caller: Caller::Console, ..target.clone() })
+        let api = Api::new(Target { caller: Caller::Silent, ..target.clone() })
             .map_err(|why| anyhow::anyhow!("{}", why.message()))?;
-        let (connections, programs, keys_every) = Default::default();
-        let (api, changes) = (Arc::new(api), Arc::new(Semaphore::new(CHANGES_MAX)));
-        let rpc = Rpc { connections, api, programs, changes, sender: sender.clone(), keys_every, lesson: None };
+        let runner = Runner::new(api.target.clone(), sender.clone());
+        let rpc = Rpc {
+            connections: Arc::default(),
+            api: Arc::new(api),
+            runner,
+            sender: sender.clone(),
+            keys_every: Default::default(),
+            lesson: None,
+        };
         target.addresses().enumerate().for_each(|(at, api)| rpc.reach(Slot(at), &api));
         Ok(rpc)
     }
 
-    /// Ends the streams and the programs, and waits until those were told so.
+    /// Ends the streams and the commands.
     pub(crate) async fn close(&self) {
         self.connections.lock().expect("no holder panics").iter().for_each(AbortHandle::abort);
-        let programs = Vec::from_iter(self.programs.lock().expect("no holder panics").values().cloned());
-        programs.iter().for_each(|stop| stop.notify_one());
-        let ended = async {
-            while !self.programs.lock().expect("no holder panics").is_empty() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        let _ = timeout(Duration::from_secs(1), ended).await; // They also end when they find their output closed.
+        self.runner.stop_all().await;
     }
 
     /// Starts to watch the node of a slot at this address, instead of the address before.
@@ -120,26 +108,9 @@ impl Rpc {
                 }
             }
             Effect::Reach { slot, api } => self.reach(slot, &api),
-            Effect::Run { act, command } if command.is_program() => {
-                let stop = Arc::clone(self.programs.lock().expect("no holder panics").entry(act.0).or_default());
-                self.spawn(act, async move {
-                    let ended = tokio::select! {
-                        ended = rpc.run_program(act, &command) => ended.map(|()| String::new()),
-                        () = stop.notified() => Ok("stopped".into()),
-                    };
-                    rpc.programs.lock().expect("no holder panics").remove(&act.0);
-                    rpc.sender.retry.notify_waiters();
-                    ended
-                });
-            }
-            Effect::Run { act, command } => self.spawn(act, async move { rpc.run(act, *command).await }),
-            Effect::Stop(act) => self
-                .programs
-                .lock()
-                .expect("no holder panics")
-                .get(&act.0)
-                .into_iter()
-                .for_each(|stop| stop.notify_one()),
+            Effect::Bind { act, commands } => self.answer(self.runner.bind(act, commands)),
+            Effect::Run { act, command } => self.answer(self.runner.run(act, *command)),
+            Effect::Stop(act) => self.runner.stop(act),
             Effect::Tab { act, node, close } => self.spawn(act, async move {
                 let tab = move |folder: &Folder, node: &NodeEntry| match close {
                     true => folder.close_ended_tab(node),
@@ -181,47 +152,9 @@ impl Rpc {
         Ok(lines(text.join("\n").as_bytes()))
     }
 
-    async fn run_program(&self, act: ActId, command: &Command) -> Result<(), String> {
-        let _turn = if matches!(command.verb.kind, Kind::Asks(_) | Kind::Adds) {
-            self.changes.acquire().await.ok()
-        } else {
-            None
-        };
-        let (output, mut parts) = mpsc::channel(1);
-        let forward = async {
-            while let Some(bytes) = parts.recv().await {
-                self.send(Body::Output(act, bytes)).await;
-            }
-        };
-        join(program::run(&self.api.target, command.words(), output), forward).await.0
-    }
-
     async fn send(&self, body: Body) {
         // The queue is closed once the console has ended.
         let _ = self.sender.queue.send(Msg { at: self.sender.clock.now(), body }).await;
-    }
-
-    /// Runs a command as the command line does.
-    async fn run(&self, act: ActId, command: Command) -> Result<String, String> {
-        let target = self.api.target.clone();
-        // Starting and stopping processes blocks, so it gets its own thread.
-        let run = tokio::task::spawn_blocking(move || {
-            let target = match &target.folder {
-                // Nodes may have joined since the console was opened.
-                Some(folder) => {
-                    let (caller, credentials) = (target.caller, target.credentials.clone());
-                    Target { caller, credentials, ..Target::of_folder(&Folder::open(&folder.dir)?) }
-                }
-                None => target,
-            };
-            tokio::runtime::Handle::current().block_on(command.run(&target))
-        });
-        let outcome: Result<_, Failure> = run.await.map_err(|e| format!("the command crashed: {e}"))?;
-        self.sender.retry.notify_waiters();
-        let outcome = outcome.map_err(|failure| failure.message().to_owned())?;
-        let Some(why) = outcome.failed else { return Ok(outcome.text) };
-        self.send(Body::Output(act, outcome.text.into_bytes())).await;
-        Err(why)
     }
 
     /// Runs `work` on a node of the folder, on another thread because it may block.

@@ -38,9 +38,9 @@ pub struct ConsoleArgs {
     /// A cluster that the config file names, with its credentials
     #[arg(long, global = true, value_name = "NAME")]
     pub context: Option<String>,
-    /// Returns the parser of the command line, whose verbs the console offers.
+    /// The commands that the console offers.
     #[arg(skip)]
-    pub verbs: Option<fn() -> clap::Command>,
+    pub verbs: Verbs,
 }
 
 /// Returns the options for the cluster that `--context` names, and why it is read-only, if it is.
@@ -98,7 +98,7 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
         *first += "; the console is read-only until the file is right";
     }
     (model.context, model.contexts) = (console_args.context.as_deref().map(clean), contexts.into_keys().collect());
-    model.verbs = console_args.verbs.map(|parser| Verbs::of(&parser())).unwrap_or_default();
+    model.verbs = console_args.verbs.clone();
     (model.mouse, model.keys, model.notices) = (mouse, keys, mistakes.iter().map(|text| clean(text)).collect());
     model
 }

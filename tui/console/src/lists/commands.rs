@@ -33,6 +33,8 @@ pub(crate) struct Output {
     pub(crate) at_ms: u64,
     pub(crate) lines: Arc<Vec<String>>,
     pub(crate) dropped: u64,
+    /// How far it is, while it runs.
+    pub(crate) progress: String,
     /// None while it runs.
     pub(crate) ended: Option<Result<(), String>>,
 }
@@ -54,6 +56,7 @@ fn row(output: &Output) -> Row {
     Row::new(&output.act)
         .toned("command", &*output.line, Tone::Title)
         .toned("state", state, tone)
+        .field("progress", &*output.progress)
         .field("age", Value::Age(output.at_ms))
         .toned("error", output.ended.clone().and_then(Result::err), Tone::Bad)
         .toned("dropped", (output.dropped > 0).then(|| format!("its first {} lines", output.dropped)), Tone::Warn)

@@ -1,9 +1,12 @@
 //! What a list declares.
 
+use std::mem::discriminant;
+
 use raftdeck_shared::identity::Role;
 
 use super::{
-    row::Table,
+    call::Call,
+    row::{Row, Table},
     source::{Known, Read},
 };
 use crate::world::filter::{Fields, Takes};
@@ -94,24 +97,46 @@ pub(super) const fn on(key: &'static [&'static str], name: &'static str, help: &
     RowAction { key, name, help, does }
 }
 
-/// In a line, `{name}` is that argument of the row. Of several lines with `|` between them, the first counts whose arguments it has.
-#[derive(Clone, Copy, Debug, PartialEq)]
+/// What a key does. An action that runs commands names the verb whose declaration decides to whom the key is offered.
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Does {
-    /// Runs a command line for each marked row, or for the one under the cursor.
-    Each(&'static str),
-    /// Runs one command line with the arguments of all of them.
-    Together(&'static str),
-    /// Runs a command line for the row under the cursor alone.
-    One(&'static str),
+    /// Runs a verb without arguments.
+    Run(&'static str),
+    /// Runs a command for each marked row, or for the one under the cursor.
+    Each(&'static str, fn(&Row) -> Option<Call>),
+    /// Runs commands that cover several of those rows at once.
+    Together(&'static str, fn(&[Row]) -> Vec<Call>),
+    /// Runs a command for the row under the cursor alone.
+    One(&'static str, fn(&Row) -> Option<Call>),
     Form(&'static FormSpec),
-    /// Opens a list with a filter. If it has that filter, removes it.
-    Show(&'static str, &'static str),
-    /// Opens the page of the node `{node}`.
+    /// Opens a list with the filter for a row. If it has that filter, removes it.
+    Show(&'static str, fn(&Row) -> Option<String>),
+    /// Opens the page of the node in the argument `node`.
     Node,
-    /// Shows the cluster at the time `{at_ms}`.
+    /// Shows the cluster at the time in the argument `at_ms`.
     Moment,
     /// Stops the command of the row.
     Stop,
+}
+
+impl Does {
+    pub(crate) fn verb(self) -> Option<&'static str> {
+        match self {
+            Does::Run(verb) | Does::Each(verb, _) | Does::Together(verb, _) | Does::One(verb, _) => Some(verb),
+            Does::Form(spec) => Some(spec.verb()),
+            Does::Show(..) | Does::Node | Does::Moment | Does::Stop => None,
+        }
+    }
+}
+
+impl PartialEq for Does {
+    fn eq(&self, other: &Does) -> bool {
+        match (self, other) {
+            (Does::Form(a), Does::Form(b)) => a == b,
+            (Does::Show(list, a), Does::Show(other_list, b)) => list == other_list && std::ptr::fn_addr_eq(*a, *b),
+            _ => discriminant(self) == discriminant(other) && self.verb() == other.verb(),
+        }
+    }
 }
 
 /// What a form asks for.
@@ -128,6 +153,10 @@ pub(crate) struct FormSpec {
 }
 
 impl FormSpec {
+    pub(crate) fn verb(&self) -> &'static str {
+        self.line.split(" _").next().unwrap_or(self.line)
+    }
+
     pub(crate) const fn new(
         title: &'static str,
         line: &'static str,

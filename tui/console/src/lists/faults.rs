@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
+    call::Call,
     declaration::{Does, List, on},
     row::{Row, Table, Value},
     source::Known,
@@ -23,7 +24,7 @@ pub(crate) const LIST: List = List {
         &["e"],
         "heal-one",
         "heal the marked faults, or the one under the cursor",
-        Does::Together("heal {id} {other} | heal {id}"),
+        Does::Together("heal", heal),
     )],
     ..List::PLAIN
 };
@@ -58,4 +59,9 @@ pub(crate) fn known(Known { world, .. }: &Known<'_>) -> Table {
         }
     }
     rows.into_iter().collect()
+}
+
+fn heal(rows: &[Row]) -> Vec<Call> {
+    let ids = rows.iter().flat_map(|row| [row.given("id"), row.given("other")]).flatten();
+    vec![ids.fold(Call::new("heal"), Call::value)]
 }

@@ -13,6 +13,7 @@ use raftdeck_shared::{
 };
 
 use super::{
+    call::Call,
     declaration::{Does, List, on},
     row::{Row, Table, Value},
     source::{Answer, Api, CALL_MAX, Known, Request, SEARCH_MAX},
@@ -50,32 +51,37 @@ pub(crate) const LIST: List = List {
     roles: READERS_OF_JOBS,
     empty: "no jobs (s submits one)",
     actions: &[
-        on(&["c"], "cancel", "cancel the marked jobs, or the one under the cursor", Does::Together("cancel {job}")),
-        on(&["r"], "retry", "retry the marked jobs now, or the one under the cursor", Does::Together("retry {job}")),
+        on(
+            &["c"],
+            "cancel",
+            "cancel the marked jobs, or the one under the cursor",
+            Does::Together("cancel", |rows| Call::on_all("cancel", rows, "job")),
+        ),
+        on(
+            &["r"],
+            "retry",
+            "retry the marked jobs now, or the one under the cursor",
+            Does::Together("retry", |rows| Call::on_all("retry", rows, "job")),
+        ),
         on(
             &["f"],
             "failed",
             "only discarded jobs, which have failed for good, or all again",
-            Does::Show("jobs", "state:discarded"),
+            Does::Show("jobs", |_| Some("state:discarded".into())),
         ),
         on(
             &["m"],
             "similar",
             "only jobs with the state and handler of this one",
-            Does::Show("jobs", "state:{state} handler:{handler}"),
+            Does::Show("jobs", |row| Some(format!("state:{} handler:{}", row.given("state")?, row.given("handler")?))),
         ),
         on(
             &["D"],
             "purge",
             "delete the marked finished jobs, or the one under the cursor",
-            Does::Together("purge {job}"),
+            Does::Together("purge", |rows| Call::on_all("purge", rows, "job")),
         ),
-        on(
-            &["P"],
-            "hold",
-            "suspend waiting jobs, or let them start",
-            Does::Together("unsuspend {suspended} | suspend {job}"),
-        ),
+        on(&["P"], "hold", "suspend waiting jobs, or let them start", Does::Together("suspend", toggle_suspension)),
     ],
     ..List::PLAIN
 };
@@ -221,4 +227,11 @@ pub(crate) fn counted(request: ListRequest, summary: raftdeck_shared::wire::JobS
     let notes = causes.map(|group| (Tone::Plain, format!("{:>7}  {}", group.jobs, describe_group(group)))).collect();
     let state = format!("of {}{}", summary.jobs, if summary.incomplete { " or more" } else { "" });
     Table { notes, state, matching: Some((request, Arc::new(jobs::clean_summary(summary)))), ..Table::default() }
+}
+
+fn toggle_suspension(rows: &[Row]) -> Vec<Call> {
+    let (suspended, others): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.given("suspended").is_some());
+    let mut calls = Call::on_all("suspend", others, "job");
+    calls.extend(Call::on_all("unsuspend", suspended, "job"));
+    calls
 }

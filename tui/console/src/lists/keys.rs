@@ -13,6 +13,7 @@ use raftdeck_shared::{
 };
 
 use super::{
+    call::Call,
     declaration::{Does, FormSpec, List, Scope, Word, on},
     row::{Row, Table, Value},
     source::{Answer, Api, CALL_MAX, Known, Request, SEARCH_MAX},
@@ -37,7 +38,7 @@ pub(crate) const LIST: List = List {
             &["D"],
             "delete-key",
             "delete the marked keys, or the one under the cursor",
-            Does::Each("keys delete {key}"),
+            Does::Each("keys delete", |row| Some(Call::new("keys delete").value(row.given("key")?))),
         ),
     ],
     ..List::PLAIN

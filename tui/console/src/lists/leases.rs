@@ -7,6 +7,7 @@ use raftdeck_shared::{
 
 use super::keys;
 use super::{
+    call::Call,
     declaration::{Does, List, Scope, on},
     row::{Row, Table, Value},
     source::Known,
@@ -22,7 +23,12 @@ pub(crate) const LIST: List = List {
     read: Some(|api, request| Box::pin(async move { Ok(table(&keys::find(&api, &request, None).await?)) })),
     known: Some(|Known { world, .. }| world.key_summary().map(table).unwrap_or_default()),
     roles: READERS,
-    actions: &[on(&["D"], "revoke-lease", "end the lease, and delete its keys", Does::Each("keys revoke {lease}"))],
+    actions: &[on(
+        &["D"],
+        "revoke-lease",
+        "end the lease, and delete its keys",
+        Does::Each("keys revoke", |row| Some(Call::new("keys revoke").value(row.given("lease")?))),
+    )],
     ..List::PLAIN
 };
 

@@ -1,16 +1,14 @@
 //! The queues that have limits.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use raftdeck_control::text::format_duration;
-use raftdeck_shared::{
-    operations::roles::READERS_OF_JOBS,
-    wire::{QueueLimits, Rate},
-};
+use raftdeck_control::text::schedules::limits_row;
+use raftdeck_shared::operations::roles::READERS_OF_JOBS;
 
 use super::{
+    call::Call,
     declaration::{Does, FormSpec, List, Word, on},
-    row::{Row, Table},
+    row::Table,
     source::{Answer, Api, CALL_MAX, Request},
 };
 
@@ -25,7 +23,12 @@ pub(crate) const LIST: List = List {
     actions: &[
         on(&["e"], "edit-limit", "change the limits of the queue", Does::Form(&FormSpec { edits: true, ..SET })),
         on(&["A"], "add-limit", "limit another queue", Does::Form(&SET)),
-        on(&["D"], "remove-limit", "remove the limits of the queue", Does::Each("limit --none {queue}")),
+        on(
+            &["D"],
+            "remove-limit",
+            "remove the limits of the queue",
+            Does::Each("limit", |row| Some(Call::new("limit").option("--none").value(row.given("queue")?))),
+        ),
     ],
     ..List::PLAIN
 };
@@ -34,20 +37,5 @@ const SET: FormSpec = FormSpec::new("Limits of a queue", "limit _", &[("queue", 
 
 async fn read(api: Arc<Api>, _: Request) -> Answer {
     let reply = api.client.limits(CALL_MAX).await?;
-    Ok(reply.queues.iter().map(row).collect::<Table>().at_entry(reply.applied))
-}
-
-pub(crate) fn row(limits: &QueueLimits) -> Row {
-    let mut row = Row::new(&limits.queue).name("queue", &limits.queue);
-    for (name, limit) in
-        [("running", limits.running), ("running-per-key", limits.running_per_key), ("waiting", limits.waiting)]
-    {
-        row = row.field(name, limit).argument(name, limit);
-    }
-    for (name, rate) in [("rate", limits.rate), ("rate-per-key", limits.rate_per_key)] {
-        let rate = rate
-            .map(|Rate { jobs, period_ms }| format!("{jobs}/{}", format_duration(Duration::from_millis(period_ms))));
-        row = row.field(name, rate.clone()).argument(name, rate);
-    }
-    row
+    Ok(reply.queues.iter().map(limits_row).collect::<Table>().at_entry(reply.applied))
 }

@@ -7,6 +7,7 @@ use raftdeck_shared::{
 
 use super::keys;
 use super::{
+    call::Call,
     declaration::{Does, List, Scope, on},
     row::{Row, Table, Value},
     source::Known,
@@ -26,7 +27,7 @@ pub(crate) const LIST: List = List {
         &["D"],
         "release",
         "take the lock, or its place in the queue, from this client",
-        Does::Each("keys delete {key}"),
+        Does::Each("keys delete", |row| Some(Call::new("keys delete").value(row.given("key")?))),
     )],
     ..List::PLAIN
 };

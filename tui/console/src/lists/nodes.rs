@@ -6,6 +6,7 @@ use raftdeck_shared::{
 };
 
 use super::{
+    call::Call,
     declaration::{Does, List, on},
     row::{Row, Value},
     source::Known,
@@ -36,21 +37,31 @@ pub(crate) const LIST: List = List {
     known: Some(|Known { world, .. }| world.nodes.iter().map(|node| row(world, node)).collect()),
     open: Some(Does::Node),
     actions: &[
-        on(&["K"], "kill", "kill the node under the cursor", Does::One("kill {node}")),
-        on(&["r"], "restart", "restart the node under the cursor", Does::One("restart {node}")),
         on(
-            &["d"],
-            "drain",
-            "move all replicas off the node, or use it again",
-            Does::One("drain --undo {draining} | drain {node}"),
+            &["K"],
+            "kill",
+            "kill the node under the cursor",
+            Does::One("kill", |row| Some(Call::new("kill").value(row.given("node")?))),
         ),
+        on(
+            &["r"],
+            "restart",
+            "restart the node under the cursor",
+            Does::One("restart", |row| Some(Call::new("restart").value(row.given("node")?))),
+        ),
+        on(&["d"], "drain", "move all replicas off the node, or use it again", Does::One("drain", toggle_drain)),
         on(
             &["x"],
             "cut",
             "cut the marked nodes, or the one under the cursor, from the others",
-            Does::Together("cut {node},"),
+            Does::Together("cut", cut),
         ),
-        on(&["T"], "transfer", "make the node under the cursor the leader", Does::One("transfer {node}")),
+        on(
+            &["T"],
+            "transfer",
+            "make the node under the cursor the leader",
+            Does::One("transfer", |row| Some(Call::new("transfer").value(row.given("node")?))),
+        ),
     ],
     ..List::PLAIN
 };
@@ -93,4 +104,14 @@ pub(crate) fn row(world: &World, node: &Node) -> Row {
         .toned("faults", faults.join(", "), Tone::Warn)
         .toned("problems", Vec::from_iter(status.problems.iter().map(problem)).join("\n"), Tone::Bad)
         .argument("draining", is_draining.then_some(&node.name))
+}
+
+fn cut(rows: &[Row]) -> Vec<Call> {
+    let side: Vec<&str> = rows.iter().filter_map(|row| row.given("node")).collect();
+    vec![Call::new("cut").value(&side.join(","))]
+}
+
+fn toggle_drain(row: &Row) -> Option<Call> {
+    let call = Call::new("drain").value(row.given("node")?);
+    Some(if row.given("draining").is_some() { call.option("--undo") } else { call })
 }

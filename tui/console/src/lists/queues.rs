@@ -11,6 +11,7 @@ use raftdeck_shared::{
 use raftdeck_types::JobState;
 
 use super::{
+    call::Call,
     declaration::{Does, List, on},
     row::{Row, Table, Value},
     source::{Answer, Api, Known, Request},
@@ -41,10 +42,15 @@ pub(crate) const LIST: List = List {
     known: Some(known),
     preview: "handlers",
     empty: "no queues (a queue starts with its first job)",
-    open: Some(Does::Show("jobs", "queue:{queue}")),
+    open: Some(Does::Show("jobs", |row| Some(format!("queue:{}", row.given("queue")?)))),
     actions: &[
-        on(&["P"], "pause-queue", "pause the queue, or resume it", Does::Each("resume {paused} | pause {queue}")),
-        on(&["D"], "purge-queue", "delete the finished jobs of the queue", Does::Each("purge --queue={queue}")),
+        on(&["P"], "pause-queue", "pause the queue, or resume it", Does::Each("pause", toggle_pause)),
+        on(
+            &["D"],
+            "purge-queue",
+            "delete the finished jobs of the queue",
+            Does::Each("purge", |row| Some(Call::new("purge").option(format!("--queue={}", row.given("queue")?)))),
+        ),
     ],
     ..List::PLAIN
 };
@@ -144,4 +150,9 @@ fn handler(figures: &HandlerFigures, now_ms: u64) -> String {
     let [a, b, c, d] = [figures.wait_p50_ms, figures.wait_p99_ms, figures.run_p50_ms, figures.run_p99_ms].map(span_ms);
     let (name, rate, failed) = (fit(&figures.handler, 17, false), figures.completed_per_s(now_ms), figures.failed);
     format!("{name}{oldest:>8}{rate:>8}{failed:>8}{a:>10}{b:>8}{c:>9}{d:>8}")
+}
+
+fn toggle_pause(row: &Row) -> Option<Call> {
+    let verb = if row.given("paused").is_some() { "resume" } else { "pause" };
+    Some(Call::new(verb).value(row.given("queue")?))
 }

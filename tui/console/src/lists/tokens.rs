@@ -5,6 +5,7 @@ use std::sync::Arc;
 use raftdeck_shared::{operations::roles::ADMINS, wire::TokenInfo};
 
 use super::{
+    call::Call,
     declaration::{Does, FormSpec, List, Word, on},
     row::{Row, Value},
     source::{Answer, Api, CALL_MAX, Request},
@@ -23,7 +24,9 @@ pub(crate) const LIST: List = List {
             &["D"],
             "revoke-token",
             "revoke the marked tokens, or the one under the cursor",
-            Does::Each("token revoke {user} {token}"),
+            Does::Each("token revoke", |row| {
+                Some(Call::new("token revoke").value(row.given("user")?).value(row.given("token")?))
+            }),
         ),
     ],
     ..List::PLAIN

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use raftdeck_shared::{operations::roles::ADMINS, wire::User};
+use raftdeck_control::text::users::user_row;
+use raftdeck_shared::operations::roles::ADMINS;
 
 use super::{
+    call::Call,
     declaration::{Does, FormSpec, List, Word, on},
-    row::Row,
     source::{Answer, Api, CALL_MAX, Request},
 };
-use crate::style::theme::Tone;
 
 pub(crate) const LIST: List = List {
     name: "users",
@@ -32,8 +32,18 @@ pub(crate) const LIST: List = List {
             "create a token for the user",
             Does::Form(&FormSpec { edits: true, ..super::tokens::CREATE }),
         ),
-        on(&["P"], "disable-user", "lock the user out", Does::Each("user disable {user}")),
-        on(&["D"], "remove-user", "remove the user and its tokens", Does::Each("user remove {user}")),
+        on(
+            &["P"],
+            "disable-user",
+            "lock the user out",
+            Does::Each("user disable", |row| Some(Call::new("user disable").value(row.given("user")?))),
+        ),
+        on(
+            &["D"],
+            "remove-user",
+            "remove the user and its tokens",
+            Does::Each("user remove", |row| Some(Call::new("user remove").value(row.given("user")?))),
+        ),
     ],
     ..List::PLAIN
 };
@@ -41,18 +51,5 @@ pub(crate) const LIST: List = List {
 const SET: FormSpec = FormSpec::new("A user", "user set _", &[("user", Word::Text("its name"))]);
 
 async fn read(api: Arc<Api>, _: Request) -> Answer {
-    Ok(api.client.users(CALL_MAX).await?.users.iter().map(row).collect())
-}
-
-fn row(user: &User) -> Row {
-    let grant = user.grant.clone().unwrap_or_default();
-    let (state, tone) = if user.disabled { ("disabled", Tone::Bad) } else { ("enabled", Tone::Good) };
-    Row::new(&user.name)
-        .name("user", &user.name)
-        .field("role", (!user.disabled).then_some(&*grant.role))
-        .toned("state", state, tone)
-        .field("tokens", user.tokens.len() as u64)
-        .field("queues", if grant.queues.is_empty() { "all".into() } else { grant.queues.join(" ") })
-        .argument("role", Some(grant.role))
-        .argument("queue", Some(grant.queues.join(",")))
+    Ok(api.client.users(CALL_MAX).await?.users.iter().map(user_row).collect())
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use raftdeck_shared::{operations::roles::READERS_OF_JOBS, wire::Wait};
+use raftdeck_control::text::schedules::wait_row;
+use raftdeck_shared::operations::roles::READERS_OF_JOBS;
 
 use super::{
     declaration::{Does, List},
-    row::Row,
     source::{Answer, Api, CALL_MAX, Request},
 };
 
@@ -18,20 +18,10 @@ pub(crate) const LIST: List = List {
     read: Some(|api, request| Box::pin(read(api, request))),
     roles: READERS_OF_JOBS,
     empty: "no limit holds a job back",
-    open: Some(Does::Show("jobs", "queue:{queue}")),
+    open: Some(Does::Show("jobs", |row| Some(format!("queue:{}", row.given("queue")?)))),
     ..List::PLAIN
 };
 
 async fn read(api: Arc<Api>, _: Request) -> Answer {
-    Ok(api.client.limits(CALL_MAX).await?.waits.iter().map(row).collect())
-}
-
-pub(crate) fn row(wait: &Wait) -> Row {
-    let behind = Vec::from_iter(wait.behind.iter().map(|job| format!("job {job}")));
-    Row::new(&format!("{} {}", wait.queue, wait.key))
-        .name("queue", &wait.queue)
-        .field("key", &*wait.key)
-        .field("held back", wait.waiting)
-        .field("next job", wait.next)
-        .field("waits for", if behind.is_empty() { "the rate limit".into() } else { behind.join(", ") })
+    Ok(api.client.limits(CALL_MAX).await?.waits.iter().map(wait_row).collect())
 }

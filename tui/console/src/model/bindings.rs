@@ -6,7 +6,7 @@
 
 use std::sync::LazyLock;
 
-use raftdeck_control::verbs::table::Verb;
+use raftdeck_control::{commands::Verb, verbs::Verbs};
 
 use super::{
     form,
@@ -80,19 +80,20 @@ pub(crate) enum Action {
 
 impl Action {
     /// The verb that it runs.
-    pub(crate) fn verb(self) -> Option<&'static Verb> {
-        Verb::of_line(match self {
-            Action::OnNode(line) | Action::OnRows(Does::Each(line) | Does::Together(line) | Does::One(line)) => line,
-            Action::Form(spec) | Action::OnRows(Does::Form(spec)) => spec.line,
+    pub(crate) fn verb(self, verbs: &Verbs) -> Option<&'static Verb> {
+        verbs.named(match self {
+            Action::OnNode(verb) => verb,
+            Action::OnRows(does) => does.verb()?,
+            Action::Form(spec) => spec.verb(),
             Action::Cut => "cut",
             Action::Heal => "heal",
-            _ => "",
+            _ => return None,
         })
     }
 
     /// Returns true if the action changes the cluster or its jobs. Such actions are disabled in read-only mode.
-    pub(crate) fn changes_cluster(self) -> bool {
-        self == Action::CloseTab || self.verb().is_some_and(Verb::changes_cluster)
+    pub(crate) fn changes_cluster(self, verbs: &Verbs) -> bool {
+        self == Action::CloseTab || self.verb(verbs).is_some_and(Verb::changes_cluster)
     }
 }
 

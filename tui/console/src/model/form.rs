@@ -202,7 +202,7 @@ impl Form {
         }
         match self.entries.iter().find(|entry| entry.is_required && entry.value().is_empty()) {
             Some(entry) => Err(format!("fill in: {}", entry.label)),
-            None => Command::parse_any(verbs, &Vec::from_iter(self.words().iter().map(String::as_str))),
+            None => verbs.parse(&Vec::from_iter(self.words().iter().map(String::as_str))),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use raftdeck_control::verbs::Verbs;
 
 use super::{
     bindings::{ALL, Action, Binding, Place, When},
@@ -193,18 +194,18 @@ impl Keymap {
     }
 
     /// Returns all keys: their labels, and the name, the help and the place of what they do.
-    pub(crate) fn table(&self) -> Vec<[String; 4]> {
+    pub(crate) fn table(&self, verbs: &Verbs) -> Vec<[String; 4]> {
         let row = |row: &Row| {
             let Binding { name, help, when, action, .. } = row.binding;
-            let off = if action.changes_cluster() { " (off with `--read-only`)" } else { "" };
+            let off = if action.changes_cluster(verbs) { " (off with `--read-only`)" } else { "" };
             [row.labels(), (*name).to_owned(), format!("{help}{off}"), when.name().to_owned()]
         };
         self.rows.iter().map(row).collect()
     }
 
     /// Returns the page of all keys, for the docs.
-    pub(crate) fn page(&self) -> String {
-        let rows = self.table().into_iter().map(|[keys, name, help, place]| {
+    pub(crate) fn page(&self, verbs: &Verbs) -> String {
+        let rows = self.table(verbs).into_iter().map(|[keys, name, help, place]| {
             let keys = if keys.is_empty() { keys } else { format!("`{}`", keys.replace('|', "\\|")) };
             format!("| {keys} | {name} | {help} | {place} |\n")
         });

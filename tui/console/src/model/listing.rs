@@ -10,7 +10,7 @@ use crate::{
     lists::{
         self,
         declaration::{List, Scope},
-        row::{Row, Table, Value},
+        row::{self, Row, Table, Value},
         source::{Known, Query},
     },
     world::fact::Slot,
@@ -173,7 +173,7 @@ impl Model {
         let (table, listing) = (self.table(list), self.listing(list));
         let filter = self.filters.get(list.name).filter(|filter| !filter.is_empty());
         let mut order = Vec::from_iter(
-            (0..table.rows.len()).filter(|at| filter.is_none_or(|filter| table.rows[*at].matches(filter))),
+            (0..table.rows.len()).filter(|at| filter.is_none_or(|filter| row::matches(&table.rows[*at], filter))),
         );
         if let Some((column, _)) = listing.sort.map(|at| list.columns[at]) {
             let value = |at: &usize| table.rows[*at].get(column).map(|(value, _)| value);

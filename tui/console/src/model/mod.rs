@@ -20,8 +20,8 @@ use std::{
 
 use crossterm::event::KeyEvent;
 use raftdeck_control::{
-    commands::Command,
-    verbs::{Verbs, table::Verb},
+    commands::{Command, Verb},
+    verbs::Verbs,
 };
 use raftdeck_shared::ids::{GroupId, Index};
 use raftdeck_types::Role;
@@ -91,11 +91,13 @@ pub(crate) struct Confirm {
     pub(crate) command: Command,
     /// The same for the other marked rows.
     pub(crate) more: Vec<Command>,
+    /// The read of the cluster for which the question waits. Until that has ended, it takes no yes.
+    pub(crate) binding: Option<ActId>,
     /// The form that it came from.
     pub(crate) form: Option<Form>,
     /// The button that Enter presses.
     pub(crate) button: Button,
-    /// The phrase that is asked for when the quorum would be lost.
+    /// The phrase that is asked for when the quorum, or all data of a kind, would be lost.
     pub(crate) typed: Field,
 }
 
@@ -345,8 +347,8 @@ impl Model {
     pub(crate) fn allows(&self, action: Action) -> bool {
         match action {
             Action::List(list) => self.check_role("", list.roles).is_ok(),
-            _ if self.read_only && action.changes_cluster() => false,
-            _ => action.verb().is_none_or(|verb| self.check_verb(verb).is_ok()),
+            _ if self.read_only && action.changes_cluster(&self.verbs) => false,
+            _ => action.verb(&self.verbs).is_none_or(|verb| self.check_verb(verb).is_ok()),
         }
     }
 
@@ -406,8 +408,13 @@ impl Model {
     /// Registers a command that starts to run. The marks were for this one.
     pub(crate) fn begin(&mut self, pending: Pending) -> ActId {
         self.unmark();
+        let act = self.next_act();
+        self.pending.insert(act.0, pending);
+        act
+    }
+
+    pub(crate) fn next_act(&mut self) -> ActId {
         self.acts += 1;
-        self.pending.insert(self.acts, pending);
         ActId(self.acts)
     }
 }

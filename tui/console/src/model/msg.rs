@@ -45,6 +45,10 @@ pub enum Body {
     Node(Slot, NodeMsg),
     /// A command has printed these lines.
     Output(ActId, Vec<u8>),
+    /// A command says how far it is.
+    Progress(ActId, String),
+    /// The commands of a question are bound to what the cluster has now.
+    Bound(ActId, Result<Vec<Command>, String>),
     /// A command has ended, with its last lines.
     Done(ActId, Result<String, String>),
     /// The answer for a part of the list of this name.
@@ -62,7 +66,7 @@ pub enum Body {
     Stretch(Box<Stretch>),
 }
 
-/// Something to be done outside of the model. Each command with an [`ActId`] is answered with [`Body::Done`].
+/// Something to be done outside of the model. Each command that runs is answered with [`Body::Done`].
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Effect {
     Quit,
@@ -82,6 +86,11 @@ pub(crate) enum Effect {
         slot: Slot,
         api: String,
     },
+    /// Read what these commands would affect. Answered with [`Body::Bound`].
+    Bind {
+        act: ActId,
+        commands: Vec<Command>,
+    },
     Run {
         act: ActId,
         command: Box<Command>,
@@ -92,7 +101,7 @@ pub(crate) enum Effect {
         node: NodeId,
         close: bool,
     },
-    /// End a command that runs as a program.
+    /// Stop a command, or the read for a question.
     Stop(ActId),
     /// Go on to the cluster of this name.
     Context(String),

@@ -128,7 +128,7 @@ fn the_submit_form_completes_handler_names() {
         console.press(KeyCode::Enter),
         [run(1, "submit echo 'hello quick k' --queue default --priority 5 --max-attempts 25")]
     );
-    console.tell(Body::Output(ActId(1), "313\n".into()));
+    console.tell(Body::Output(ActId(1), "job 313 submitted\n".into()));
     console.tell(Body::Done(ActId(1), Ok(String::new())));
     assert_eq!((toast(&console), &events(&console)[..]), ("job 313 submitted", &["YOU submit echo".to_owned()][..]));
     console.keys("s");

@@ -1,14 +1,11 @@
 //! Commands from keys, forms and the palette, and what the operator reads before they run.
 
 use crossterm::event::KeyCode;
-use raftdeck_control::{
-    commands::Preview,
-    verbs::table::{Kind, Verb},
-};
+use raftdeck_control::commands::Preview;
 use raftdeck_shared::wire;
 
 use super::{
-    fixture::{TestConsole, acts, asks, jobs, run, set_link, split, status, toast},
+    fixture::{TestConsole, VERBS, acts, asks, jobs, run, set_link, split, status, toast},
     screens::text,
 };
 use crate::{
@@ -321,14 +318,14 @@ fn no_command_runs_in_read_only_mode_or_during_playback() {
     let others = [Action::OnNode("transfer"), Action::OnNode("remove")];
     let of_lists = lists::ALL.iter().flat_map(|list| list.actions).map(|action| Action::OnRows(action.does));
     let actions: Vec<Action> =
-        forms.into_iter().chain(others).chain(of_lists.filter(|action| action.changes_cluster())).collect();
+        forms.into_iter().chain(others).chain(of_lists.filter(|action| action.changes_cluster(&VERBS))).collect();
     let mut console = split();
     console.model.read_only = true;
     for action in &actions {
         assert_eq!(actions::act(&mut console.model, *action), [], "{action:?}");
         assert!(toast(&console).starts_with("read-only"), "{action:?}");
     }
-    for verb in Verb::all().iter().filter(|verb| verb.changes_cluster() && !matches!(verb.kind, Kind::Elsewhere(_))) {
+    for verb in VERBS.iter().filter(|verb| verb.changes_cluster()) {
         assert!(console.model.check_verb(verb).is_err_and(|why| why.starts_with("read-only")), "{}", verb.name);
     }
     for line in ["kill n1", "submit echo x", "keys put a b", "down", "user remove a"] {

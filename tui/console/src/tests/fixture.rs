@@ -2,9 +2,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-use clap::CommandFactory as _;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use raftdeck_control::{commands::Command, verbs::Verbs};
+use raftdeck_control::verbs::Verbs;
 use raftdeck_shared::{
     ids::NodeId,
     wire::{self, observation::What},
@@ -31,7 +30,7 @@ pub(super) const UNIX_MS: u64 = 20_000 * 86_400_000 + 43_471_200;
 /// The leader's log: first index, last index and term of each range.
 const LOG: [(u64, u64, u64); 3] = [(1, 1832, 5), (1833, 1839, 6), (1840, 1843, 7)];
 
-static VERBS: LazyLock<Verbs> = LazyLock::new(|| Verbs::of(&raftdeck::args::Cli::command()));
+pub(super) static VERBS: LazyLock<Verbs> = LazyLock::new(raftdeck::args::verbs);
 
 /// A console without tasks; the test sends its messages and sets its time.
 pub(super) struct TestConsole {
@@ -122,6 +121,13 @@ impl TestConsole {
         self.press(KeyCode::Enter)
     }
 
+    /// Answers the read for a question with its commands as they are, and says yes.
+    pub(super) fn bind_and_confirm(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
+        let Some(Effect::Bind { act, commands }) = acts(effects).pop() else { panic!("nothing is read") };
+        self.tell(Body::Bound(act, Ok(commands)));
+        acts(self.keys("y"))
+    }
+
     /// The id of the row under the cursor.
     pub(super) fn cursor(&self) -> String {
         self.model.row().map(|row| row.id).unwrap_or_default()
@@ -141,9 +147,7 @@ pub(super) fn run(act: u64, line: &str) -> Effect {
     let words = raftdeck_control::verbs::split(line).expect("its quotes are closed");
     Effect::Run {
         act: ActId(act),
-        command: Box::new(
-            Command::parse_any(&VERBS, &Vec::from_iter(words.iter().map(String::as_str))).expect("a command"),
-        ),
+        command: Box::new(VERBS.parse(&Vec::from_iter(words.iter().map(String::as_str))).expect("a command")),
     }
 }
 

@@ -1,18 +1,16 @@
 //! What all lists have: a cursor that stays, filter, sort, marks, pages of details, the age of their data, and the mouse.
 
 use crossterm::event::KeyCode;
-use raftdeck_control::verbs::table::Verb;
 use raftdeck_shared::wire;
 
 use super::{
-    fixture::{TestConsole, UNIX_MS, acts, asks, job, jobs, run, split, status, toast},
+    fixture::{TestConsole, UNIX_MS, VERBS, acts, asks, job, jobs, run, split, status, toast},
     screens::answer_flow,
 };
 use crate::{
     lists::{self, declaration::Does, row::Table},
     model::{
         Dialog,
-        bindings::Action,
         listing::Part,
         msg::{Body, Effect},
         view::View,
@@ -33,13 +31,11 @@ fn each_list_is_in_a_view_and_each_command_of_it_is_a_verb() {
             list.name
         );
         for action in list.actions {
-            match action.does {
-                Does::Each(lines) | Does::Together(lines) | Does::One(lines) => {
-                    assert!(lines.split(" | ").all(|line| Verb::of_line(line).is_some()), "{lines}");
-                }
-                Does::Form(spec) => assert!(Action::Form(spec).verb().is_some(), "{}", spec.line),
-                Does::Show(name, _) => assert!(lists::named(name).is_some(), "{name}"),
-                Does::Node | Does::Moment | Does::Stop => {}
+            if let Some(verb) = action.does.verb() {
+                assert!(VERBS.named(verb).is_some(), "{verb}");
+            }
+            if let Does::Show(name, _) = action.does {
+                assert!(lists::named(name).is_some(), "{name}");
             }
         }
         let mut console = TestConsole::healthy();
@@ -123,11 +119,12 @@ fn schedules_limits_and_workers_have_their_actions() {
     let mut console = TestConsole::healthy();
     console.keys("8");
     answer_flow(&mut console);
-    assert_eq!(acts(console.keys("Py")), [run(1, "schedule pause report")]);
+    let asked = console.keys("P");
+    assert_eq!(console.bind_and_confirm(asked), [run(2, "schedule pause report")]);
     console.keys("je0");
-    console.press(KeyCode::Enter);
-    assert_eq!(acts(console.keys("y")), [run(2, "limit mail --running 50")]);
-    assert_eq!(acts(console.keys("jjPy")), [run(3, "quiet --off w1")]);
+    let asked = console.press(KeyCode::Enter);
+    assert_eq!(console.bind_and_confirm(asked), [run(4, "limit mail --running 50")]);
+    assert_eq!(acts(console.keys("jjPy")), [run(5, "quiet --off w1")]);
 }
 
 #[test]
@@ -152,8 +149,8 @@ fn a_key_is_edited_only_if_nothing_of_it_would_be_lost() {
         lists::keys::table(&wire::KeysSummary { keys, ..Default::default() }),
     );
     console.keys("e!");
-    console.press(KeyCode::Enter);
-    assert_eq!(acts(console.keys("y")), [run(1, "keys put 'a b' ' x!' --if-revision 0")]);
+    let asked = console.press(KeyCode::Enter);
+    assert_eq!(console.bind_and_confirm(asked), [run(2, "keys put 'a b' ' x!' --if-revision 0")]);
     for _ in 0..3 {
         console.keys("je");
         assert!(

@@ -82,10 +82,12 @@ impl Console {
     }
 
     async fn outcome(&mut self, act: u64) -> Result<String, String> {
+        let mut output = String::new();
         let answer = async {
             loop {
                 match self.inbox.recv().await.expect("the queue is open").body {
-                    Body::Done(ActId(id), outcome) if id == act => return outcome,
+                    Body::Done(ActId(id), outcome) if id == act => return outcome.map(|last| output + &last),
+                    Body::Output(ActId(id), bytes) if id == act => output += &String::from_utf8_lossy(&bytes),
                     _ => {}
                 }
             }

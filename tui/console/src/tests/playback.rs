@@ -207,7 +207,7 @@ fn a_node_that_joins_gets_a_row_and_a_connection() {
 fn the_page_of_keys_matches_the_key_table() {
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/key-bindings.md");
     let head = "# Key bindings\n\nThe console's bindings, as `raftdeck bindings` prints them. The names are for `[keys]` in [its settings](configuration.md#the-console).\n\n";
-    let wanted = head.to_owned() + &crate::model::keymap::Keymap::default().page();
+    let wanted = head.to_owned() + &crate::model::keymap::Keymap::default().page(&super::fixture::VERBS);
     if std::env::var_os("RAFTDECK_WRITE_DOCS").is_some() {
         std::fs::write(page, &wanted).unwrap();
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crossterm::event::KeyCode;
+use raftdeck_control::text::schedules;
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::wire;
 use ratatui::{
@@ -205,10 +206,10 @@ pub(super) fn answer_flow(console: &mut TestConsole) {
     };
     let worker = wire::Worker { name: "w1".into(), handlers: vec!["send".into()], quiet: true, ..Default::default() };
     for (list, row) in [
-        (&lists::schedules::LIST, lists::schedules::row(&schedule)),
-        (&lists::limits::LIST, lists::limits::row(&limits.queues[0])),
-        (&lists::waits::LIST, lists::waits::row(&limits.waits[0])),
-        (&lists::workers::LIST, lists::workers::row(&wire::Worker { seen_at_ms: UNIX_MS, ..worker })),
+        (&lists::schedules::LIST, schedules::schedule_row(&schedule)),
+        (&lists::limits::LIST, schedules::limits_row(&limits.queues[0])),
+        (&lists::waits::LIST, schedules::wait_row(&limits.waits[0])),
+        (&lists::workers::LIST, schedules::worker_row(&wire::Worker { seen_at_ms: UNIX_MS, ..worker })),
     ] {
         console.answer(list, Part::Rows, Table::from_iter([row]));
     }

@@ -1,9 +1,9 @@
 //! The verbs of the command line after `:`.
 
 use crossterm::event::KeyCode;
-use raftdeck_control::verbs::table::{Kind, Verb};
+use raftdeck_control::commands::Runs;
 
-use super::fixture::{TestConsole, acts, run, toast};
+use super::fixture::{TestConsole, VERBS, acts, run, toast};
 use crate::model::{
     Dialog,
     msg::{ActId, Body, Effect},
@@ -36,25 +36,24 @@ fn every_verb_runs_or_says_why_not() {
     );
     assert!(names.len() > 80, "{names:?}");
     for name in &names {
-        let verb = Verb::named(name).unwrap_or_else(|| panic!("{name} is not in the table of verbs"));
+        let verb = verbs.named(name).unwrap_or_else(|| panic!("{name} is not in the table of verbs"));
         let example = EXAMPLES.split("; ").find(|line| line.starts_with(&format!("{name} ")));
         let mut console = TestConsole::healthy();
         console.model.is_local = true;
         let started = acts(console.enter(&example.map_or(format!("{name} --json"), str::to_owned)));
         let is_asked = matches!(console.model.dialog, Some(Dialog::Confirm(_)));
-        match verb.kind {
-            Kind::Elsewhere(why) => assert_eq!(toast(&console), format!("{name} does not run in the console: {why}")),
-            Kind::Reads | Kind::Adds | Kind::Reports => {
-                assert!(matches!(started[..], [Effect::Run { .. }]), "{name}: {}", toast(&console));
-            }
-            Kind::Asks(_) | Kind::TakesQuorum(_) => {
-                assert!(is_asked && started.is_empty(), "{name}: {}", toast(&console));
-            }
-            Kind::Command => assert!(is_asked != (name == "heal"), "{name}: {}", toast(&console)),
+        let takes_nothing_away =
+            ["submit", "load", "up", "schedule resume", "token create", "heal"].contains(&verb.name);
+        if let Runs::InShellOnly(why) = verb.runs {
+            assert_eq!(toast(&console), format!("{name} does not run in the console: {why}"));
+        } else if !verb.changes_cluster() || takes_nothing_away {
+            assert!(matches!(started[..], [Effect::Run { .. }]), "{name}: {}", toast(&console));
+        } else {
+            assert!(is_asked && matches!(started[..], [] | [Effect::Bind { .. }]), "{name}: {}", toast(&console));
         }
     }
     assert!(
-        Verb::all().iter().all(|verb| verb.name == "keys" || names.iter().any(|name| name == verb.name)),
+        verbs.iter().all(|verb| verb.name == "keys" || names.iter().any(|name| name == verb.name)),
         "the table has a verb too many"
     );
 }
@@ -141,7 +140,6 @@ fn the_whole_output_is_shown() {
 #[test]
 fn a_refused_submit_keeps_what_was_typed() {
     let mut console = TestConsole::healthy();
-    let line = "submit echo --queue default --delay 5m --priority 5 --max-attempts 25 -- '-x '";
     console.keys("sec");
     (0..2).for_each(|_| drop(console.press(KeyCode::Tab)));
     console.keys("-x ");
@@ -149,11 +147,84 @@ fn a_refused_submit_keeps_what_was_typed() {
     form.at = form.entries.iter().position(|entry| entry.label == "delay").unwrap();
     console.keys("5m");
     let [Effect::Run { command, .. }] = &console.press(KeyCode::Enter)[..] else { panic!("{}", console.draw(80, 24)) };
-    let mut words = [command.words().to_vec(), raftdeck_control::verbs::split(line).unwrap()];
-    assert_eq!(words[0][words[0].len() - 2..], ["--", "-x "]);
-    words.iter_mut().for_each(|words| words.sort());
-    assert_eq!(words[0], words[1]);
+    assert_eq!(command.words(), ["submit", "echo", "--delay", "5m", "--", "-x "]);
     console.tell(Body::Done(ActId(1), Err("the queue is full".into())));
     let screen = console.draw(80, 24);
     assert!(["the queue is full", "-x ", "5m"].iter().all(|text| screen.contains(text)), "{screen}");
+}
+
+#[test]
+fn only_commands_that_supervise_nodes_or_the_simulator_get_a_process() {
+    let children = VERBS.iter().filter(|verb| verb.runs == Runs::InChild).map(|verb| verb.name);
+    assert_eq!(Vec::from_iter(children), ["up", "scenario", "sim", "chaos"]);
+}
+
+#[test]
+fn the_shown_words_of_a_command_parse_to_the_same_command() {
+    let odd = [
+        "keys put k -1.5",
+        "keys --group 2 delete --prefix a",
+        "submit echo --bulk a b --json",
+        "user add u --role viewer --queue a,b",
+    ];
+    for line in EXAMPLES.split("; ").chain(odd) {
+        let command = VERBS.parse(&Vec::from_iter(line.split(' '))).unwrap();
+        assert_eq!(VERBS.parse(&Vec::from_iter(command.words().iter().map(String::as_str))).as_ref(), Ok(&command));
+    }
+    assert_eq!(
+        VERBS.parse(&["keys", "--group", "2", "get", "a"]).unwrap().words(),
+        ["keys", "get", "a", "--group", "2"]
+    );
+}
+
+#[test]
+fn a_title_has_no_payload_and_no_value() {
+    for (line, title) in [
+        ("submit --queue q echo secret", "submit echo"),
+        ("keys put k secret", "keys put k"),
+        ("schedule add s echo secret --cron x", "schedule add s"),
+    ] {
+        assert_eq!(VERBS.parse(&Vec::from_iter(line.split(' '))).unwrap().title(), title);
+    }
+}
+
+#[test]
+fn a_question_takes_no_yes_until_its_own_read_has_ended() {
+    let mut console = TestConsole::healthy();
+    let Some(Effect::Bind { act, commands }) = acts(console.enter("keys delete a")).pop() else {
+        panic!("nothing is read")
+    };
+    assert_eq!(console.keys("y"), []);
+    assert!(console.draw(80, 24).contains("reading what it would affect"));
+    assert_eq!(console.press(KeyCode::Esc), [Effect::Stop(act)]);
+
+    let asked = console.enter("keys delete b");
+    console.tell(Body::Bound(act, Ok(commands)));
+    assert_eq!(console.keys("y"), [], "that was the answer to the first question");
+    assert_eq!(console.bind_and_confirm(asked), [run(3, "keys delete b")]);
+
+    console.enter("keys delete c");
+    console.tell(Body::Bound(ActId(4), Err("there is no key".into())));
+    assert!(console.model.dialog.is_none());
+    assert_eq!(toast(&console), "there is no key");
+}
+
+#[test]
+fn a_kill_promises_a_restart_only_for_local_nodes() {
+    for is_local in [true, false] {
+        let mut console = TestConsole::healthy();
+        console.model.is_local = is_local;
+        console.keys("K");
+        assert_eq!(console.draw(80, 24).contains("restart the node (r)"), is_local);
+    }
+}
+
+#[test]
+fn a_long_command_shows_its_progress_and_can_be_stopped() {
+    let mut console = TestConsole::healthy();
+    console.enter("submit echo --bulk files");
+    console.tell(Body::Progress(ActId(1), "submitting jobs 3/10".into()));
+    assert!(console.draw(80, 24).contains("submit echo ... submitting jobs 3/10"));
+    console.enter("commands");
+    assert_eq!(acts(console.keys("c")), [Effect::Stop(ActId(1))]);
 }

@@ -42,13 +42,13 @@ pub(crate) fn act(model: &mut Model, action: Action) -> Vec<Effect> {
 
 fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
     let row = model.keys.rows.iter().find(|row| row.binding.action == action);
-    if let Some(row) = row.filter(|_| action.changes_cluster()) {
+    if let Some(row) = row.filter(|_| action.changes_cluster(&model.verbs)) {
         if model.read_only {
             return Err(format!("read-only mode: {} is disabled ({})", row.label(), row.binding.help));
         }
         commands::check_live(model, row.binding.name)?;
     }
-    action.verb().map_or(Ok(()), |verb| model.check_verb(verb))?;
+    action.verb(&model.verbs).map_or(Ok(()), |verb| model.check_verb(verb))?;
     let list = model.list();
     if let Some(list) = list.filter(|_| model.view != View::Page) {
         model.browse.focused.insert(model.view, list);

@@ -3,12 +3,12 @@
 //!
 //! Laws:
 //! - if a command would be refused, the operator sees why instead of a question;
+//! - a question that reads the cluster takes no yes before it shows what it has read, and the yes runs the bound command;
 //! - a command that takes the quorum away is never one key press: its name has to be typed.
 
 use raftdeck_control::{
-    commands::{Cluster, Command, Node, Preview},
+    commands::{Cluster, Command, Confirmation, Impact, Node, Preview, Runs, Shown},
     text::shell_line,
-    verbs::table::Kind,
 };
 
 use super::{feeds, rows};
@@ -83,31 +83,61 @@ pub(crate) fn ask(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) 
             command.force();
         }
     }
-    if !all.iter().any(Command::asks) {
+    if all.iter().all(|command| command.confirmation() == Confirmation::None) {
         return Ok(start(model, all, form.as_ref()));
     }
-    let (command, button) = (all.remove(0), Button::Cancel);
-    model.dialog =
-        Some(Dialog::Confirm(Box::new(Confirm { command, more: all, form, button, typed: Default::default() })));
-    Ok(Vec::new())
+    let reads_first = all.iter().any(|command| command.confirmation() == Confirmation::Bound);
+    let binding = reads_first.then(|| model.next_act());
+    let effects = Vec::from_iter(binding.map(|act| Effect::Bind { act, commands: all.clone() }));
+    let command = all.remove(0);
+    let confirm = Confirm { command, more: all, binding, form, button: Button::Cancel, typed: Default::default() };
+    model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
+    Ok(effects)
+}
+
+/// Returns the read for which the open question waits.
+pub(crate) fn binding(model: &Model) -> Option<ActId> {
+    match &model.dialog {
+        Some(Dialog::Confirm(confirm)) => confirm.binding,
+        _ => None,
+    }
+}
+
+/// Puts the bound commands into their question, or closes it with the reason. An answer to an earlier question is dropped.
+pub(crate) fn bound(model: &mut Model, act: ActId, bound: Result<Vec<Command>, String>) {
+    let Some(Dialog::Confirm(confirm)) = &mut model.dialog else { return };
+    if confirm.binding != Some(act) {
+        return;
+    }
+    match bound {
+        Ok(mut all) => {
+            confirm.command = all.remove(0);
+            confirm.more = all;
+            confirm.binding = None;
+        }
+        Err(why) => {
+            model.dialog = confirm.form.take().map(|form| Dialog::Form(Form { wrong: clean(&why), ..form }));
+            model.notify(Tone::Warn, clean(&why));
+        }
+    }
 }
 
 /// Parses the words of a command line, and asks about the command.
 pub(crate) fn ask_words(model: &mut Model, words: &[&str]) -> Result<Vec<Effect>, String> {
-    ask(model, vec![Command::parse_any(&model.verbs, words)?], None)
+    ask(model, vec![model.verbs.parse(words)?], None)
 }
 
 pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -> Vec<Effect> {
     let start = |command: Command| {
-        if command.verb.changes_cluster() {
-            model.add_fact(Fact::Did { text: clean(&format!("YOU {}", command.title())), action: command.action() });
+        if let Impact::Changes(action) = command.verb.impact {
+            model.add_fact(Fact::Did { text: clean(&format!("YOU {}", command.title())), action });
         }
         model.same_as = command.line(&model.flags);
         let pending = Pending { title: clean(&command.title()), verb: Some(command.verb), form: form.cloned() };
         let act = begin(model, pending, shell_line(command.words()));
         let same_as = model.same_as.clone();
         output(model, act).into_iter().for_each(|output| output.same_as = Some(same_as.clone()));
-        if matches!(command.verb.kind, Kind::Reads | Kind::Reports | Kind::TakesQuorum(_)) {
+        if command.verb.shown != Shown::Message {
             rows::open_page(model, &lists::commands::LIST, act.0.to_string());
         }
         Effect::Run { act, command: Box::new(command) }
@@ -148,16 +178,18 @@ pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String
     let mut text = outcome.clone().unwrap_or_default();
     if let Some(output) = output(model, act) {
         output.add(text.as_bytes());
+        output.progress.clear();
         output.ended = Some(outcome.clone().map(drop));
         text = Vec::from_iter(output.lines.iter().take(MESSAGE_BYTES_MAX).map(String::as_str)).join("; ");
     }
     feeds::expire(model);
+    // Such output may be a secret, as that of `token create` is.
+    let is_report = verb.is_some_and(|verb| verb.changes_cluster() && verb.shown == Shown::Page);
     match outcome {
         Ok(_) if is_shown => {}
-        Ok(_) if text.len() > MESSAGE_BYTES_MAX || verb.is_some_and(|verb| verb.kind == Kind::Reports) => {
+        Ok(_) if text.len() > MESSAGE_BYTES_MAX || is_report => {
             model.notify(Tone::Good, format!("{title} is done; :commands has its output"));
         }
-        Ok(_) if is_submit && text.parse::<u64>().is_ok() => model.notify(Tone::Good, format!("job {text} submitted")),
         Ok(_) => model.notify(Tone::Good, clean(&text)),
         Err(why) => {
             let failed = clean(&format!("{title} failed: {why}"));
@@ -175,7 +207,7 @@ pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String
 
 pub(crate) fn stop(model: &Model, act: ActId) -> Result<Vec<Effect>, String> {
     match model.pending.get(&act.0).and_then(|pending| pending.verb).ok_or("it has ended")? {
-        verb if verb.kind == Kind::Command => Err(format!("{} cannot be stopped: it ends by itself", verb.name)),
+        verb if verb.runs == Runs::Uninterrupted => Err(format!("{} cannot be stopped: it ends by itself", verb.name)),
         _ => Ok(vec![Effect::Stop(act)]),
     }
 }
@@ -185,7 +217,7 @@ pub(crate) fn followed(model: &Model) -> Option<ActId> {
     let page =
         model.browse.page.as_ref().filter(|page| model.view == View::Page && *page.list == lists::commands::LIST);
     let act = page?.id.parse().ok()?;
-    matches!(model.pending.get(&act)?.verb?.name, "watch" | "logs" | "keys watch").then_some(ActId(act))
+    (model.pending.get(&act)?.verb?.shown == Shown::Followed).then_some(ActId(act))
 }
 
 pub(crate) fn or_notify(model: &mut Model, asked: Result<Vec<Effect>, String>) -> Vec<Effect> {

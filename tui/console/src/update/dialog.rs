@@ -51,6 +51,7 @@ pub(crate) fn paste(model: &mut Model, text: &str) {
     }
     let text = text.trim_end_matches(['\r', '\n']);
     match &mut model.dialog {
+        Some(Dialog::Confirm(confirm)) if confirm.binding.is_some() => {}
         Some(Dialog::Confirm(confirm)) => confirm.typed.insert(text),
         Some(Dialog::Form(form)) if !form.entries[form.at].is_flag => form.entries[form.at].text.insert(text),
         Some(Dialog::Palette(palette)) => palette.field.insert(text),
@@ -84,9 +85,10 @@ fn filtered(model: &mut Model, text: &str) {
 fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<Effect> {
     let preview = commands::preview(model, &confirm.command);
     match key.code {
-        KeyCode::Char('y') if !preview.loses_quorum => return confirmed(model, confirm),
-        KeyCode::Char('n') if !preview.loses_quorum => return cancelled(model),
-        KeyCode::Char('c') if !preview.loses_quorum => {
+        KeyCode::Char('n') if !preview.needs_phrase() => return cancelled(model),
+        _ if confirm.binding.is_some() => {}
+        KeyCode::Char('y') if !preview.needs_phrase() => return confirmed(model, confirm),
+        KeyCode::Char('c') if !preview.needs_phrase() => {
             model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
             return copy::copy(model).unwrap_or_default();
         }
@@ -104,7 +106,7 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
                 confirm.command.set_duration(chosen.unwrap_or(duration));
             }
         }
-        _ if preview.loses_quorum => {
+        _ if preview.needs_phrase() => {
             confirm.typed.key(key);
         }
         KeyCode::Tab | KeyCode::BackTab | KeyCode::Left | KeyCode::Right => {
@@ -138,7 +140,7 @@ fn cancelled(model: &mut Model) -> Vec<Effect> {
 impl Confirm {
     /// Returns what Enter would do now; none until the phrase is right.
     pub(crate) fn chosen(&self, preview: &Preview) -> Option<Button> {
-        match (preview.loses_quorum, self.typed.text().trim()) {
+        match (preview.needs_phrase(), self.typed.text().trim()) {
             (false, _) => Some(self.button),
             (true, "") => Some(Button::Cancel),
             (true, typed) => (typed == self.command.phrase()).then_some(Button::Go),

@@ -40,7 +40,12 @@ use crate::{
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     let (is_news, is_tick) = (matches!(msg.body, Body::Node(..) | Body::Stretch(_)), matches!(msg.body, Body::Tick));
     let followed = commands::followed(model);
+    let binding = commands::binding(model);
+    let is_answer = matches!(msg.body, Body::Bound(..));
     let mut effects = take(model, msg);
+    if !is_answer && commands::binding(model) != binding {
+        effects.extend(binding.map(Effect::Stop));
+    }
     let is_left = |act: &ActId| commands::followed(model) != Some(*act) && model.pending.contains_key(&act.0);
     effects.extend(followed.filter(is_left).map(Effect::Stop));
     if !is_news {
@@ -98,6 +103,12 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
         Body::Notice(Ok(text)) => model.notify(Tone::Good, text),
         Body::Notice(Err(why)) => model.notify(Tone::Bad, why),
         Body::Output(act, bytes) => commands::output(model, act).into_iter().for_each(|output| output.add(&bytes)),
+        Body::Progress(act, text) => {
+            if let Some(output) = commands::output(model, act) {
+                output.progress = clean(&text);
+            }
+        }
+        Body::Bound(act, bound) => commands::bound(model, act, bound),
         Body::Done(act, outcome) => commands::done(model, act, outcome),
     }
     Vec::new()

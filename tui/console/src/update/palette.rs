@@ -7,7 +7,6 @@
 //! the typed letters is shown and not run: it may be one that changes the cluster.
 
 use crossterm::event::{KeyCode, KeyEvent};
-use raftdeck_control::verbs::table::Verb;
 
 use super::{actions, command_line, commands, fuzzy};
 use crate::model::{Dialog, Model, Palette, bindings::When, keymap::Row, msg::Effect, text_field::Field};
@@ -40,7 +39,7 @@ pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>>
         let verbs = model
             .verbs
             .all()
-            .filter(|verb| Verb::named(verb.get_name()).is_none_or(|verb| model.check_verb(verb).is_ok()));
+            .filter(|verb| model.verbs.named(verb.get_name()).is_none_or(|verb| model.check_verb(verb).is_ok()));
         let verbs = verbs.map(|verb| (verb.get_name(), verb.get_about().map(ToString::to_string).unwrap_or_default()));
         let own = command_line::OWN.map(|(name, _, does)| (name, does.to_owned()));
         all.extend(own.into_iter().chain(verbs).map(|(name, help)| Entry { name, help, row: None }));

@@ -1,11 +1,10 @@
 //! The keys of every list: cursor, pages, marks, order, and the actions that the list declares.
 
-use raftdeck_control::commands::Command;
-
 use super::{commands, feeds, navigation, playback};
 use crate::{
     lists::{
         self,
+        call::Call,
         declaration::{Does, List},
         row::Row,
     },
@@ -18,6 +17,8 @@ use crate::{
     style::theme::Tone,
     world::filter::Filter,
 };
+
+const NO_NAME: &str = "its name cannot be part of a command";
 
 /// Shows a list, and gives it the keys.
 pub(crate) fn show(model: &mut Model, list: &'static List) {
@@ -168,13 +169,24 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
     let none = || format!("no row of {} under the cursor", list.name);
     let argument = |name| row.as_ref().and_then(|row| row.given(name)).ok_or_else(none);
     match does {
-        Does::Each(line) | Does::Together(line) | Does::One(line) => {
-            let lines = lines(model, list, does, line)?;
-            let parse = |words: &Vec<String>| {
-                Command::parse_any(&model.verbs, &Vec::from_iter(words.iter().map(String::as_str)))
-            };
-            let commands = lines.iter().map(parse).collect::<Result<_, _>>()?;
-            return commands::ask(model, commands, None);
+        Does::Run(verb) => return ask(model, list, vec![Call::new(verb)]),
+        Does::One(_, call) => {
+            let call = call(row.as_ref().ok_or_else(none)?).ok_or(NO_NAME)?;
+            return ask(model, list, vec![call]);
+        }
+        Does::Each(_, call) => {
+            let calls: Option<Vec<Call>> = chosen(model, list).ok_or_else(none)?.iter().map(call).collect();
+            return ask(model, list, calls.ok_or(NO_NAME)?);
+        }
+        Does::Together(verb, calls) if model.listing(list).is_all_marked && model.view != View::Page => {
+            // If the key has two directions, the row under the cursor decides.
+            let verb = calls(row.as_slice()).first().map_or(verb, |call| call.verb);
+            let call = selection(model, list)?.into_iter().fold(Call::new(verb), Call::option);
+            return ask(model, list, vec![call]);
+        }
+        Does::Together(_, calls) => {
+            let calls = calls(&chosen(model, list).ok_or_else(none)?);
+            return ask(model, list, calls);
         }
         Does::Form(spec) => {
             let row = if spec.edits { Some(row.as_ref().ok_or_else(none)?) } else { None };
@@ -188,11 +200,8 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
             commands::open_form(model, spec, given)?;
         }
         Does::Show(name, filter) => {
-            let words = fill(filter, &row.unwrap_or_default()).ok_or_else(none)?;
-            let (to, text) = (
-                lists::named(name).ok_or_else(none)?,
-                Vec::from_iter(words.into_iter().map(|(word, _)| word)).join(" "),
-            );
+            let text = filter(&row.unwrap_or_default()).ok_or_else(none)?;
+            let to = lists::named(name).ok_or_else(none)?;
             let is_shown = to == list && model.filter().is_some_and(|filter| filter.text == text);
             model.filters.insert(to.name, Filter::new(if is_shown { "" } else { &text }, &to.filter_fields())?);
             model.unmark();
@@ -214,49 +223,23 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
     Ok(Vec::new())
 }
 
-/// The command lines of an action for the marked rows, or for the one under the cursor.
-fn lines(model: &Model, list: &List, does: Does, line: &str) -> Result<Vec<Vec<String>>, String> {
-    let (listing, takes_marks) = (model.listing(list), model.view != View::Page && !matches!(does, Does::One(_)));
-    if listing.is_all_marked && takes_marks {
-        let row = model.row().unwrap_or_default();
-        let line = line.split(" | ").find(|line| fill(line, &row).is_some()).or(line.rsplit(" | ").next());
-        let verb = line.unwrap_or_default().split(' ').take(1).map(str::to_owned);
-        return Ok(vec![verb.chain(selection(model, list)?).collect()]);
+/// Returns the marked rows, or else the one under the cursor.
+fn chosen(model: &Model, list: &List) -> Option<Vec<Row>> {
+    let marks = &model.listing(list).marks;
+    if model.view == View::Page || marks.is_empty() {
+        return Some(vec![model.row()?]);
     }
-    let rows = match takes_marks && !listing.marks.is_empty() {
-        true => listing.marks.values().cloned().collect(),
-        false if !line.contains('{') => vec![Row::default()],
-        false => vec![model.row().ok_or_else(|| format!("no row of {} under the cursor", list.name))?],
-    };
-    // Each line is its own words, and those of its rows.
-    let mut lines: Vec<(Vec<String>, Vec<String>)> = Vec::new();
-    for row in &rows {
-        let words = line.split(" | ").find_map(|line| fill(line, row)).ok_or("its name cannot be part of a command")?;
-        let (values, own): (Vec<_>, Vec<_>) = words.into_iter().partition(|(_, is_value)| *is_value);
-        let [values, own] = [values, own].map(|words| Vec::from_iter(words.into_iter().map(|(word, _)| word)));
-        match lines.iter_mut().find(|(same, _)| matches!(does, Does::Together(_)) && *same == own) {
-            Some((_, all)) => all.extend(values),
-            None => lines.push((own, values)),
-        }
-    }
-    let whole = |(mut own, values): (Vec<String>, Vec<String>)| {
-        own.extend(feeds::group(model, list).map(|group| format!("--group={}", group.0)));
-        own.extend(values.iter().any(|value| value.starts_with('-')).then(|| "--".to_owned()));
-        own.extend(if line.ends_with(',') { vec![values.concat().trim_end_matches(',').to_owned()] } else { values });
-        own
-    };
-    Ok(lines.into_iter().map(whole).collect())
+    Some(marks.values().cloned().collect())
 }
 
-/// Puts the arguments of a row into a line. Returns each word, and whether it begins with one. None if the row lacks one.
-fn fill(line: &str, row: &Row) -> Option<Vec<(String, bool)>> {
-    let word = |word: &str| {
-        let Some((before, (name, after))) =
-            word.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?)))
-        else {
-            return Some((word.to_owned(), false));
-        };
-        Some((format!("{before}{}{after}", row.given(name)?), before.is_empty()))
-    };
-    line.split(' ').map(word).collect()
+/// Asks about calls, in the group that the list shows.
+fn ask(model: &mut Model, list: &List, calls: Vec<Call>) -> Result<Vec<Effect>, String> {
+    let mut all = Vec::new();
+    for mut call in calls {
+        if let Some(group) = feeds::group(model, list) {
+            call = call.option(format!("--group={}", group.0));
+        }
+        all.push(call.command(&model.verbs)?);
+    }
+    commands::ask(model, all, None)
 }

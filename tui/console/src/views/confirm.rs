@@ -17,10 +17,23 @@ pub(super) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
         "" => Vec::new(),
         text => labelled(skin.span(Tone::Dim, label.to_owned()), &skin.span(tone, clean(text)), width),
     };
-    let others = Vec::from_iter(confirm.more.iter().map(Command::title)).join("; ");
+    if confirm.binding.is_some() {
+        let lines = [
+            text("", Tone::Title, &confirm.command.title()),
+            text("", Tone::Dim, "reading what it would affect ...  esc cancels"),
+        ]
+        .concat();
+        canvas.popup("Confirm", width + 4, lines.len() + 2).lines(lines);
+        return;
+    }
+    let other = |command: &Command| match command.bound() {
+        Some(bound) => format!("{} (now {})", command.title(), bound.now),
+        None => command.title(),
+    };
+    let others = Vec::from_iter(confirm.more.iter().map(other)).join("; ");
     let others = if others.is_empty() { others } else { format!("And {} more: {others}", confirm.more.len()) };
-    let after = if preview.loses_quorum { Tone::Bad } else { Tone::Good };
-    let note = if preview.hits_leader && !preview.loses_quorum { Tone::Warn } else { after };
+    let after = if preview.needs_phrase() { Tone::Bad } else { Tone::Good };
+    let note = if preview.hits_leader && !preview.needs_phrase() { Tone::Warn } else { after };
     let mut lines = [
         vec![Line::default()],
         text("", Tone::Title, &preview.question),
@@ -42,7 +55,7 @@ pub(super) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
     let button = |button, text| skin.span(if chosen == Some(button) { Tone::Cursor } else { Tone::Plain }, text);
     let buttons = [button(Button::Cancel, "[ Cancel ]"), " ".into(), button(Button::Go, "[ Do it ]"), " ".into()];
     let mut last = Line::default();
-    if preview.loses_quorum {
+    if preview.needs_phrase() {
         last.extend([
             Span::raw("type "),
             skin.span(Tone::Bad, confirm.command.phrase()),

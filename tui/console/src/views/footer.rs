@@ -23,11 +23,14 @@ const SCRIPT_MIN: usize = 16;
 
 /// Draws the message, or what is in progress, into the last rows.
 pub(super) fn toast(model: &Model, mut canvas: Canvas<'_>) {
-    let pending = model.pending.values().next_back();
+    let pending = model.pending.iter().next_back();
     let (tone, text) = match (&model.toast, pending, model.goal()) {
         (_, _, Some(goal)) => (Tone::You, format!(" runs {} ...  {}", goal.describe(), model.shown().script)),
         (Some(toast), _, None) => (toast.tone, format!(" {}", toast.text)),
-        (None, Some(pending), None) => (Tone::Dim, format!(" {} ...", pending.title)),
+        (None, Some((act, pending)), None) => {
+            let output = model.outputs.iter().find(|output| output.act == *act);
+            (Tone::Dim, format!(" {} ... {}", pending.title, output.map_or("", |output| &output.progress)))
+        }
         (None, None, None) => return,
     };
     let rows = fold(text.trim(), canvas.width().saturating_sub(4));

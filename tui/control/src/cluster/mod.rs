@@ -15,6 +15,6 @@ pub mod view;
 
 pub use self::{
     select::InGroup,
-    target::{CALL_WITHIN, Caller, ClusterArgs, Member, Target, address},
+    target::{CALL_WITHIN, ClusterArgs, Member, Target, address},
     view::{Row, View},
 };

@@ -5,14 +5,10 @@ use std::time::{Duration, Instant};
 use raftdeck_shared::{ids::NodeId, wire::place_request::Change};
 
 use super::{
-    CALL_WITHIN, Caller, Target, View,
+    CALL_WITHIN, Target, View,
     poll::{self, Seen},
 };
-use crate::{
-    failure::{Failure, print_to_stderr},
-    progress::Progress,
-    text::format_duration,
-};
+use crate::{failure::Failure, progress::Progress, text::format_duration};
 
 /// Shortest pause between two lines of progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
@@ -45,7 +41,7 @@ pub async fn until<T>(
     within: Duration,
     mut look: impl FnMut(&View) -> Result<Seen<T>, Failure>,
 ) -> Result<T, Failure> {
-    let (mut printed, mut printed_at, progress) = (String::new(), Instant::now(), Progress::new(target.caller));
+    let (mut printed, mut printed_at, progress) = (String::new(), Instant::now(), Progress::new(&target.caller));
     poll::until(within, async || {
         let view = View::gather(target).await;
         let is_current = view.statuses().any(|status| status.applied >= index);
@@ -54,10 +50,10 @@ pub async fn until<T>(
             Some(done) => return Ok(done),
             None => "no node with the new placement answers".into(),
         };
-        if progress.has_terminal() {
+        if progress.is_shown() {
             progress.show(|| format!("waiting, {why}"));
-        } else if target.caller == Caller::CommandLine && why != printed && printed_at.elapsed() >= PROGRESS_EVERY {
-            print_to_stderr(&format!("waiting, {why}"));
+        } else if why != printed && printed_at.elapsed() >= PROGRESS_EVERY {
+            target.caller.tell(&format!("waiting, {why}"));
             (printed, printed_at) = (why.clone(), Instant::now());
         }
         Ok(Seen::NotYet(format!(

@@ -6,7 +6,7 @@ use raftdeck_shared::ids::GroupId;
 use super::{Target, View};
 use crate::failure::Failure;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Args)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
 pub struct InGroup {
     /// Use this Raft group, if the cluster has several [default: 1]
     #[arg(long, global = true, value_name = "N")]

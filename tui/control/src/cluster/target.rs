@@ -19,6 +19,7 @@ use raftdeck_shared::{
 };
 
 use crate::{
+    caller::Caller,
     failure::{Failure, print_to_stderr},
     launch::folder::{CLUSTER_FILE, Folder, credentials},
 };
@@ -39,6 +40,8 @@ pub struct Target {
     pub folder: Option<Folder>,
     /// The options that name this cluster in any shell: `--dir /home/me/.raftdeck`.
     pub flags: Vec<String>,
+    /// The one option that says where this cluster is, also if the environment named it.
+    pub location: ClusterArgs,
     pub caller: Caller,
     /// For connections to the nodes.
     pub credentials: Credentials,
@@ -46,24 +49,6 @@ pub struct Target {
     pub group: Option<GroupId>,
     /// See [`ClusterArgs::ignores_environment`].
     pub ignores_environment: bool,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Caller {
-    #[default]
-    CommandLine,
-    /// Nothing may be printed.
-    Console,
-}
-
-impl Caller {
-    /// The label of a fault, which every console shows.
-    pub fn label(self) -> &'static str {
-        match self {
-            Caller::CommandLine => "raftdeck command line",
-            Caller::Console => "console",
-        }
-    }
 }
 
 /// A node to talk to. Only the api address is known of one that no file names.
@@ -214,7 +199,8 @@ impl Target {
                 let flags = ["--cluster".to_owned(), whole(&path)].into();
                 let file = ClusterFile::load(&path)?;
                 let credentials = credentials(&file, &path);
-                Ok(Target { folder: folder_of(&path), flags, credentials, ..Target::of_file(file) })
+                let location = ClusterArgs { cluster: Some(path.clone()), ..ClusterArgs::default() };
+                Ok(Target { folder: folder_of(&path), flags, location, credentials, ..Target::of_file(file) })
             }
             Found::Addresses(addresses) => Target::of_addresses(&addresses),
             Found::Folder(dir) if Folder::exists(&dir) => Ok(Target::of_folder(&Folder::open(&dir)?)),
@@ -229,7 +215,15 @@ impl Target {
     pub fn of_folder(folder: &Folder) -> Target {
         let flags = ["--dir".to_owned(), whole(&folder.dir)].into();
         let credentials = folder.credentials.clone();
-        Target { folder: Some(folder.clone()), flags, credentials, ..Target::of_file(folder.file.clone()) }
+        let location = ClusterArgs { dir: Some(folder.dir.clone()), ..ClusterArgs::default() };
+        Target { folder: Some(folder.clone()), flags, location, credentials, ..Target::of_file(folder.file.clone()) }
+    }
+
+    /// Reads the folder of a local cluster again, because nodes may have joined.
+    pub fn reloaded(&self) -> Result<Target, Failure> {
+        let Some(folder) = &self.folder else { return Ok(self.clone()) };
+        let Target { members, file, folder, .. } = Target::of_folder(&Folder::open(&folder.dir)?);
+        Ok(Target { members, file, folder, ..self.clone() })
     }
 
     fn of_file(file: ClusterFile) -> Target {
@@ -244,6 +238,7 @@ impl Target {
         Target {
             members,
             file: Some(file),
+            location: ClusterArgs::default(),
             folder: None,
             flags,
             caller,
@@ -269,6 +264,7 @@ impl Target {
         Ok(Target {
             members,
             file: None,
+            location: ClusterArgs { connect: addresses.to_vec(), ..ClusterArgs::default() },
             folder: None,
             flags,
             caller,
@@ -295,7 +291,7 @@ impl Target {
         let client = self.client()?;
         Ok(match self.caller {
             Caller::CommandLine => client.interactive(print_to_stderr),
-            Caller::Console => client.interactive(|_| {}),
+            Caller::Capturing(_) | Caller::Silent => client.interactive(|_| {}),
         })
     }
 

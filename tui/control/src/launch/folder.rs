@@ -41,7 +41,7 @@ use super::{
     process::{self, Process},
     tab::{Run, Shape, Tab, Terminal},
 };
-use crate::{failure::print_to_stderr, node_names::find_node};
+use crate::{caller::Caller, node_names::find_node};
 
 pub const CLUSTER_FILE: &str = "cluster.toml";
 
@@ -301,11 +301,11 @@ impl Folder {
     }
 
     /// Prints why a stop takes long, unless the result is dropped first.
-    pub fn tell_if_jobs_take_long(&self) -> mpsc::Sender<()> {
+    pub fn tell_if_jobs_take_long(&self, caller: Caller) -> mpsc::Sender<()> {
         let ((notice, ended), seconds) = (mpsc::channel(), self.file.executor.drain_ms.div_ceil(1000));
         thread::spawn(move || {
             if ended.recv_timeout(SILENT_WAIT_MAX) == Err(mpsc::RecvTimeoutError::Timeout) {
-                print_to_stderr(&format!("waiting, up to {seconds} s for running jobs to finish"));
+                caller.tell(&format!("waiting, up to {seconds} s for running jobs to finish"));
             }
         });
         notice

@@ -129,7 +129,7 @@ impl Real {
     fn target_now(&self) -> Result<Target, Stop> {
         match &self.target.folder {
             Some(_) => {
-                let (caller, credentials) = (self.target.caller, self.target.credentials.clone());
+                let (caller, credentials) = (self.target.caller.clone(), self.target.credentials.clone());
                 Ok(Target { caller, credentials, ..Target::of_folder(&self.folder("scenario")?) })
             }
             None => Ok(self.target.clone()),

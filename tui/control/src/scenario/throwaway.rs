@@ -6,7 +6,8 @@ use tokio::sync::Mutex;
 
 use super::{play, support::check};
 use crate::{
-    cluster::{Caller, Target, ready, temporary::Temporary},
+    caller::Caller,
+    cluster::{Target, ready, temporary::Temporary},
     launch::{new_file, ports},
 };
 
@@ -40,6 +41,6 @@ pub async fn test(verb: &str, scenario: &Scenario, report: impl FnMut(&Line) + S
     check(scenario).map_err(|error| error.to_string())?;
     let cluster = start(verb, scenario).await?;
     // Nothing but the result is printed.
-    let target = Target { caller: Caller::Console, ..Target::of_folder(&cluster.folder) };
+    let target = Target { caller: Caller::Silent, ..Target::of_folder(&cluster.folder) };
     play(&target, scenario.lines.clone(), report).await
 }

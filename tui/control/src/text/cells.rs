@@ -1,5 +1,6 @@
 //! Text in the cells of a terminal, where a character takes none, one or two.
 
+use raftdeck_shared::plain::plain;
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 pub fn width(text: &str) -> usize {
@@ -26,4 +27,18 @@ pub fn fit(text: &str, cells: usize, right: bool, mark: char) -> String {
     cut.extend((cells > 0).then_some(mark));
     let free = cells.saturating_sub(width(&cut));
     cut + &" ".repeat(free)
+}
+
+/// The greatest length of a text.
+pub const CHARS_MAX: usize = 400;
+
+/// Makes a text from outside safe to draw.
+pub fn clean(text: &str) -> String {
+    plain(text).chars().filter(|c| width_of(*c) > 0).take(CHARS_MAX).collect()
+}
+
+/// Sorts n2 before n10.
+pub fn natural(name: &str) -> impl Ord + use<> {
+    let head = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    (head.to_owned(), name.len(), name.to_owned())
 }

@@ -44,6 +44,15 @@ pub fn add_bytes(object: &mut Value, field: &str, bytes: Option<&Bytes>) {
     }
 }
 
+/// Returns the beginning of a value in one line, for a question.
+pub fn one_line(bytes: &[u8]) -> String {
+    const BYTES_MAX: usize = 60;
+    match bytes.split_at_checked(BYTES_MAX) {
+        Some((start, [_, ..])) => format!("\"{}\".. ({} bytes)", escaped(start), bytes.len()),
+        _ => format!("\"{}\"", escaped(bytes)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,5 +1,5 @@
 //! What decides when and where jobs run, as JSON and as tables: schedules, limits and workers. The command line and the
-//! console show the same tables.
+//! console show the same rows.
 
 use std::time::Duration;
 
@@ -11,17 +11,21 @@ use raftdeck_shared::{
 };
 use serde_json::{Value, json};
 
-use super::{Table, add_bytes, format_duration, job_state, values};
+use super::{
+    Table, add_bytes, format_duration, job_state,
+    row::{self, Row},
+    tone::Tone,
+};
 
 const SCHEDULES: Table<7> = Table {
     columns: [
-        ("SCHEDULE", "name"),
+        ("SCHEDULE", "schedule"),
         ("CRON", "cron"),
-        ("TIME ZONE", "time_zone"),
+        ("TIME ZONE", "zone"),
         ("HANDLER", "handler"),
         ("QUEUE", "queue"),
         ("NEXT (UTC)", "next"),
-        ("LAST JOB", "last_job"),
+        ("LAST JOB", "last job"),
     ],
     short: None,
     optional: &[4, 2, 3],
@@ -32,8 +36,8 @@ const LIMITS: Table<6> = Table {
         ("QUEUE", "queue"),
         ("RUNNING", "running"),
         ("RATE", "rate"),
-        ("RUNNING PER KEY", "running_per_key"),
-        ("RATE PER KEY", "rate_per_key"),
+        ("RUNNING PER KEY", "running-per-key"),
+        ("RATE PER KEY", "rate-per-key"),
         ("WAITING", "waiting"),
     ],
     short: None,
@@ -44,9 +48,9 @@ const WAITS: Table<5> = Table {
     columns: [
         ("QUEUE", "queue"),
         ("KEY", "key"),
-        ("HELD BACK", "waiting"),
-        ("NEXT JOB", "next"),
-        ("WAITS FOR", "behind"),
+        ("HELD BACK", "held back"),
+        ("NEXT JOB", "next job"),
+        ("WAITS FOR", "waits for"),
     ],
     short: None,
     optional: &[3],
@@ -54,7 +58,7 @@ const WAITS: Table<5> = Table {
 
 const WORKERS: Table<5> = Table {
     columns: [
-        ("WORKER", "name"),
+        ("WORKER", "worker"),
         ("STATE", "state"),
         ("RUNNING", "running"),
         ("LABELS", "labels"),
@@ -93,17 +97,46 @@ pub fn schedule_json(status: &ScheduleStatus) -> Value {
     json
 }
 
+pub fn schedule_row(status: &ScheduleStatus) -> Row {
+    let schedule = status.schedule.clone().unwrap_or_default();
+    let job = schedule.job.unwrap_or_default();
+    let trouble = trouble(status);
+    let (state, tone) = match (&status.paused, status.next_ms) {
+        (Some(note), _) => (format!("paused {note}"), Tone::Warn),
+        (None, Some(_)) if !status.last_error.is_empty() => ("failing".into(), Tone::Warn),
+        (None, Some(_)) if trouble.is_some() => ("waiting".into(), Tone::Warn),
+        (None, Some(_)) => ("active".into(), Tone::Good),
+        (None, None) => ("ended".into(), Tone::Dim),
+    };
+    Row::new(&schedule.name)
+        .name("schedule", &schedule.name)
+        .toned("state", state, tone)
+        .field("cron", schedule.cron)
+        .field("zone", schedule.time_zone)
+        .field("handler", job.handler)
+        .field("queue", job.queue)
+        .field("due", status.next_ms.map(row::Value::Age))
+        .field("next", status.next_ms.map(row::Value::Time))
+        .field("last job", status.last_job)
+        .field("trouble", trouble)
+        .field("overlap", schedule.overlap)
+        .field("catch up", schedule.catch_up)
+        .field("payload", row::Value::block(&job.payload))
+        .argument("paused", status.paused.as_ref().map(|_| &schedule.name))
+}
+
 pub fn schedules(schedules: &[ScheduleStatus], columns: Option<usize>) -> String {
     let row = |status: &ScheduleStatus| {
-        let mut row = SCHEDULES.row(&schedule_json(status));
-        row[5] = match (&status.paused, status.next_ms) {
-            (Some(note), _) if note.is_empty() => "paused".into(),
-            (Some(note), _) => format!("paused: {}", plain(note)),
-            (None, Some(next_ms)) => values::date_time(next_ms),
-            (None, None) => "ended".into(),
-        };
+        let mut row = schedule_row(status);
+        // The table has no column for the state.
+        match (&status.paused, status.next_ms) {
+            (Some(note), _) if note.is_empty() => row.set("next", "paused".into()),
+            (Some(note), _) => row.set("next", format!("paused: {note}")),
+            (None, Some(_)) => {}
+            (None, None) => row.set("next", "ended".into()),
+        }
         if let (Some(id), 1..) = (status.last_job, status.last_state) {
-            row[6] = format!("{id} {}", job_state(status.last_state));
+            row.set("last job", format!("{id} {}", job_state(status.last_state)));
         }
         row
     };
@@ -136,32 +169,53 @@ pub fn limits_json(limits: &QueueLimits) -> Value {
     })
 }
 
+pub fn limits_row(limits: &QueueLimits) -> Row {
+    let mut row = Row::new(&limits.queue).name("queue", &limits.queue);
+    for (name, limit) in
+        [("running", limits.running), ("running-per-key", limits.running_per_key), ("waiting", limits.waiting)]
+    {
+        row = row.field(name, limit).argument(name, limit);
+    }
+    for (name, rate) in [("rate", limits.rate), ("rate-per-key", limits.rate_per_key)] {
+        let rate = rate
+            .map(|Rate { jobs, period_ms }| format!("{jobs}/{}", format_duration(Duration::from_millis(period_ms))));
+        row = row.field(name, rate.clone()).argument(name, rate);
+    }
+    row
+}
+
 pub fn limits(queues: &[QueueLimits], columns: Option<usize>) -> String {
-    let rate = |rate: Rate| format!("{}/{}", rate.jobs, format_duration(Duration::from_millis(rate.period_ms)));
-    let row = |limits: &QueueLimits| {
-        let mut json = limits_json(limits);
-        json["rate"] = limits.rate.map(rate).into();
-        json["rate_per_key"] = limits.rate_per_key.map(rate).into();
-        json
-    };
-    LIMITS.of(columns, &Vec::from_iter(queues.iter().map(row)))
+    LIMITS.text(columns, &Vec::from_iter(queues.iter().map(limits_row)))
+}
+
+/// Describes limits in one line: `running 5, rate 100/1m`.
+pub fn describe_limits(limits: &QueueLimits) -> String {
+    let row = limits_row(limits);
+    let names = row.fields.iter().map(|(name, ..)| *name).filter(|name| *name != "queue");
+    let parts: Vec<String> = names.map(|name| format!("{name} {}", row.cell(name))).collect();
+    if parts.is_empty() { "no limits".into() } else { parts.join(", ") }
 }
 
 pub fn wait_json(Wait { queue, key, waiting, next, behind }: &Wait) -> Value {
     json!({ "queue": queue, "key": key, "waiting": waiting, "next": next, "behind": behind })
 }
 
-pub fn waits(waits: &[Wait], columns: Option<usize>) -> String {
-    let row = |wait: &Wait| {
-        let mut json = wait_json(wait);
-        json["behind"] = match &wait.behind[..] {
-            [] => "the rate limit".into(),
-            [job] => format!("job {job}").into(),
-            jobs => format!("jobs {}", Vec::from_iter(jobs.iter().map(u64::to_string)).join(", ")).into(),
-        };
-        json
+pub fn wait_row(wait: &Wait) -> Row {
+    let behind = match &wait.behind[..] {
+        [] => "the rate limit".into(),
+        [job] => format!("job {job}"),
+        jobs => format!("jobs {}", Vec::from_iter(jobs.iter().map(u64::to_string)).join(", ")),
     };
-    WAITS.of(columns, &Vec::from_iter(waits.iter().map(row)))
+    Row::new(&format!("{} {}", wait.queue, wait.key))
+        .name("queue", &wait.queue)
+        .field("key", &*wait.key)
+        .field("held back", wait.waiting)
+        .field("next job", wait.next)
+        .field("waits for", behind)
+}
+
+pub fn waits(waits: &[Wait], columns: Option<usize>) -> String {
+    WAITS.text(columns, &Vec::from_iter(waits.iter().map(wait_row)))
 }
 
 pub fn worker_json(Worker { name, handlers, labels, quiet, stopping, running, seen_at_ms }: &Worker) -> Value {
@@ -174,14 +228,25 @@ pub fn worker_json(Worker { name, handlers, labels, quiet, stopping, running, se
     json!({ "name": name, "state": state, "running": running, "labels": labels, "handlers": handlers, "seen_at_ms": seen_at_ms })
 }
 
-pub fn workers(workers: &[Worker], columns: Option<usize>) -> String {
+pub fn worker_row(worker: &Worker) -> Row {
+    let (state, tone) = match (worker.stopping, worker.quiet) {
+        (true, _) => ("stopping", Tone::Warn),
+        (false, true) => ("quiet", Tone::Warn),
+        (false, false) => ("active", Tone::Good),
+    };
     let label =
         |Label { name, capacity }: &Label| if *capacity == 0 { name.clone() } else { format!("{name}={capacity}") };
-    let row = |worker: &Worker| {
-        let mut json = worker_json(worker);
-        json["labels"] = Vec::from_iter(worker.labels.iter().map(label)).join(" ").into();
-        json["handlers"] = worker.handlers.join(" ").into();
-        json
-    };
-    WORKERS.of(columns, &Vec::from_iter(workers.iter().map(row)))
+    Row::new(&worker.name)
+        .name("worker", &worker.name)
+        .toned("state", state, tone)
+        .field("running", worker.running)
+        .field("seen", row::Value::Age(worker.seen_at_ms))
+        .field("labels", Vec::from_iter(worker.labels.iter().map(label)).join(" "))
+        .field("handlers", worker.handlers.join(" "))
+        .argument("handler", Some(worker.handlers.join(" ")))
+        .argument("quiet", worker.quiet.then_some(&worker.name))
+}
+
+pub fn workers(workers: &[Worker], columns: Option<usize>) -> String {
+    WORKERS.text(columns, &Vec::from_iter(workers.iter().map(worker_row)))
 }

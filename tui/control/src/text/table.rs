@@ -1,10 +1,9 @@
-//! Tables for people. Each cell shows a field of the JSON that programs get; numbers are aligned to the right, and no line is
+//! The layout of rows on the command line. Each cell shows a field of a [`Row`]; numbers are aligned to the right, and no line is
 //! wider than the terminal.
 
-use raftdeck_shared::plain::plain;
 use serde_json::Value;
 
-use super::cells;
+use super::{cells, row::Row};
 
 pub struct Table<const N: usize> {
     /// The head of each column, and its field.
@@ -18,14 +17,13 @@ pub struct Table<const N: usize> {
 const GAP: usize = 2;
 
 impl<const N: usize> Table<N> {
-    /// Returns the cells of a JSON object.
-    pub fn row(&self, object: &Value) -> [String; N] {
-        self.columns.map(|(_, field)| match &object[field] {
-            Value::Null | Value::Bool(false) => "-".to_owned(),
-            Value::Bool(true) => "yes".to_owned(),
-            Value::String(text) if text.is_empty() => "-".to_owned(),
-            Value::String(text) => plain(text),
-            other => other.to_string(),
+    /// Returns a row with the fields of a JSON object that the columns name.
+    pub fn row(&self, object: &Value) -> Row {
+        self.columns.iter().fold(Row::default(), |row, &(_, field)| match &object[field] {
+            Value::Null | Value::Bool(false) => row,
+            Value::Bool(true) => row.field(field, "yes"),
+            Value::String(text) => row.field(field, text.as_str()),
+            other => row.field(field, other.to_string()),
         })
     }
 
@@ -35,7 +33,8 @@ impl<const N: usize> Table<N> {
     }
 
     /// Formats rows under their heads, in lines of at most `columns` cells. A last line names the columns that were left out.
-    pub fn text(&self, columns: Option<usize>, rows: &[[String; N]]) -> String {
+    pub fn text(&self, columns: Option<usize>, rows: &[Row]) -> String {
+        let rows = &Vec::from_iter(rows.iter().map(|row| self.columns.map(|(_, field)| row.cell(field))));
         let columns = columns.unwrap_or(usize::MAX);
         let heads = self.columns.map(|(head, _)| head);
         let mut kept: Vec<usize> = (0..N).collect();
@@ -87,22 +86,26 @@ fn draw<const N: usize>(heads: &[&str; N], rows: &[[String; N]], kept: &[usize],
 mod tests {
     use super::*;
 
+    fn row<const N: usize>(fields: [&'static str; N], cells: [&str; N]) -> Row {
+        fields.into_iter().zip(cells).fold(Row::default(), |row, (field, cell)| row.field(field, cell))
+    }
+
     #[test]
     fn columns_are_aligned() {
-        let rows = [["n1", "7", "-"], ["n10", "123", "x"]].map(|row| row.map(str::to_owned));
-        let table = Table { columns: ["NODE", "LAST", "WHO"].map(|head| (head, "")), short: None, optional: &[] };
+        let rows = [["n1", "7", "-"], ["n10", "123", "x"]].map(|cells| row(["NODE", "LAST", "WHO"], cells));
+        let table = Table { columns: ["NODE", "LAST", "WHO"].map(|head| (head, head)), short: None, optional: &[] };
         assert_eq!(table.text(None, &rows), "NODE  LAST  WHO\nn1       7  -\nn10    123  x");
-        let table = Table { columns: ["NODE", "LAST"].map(|head| (head, "")), short: None, optional: &[] };
+        let table = Table { columns: ["NODE", "LAST"].map(|head| (head, head)), short: None, optional: &[] };
         assert_eq!(table.text(None, &[]), "NODE  LAST");
-        let wide = [["日本語", "1"], ["abc", "2"]].map(|row| row.map(str::to_owned));
+        let wide = [["日本語", "1"], ["abc", "2"]].map(|cells| row(["NODE", "LAST"], cells));
         assert_eq!(table.text(None, &wide), "NODE    LAST\n日本語     1\nabc        2");
     }
 
     #[test]
     fn a_narrow_table_shortens_headings_then_drops_columns_then_cuts_names() {
-        let rows = [["a-long-name", "7", "x"]].map(|row| row.map(str::to_owned));
+        let rows = [["a-long-name", "7", "x"]].map(|cells| row(["NODE", "RUNNING", "WHY"], cells));
         let table = Table {
-            columns: ["NODE", "RUNNING", "WHY"].map(|head| (head, "")),
+            columns: ["NODE", "RUNNING", "WHY"].map(|head| (head, head)),
             short: Some(["NODE", "RUN", "WHY"]),
             optional: &[2],
         };

@@ -1,39 +1,92 @@
-//! All verbs of the command line, as the console offers them: who may run each, whether it asks first, and how it is completed.
-//!
-//! The console runs a [`Command`](crate::commands::Command) itself if that has a preview of its own. For any other verb it starts this
-//! program again ([`program`]), so the verb does exactly what it does in a shell.
+//! The parser of a list of verbs, which the command line and the console share.
 
 pub mod completion;
-pub mod program;
-pub mod table;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use clap::{Arg, ArgAction, ArgMatches};
+use clap::ArgMatches;
 
-use self::table::Verb;
-use crate::failure::usage_line;
+use crate::{
+    commands::{self, Command, Runs, Verb, command::json_option},
+    failure::usage_line,
+};
 
-/// The parser of the verbs, without the options that name a cluster.
+/// The first word of several verbs, such as `user`, if it is no verb itself.
+#[derive(Debug)]
+pub struct Family {
+    pub name: &'static str,
+    pub help: &'static str,
+}
+
 #[derive(Clone, Debug)]
-pub struct Verbs(Arc<clap::Command>);
+pub struct Verbs {
+    verbs: Arc<[&'static Verb]>,
+    families: &'static [Family],
+    /// The parser without the options that name a cluster. Only lines from within the program need it.
+    parser: Arc<OnceLock<clap::Command>>,
+}
 
 impl Verbs {
-    pub fn of(program: &clap::Command) -> Verbs {
-        let json = Arg::new("json").long("json").global(true).action(ArgAction::SetTrue).help("Print JSON");
-        let verbs = program.get_subcommands().cloned().map(|verb| verb.arg_required_else_help(false));
-        let mut parser = clap::Command::new("raftdeck").disable_help_subcommand(true).arg(json).subcommands(verbs);
-        parser.build();
-        Verbs(Arc::new(parser))
+    pub fn new(verbs: impl IntoIterator<Item = &'static Verb>, families: &'static [Family]) -> Verbs {
+        Verbs { verbs: verbs.into_iter().collect(), families, parser: Arc::default() }
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = &'static Verb> {
+        self.verbs.iter().copied()
+    }
+
+    pub fn named(&self, name: &str) -> Option<&'static Verb> {
+        self.iter().find(|verb| verb.name == name)
+    }
+
+    /// Returns a parser for each first word.
+    pub fn subcommands(&self) -> Vec<clap::Command> {
+        let mut parsers: Vec<clap::Command> = Vec::new();
+        for verb in self.iter() {
+            let Some((first, _)) = verb.name.split_once(' ') else {
+                parsers.push(verb.parser());
+                continue;
+            };
+            let parent = parsers.pop_if(|last| last.get_name() == first).unwrap_or_else(|| {
+                let family = self.families.iter().find(|family| family.name == first);
+                let family = family.expect("a verb of two words has a family, or follows the verb of its first word");
+                clap::Command::new(first).about(family.help).subcommand_required(true)
+            });
+            parsers.push(parent.subcommand(verb.parser()));
+        }
+        parsers
+    }
+
+    /// Returns the command that a parser with [`Verbs::subcommands`] has found, if the line has one.
+    pub fn command(&self, mut given: &ArgMatches) -> Result<Option<Command>, clap::Error> {
+        let mut path = Vec::new();
+        while let Some((word, inner)) = given.subcommand() {
+            path.push(word);
+            given = inner;
+        }
+        self.named(&path.join(" ")).map(|verb| Command::new(verb, given)).transpose()
+    }
+
+    fn parser(&self) -> &clap::Command {
+        self.parser.get_or_init(|| {
+            let mut parser = clap::Command::new("raftdeck")
+                .disable_help_subcommand(true)
+                .args_override_self(true)
+                .arg(json_option())
+                .subcommands(self.subcommands());
+            parser.build();
+            parser
+        })
+    }
+
+    /// Returns the parsers of the first words.
     pub fn all(&self) -> impl Iterator<Item = &clap::Command> {
-        self.0.get_subcommands()
+        self.parser().get_subcommands()
     }
 
     /// The parser of the verb with which the words begin, and the number of the words that name it.
     pub fn find<'a>(&self, words: impl IntoIterator<Item = &'a str>) -> Option<(&clap::Command, usize)> {
-        let mut found = (&*self.0, 0);
+        let mut found = (self.parser(), 0);
         for word in words {
             let Some(next) = found.0.find_subcommand(word) else { break };
             found = (next, found.1 + 1);
@@ -41,41 +94,43 @@ impl Verbs {
         Some(found).filter(|(_, words)| *words > 0)
     }
 
-    /// Checks a command line, and returns its verb.
+    /// Parses a line that does not come from a shell.
     ///
     /// # Errors
     /// Says in one line what is wrong, or why the console does not run it.
-    pub fn check(&self, words: &[&str]) -> Result<&'static Verb, String> {
+    pub fn parse(&self, words: &[&str]) -> Result<Command, String> {
         let name = words.first().copied().unwrap_or_default();
-        let parser = self.0.find_subcommand(name).ok_or_else(|| format!("no such command: {name}"))?;
-        Verb::named(parser.get_name()).map_or(Ok(()), Verb::check_offered)?;
-        let given = parser.clone().try_get_matches_from(words).map_err(|error| usage_line(&error))?;
-        let (path, given) = match given.subcommand() {
-            Some((second, given)) => (format!("{} {second}", parser.get_name()), given),
-            None => (parser.get_name().to_owned(), &given),
+        let unknown = || format!("no such command: {name}");
+        let parser = self.parser().find_subcommand(name).ok_or_else(unknown)?;
+        let given = parser.clone().try_get_matches_from(words);
+        let second = given.as_ref().ok().and_then(ArgMatches::subcommand);
+        let verb = match second {
+            Some((word, _)) => self.named(&format!("{} {word}", parser.get_name())),
+            None => self.named(parser.get_name()),
         };
-        check_arguments(&path, given)?;
-        let verb = Verb::named(&path).ok_or_else(|| format!("{path} does not run in the console"))?;
-        verb.check_offered().map(|()| verb)
+        // This comes first, so that nobody corrects the arguments of a command that is refused anyway.
+        if let Some(Verb { name, runs: Runs::InShellOnly(why), .. }) = verb {
+            return Err(format!("{name} does not run in the console: {why}"));
+        }
+        let given = given.as_ref().map_err(usage_line)?;
+        let given = second.map_or(given, |(_, inner)| inner);
+        let command = Command::new(verb.ok_or_else(unknown)?, given).map_err(|error| usage_line(&error))?;
+        Ok(if command.verb.runs == Runs::InChild { command.as_typed(words) } else { command })
     }
 }
 
 impl Default for Verbs {
-    /// Knows no verb.
+    /// Knows the commands of this crate.
     fn default() -> Verbs {
-        Verbs::of(&clap::Command::default())
+        Verbs::new(commands::VERBS, &[])
     }
 }
 
-fn check_arguments(path: &str, given: &ArgMatches) -> Result<(), String> {
-    let values = |id| given.try_get_raw(id).ok().flatten().into_iter().flatten();
-    if values("command").next().is_some() {
-        return Err(format!("{path} runs no program from the console: use a shell"));
+impl Command {
+    /// Parses one of [`commands::VERBS`]. An error is one line.
+    pub fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Command, String> {
+        Verbs::default().parse(&Vec::from_iter(words))
     }
-    if values("payload").any(|payload| payload == "-") {
-        return Err("the payload - means stdin, which the console does not have: use --file".into());
-    }
-    Ok(())
 }
 
 /// Splits a line as a shell does, but without comments.

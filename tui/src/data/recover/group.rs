@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use raftdeck_control::{
+    caller::Caller,
     cluster::{
         CALL_WITHIN, Target, View,
         groups::{self, Group, State},
@@ -43,7 +44,7 @@ struct Plan {
     passed_over: Option<(String, GroupStatus)>,
 }
 
-pub(super) async fn run(target: &Target, args: &Recover, out: Out) -> Result<(), Failure> {
+pub(super) async fn run(target: &Target, args: &Recover, out: &Out) -> Result<(), Failure> {
     let mut ids: Vec<GroupId> = args.group.iter().copied().map(GroupId).collect();
     ids.sort_unstable();
     ids.dedup();
@@ -178,7 +179,7 @@ fn end(own: &GroupStatus) -> (u32, u64, u64) {
 async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<RecoverReply, Failure> {
     let (Plan { name, api, .. }, request) = (plan, RecoverRequest { trial, ..plan.request.clone() });
     let mut groups = GroupsClient::new(target.credentials.channel(api)?);
-    let reply = patiently(&format!("{name} copies its state"), groups.recover(request)).await;
+    let reply = patiently(&Caller::CommandLine, &format!("{name} copies its state"), groups.recover(request)).await;
     Ok(reply.map_err(|status| format!("{name}: {}", one_node::why(&status)))?.into_inner())
 }
 
@@ -216,7 +217,7 @@ async fn until(
 }
 
 /// Prints what the group continues with, and what may be missing.
-fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: Out) -> Result<(), Failure> {
+fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<(), Failure> {
     let RecoverReply { last, corrupt_jobs, corrupt_ids } = kept;
     let Plan { request, name, own, lost, passed_over, .. } = plan;
     let (group, source) = (request.group, request.source());

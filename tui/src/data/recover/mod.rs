@@ -16,6 +16,7 @@ use raftdeck_control::{
         ClusterArgs, Target,
         ready::{self, Answer},
     },
+    commands::{ANYBODY, ActionKind, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
     launch::{Folder, new_cluster_id},
 };
@@ -58,7 +59,18 @@ pub struct Recover {
     accept_data_loss: bool,
 }
 
-pub async fn run(cluster_args: &ClusterArgs, args: &Recover, out: Out) -> Result<(), Failure> {
+impl Execute for Recover {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InShellOnly("it gives up data for good, and is run beside the files of a node");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.cluster_args, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn run(cluster_args: &ClusterArgs, args: &Recover, out: &Out) -> Result<(), Failure> {
     let Some(name) = args.node.as_ref().filter(|_| args.group.is_empty()) else {
         return group::run(&Target::find(cluster_args)?, args, out).await;
     };
@@ -142,7 +154,7 @@ fn report(
     file: &ClusterFile,
     node: &NodeEntry,
     new_cluster: Option<&str>,
-    out: Out,
+    out: &Out,
 ) -> Result<(), Failure> {
     let Survivor { identity, last, last_term, committed, members, damage } = survivor;
     let name = &node.name;

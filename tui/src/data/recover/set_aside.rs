@@ -31,7 +31,7 @@ pub(super) fn run(
     (file, name): (&ClusterFile, &str),
     directory: &Directory,
     to: Option<&Path>,
-    out: Out,
+    out: &Out,
 ) -> Result<(), Failure> {
     if let Some(to) = to.filter(|to| to.exists()) {
         return Err(format!("{} exists", to.display()).into());

@@ -11,8 +11,9 @@ use std::{
 };
 
 use raftdeck_control::{
+    caller::Caller,
     cluster::{
-        Caller, Target, View,
+        Target, View,
         groups::State,
         placing,
         poll::{self, Seen},
@@ -179,7 +180,7 @@ impl Operator {
     async fn insist(&mut self, line: &str) -> Result<(), Failure> {
         let (command, dir) = (Command::parse(line.split(' '))?, self.folder()?.dir.clone());
         let run = async || {
-            let target = Target { caller: Caller::Console, ..Target::of_folder(&Folder::open(&dir)?) };
+            let target = Target { caller: Caller::Silent, ..Target::of_folder(&Folder::open(&dir)?) };
             command.run(&target).await.map(drop)
         };
         let done = retry(self.within, run).await;
@@ -188,7 +189,7 @@ impl Operator {
     }
 
     fn quiet(&self) -> Target {
-        Target { caller: Caller::Console, ..self.target.clone() }
+        Target { caller: Caller::Silent, ..self.target.clone() }
     }
 
     /// Reads the cluster file again, if the nodes run in a folder.

@@ -19,6 +19,7 @@ use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
     cluster::{ClusterArgs, Target, temporary::Temporary},
+    commands::{ActionKind, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles},
     failure::Failure,
     launch::{new_file, ports},
     signals::Signals,
@@ -79,7 +80,27 @@ pub struct Chaos {
     report: Option<PathBuf>,
 }
 
-pub async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: Out) -> Result<(), Failure> {
+impl Execute for Chaos {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InChild;
+    const SHOWN: Shown = Shown::Page;
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview {
+            after: "nodes are killed and cut off until it ends".into(),
+            loses_quorum: true,
+            ..Preview::default()
+        })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.cluster_args, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: &Out) -> Result<(), Failure> {
     let mut signals = Signals::listen().context("chaos")?;
     let seed = args.seed.unwrap_or_else(|| now_ms() % 1_000_000);
     let path = args.report.clone().unwrap_or_else(|| format!("raftdeck-chaos-{seed}.html").into());

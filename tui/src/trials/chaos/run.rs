@@ -143,7 +143,7 @@ pub(super) async fn run(
     target: &Target,
     settings: &Settings,
     signals: &mut Signals,
-    out: Out,
+    out: &Out,
 ) -> Result<Record, Failure> {
     let view = if settings.is_throwaway {
         signals.or("chaos", whole(target, settings.recover_within)).await?
@@ -272,7 +272,7 @@ struct Jobs<'a> {
     finished: Finished,
     audits: FuturesUnordered<LocalBoxFuture<'a, Vec<String>>>,
     audited: u64,
-    out: Out,
+    out: &'a Out,
     /// The violations of the load that were printed.
     told: usize,
     violations: Vec<String>,
@@ -364,7 +364,7 @@ struct Rounds<'a> {
     /// No act has failed.
     may_act: bool,
     start: Instant,
-    out: Out,
+    out: &'a Out,
     faults: Vec<Fault>,
     /// The faults from here on have not ended.
     first_active: usize,
@@ -373,7 +373,7 @@ struct Rounds<'a> {
 }
 
 impl<'a> Rounds<'a> {
-    fn new(target: &Target, view: &View, settings: &'a Settings, out: Out) -> Result<Rounds<'a>, Failure> {
+    fn new(target: &Target, view: &View, settings: &'a Settings, out: &'a Out) -> Result<Rounds<'a>, Failure> {
         Ok(Rounds {
             operator: Operator::new(target, view, settings.recover_within),
             targets: watch::Sender::new(target.clone()),

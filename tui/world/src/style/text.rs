@@ -1,21 +1,12 @@
 //! Text in cells: padding, cutting and wrapping it, and short forms of numbers and times.
 //!
-//! Text from nodes and jobs passes [`clean`] before it is kept. It removes control characters ([`plain`]), and characters
+//! Text from nodes and jobs passes [`clean`] before it is kept. It removes control characters ([`plain`](raftdeck_shared::plain::plain)), and characters
 //! that take no cell, because they would shift all cells behind them.
 //!
 //! Law: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
 
-pub use raftdeck_control::text::cells::width;
+pub use raftdeck_control::text::cells::{CHARS_MAX, clean, natural, width};
 use raftdeck_control::text::{cells, span_ms};
-use raftdeck_shared::plain::plain;
-
-/// The greatest length of a text.
-pub const CHARS_MAX: usize = 400;
-
-/// Makes a text from outside safe to draw.
-pub fn clean(text: &str) -> String {
-    plain(text).chars().filter(|c| cells::width_of(*c) > 0).take(CHARS_MAX).collect()
-}
 
 /// Pads a text to `cells` cells, or cuts it and ends it with `~`.
 pub fn fit(text: &str, cells: usize, right: bool) -> String {
@@ -37,12 +28,6 @@ pub fn wrap(text: &str, cells: usize) -> Vec<String> {
         }
     }
     lines
-}
-
-/// Sorts n2 before n10.
-pub fn natural(name: &str) -> impl Ord + use<> {
-    let head = name.trim_end_matches(|c: char| c.is_ascii_digit());
-    (head.to_owned(), name.len(), name.to_owned())
 }
 
 /// Shortens a count: `42`, `9120`, `12k`, `3.4M`.

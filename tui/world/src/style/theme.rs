@@ -14,28 +14,8 @@ use ratatui::{
     symbols::border,
     text::Span,
 };
-use serde::{Deserialize, Serialize};
 
-/// The meaning of a text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Tone {
-    Plain,
-    Dim,
-    Title,
-    /// The frame of the pane that has the keys.
-    Focus,
-    Good,
-    Warn,
-    Bad,
-    /// Done by the operator of this console.
-    You,
-    /// The row under the cursor.
-    Cursor,
-    /// A key that can be pressed.
-    Key,
-    /// Part of this term.
-    Term(u64),
-}
+pub use raftdeck_control::text::tone::Tone;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Theme {

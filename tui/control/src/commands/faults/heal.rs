@@ -7,10 +7,10 @@ use futures_util::future::join_all;
 use serde_json::json;
 
 use crate::{
-    cluster::{Target, one_node},
+    cluster::one_node,
     commands::{
         cluster::{Cluster, Node},
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
     },
     failure::Failure,
     text::count,
@@ -50,10 +50,12 @@ impl Heal {
 }
 
 impl Execute for Heal {
-    const KIND: ActionKind = ActionKind::Repair;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Repair);
+    const RUNS: Runs = Runs::Uninterrupted;
 
-    fn asks(&self) -> bool {
-        false
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::None
     }
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
@@ -66,7 +68,8 @@ impl Execute for Heal {
         Ok(Preview::default())
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let cluster = Cluster::gather(target).await?;
         let orders = self.orders(&cluster)?;
         let answers =

@@ -17,7 +17,7 @@ use crate::{
     },
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
         group_effect,
     },
     failure::Failure,
@@ -36,7 +36,9 @@ pub struct Kill {
 }
 
 impl Execute for Kill {
-    const KIND: ActionKind = ActionKind::Kill;
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Kill);
+    const RUNS: Runs = Runs::Uninterrupted;
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let question = format!("Kill {}? The process dies immediately, as with kill -9.", self.node);
@@ -44,7 +46,8 @@ impl Execute for Kill {
         timed::preview(cluster, question, &faults, Duration::ZERO)
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let (node, pid) = match self.hard {
             true => (self.node.clone(), target.local("kill --hard")?.kill(&self.node)?),
             false => {

@@ -22,7 +22,7 @@ use crate::{
     cluster::{Target, one_node, quorum::Network},
     commands::{
         cluster::Cluster,
-        execute::{Execute, Outcome, Preview},
+        execute::{Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
         group_effect,
     },
     failure::Failure,
@@ -54,7 +54,7 @@ pub(super) fn lasts(text: &str) -> Result<Duration, String> {
 pub(super) type Faults = Vec<(NodeId, Fault)>;
 
 /// The arguments of a command that sets faults.
-pub(super) trait SetFaults: Args {
+pub(super) trait SetFaults: Args + Send + Sync + 'static {
     fn question(&self, cluster: &Cluster) -> Result<String, Failure>;
 
     fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure>;
@@ -69,13 +69,16 @@ pub(super) trait SetFaults: Args {
 }
 
 impl<F: SetFaults> Execute for Timed<F> {
-    const KIND: ActionKind = ActionKind::Fault;
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Fault);
+    const RUNS: Runs = Runs::Uninterrupted;
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         preview(cluster, self.fault.question(cluster)?, &self.fault.faults(cluster)?, self.lasts)
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let cluster = Cluster::gather(target).await?;
         let faults = self.fault.faults(&cluster)?;
         let warning = group_effect::warning(&cluster, &after(&cluster, &faults));
@@ -138,7 +141,13 @@ pub(super) fn preview(
     let after = after(cluster, faults);
     let hits_leader = cluster.leader.is_some_and(|leader| !after.can_lead(leader));
     let is_process = faults.iter().any(|(_, fault)| ends_process(fault));
-    let undo = if is_process { "restart the node (r)" } else { "heal (H)" };
+    let undo = if !is_process {
+        "heal (H)"
+    } else if cluster.is_local {
+        "restart the node (r)"
+    } else {
+        "start the node again where it ran; this console cannot"
+    };
     let end = if is_process { String::new() } else { format!("; ends by itself after {}", format_duration(lasts)) };
     let preview = Preview {
         question,
@@ -155,6 +164,7 @@ pub(super) fn preview(
         undo: format!("{undo}{end}"),
         loses_quorum: !after.has_quorum(),
         hits_leader,
+        deletes_all: false,
     };
     if cluster.groups.is_empty() {
         return Ok(preview);

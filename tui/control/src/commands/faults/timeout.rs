@@ -8,10 +8,9 @@ use serde_json::json;
 
 use super::timed::{self, Faults};
 use crate::{
-    cluster::Target,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
     },
     failure::Failure,
 };
@@ -37,7 +36,9 @@ impl Timeout {
 }
 
 impl Execute for Timeout {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::Uninterrupted;
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let question = format!("Let the election timeout of {} expire now?", self.nodes.join(", "));
@@ -49,7 +50,8 @@ impl Execute for Timeout {
         Ok(Preview { note: note.into(), undo: "none".into(), ..preview })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let cluster = Cluster::gather(target).await?;
         timed::set(target, &cluster, self.faults(&cluster)?, WITHIN).await?;
         let text = format!("election timeout expires now: {}", self.nodes.join(", "));

@@ -7,10 +7,10 @@ use serde_json::json;
 
 use super::selection::{self, Bulk, LIVE, Selection};
 use crate::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::CALL_WITHIN,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
     text::{job_error, job_state},
@@ -25,7 +25,8 @@ pub struct Cancel {
 const BULK: Bulk = Bulk { verb: "Cancel", when: "", done: "cancelled", takes: &LIVE, default: &LIVE, rate: None };
 
 impl Execute for Cancel {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         Ok(Preview {
@@ -36,7 +37,8 @@ impl Execute for Cancel {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let client = target.client_of_caller()?;
         let Some(filter) = BULK.filter(&self.jobs)? else {
             return Ok(selection::each(&self.jobs.ids, async |id| cancel(&client, id).await).await);

@@ -10,7 +10,7 @@ use crate::{
     cluster::{CALL_WITHIN, Target},
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
     text::{job_error, job_state},
@@ -23,7 +23,8 @@ pub struct Suspend {
 }
 
 impl Execute for Suspend {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let (after, undo) = ("suspended: they do not start".into(), "unsuspend them".into());
@@ -31,7 +32,8 @@ impl Execute for Suspend {
         Ok(Preview { after, note, undo, ..bulk(JobChange::Suspend).preview(&self.jobs, cluster)? })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         run(JobChange::Suspend, &self.jobs, target).await
     }
 }
@@ -43,7 +45,8 @@ pub struct Unsuspend {
 }
 
 impl Execute for Unsuspend {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let (after, undo) = ("available, or scheduled until their time".into(), "suspend them".into());
@@ -51,7 +54,8 @@ impl Execute for Unsuspend {
         Ok(Preview { after, note, undo, ..bulk(JobChange::Unsuspend).preview(&self.jobs, cluster)? })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         run(JobChange::Unsuspend, &self.jobs, target).await
     }
 }
@@ -63,7 +67,8 @@ pub struct Terminate {
 }
 
 impl Execute for Terminate {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let (after, undo) = ("cancelled at once".into(), "retry them (r)".into());
@@ -71,7 +76,8 @@ impl Execute for Terminate {
         Ok(Preview { after, note, undo, ..bulk(JobChange::Terminate).preview(&self.jobs, cluster)? })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         run(JobChange::Terminate, &self.jobs, target).await
     }
 }

@@ -5,10 +5,10 @@ use raftdeck_shared::wire::EventRequest;
 use serde_json::json;
 
 use crate::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::CALL_WITHIN,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
     text::count_jobs,
@@ -21,7 +21,8 @@ pub struct Event {
 }
 
 impl Execute for Event {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::SUBMITTERS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
         Ok(Preview {
@@ -34,7 +35,8 @@ impl Execute for Event {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let request = EventRequest { name: self.name.clone(), session: None };
         let reply = target.client_of_caller()?.call(request, CALL_WITHIN).await?;
         let json = json!({ "event": self.name, "waiting": reply.waiting, "index": reply.index });

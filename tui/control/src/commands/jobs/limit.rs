@@ -1,17 +1,21 @@
 //! `limit`: how many jobs of a queue run, start or wait.
 
 use clap::Args;
-use raftdeck_shared::wire::{QueueLimits, Rate, SetLimitsRequest};
+use raftdeck_shared::{
+    client::Client,
+    wire::{QueueLimits, Rate, SetLimitsRequest},
+};
 use serde_json::json;
 
 use crate::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::CALL_WITHIN,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        condition::Condition,
+        execute::{ActionKind, Bound, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
-    text::{duration, ms},
+    text::{duration, ms, schedules::describe_limits},
 };
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -36,9 +40,16 @@ pub struct Limit {
     /// Remove all limits
     #[arg(long, conflicts_with_all = ["running", "rate", "running_per_key", "rate_per_key", "waiting"])]
     none: bool,
+    #[arg(skip)]
+    condition: Condition<QueueLimits>,
 }
 
 impl Limit {
+    async fn current(&self, client: &Client) -> Result<QueueLimits, Failure> {
+        let queues = client.limits(CALL_WITHIN).await?.queues;
+        Ok(queues.into_iter().find(|limits| limits.queue == self.queue).unwrap_or_default())
+    }
+
     fn limits(&self) -> Result<QueueLimits, Failure> {
         let limits = QueueLimits {
             queue: self.queue.clone(),
@@ -63,23 +74,36 @@ fn rate(text: &str) -> Result<Rate, String> {
 }
 
 impl Execute for Limit {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::Bound
+    }
 
     fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
         self.limits()?;
-        Ok(Preview {
+        Ok(Preview::default())
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Limit>, Failure> {
+        let old = self.current(&context.target()?.client_of_caller()?).await?;
+        let preview = Preview {
             question: format!("{} the limits of queue {}?", if self.none { "Remove" } else { "Set" }, self.queue),
-            now: "the queue has the limits that `raftdeck limits` shows".into(),
-            after: if self.none { "it has none" } else { "it has the new ones and no others" }.into(),
+            now: describe_limits(&old),
+            after: describe_limits(&self.limits()?),
             note: "Running jobs continue.".into(),
             undo: "set the old limits".into(),
             ..Preview::default()
-        })
+        };
+        Ok(Bound { preview, command: Limit { condition: Condition::Unchanged(old), ..self.clone() } })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let client = context.target()?.client_of_caller()?;
         let request = SetLimitsRequest { limits: Some(self.limits()?), session: None };
-        let reply = target.client_of_caller()?.call(request, CALL_WITHIN).await?;
+        self.condition.check(&format!("the limits of queue {}", self.queue), self.current(&client)).await?;
+        let reply = client.call(request, CALL_WITHIN).await?;
         let json = json!({ "queue": self.queue, "changed": reply.changed, "index": reply.index });
         let what = match (reply.changed, self.none) {
             (false, _) => "has these limits already",

@@ -6,10 +6,10 @@ use raftdeck_shared::wire::{PauseQueueReply, QueueStatus};
 use serde_json::json;
 
 use crate::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::CALL_WITHIN,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
     text::count_jobs,
@@ -52,7 +52,8 @@ fn outcome(queue: &str, paused: bool, reply: PauseQueueReply, what: &str) -> Out
 }
 
 impl Execute for Pause {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         check(&self.queue, cluster)?;
@@ -67,7 +68,8 @@ impl Execute for Pause {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         check(&self.queue, &Cluster::gather(target).await?)?;
         let reply = target.client_of_caller()?.pause_queue(&self.queue, CALL_WITHIN).await?;
         let what = if reply.changed { "paused; running jobs finish" } else { "is already paused" };
@@ -76,7 +78,8 @@ impl Execute for Pause {
 }
 
 impl Execute for Resume {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let (queue, now) = describe(cluster, &self.queue);
@@ -90,7 +93,8 @@ impl Execute for Resume {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let reply = target.client_of_caller()?.resume_queue(&self.queue, CALL_WITHIN).await?;
         Ok(outcome(&self.queue, false, reply, if reply.changed { "resumed" } else { "is not paused" }))
     }

@@ -10,10 +10,10 @@ use serde_json::json;
 
 use super::selection::{self, Bulk, JobFilter, Selection};
 use crate::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::CALL_WITHIN,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
     text::{count, ms},
@@ -33,7 +33,8 @@ const BULK: Bulk = Bulk { verb: "Delete", when: "", done: "purged", takes: &FINI
 const PAGE: u32 = 1_000;
 
 impl Execute for Purge {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         Ok(Preview {
@@ -44,7 +45,8 @@ impl Execute for Purge {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let client = target.client_of_caller()?;
         let Some(filter) = BULK.filter(&self.jobs)? else {
             let unfinished = delete(&client, self.jobs.ids.clone()).await?;

@@ -5,10 +5,10 @@ use raftdeck_shared::wire::QuietRequest;
 use serde_json::json;
 
 use crate::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::CALL_WITHIN,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
 };
@@ -29,7 +29,8 @@ impl Quiet {
 }
 
 impl Execute for Quiet {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
         Ok(Preview {
@@ -42,7 +43,8 @@ impl Execute for Quiet {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let request = QuietRequest { worker: self.worker.clone(), quiet: !self.off, session: None };
         let reply = target.client_of_caller()?.call(request, CALL_WITHIN).await?;
         let json = json!({ "worker": self.worker, "quiet": reply.quiet, "index": reply.index });

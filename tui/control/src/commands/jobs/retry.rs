@@ -16,7 +16,7 @@ use crate::{
     cluster::{CALL_WITHIN, Target},
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
     text::{count, job_error, job_state, ms, span_ms},
@@ -46,7 +46,8 @@ impl Retry {
 }
 
 impl Execute for Retry {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let is_by_id = !self.jobs.ids.is_empty();
@@ -59,7 +60,8 @@ impl Execute for Retry {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let client = target.client_of_caller()?;
         let Some(filter) = self.bulk().filter(&self.jobs)? else {
             return Ok(selection::each(&self.jobs.ids, async |id| self.one(&client, id).await).await);

@@ -18,12 +18,12 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    cluster::{CALL_WITHIN, Caller, Target},
+    cluster::{CALL_WITHIN, Target},
     commands::{
         cluster::Cluster,
         execute::{Outcome, Preview},
     },
-    failure::{Failure, print_to_stderr},
+    failure::Failure,
     progress::Progress,
     text::{count, count_jobs, format_duration, job_state, ms, span_ms, values},
 };
@@ -197,7 +197,7 @@ impl Bulk {
         act: impl Fn(u64) -> Act,
     ) -> Result<(u64, u64), Failure> {
         let (mut done, mut skipped, mut begun, mut total) = (0_u64, 0_u64, 0_u32, None);
-        let (start, progress) = (Instant::now(), Progress::new(target.caller));
+        let (start, progress) = (Instant::now(), Progress::new(&target.caller));
         let mut request = ListRequest { limit: PAGE, allow_empty: true, ..filter.request() };
         loop {
             let page = client.list(request.clone(), CALL_WITHIN).await?;
@@ -242,13 +242,13 @@ impl Bulk {
         filter: &JobFilter,
         progress: &Progress,
     ) -> Option<u64> {
-        if target.caller != Caller::CommandLine || self.rate.is_none() && !progress.has_terminal() {
+        if self.rate.is_none() && !progress.is_shown() {
             return None;
         }
         let jobs = client.summarize(filter.request(), COUNT_WITHIN).await.ok()?.jobs;
         if let Some(rate) = self.rate.filter(|rate| jobs >= u64::from(*rate)) {
             let took = format_duration(Duration::from_secs(jobs / u64::from(rate)));
-            print_to_stderr(&format!("waiting, about {took}: {jobs} jobs, {rate} a second (--rate)"));
+            target.caller.tell(&format!("waiting, about {took}: {jobs} jobs, {rate} a second (--rate)"));
         }
         Some(jobs)
     }

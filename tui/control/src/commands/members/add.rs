@@ -31,7 +31,7 @@ use crate::{
     },
     commands::{
         cluster::{Cluster, Node},
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
     },
     failure::Failure,
     launch::{Folder, Started, ports},
@@ -68,7 +68,9 @@ fn node_name(text: &str) -> Result<String, String> {
 }
 
 impl Execute for Add {
-    const KIND: ActionKind = ActionKind::Change;
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const RUNS: Runs = Runs::Uninterrupted;
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let known = cluster.node(&self.node).ok().and_then(|node| node.id);
@@ -101,7 +103,8 @@ impl Execute for Add {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         if self.api.is_none() && target.folder.is_none() {
             return Err(Failure::Usage(NOT_LOCAL.into()));
         }

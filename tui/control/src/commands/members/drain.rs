@@ -10,7 +10,7 @@ use crate::{
     cluster::{Target, View, groups::State, placing, poll::Seen},
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
     },
     failure::Failure,
     text::{count, duration, ms},
@@ -29,7 +29,9 @@ pub struct Drain {
 }
 
 impl Execute for Drain {
-    const KIND: ActionKind = ActionKind::Change;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const RUNS: Runs = Runs::Uninterrupted;
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let node = &cluster.node(&self.node)?.name;
@@ -42,7 +44,8 @@ impl Execute for Drain {
         Ok(Preview { question, now, after, note, undo, ..Preview::default() })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let (start, view) = (Instant::now(), placing::gather(target).await?);
         let (id, node) = placing::node(&view, &self.node)?;
         if self.undo {

@@ -10,10 +10,10 @@ use raftdeck_shared::{
 use serde_json::json;
 
 use crate::{
-    cluster::{Target, placing, poll::Seen, select},
+    cluster::{placing, poll::Seen, select},
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
     },
     failure::Failure,
     text::{duration, ms},
@@ -33,7 +33,9 @@ pub struct Move {
 }
 
 impl Execute for Move {
-    const KIND: ActionKind = ActionKind::Change;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const RUNS: Runs = Runs::Uninterrupted;
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let (group, from, to) = (self.group, &cluster.node(&self.from)?.name, &cluster.node(&self.to)?.name);
@@ -47,7 +49,8 @@ impl Execute for Move {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let (group, start, view) = (self.group, Instant::now(), placing::gather(target).await?);
         select::check(&view, GroupId(group))?;
         let ((old, from), (new, to)) = (placing::node(&view, &self.from)?, placing::node(&view, &self.to)?);

@@ -31,7 +31,7 @@ use crate::{
     },
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
     },
     failure::Failure,
     launch::{Folder, Stopped},
@@ -51,7 +51,9 @@ pub struct Remove {
 }
 
 impl Execute for Remove {
-    const KIND: ActionKind = ActionKind::Change;
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const RUNS: Runs = Runs::Uninterrupted;
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let (node, id) = (&self.node, cluster.id(&self.node)?);
@@ -73,6 +75,7 @@ impl Execute for Remove {
             undo: "none: a name is not used twice; add a new node instead".into(),
             loses_quorum: !after.has_quorum(),
             hits_leader,
+            deletes_all: false,
         };
         if cluster.groups.is_empty() {
             return Ok(preview);
@@ -84,7 +87,8 @@ impl Execute for Remove {
         Ok(Preview { after: preview.now.clone(), note, loses_quorum: false, hits_leader: false, ..preview })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let client = target.client_of_caller()?;
         let view = View::gather(target).await.reached()?;
         let before = members::ask(&view, &client, &self.node, self.within).await?;

@@ -20,11 +20,10 @@ use crate::{
         poll::{self, Seen},
         quorum::{Nodes, is_frozen},
         ready,
-        target::Caller,
     },
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
     },
     failure::Failure,
     launch::{Folder, binary},
@@ -45,10 +44,12 @@ pub struct Restart {
 }
 
 impl Execute for Restart {
-    const KIND: ActionKind = ActionKind::Start;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Start);
+    const RUNS: Runs = Runs::Uninterrupted;
 
-    fn asks(&self) -> bool {
-        self.rolling
+    fn confirmation(&self) -> Confirmation {
+        if self.rolling { Confirmation::Live } else { Confirmation::None }
     }
 
     /// The console restarts a single node only if that is down: a running one would be stopped without a question.
@@ -72,7 +73,8 @@ impl Execute for Restart {
         }
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let folder = target.local("restart")?;
         let Some(name) = &self.node else { return rolling(target, folder, self.within).await };
         let node = folder.node(name)?;
@@ -89,7 +91,7 @@ impl Execute for Restart {
 /// Returns the new pid.
 async fn restart(target: &Target, folder: &Folder, node: &NodeEntry) -> Result<u32, Failure> {
     ready::adopt(folder, node).await;
-    let _notice = (target.caller == Caller::CommandLine).then(|| folder.tell_if_jobs_take_long());
+    let _notice = folder.tell_if_jobs_take_long(target.caller.clone());
     let started = folder.restart_node(&node.name)?;
     ready::one(folder, node, &started).await?;
     Ok(started.process.pid)
@@ -148,11 +150,11 @@ async fn next<'a>(
             RestartStep::Restart(node) => Ok(Seen::Done(folder.file.by_id(node))),
             RestartStep::Done => Ok(Seen::Done(None)),
             // The console has promised its user that no quorum ends.
-            RestartStep::Interrupt(obstacle) if target.caller != Caller::CommandLine => {
+            RestartStep::Interrupt(obstacle) if !target.caller.is_command_line() => {
                 Err(format!("{}; `raftdeck restart --rolling` restarts it anyway", describe(&view, obstacle)).into())
             }
             RestartStep::Interrupt(obstacle) => {
-                eprintln!("warning: {}", describe(&view, obstacle));
+                target.caller.tell(&format!("warning: {}", describe(&view, obstacle)));
                 Ok(Seen::Done(folder.file.by_id(obstacle.node)))
             }
             RestartStep::Wait(obstacle) => {

@@ -4,10 +4,10 @@ use clap::Args;
 use serde_json::json;
 
 use crate::{
-    cluster::{InGroup, Target, one_node},
+    cluster::{InGroup, one_node},
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
     },
     failure::Failure,
 };
@@ -21,7 +21,9 @@ pub struct Snapshot {
 }
 
 impl Execute for Snapshot {
-    const KIND: ActionKind = ActionKind::Request;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::Uninterrupted;
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         cluster.node(&self.node)?;
@@ -36,8 +38,8 @@ impl Execute for Snapshot {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
-        let target = &self.group.select(target.clone()).await?;
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &self.group.select(context.target()?).await?;
         let cluster = Cluster::gather(target).await?;
         let node = cluster.node(&self.node)?;
         node.check_reachable()?;

@@ -19,7 +19,7 @@ use crate::{
     },
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Execute, Outcome, Preview},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
     },
     failure::Failure,
     text::ms,
@@ -39,7 +39,9 @@ pub struct Transfer {
 }
 
 impl Execute for Transfer {
-    const KIND: ActionKind = ActionKind::Change;
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const RUNS: Runs = Runs::Uninterrupted;
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let (node, id) = (&self.node, cluster.id(&self.node)?);
@@ -71,7 +73,8 @@ impl Execute for Transfer {
         })
     }
 
-    async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
         let view = View::gather(target).await.reached()?;
         select::check(&view, self.group.id())?;
         if !view.groups().is_empty() {

@@ -1,15 +1,17 @@
-//! Writes to stdout: text, or JSON values with `--json`, never both.
+//! The output of a command: text, or JSON values with `--json`, never both.
 //!
 //! Each write is flushed, so that a pipe gets each line at once. If the pipe is closed, the command ends silently
 //! ([`Failure::ReaderGone`]); any other error on stdout is a failure, so that a full disk never looks like success.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
-use raftdeck_control::{commands::Outcome, failure::Failure};
 use serde::Serialize;
 
-#[derive(Clone, Copy, Debug)]
+use crate::{caller::Caller, commands::Outcome, failure::Failure};
+
+#[derive(Clone, Debug)]
 pub struct Out {
+    pub caller: Caller,
     /// Print one JSON value per line instead of text.
     pub json: bool,
     /// Stdout is a terminal with colours, and NO_COLOR is not set.
@@ -19,14 +21,14 @@ pub struct Out {
 }
 
 impl Out {
-    pub fn new(json: bool) -> Out {
+    pub fn new(caller: Caller, json: bool) -> Out {
         let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
             || std::env::var_os("TERM").is_some_and(|terminal| terminal == "dumb");
-        let is_terminal = io::stdout().is_terminal();
+        let is_terminal = caller.is_command_line() && io::stdout().is_terminal();
         let columns = is_terminal.then(crossterm::terminal::size).and_then(Result::ok).map(|(columns, _)| columns);
         // A terminal that does not know its size reports 0.
         let columns = columns.filter(|columns| *columns > 0).map(usize::from);
-        Out { json, color: !json && !no_color && is_terminal, columns }
+        Out { caller, json, color: !json && !no_color && is_terminal, columns }
     }
 
     /// Prints `value` with `--json`, else the text.
@@ -53,7 +55,7 @@ impl Out {
 
     /// Prints a warning to stderr, also with `--json`.
     pub fn warn(&self, warning: &str) {
-        let _ = writeln!(io::stderr(), "warning: {warning}"); // The command goes on without a reader.
+        self.caller.tell(&format!("warning: {warning}"));
     }
 
     fn line(&self, text: &str) -> Result<(), Failure> {
@@ -61,11 +63,20 @@ impl Out {
     }
 
     pub fn bytes(&self, bytes: &[u8]) -> Result<(), Failure> {
-        let mut stdout = io::stdout().lock();
-        let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
-        written.map_err(|e| match e.kind() {
-            io::ErrorKind::BrokenPipe => Failure::ReaderGone,
-            _ => format!("cannot write to stdout: {e}").into(),
-        })
+        match &self.caller {
+            Caller::CommandLine => write_to_stdout(bytes)?,
+            Caller::Capturing(sink) => sink.write(bytes),
+            Caller::Silent => {}
+        }
+        Ok(())
     }
+}
+
+fn write_to_stdout(bytes: &[u8]) -> Result<(), Failure> {
+    let mut stdout = io::stdout().lock();
+    let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
+    written.map_err(|e| match e.kind() {
+        io::ErrorKind::BrokenPipe => Failure::ReaderGone,
+        _ => format!("cannot write to stdout: {e}").into(),
+    })
 }

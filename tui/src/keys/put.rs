@@ -1,0 +1,98 @@
+//! `keys put`: gives a key a value, for good or while a command runs.
+
+use std::{ffi::OsString, time::Duration};
+
+use clap::Args;
+use raftdeck_control::{
+    cluster::InGroup,
+    commands::{ActionKind, Bound, Cluster, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+    failure::Failure,
+    text::{duration, excerpt::one_line},
+};
+use serde_json::json;
+
+use super::held::{self, Hold};
+
+#[derive(Clone, Debug, Args)]
+pub struct Put {
+    /// Name of the key
+    key: String,
+    /// Its new value
+    #[arg(allow_negative_numbers = true)]
+    value: String,
+    /// Write only if this is the revision of its last change; 0: only if it does not exist
+    #[arg(long, value_name = "N", conflicts_with = "command", value_parser = clap::value_parser!(i64).range(0..))]
+    if_revision: Option<i64>,
+    /// If this machine fails while the command runs, the key expires after this time
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration, requires = "command")]
+    ttl: Duration,
+    /// Command that runs while the key exists, such as a service whose address it is
+    #[arg(last = true)]
+    command: Vec<OsString>,
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Put {
+    fn not_at(&self, revision: i64) -> Failure {
+        format!("{} was not written: it is not at revision {revision}", self.key).into()
+    }
+}
+
+impl Execute for Put {
+    const ROLES: Roles = roles::USERS_OF_JOBS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    fn subject(&self) -> Option<&str> {
+        Some(&self.key)
+    }
+
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        if !self.command.is_empty() {
+            return Err("keys put runs no program from the console: use a shell".into());
+        }
+        Ok(Preview::default())
+    }
+
+    fn confirmation(&self) -> Confirmation {
+        Confirmation::Bound
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let keys = self.group.select(context.target()?).await?.keys()?;
+        let old = keys.get(self.key.clone()).await?;
+        let revision = old.as_ref().map_or(0, |old| old.mod_revision);
+        if let Some(wanted) = self.if_revision
+            && wanted != revision
+        {
+            return Err(self.not_at(wanted));
+        }
+        let mut preview = Preview {
+            question: format!("Write key {}?", self.key),
+            now: old.as_ref().map_or_else(|| "there is no such key".into(), |old| one_line(&old.value)),
+            after: one_line(self.value.as_bytes()),
+            ..Preview::default()
+        };
+        if old.is_some_and(|old| old.lease != 0) {
+            preview.note = "The key loses its lease, and no longer expires.".into();
+        }
+        Ok(Bound { preview, command: Put { if_revision: Some(revision), ..self.clone() } })
+    }
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = self.group.select(context.target()?).await?;
+        let key = &self.key;
+        let value = self.value.clone();
+        if !self.command.is_empty() {
+            let hold = Hold { key, limit: None, value, ttl: self.ttl, what: format!("key {key}") };
+            held::run(&target, &hold, &self.command).await?;
+            return Ok(Outcome::PRINTED);
+        }
+        let keys = target.keys()?;
+        let revision = match self.if_revision {
+            None => keys.put(key.clone(), value).await?,
+            Some(revision) => keys.replace(key.clone(), value, revision).await?.ok_or_else(|| self.not_at(revision))?,
+        };
+        Ok(Outcome::new(&json!({ "revision": revision }), format!("{key} written at revision {revision}")))
+    }
+}

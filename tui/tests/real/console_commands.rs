@@ -1,0 +1,138 @@
+//! Commands in the console of a real cluster: a yes does only what the question has shown, and the terminal stays the console's.
+
+use std::time::Duration;
+
+use raftdeck_shared::client::Keys;
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{block_for, wanted},
+};
+
+use super::terminal::{Terminal, WITHIN, console};
+
+fn open(cluster: &Cluster, name: &str) -> Option<Terminal> {
+    let terminal = Terminal::open(name, (160, 40))?;
+    terminal.run(&console(cluster, ""));
+    shows(&terminal, "leader n1");
+    Some(terminal)
+}
+
+#[track_caller]
+fn shows(terminal: &Terminal, text: &str) {
+    terminal.until(text, |screen| screen.contains(text));
+}
+
+#[track_caller]
+fn ask(terminal: &Terminal, line: &str, now: &str) {
+    terminal.run(&format!(":{line}"));
+    shows(terminal, &format!("now    {now}"));
+}
+
+#[track_caller]
+fn confirm(terminal: &Terminal, outcome: &str) {
+    terminal.keys(&["y"]);
+    shows(terminal, outcome);
+}
+
+#[test]
+fn only_counted_keys_are_deleted() {
+    let cluster = Cluster::start(1, "");
+    let Some(terminal) = open(&cluster, "counted") else { return };
+    for key in ["a/1", "a/2", "b", "c"] {
+        cluster.run(&format!("keys put {key} old"));
+    }
+    ask(&terminal, "keys delete --prefix a/", "2 keys");
+    cluster.run("keys put a/3 new");
+    confirm(&terminal, "the keys changed after the question");
+
+    ask(&terminal, "keys delete --prefix a/", "3 keys");
+    cluster.run("keys put a/1 new");
+    confirm(&terminal, "3 deleted");
+
+    ask(&terminal, "keys put b mine", "\"old\"");
+    cluster.run("keys put b theirs");
+    confirm(&terminal, "b was not written");
+
+    ask(&terminal, "keys delete b", "\"theirs\"");
+    cluster.run("keys put b newer");
+    confirm(&terminal, "the key changed after the question");
+
+    ask(&terminal, "keys delete --prefix ''", "2 keys");
+    confirm(&terminal, "type keys delete to continue: y");
+    terminal.keys(&["BSpace"]);
+    terminal.run("keys delete");
+    shows(&terminal, "2 deleted");
+}
+
+#[test]
+fn what_changes_while_its_question_is_open_is_left_alone() {
+    let cluster = Cluster::with_options("--tls --nodes 1");
+    let Some(terminal) = open(&cluster, "changed") else { return };
+
+    cluster.run("limit mail --running 5");
+    ask(&terminal, "limit mail --rate 9/1m", "running 5");
+    shows(&terminal, "after  rate 9/1m");
+    cluster.run("limit mail --running 6");
+    confirm(&terminal, "the limits of queue mail changed after");
+    ask(&terminal, "limit mail --rate 9/1m", "running 6");
+    confirm(&terminal, "has these limits now");
+
+    ask(&terminal, "schedule add s echo --cron @yearly", "there is no such schedule");
+    confirm(&terminal, "schedule s: added");
+    ask(&terminal, "schedule remove s", "echo at @yearly");
+    cluster.run("schedule add s echo --cron @monthly --replace");
+    confirm(&terminal, "schedule s changed after");
+    ask(&terminal, "schedule remove s", "echo at @monthly");
+    confirm(&terminal, "schedule s: removed");
+
+    cluster.run("user set ann --role viewer");
+    ask(&terminal, "user remove ann", "role viewer; queues: all; 0 tokens");
+    let token = cluster.call(&["token", "create", "ann", "--json"]).json();
+    confirm(&terminal, "user ann changed after");
+    ask(&terminal, &format!("token revoke ann {}", token["id"].as_str().unwrap()), "it is valid until");
+    confirm(&terminal, "of user ann is revoked");
+
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _context = runtime.enter();
+    let keys = Keys::new(&cluster.credentials(), [cluster.file.nodes[0].api.to_string()]).unwrap();
+    let lease = runtime.block_on(keys.grant(0xabc, Duration::from_secs(3600))).unwrap();
+    ask(&terminal, "keys revoke abc", "no keys");
+    runtime.block_on(keys.create("late", "x", lease)).unwrap();
+    confirm(&terminal, "the keys of lease abc changed after");
+    ask(&terminal, "keys revoke abc", "1 key; the first is late");
+    confirm(&terminal, "lease abc revoked");
+}
+
+#[test]
+fn commands_share_the_process_but_not_the_terminal() {
+    let cluster = Cluster::start(1, "");
+    let Some(terminal) = open(&cluster, "shared") else { return };
+    terminal.run(":submit echo x");
+    shows(&terminal, "job 1 submitted");
+    terminal.run(":submit echo x --at 5");
+    shows(&terminal, "Z; job 2 submitted"); // The warning about the time is part of the message.
+    terminal.run(":submit echo --file /dev/stdin");
+    shows(&terminal, "/dev/stdin is no regular file");
+
+    terminal.run(&format!(":backup {}", cluster.path("copy").display()));
+    shows(&terminal, "2 jobs as of log index");
+    terminal.run(&format!(":doctor --output {}", cluster.path("report").display()));
+    shows(&terminal, "Look at them before");
+    terminal.run(":bindings");
+    shows(&terminal, "kill the node under the cursor (off with");
+    terminal.run(":sim no-such-scenario");
+    shows(&terminal, "it ended with exit status: 1");
+
+    let recording = cluster.path("recording");
+    terminal.run(&format!(":record {}", recording.display()));
+    block_for("the recording", WITHIN, || wanted(recording.exists(), |exists| *exists));
+    terminal.keys(&["c"]);
+    shows(&terminal, "stopped");
+    cluster.run(&format!("replay {0} --svg {0}.svg", recording.display()));
+
+    cluster.run("keys put k seen");
+    terminal.run(":keys watch k --from 1");
+    shows(&terminal, "k = seen");
+    terminal.keys(&["Escape"]);
+    shows(&terminal, "k = seen; stopped");
+}
