@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use serde::Serialize;
 
-use crate::{caller::Caller, commands::Outcome, failure::Failure};
+use crate::{caller::Caller, failure::Failure};
 
 #[derive(Clone, Debug)]
 pub struct Out {
@@ -39,15 +39,6 @@ impl Out {
         })
     }
 
-    /// Prints what a command has done. Fails if a part of it failed.
-    pub fn outcome(&self, outcome: Outcome) -> Result<(), Failure> {
-        let text = if self.json { &outcome.json } else { &outcome.text };
-        if !text.is_empty() {
-            self.line(text)?;
-        }
-        outcome.failed.map_or(Ok(()), |why| Err(why.into()))
-    }
-
     /// Prints a line of text; nothing with `--json`.
     pub fn note(&self, words: &str) -> Result<(), Failure> {
         if self.json { Ok(()) } else { self.line(words) }
@@ -58,7 +49,7 @@ impl Out {
         self.caller.tell(&format!("warning: {warning}"));
     }
 
-    fn line(&self, text: &str) -> Result<(), Failure> {
+    pub(crate) fn line(&self, text: &str) -> Result<(), Failure> {
         self.bytes(format!("{text}\n").as_bytes())
     }
 

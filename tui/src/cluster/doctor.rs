@@ -98,7 +98,7 @@ async fn output_of(command: impl Execute, target: &Target, format: Format) -> St
     let buffer = Arc::new(Buffer::default());
     let target = Target { caller: Caller::Capturing(buffer.clone()), ..target.clone() };
     let context = Context::of_target(&target, format == Format::Json);
-    if let Err(failure) = command.run(&context).await.and_then(|outcome| context.out.outcome(outcome)) {
+    if let Err(failure) = command.run(&context).await.and_then(|outcome| outcome.print(&context.out)) {
         target.caller.tell(&format!("error: {}", failure.message()));
     }
     buffer.text()

@@ -180,7 +180,7 @@ fn describe(job: &wire::Job) -> String {
 async fn list(target: &Target, args: &ListArgs, out: &Out) -> Result<(), Failure> {
     let client = target.client_of_caller()?;
     if args.summary {
-        return out.outcome(selection::summarize(&client, &args.filter).await?);
+        return selection::summarize(&client, &args.filter).await?.print(out);
     }
     let mut request = wire::ListRequest {
         before_id: args.before.unwrap_or(0),

@@ -81,7 +81,11 @@ pub(crate) enum Action {
 impl Action {
     /// The verb that it runs.
     pub(crate) fn verb(self, verbs: &Verbs) -> Option<&'static Verb> {
-        verbs.named(match self {
+        verbs.named(self.verb_name()?)
+    }
+
+    fn verb_name(self) -> Option<&'static str> {
+        Some(match self {
             Action::OnNode(verb) => verb,
             Action::OnRows(does) => does.verb()?,
             Action::Form(spec) => spec.verb(),
@@ -93,7 +97,11 @@ impl Action {
 
     /// Returns true if the action changes the cluster or its jobs. Such actions are disabled in read-only mode.
     pub(crate) fn changes_cluster(self, verbs: &Verbs) -> bool {
-        self == Action::CloseTab || self.verb(verbs).is_some_and(Verb::changes_cluster)
+        match self.verb_name() {
+            // Only a declaration makes a verb read-only, so an unknown one counts as a change.
+            Some(name) => verbs.named(name).is_none_or(Verb::changes_cluster),
+            None => self == Action::CloseTab,
+        }
     }
 }
 

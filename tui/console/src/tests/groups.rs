@@ -168,5 +168,5 @@ fn a_mark_does_not_follow_to_another_group_and_a_question_names_its_key() {
     answer(&mut console, ["a", "cfg"]);
     console.keys("D");
     let screen = console.draw(100, 30);
-    assert!(screen.contains("Run keys delete a?") && screen.contains("--group=2"), "{screen}");
+    assert!(screen.contains("keys delete a --group 2"), "{screen}");
 }

@@ -88,7 +88,7 @@ impl Command {
 
     /// Runs it, and writes its outcome to the output. Fails if a part of it failed.
     pub async fn execute(&self, context: &Context) -> Result<(), Failure> {
-        context.out.outcome(self.value.run(context).await?)
+        self.value.run(context).await?.print(&context.out)
     }
 
     /// Runs it for a caller that judges the outcome itself.

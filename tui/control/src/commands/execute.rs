@@ -4,7 +4,7 @@ use raftdeck_shared::identity::Role;
 use serde_json::Value;
 
 use super::cluster::Cluster;
-use crate::failure::Failure;
+use crate::{failure::Failure, out::Out};
 
 // Every command needs these.
 pub use super::context::Context;
@@ -144,6 +144,15 @@ impl Outcome {
 
     pub fn new(json: &Value, text: String) -> Outcome {
         Outcome { text, json: json.to_string(), failed: None }
+    }
+
+    /// Prints what a command has done. Fails if a part of it failed.
+    pub fn print(self, out: &Out) -> Result<(), Failure> {
+        let text = if out.json { &self.json } else { &self.text };
+        if !text.is_empty() {
+            out.line(text)?;
+        }
+        self.failed.map_or(Ok(()), |why| Err(why.into()))
     }
 
     /// The outcomes for several things, of which some may have failed.
