@@ -194,6 +194,8 @@ fn the_file_shrinks_when_many_jobs_were_deleted() {
     node.state_store.retention = keep(1, &[]);
     for _ in 0..20 {
         node.state_store.delete_finished(&mut node.state).unwrap();
+        let free_pages: i64 = node.state.query_row("pragma freelist_count", [], |row| row.get(0)).unwrap();
+        assert!(free_pages < 7_000, "each page that is returned costs a search through {free_pages} free ones");
     }
     assert!(size(&node) < 12, "{} MiB", size(&node));
 }

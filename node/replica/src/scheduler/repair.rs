@@ -154,7 +154,7 @@ impl Repairs {
         self.corrupt.remove(record);
         self.blocking.take_if(|(blocking, _)| blocking == record);
         self.unverifiable.take_if(|unverifiable| unverifiable == record);
-        let peer = peer.filter(|_| verdict == Verdict::Repaired);
+        let peer = if verdict == Verdict::Repaired { peer } else { None };
         self.repaired += u64::from(peer.is_some());
         match peer {
             Some(peer) => info!("repaired {record} with the copy of {peer}"),

@@ -55,9 +55,12 @@ impl Resync {
         if cx.raft().log().start().index > Index(0) {
             return None;
         }
-        let blocking = self.overdue.as_ref().filter(|_| !cx.replica.awaited().is_empty());
-        let error = blocking.map(|record| StorageError::Damaged(format!("no other replica has {record}")));
-        error.or_else(|| self.corruption.take_if(|_| !cx.replica.is_state_usable())).map(Reason::Rebuild)
+        if let Some(record) = &self.overdue
+            && !cx.replica.awaited().is_empty()
+        {
+            return Some(Reason::Rebuild(StorageError::Damaged(format!("no other replica has {record}"))));
+        }
+        if cx.replica.is_state_usable() { None } else { self.corruption.take().map(Reason::Rebuild) }
     }
 
     pub(super) fn granted(&mut self, term: Term, asked_ms: u64) {
@@ -72,7 +75,10 @@ impl Resync {
         if !self.is_corrupt() && !needs_own_space {
             return None;
         }
-        let leader = cx.raft().leader().filter(|_| !cx.leads() && !cx.raft().is_superseded())?;
+        if cx.leads() || cx.raft().is_superseded() {
+            return None;
+        }
+        let leader = cx.raft().leader()?;
         if self.asked_ms.is_none_or(|asked_ms| cx.now_ms - asked_ms >= ASK_EVERY * cx.election_ms()) {
             self.asked_ms = Some(cx.now_ms);
             cx.send(leader, &Message::ResyncWanted { asked_ms: cx.now_ms });

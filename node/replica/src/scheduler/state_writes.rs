@@ -16,8 +16,10 @@ pub(super) struct StateWrites {
     begun_ms: u64,
     /// When to continue a deletion that has not fitted into the last write.
     continue_at_ms: Option<u64>,
-    /// Whether the disk was low at the last write; `None` before the first.
-    was_disk_low: Option<bool>,
+    /// Whether a write has been due since the start. The first one continues what the last process has left to delete.
+    has_begun: bool,
+    /// Whether the disk was low at the last write.
+    was_disk_low: bool,
     was_last_task: bool,
 }
 
@@ -36,9 +38,10 @@ impl StateWrites {
         self.begun_ms = cx.now_ms;
         // Retention goes by log time, so without an entry no further job is to be deleted. A low disk gets all free pages back.
         let is_disk_low = cx.disk.is_low();
-        let has_disk_changed = self.was_disk_low.replace(is_disk_low) != Some(is_disk_low);
-        (changes.is_some() || has_disk_changed || self.continue_at_ms.is_some())
-            .then_some(StateTask::Write { changes, is_disk_low })
+        let may_delete = !self.has_begun || self.was_disk_low != is_disk_low || self.continue_at_ms.is_some();
+        self.has_begun = true;
+        self.was_disk_low = is_disk_low;
+        (changes.is_some() || may_delete).then_some(StateTask::Write { changes, is_disk_low })
     }
 
     pub(super) fn written(&mut self, cx: &mut Context, changes: Option<&Changes>, has_more: bool) {

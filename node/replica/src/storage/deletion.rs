@@ -30,8 +30,10 @@ const STEP_JOBS: usize = 2_000;
 /// A step deletes at most so many bytes more than the jobs have that just finished.
 const STEP_BYTES: usize = 16 << 20;
 
-/// Most free pages that one step returns to the file system.
-const STEP_PAGES: u32 = 1_000;
+/// Maximum of the free pages that one step returns to the file system. A page that is moved for it takes room in the
+/// write-ahead log first, so the step is smaller on a low disk.
+const STEP_PAGES: u32 = 2_000;
+const STEP_PAGES_ON_LOW_DISK: u32 = 1_000;
 
 /// Free pages that always stay in the file, for the next jobs.
 const SPARE_PAGES: i64 = 2_500;
@@ -150,7 +152,11 @@ pub(super) fn step(
     written: &[Arc<Job>],
     returns_all: bool,
 ) -> rusqlite::Result<Step> {
-    let mut budget = Budget { jobs: STEP_JOBS, bytes: STEP_BYTES };
+    // SQLite searches its whole list of free pages for each page that it returns. With a gigabyte in that list, a step would take
+    // seconds. So a large deletion waits until the pages of its last step are returned.
+    let has_shrunk_first = free_pages(tx)? > SPARE_PAGES && shrink(tx, returns_all)?;
+    let is_shrinking_behind = has_shrunk_first && free_pages(tx)? > SPARE_PAGES;
+    let mut budget = Budget { jobs: STEP_JOBS, bytes: if is_shrinking_behind { 0 } else { STEP_BYTES } };
     for job in written.iter().filter(|job| job.state.is_final()) {
         budget.jobs += 1;
         budget.bytes += job.payload_bytes() + job.end.result.len();
@@ -174,8 +180,7 @@ pub(super) fn step(
         }
         rule.continue_after(tx, sweep.after_seq)?;
     }
-    // Shrinking moves the last pages of the file, which the next steps may delete anyway.
-    let has_shrunk = (returns_all || !has_more) && shrink(tx, returns_all)?;
+    let has_shrunk = has_shrunk_first || shrink(tx, returns_all)?;
     Ok(Step { has_shrunk, has_more: has_more || has_shrunk })
 }
 
@@ -273,19 +278,23 @@ pub(super) fn deleted(db: &impl Database) -> rusqlite::Result<(u64, u64)> {
     Ok(db.first_row("select jobs, digest from deleted", [], numbers)?.unwrap_or_default())
 }
 
-/// Returns free pages to the file system if they are more than a quarter of the file, or `all`. The next jobs need the others. A
+/// Returns free pages to the file system beyond those that the next jobs need, or `all`. A
 /// database of an earlier release cannot do that: its free pages wait for the next jobs.
 fn shrink(tx: &Transaction<'_>, all: bool) -> rusqlite::Result<bool> {
-    let free: i64 = tx.value("pragma freelist_count")?;
-    let pages: i64 = tx.value("pragma page_count")?;
-    let is_due = free > if all { 0 } else { SPARE_PAGES.max(pages / 4) };
+    let free = free_pages(tx)?;
+    let is_due = free > if all { 0 } else { SPARE_PAGES };
     if is_due {
+        let step_pages = if all { STEP_PAGES_ON_LOW_DISK } else { STEP_PAGES };
         // Each row that is read frees a page.
-        tx.with_statement(&format!("pragma incremental_vacuum({STEP_PAGES})"), |vacuum| {
+        tx.with_statement(&format!("pragma incremental_vacuum({step_pages})"), |vacuum| {
             let mut pages = vacuum.query([])?;
             while pages.next()?.is_some() {}
             Ok(())
         })?;
     }
-    Ok(is_due && tx.value::<i64>("pragma freelist_count")? < free)
+    Ok(is_due && free_pages(tx)? < free)
+}
+
+fn free_pages(tx: &Transaction<'_>) -> rusqlite::Result<i64> {
+    tx.value("pragma freelist_count")
 }
