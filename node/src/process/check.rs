@@ -51,7 +51,7 @@ fn of_handlers(path: &Path, file: &ClusterFile, inspect: fn(&Handler) -> Option<
     let found = file.handlers.iter().filter_map(|(name, handler)| Some((name, inspect(handler)?)));
     found
         .map(|(name, why)| {
-            ClusterFileError::at(path, &format!("handlers.{name}]"), format!("handler {name}: {why}")).to_string()
+            ClusterFileError::at_setting(path, &["handlers", name], format!("handler {name}: {why}")).to_string()
         })
         .collect()
 }

@@ -75,9 +75,11 @@ impl Given {
         (table, name.replace('-', "_"))
     }
 
-    /// Whether a mistake at this text is in this setting.
-    pub(super) fn is_at(&self, needle: &str) -> bool {
-        self.value == needle || self.place().1.contains(needle)
+    /// Whether this is the setting with these keys.
+    pub(super) fn is_at(&self, keys: &[&str]) -> bool {
+        let (table, name) = self.place();
+        let table = if OF_NODE.contains(&self.option) { Some("nodes") } else { table };
+        keys.last() == Some(&name.as_str()) && table.is_none_or(|table| keys.first() == Some(&table))
     }
 
     /// Changes the settings of a node.

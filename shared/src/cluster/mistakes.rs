@@ -34,9 +34,9 @@ impl ClusterFile {
             }
         }
         // Without a setting for all nodes, more would seem to be wrong than is.
-        let file = ClusterFile::deserialize(Deserializer::from(table)).ok().filter(|_| is_whole);
+        let file = ClusterFile::deserialize(Deserializer::from(table.clone())).ok().filter(|_| is_whole);
         if let Some(file) = file.filter(|file| mistakes.is_empty() || !file.nodes.is_empty()) {
-            mistakes.extend(file.mistakes(path, &text, &[]));
+            mistakes.extend(file.mistakes(path, &text, table.get_ref(), &[]));
             if mistakes.is_empty() {
                 return Ok(file);
             }

@@ -61,12 +61,15 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{groups::GROUPS_MAX, ids::NodeId};
+use self::location::line_at;
+use crate::ids::NodeId;
 
 mod address;
 mod given;
 mod handler;
+mod location;
 mod mistakes;
+mod rules;
 mod settings;
 mod units;
 
@@ -74,6 +77,7 @@ pub use self::{
     address::{Address, check_address},
     given::{Given, SETTINGS, SWITCH},
     handler::{Handler, JOB_VARIABLES, Text},
+    location::line_of_setting,
     settings::{
         CpuSettings, DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings,
         LogSettings, MemorySettings, QueueSettings, RetentionScope, Timing, TlsSettings,
@@ -88,15 +92,6 @@ pub const BENCH_HANDLER: &str = "bench";
 
 /// Most members of one cluster: more would only make every write slower.
 pub const NODES_MAX: usize = 63;
-
-/// Most queues under `[jobs.queues]`. Each costs one more pass over the finished jobs.
-const QUEUE_RULES_MAX: usize = 64;
-
-/// With less memory, a node could not hold one bulk beside its program.
-const BUDGET_MB_MIN: u64 = 64;
-
-/// No attempt takes longer than a day.
-const DRAIN_MS_MAX: u64 = 86_400_000;
 
 /// How an address that other machines can reach becomes valid.
 pub const ALLOWS_REMOTE: &str = "that needs [tls], or both allow_remote = true and allow_plaintext = true";
@@ -310,10 +305,17 @@ impl ClusterFileError {
         ClusterFileError { path: path.to_owned(), line, message: error.message().trim().replace('\n', ", ") }
     }
 
-    /// A mistake in the last line of a file that has `needle`.
+    /// A mistake in the last line of a file that has `needle`. [`ClusterFileError::at_setting`] is more exact.
     #[must_use]
     pub fn at(path: &Path, needle: &str, message: String) -> ClusterFileError {
-        let line = read(path).ok().and_then(|text| line_of(&text, needle));
+        let line = read(path).ok().and_then(|text| Some(line_at(&text, text.rfind(needle)?)));
+        ClusterFileError { path: path.to_owned(), line, message }
+    }
+
+    /// A mistake in the setting or the table with these keys, such as `["handlers", "count"]`.
+    #[must_use]
+    pub fn at_setting(path: &Path, keys: &[&str], message: String) -> ClusterFileError {
+        let line = read(path).ok().and_then(|text| line_of_setting(&text, keys));
         ClusterFileError { path: path.to_owned(), line, message }
     }
 
@@ -365,19 +367,12 @@ impl ClusterFile {
         for setting in given {
             file = setting.set(&file, node).map_err(|message| ClusterFileError::of_setting(setting, message))?;
         }
-        match file.mistakes(path, &text, given).into_iter().next() {
+        let table = toml::de::DeTable::parse_recoverable(&text).0;
+        let mistakes = file.mistakes(path, &text, table.get_ref(), given);
+        match mistakes.into_iter().next() {
             Some(mistake) => Err(mistake),
             None => Ok(file),
         }
-    }
-
-    /// The laws that are broken, though the file can be read.
-    fn mistakes(&self, path: &Path, text: &str, given: &[Given]) -> Vec<ClusterFileError> {
-        let place = |(needle, message): (String, String)| match given.iter().find(|setting| setting.is_at(&needle)) {
-            Some(setting) => ClusterFileError::of_setting(setting, message),
-            None => ClusterFileError { path: path.to_owned(), line: line_of(text, &needle), message },
-        };
-        self.check().into_iter().map(place).collect()
     }
 
     /// Reads the handlers of a file of `[handlers.NAME]` tables.
@@ -390,7 +385,7 @@ impl ClusterFile {
         for name in file.handlers.keys() {
             check_handler_name(name).map_err(|message| ClusterFileError {
                 path: path.to_owned(),
-                line: line_of(&text, name),
+                line: line_of_setting(&text, &["handlers", name]),
                 message,
             })?;
         }
@@ -438,122 +433,6 @@ impl ClusterFile {
     pub fn is_remote_allowed(&self) -> bool {
         self.tls.is_some() || (self.allow_remote && self.allow_plaintext)
     }
-
-    /// Checks the laws that the types do not ensure. Each mistake comes with a text that is in the line at fault.
-    fn check(&self) -> Vec<(String, String)> {
-        let mut mistakes = Vec::new();
-        let mut at = |needle: &str, message: String| mistakes.push((needle.to_owned(), message));
-        if let Err(message) = check_name("cluster_id", &self.cluster_id) {
-            at("cluster_id", message);
-        }
-        if self.nodes.is_empty() || self.nodes.len() > NODES_MAX {
-            at("nodes", format!("{} nodes: a cluster has 1 to {NODES_MAX}", self.nodes.len()));
-        }
-        let (mut ids, mut names, mut addresses) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        for node in &self.nodes {
-            if ids.insert(node.id, ()).is_some() {
-                at(&format!("id = {}", node.id.0), format!("node id {} is used twice", node.id.0));
-            } else if names.insert(&node.name, ()).is_some() {
-                at(&node.name, format!("node name {:?} is used twice", node.name));
-            }
-            for address in node.addresses() {
-                if addresses.insert(address, ()).is_some() {
-                    at(&address.to_string(), format!("address {address} is used twice"));
-                }
-            }
-            let listens = [node.listen_api, node.listen_peer, node.listen_etcd, node.listen_http, node.metrics];
-            let mut listens = listens.into_iter().flatten().collect::<Vec<_>>();
-            let all = node.addresses().filter_map(Address::socket).chain(listens.clone());
-            for remote in all.filter(|address| !self.is_remote_allowed() && !address.ip().is_loopback()) {
-                at(&remote.to_string(), format!("address {remote} is not loopback; {ALLOWS_REMOTE}"));
-            }
-            let own = [(&node.api, node.listen_api), (&node.peer, node.listen_peer)].into_iter();
-            let own = own.chain(node.etcd.iter().map(|etcd| (etcd, node.listen_etcd)));
-            let own = own.chain(node.http.iter().map(|http| (http, node.listen_http)));
-            let mut bound = own.filter(|(_, listen)| listen.is_none()).filter_map(|(address, _)| address.socket());
-            if let Some(address) = bound.find(|address| listens.contains(address)) {
-                at(&address.to_string(), format!("address {address} is used twice"));
-            }
-            listens.sort();
-            if let Some([address, _]) = listens.array_windows().find(|[one, other]| one == other) {
-                at("listen_", format!("address {address} is used twice"));
-            }
-        }
-        let Timing { tick_ms, heartbeat_ms, election_min_ms, election_max_ms, always_wait: _ } = self.timing;
-        if tick_ms == 0 || heartbeat_ms < tick_ms {
-            at("tick_ms", format!("timing: tick {tick_ms} ms must be 1 ms to heartbeat_ms ({heartbeat_ms})"));
-        }
-        if election_min_ms < 3 * heartbeat_ms || election_max_ms <= election_min_ms {
-            let message = format!(
-                "timing: election {election_min_ms}..{election_max_ms} ms must start at 3 heartbeats or more ({} ms) and be a range",
-                3 * heartbeat_ms
-            );
-            at("election_", message);
-        }
-        if self.log.keep_entries == 0 {
-            at("keep_entries", "keep_entries = 0: a follower that lags by one entry would need a snapshot".into());
-        }
-        if self.log.keep_bytes < 1 << 10 {
-            at("keep_bytes", format!("keep_bytes {}: 1024 or more", self.log.keep_bytes));
-        }
-        if let Some(mb) = self.memory.budget_mb.filter(|mb| *mb < BUDGET_MB_MIN) {
-            at("budget_mb", format!("expected budget_mb of {BUDGET_MB_MIN} or more, got {mb}"));
-        }
-        if self.jobs.keep_finished == 0 || self.jobs.keep_finished_days == 0 {
-            at("keep_finished", "keep_finished = 0: the result of a job could not be read".into());
-        }
-        if self.jobs.queues.len() > QUEUE_RULES_MAX {
-            at(
-                "jobs.queues",
-                format!("{} queues under [jobs.queues], the limit is {QUEUE_RULES_MAX}", self.jobs.queues.len()),
-            );
-        }
-        for (name, queue) in &self.jobs.queues {
-            let header = format!("queues.{name}");
-            if let Err(invalid) = raftdeck_types::check_queue_name(name) {
-                at(name, invalid.to_string());
-            } else if queue.keep_finished == Some(0) || queue.keep_finished_days == Some(0) {
-                at(&header, format!("queue {name}: expected keep_finished and keep_finished_days of 1 or more, got 0"));
-            }
-        }
-        let GroupSettings { count, replicas, replace_after_s, sessions_need_group: _ } = self.groups;
-        for (name, value, most) in [
-            ("count", count, GROUPS_MAX),
-            ("replicas", replicas, 9),
-            ("replace_after_s", replace_after_s as usize, 31_536_000),
-        ] {
-            if !(1..=most).contains(&value) {
-                at(name, format!("groups: expected {name} from 1 to {most}, got {value}"));
-            }
-        }
-        for (name, value, least, most) in self.keys.ranges() {
-            if !(least..=most).contains(&value) {
-                at(name, format!("keys: expected {name} from {least} to {most}, got {value}"));
-            }
-        }
-        if self.keys.token_ttl_s == 0 {
-            at("token_ttl_s", "expected token_ttl_s of 1 or more, got 0".into());
-        }
-        if self.keys.keep_changes == 0 {
-            at("keep_changes", "keep_changes = 0: a watch could not continue after a short interruption".into());
-        }
-        if !(1_000..=3_600_000).contains(&self.executor.lease_ms) {
-            at("lease_ms", format!("lease_ms {}: 1000 to 3600000", self.executor.lease_ms));
-        }
-        if self.executor.drain_ms > DRAIN_MS_MAX {
-            at("drain_ms", format!("drain_ms is {}, the limit is {DRAIN_MS_MAX}", self.executor.drain_ms));
-        }
-        if self.executor.output_bytes_max > raftdeck_types::limits::RESULT_BYTES_MAX {
-            let limit = raftdeck_types::limits::RESULT_BYTES_MAX;
-            at("output_bytes_max", format!("output_bytes_max: the limit is {limit}"));
-        }
-        for name in self.handlers.keys() {
-            if let Err(message) = check_handler_name(name) {
-                at(name, message);
-            }
-        }
-        mistakes
-    }
 }
 
 fn read(path: &Path) -> Result<String, ClusterFileError> {
@@ -585,15 +464,6 @@ fn check_handler_name(name: &str) -> Result<(), String> {
         return Err(format!("handler {name:?} is built in and cannot be replaced"));
     }
     check_name("handler", name)
-}
-
-fn line_at(text: &str, offset: usize) -> usize {
-    1 + text.as_bytes().iter().take(offset).filter(|b| **b == b'\n').count()
-}
-
-/// The last line that contains the text: of two equal values, the second one is at fault.
-fn line_of(text: &str, needle: &str) -> Option<usize> {
-    text.lines().enumerate().filter(|(_, line)| line.contains(needle)).map(|(i, _)| i + 1).last()
 }
 
 #[cfg(test)]

@@ -215,3 +215,27 @@ fn settings_that_are_given_elsewhere_have_the_names_of_the_file() {
         }
     }
 }
+
+#[test]
+fn a_mistake_has_the_line_of_its_setting_whatever_else_has_that_word() {
+    let node = "[[nodes]]\nid = 1\napi = '127.0.0.1:1'\npeer = '127.0.0.1:2'\n";
+    let rest =
+        "[handlers.count]\ncommand = ['wc'] # keep_finished, tick_ms, id = 1, election_min_ms, 127.0.0.1:1, echo\n";
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("cluster.toml");
+    for wrong in [
+        "[groups]\ncount = 0 # here\n",
+        "[jobs]\nkeep_finished_days = 0 # here\nkeep_finished = 5\n",
+        "[jobs]\nqueues.'a.b' = { keep_finished = 0 } # here\n",
+        "[timing]\nheartbeat_ms = 5000 # here\n",
+        "[[nodes]]\nid=1 # here\napi = '127.0.0.1:3'\npeer = '127.0.0.1:4'\n",
+        "[[nodes]]\nid = 2\napi = '127.0.0.1:1' # here\npeer = '127.0.0.1:14'\n",
+        "[handlers.echo] # here\ncommand = ['echo']\n",
+    ] {
+        let text = format!("cluster_id = 'c'\n{node}{wrong}{rest}");
+        std::fs::write(&path, &text).unwrap();
+        let line = text.lines().position(|line| line.ends_with("# here")).map(|before| before + 1);
+        assert_eq!(ClusterFile::load(&path).unwrap_err().line, line, "{wrong}");
+        assert_eq!(ClusterFile::check_all(&path).unwrap_err()[0].line, line, "{wrong}");
+    }
+}

@@ -16,9 +16,16 @@ const UNITS: [(&[&str], u64); 7] = [
 /// Above so many milliseconds, `f64` does not hold each of them.
 const MS_MAX: f64 = (1_u64 << 53) as f64;
 
-/// Parses numbers with units, the largest first: `500ms`, `1.5s`, `90 s`, `5min`, `1h30m`, `7d`, also `us`.
+/// Parses numbers with units, the largest first: `500ms`, `1.5s`, `90 s`, `5min`, `1h30m`, `7d`, also `us`. A unit may be in either
+/// case, except for a lone `M`, which could mean months.
 pub fn parse(text: &str) -> Option<Duration> {
-    let (mut rest, mut units, mut us) = (text.trim(), UNITS.iter(), 0.0);
+    if text.chars().filter(char::is_ascii_alphabetic).eq(['M']) {
+        return None;
+    }
+    let text = text.to_ascii_lowercase();
+    let mut rest = text.trim();
+    let mut units = UNITS.iter();
+    let mut us = 0.0;
     loop {
         let (number, after) = rest.split_at(rest.find(|c: char| c.is_ascii_alphabetic())?);
         let (unit, after) = after.split_at(after.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(after.len()));
@@ -40,4 +47,18 @@ pub fn decimal(text: &str) -> Option<f64> {
 /// Whole milliseconds; a time beyond 580 million years stays there.
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_unit_may_be_in_either_case_unless_that_is_ambiguous() {
+        for (text, ms) in [("5S", 5_000), ("250MS", 250), ("2 Min", 120_000), ("1H30M", 5_400_000), ("1D", 86_400_000)]
+        {
+            assert_eq!(parse(text), Some(Duration::from_millis(ms)), "{text}");
+        }
+        assert_eq!(parse("5M"), None);
+    }
 }

@@ -168,7 +168,7 @@ mod tests {
             ".5s",
             "1.2.3s",
             "99999999999999999999s",
-            "5S",
+            "5M",
             "1e3s",
         ] {
             let error = duration(text).unwrap_err();
