@@ -237,7 +237,7 @@ async fn a_read_waits_for_a_majority() {
     })
     .await;
     let mut jobs = JobsClient::new(channel(&leader.api()).unwrap());
-    let get = wire::GetRequest { id: job.id, min_index: 0 };
+    let get = wire::GetRequest { id: job.id, ..Default::default() };
     assert_eq!(jobs.get(get).await.unwrap().into_inner().job.unwrap().id, job.id);
     leader.admin().inject_fault(cut(peer)).await.unwrap();
     let (read, list) = tokio::join!(async { jobs.clone().get(get).await.unwrap_err() }, async {

@@ -31,7 +31,11 @@ fn main() -> ExitCode {
 
     let out = tempfile::tempdir().expect("a temporary directory");
     // `bytes` fields become `Bytes`, so that a received payload is passed on without a copy.
-    let builder = tonic_prost_build::configure().bytes(".").emit_rerun_if_changed(false).out_dir(&out);
+    let builder = tonic_prost_build::configure()
+        .bytes(".")
+        .btree_map(".raftdeck.v1.BulkReply")
+        .emit_rerun_if_changed(false)
+        .out_dir(&out);
     recorded(builder.codec_path("crate::codec::Codec"), &set)
         .compile_fds(without_legacy_fields(set.clone()))
         .expect("code generation");

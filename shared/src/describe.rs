@@ -135,7 +135,11 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         What::Operator(asked) => {
             let from = &asked.from;
             let who = if asked.principal.is_empty() { from } else { &format!("{} ({from})", asked.principal) };
-            format!("{who} asked {node} to {}", request(asked.request.as_ref()?, names))
+            let what = match &asked.bulk {
+                Some(bulk) => bulk_action(bulk),
+                None => request(asked.request.as_ref()?, names),
+            };
+            format!("{who} asked {node} to {what}")
         }
         What::FaultStarted(fault) => fault_on(&node, fault, names, ""),
         What::FaultEnded(fault) => fault_on(&node, fault, names, "ended"),
@@ -203,6 +207,15 @@ pub fn kind(what: &What) -> (&'static str, Topic) {
         What::Job(_) => ("job", Topic::Jobs),
         What::Note(_) => ("note", Topic::Unspecified),
     }
+}
+
+fn bulk_action(bulk: &crate::wire::BulkAction) -> String {
+    let end = match bulk.done {
+        None => String::new(),
+        Some(done) if bulk.interrupted => format!(": interrupted after {done}"),
+        Some(done) => format!(": done for {done}"),
+    };
+    format!("{} the jobs that match {}{end}", bulk.action, crate::plain::plain(&bulk.query))
 }
 
 impl std::fmt::Display for StoredRecord {

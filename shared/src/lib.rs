@@ -1,6 +1,7 @@
 //! The Rust library of Raftdeck: clients, a worker, and what they and the nodes must agree on.
 //!
 //! - [`client`]: [`client::Client`] for jobs and members, [`client::Keys`] and [`client::Lock`] for coordination;
+//! - [`query`]: selects jobs for lists, counts and bulk actions;
 //! - [`worker`]: claims jobs and runs them, in a node or in a program of your own;
 //! - [`wire`], [`etcd`]: the generated messages of `proto/`, the only contract between processes; [`ids`], [`states`]: their numbers as types;
 //! - [`mod@operations`]: each operation on jobs with its roles and groups; [`groups`]: which Raft group has a queue or a job;
@@ -33,6 +34,8 @@ pub mod text_file;
 pub mod version;
 pub mod wire;
 pub mod worker;
+
+pub use raftdeck_types::query;
 
 /// Compiles the programs of the guide.
 #[cfg(doctest)]

@@ -1,69 +1,111 @@
-//! Jobs counted by state, handler and error. A node counts them in parts, and the client adds the parts up.
+//! Jobs counted by state, handler and the pattern of their error. Nodes count them in parts, which are added up here.
 
-use crate::wire::{JobGroup, JobSummary};
+use std::{cmp::Reverse, collections::BTreeMap};
 
-/// Most groups of a summary. Jobs of further groups are in the sum only.
-const GROUPS_MAX: usize = 100;
+use crate::{
+    query::error_pattern,
+    wire::{JobGroup, JobSummary},
+};
+
+/// A summary keeps so many of its largest groups. The jobs of further ones are in the sum only.
+const GROUPS_MAX: usize = 1000;
 
 impl JobSummary {
-    /// Adds jobs. The groups of newer jobs come first.
+    /// Adds jobs. The example of a group is that of the jobs that were added first.
     pub fn add(&mut self, group: JobGroup) {
-        self.jobs += group.jobs;
-        let has_room = self.groups.len() < GROUPS_MAX;
-        match self.groups.iter_mut().find(|known| is_same(known, &group)) {
-            Some(known) => known.jobs += group.jobs,
-            None if has_room => self.groups.push(group),
-            None => {}
-        }
+        self.append(JobSummary { jobs: group.jobs, groups: vec![group], ..JobSummary::default() });
     }
 
     /// Adds the next part.
     pub fn append(&mut self, next: JobSummary) {
-        let grouped: u64 = next.groups.iter().map(|group| group.jobs).sum();
-        self.jobs += next.jobs.saturating_sub(grouped);
-        next.groups.into_iter().for_each(|group| self.add(group));
+        let incomplete = self.incomplete || next.incomplete;
+        let as_of = if next.as_of.is_empty() { self.as_of.clone() } else { next.as_of.clone() };
+        let mut tally = Tally::default();
+        tally.add_summary(std::mem::take(self));
+        tally.add_summary(next);
+        *self = JobSummary { incomplete, as_of, ..tally.into_summary() };
     }
 
     /// The largest group first.
     pub fn sort(&mut self) {
-        self.groups.sort_by_key(|group| std::cmp::Reverse(group.jobs));
+        self.groups.sort_by_key(|group| Reverse(group.jobs));
+    }
+
+    /// The number of jobs that are in none of its first `groups` groups.
+    #[must_use]
+    pub fn jobs_beyond(&self, groups: usize) -> u64 {
+        self.jobs.saturating_sub(self.groups.iter().take(groups).map(|group| group.jobs).sum())
     }
 }
 
-fn is_same(a: &JobGroup, b: &JobGroup) -> bool {
-    a.state == b.state && a.handler == b.handler && is_same_error(&a.error, &b.error)
+/// A summary while it is counted.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct Tally {
+    jobs: u64,
+    /// In the order in which they were first seen.
+    groups: Vec<JobGroup>,
+    /// The place of each, by state, handler and pattern.
+    places: BTreeMap<(i32, String, String), usize>,
 }
 
-/// Whether two errors are equal apart from the numbers in them, such as ports, ids and times.
-fn is_same_error(a: &str, b: &str) -> bool {
-    without_numbers(a).eq(without_numbers(b))
-}
+impl Tally {
+    pub fn add_group(&mut self, mut group: JobGroup) {
+        if group.pattern.is_empty() {
+            group.pattern = error_pattern(&group.error); // Nodes before release 0.4.0 send none.
+        }
+        self.jobs += group.jobs;
+        let key = (group.state, group.handler.clone(), group.pattern.clone());
+        let place = *self.places.entry(key).or_insert(self.groups.len());
+        match self.groups.get_mut(place) {
+            Some(known) => known.jobs += group.jobs,
+            None => self.groups.push(group),
+        }
+    }
 
-fn without_numbers(text: &str) -> impl Iterator<Item = char> {
-    text.chars().filter(|c| !c.is_ascii_digit())
+    pub fn add_summary(&mut self, summary: JobSummary) {
+        self.jobs += summary.jobs_beyond(usize::MAX);
+        summary.groups.into_iter().for_each(|group| self.add_group(group));
+    }
+
+    #[must_use]
+    pub fn into_summary(self) -> JobSummary {
+        let mut summary = JobSummary { jobs: self.jobs, groups: self.groups, ..JobSummary::default() };
+        if summary.groups.len() > GROUPS_MAX {
+            summary.sort();
+            summary.groups.truncate(GROUPS_MAX);
+        }
+        summary
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn group(handler: &str, error: &str, jobs: u64) -> JobGroup {
+        JobGroup { handler: handler.into(), error: error.into(), jobs, ..JobGroup::default() }
+    }
+
     #[test]
-    fn jobs_are_grouped_by_error_apart_from_numbers() {
-        let group = |handler: &str, error: &str, jobs| JobGroup {
-            handler: handler.into(),
-            error: error.into(),
-            jobs,
-            ..JobGroup::default()
-        };
+    fn jobs_are_grouped_by_handler_and_pattern() {
         let mut summary = JobSummary::default();
         summary.add(group("mail", "port 81 is closed", 1));
         summary.add(group("mail", "port 8080 is closed", 2));
-        let mut next = JobSummary { jobs: 7, groups: vec![group("mail", "no route", 4)], incomplete: false };
-        next.append(JobSummary { jobs: 1, groups: vec![group("count", "no route", 1)], incomplete: false });
-        summary.append(next);
+        let groups = vec![group("mail", "HTTP 503", 4), group("mail", "HTTP 401", 2), group("count", "HTTP 503", 1)];
+        summary.append(JobSummary { jobs: 10, groups, ..JobSummary::default() });
         summary.sort();
-        let groups: Vec<_> = summary.groups.iter().map(|g| (&*g.handler, &*g.error, g.jobs)).collect();
-        assert_eq!(groups, [("mail", "no route", 4), ("mail", "port 81 is closed", 3), ("count", "no route", 1)]);
-        assert_eq!(summary.jobs, 11);
+        let groups: Vec<_> =
+            summary.groups.iter().map(|g| format!("{} {}: {}", g.jobs, g.handler, g.pattern)).collect();
+        assert_eq!(groups, ["4 mail: HTTP 503", "3 mail: port * is closed", "2 mail: HTTP 401", "1 count: HTTP 503"]);
+        assert_eq!((summary.jobs, summary.jobs_beyond(4)), (13, 3));
+    }
+
+    #[test]
+    fn many_rare_errors_do_not_hide_a_common_older_one() {
+        let groups = Vec::from_iter((0..1500).map(|n| group(&format!("h{n}"), "rare", 1)));
+        let mut summary = JobSummary { jobs: 1500, groups, ..JobSummary::default() };
+        summary.add(group("mail", "common", 60));
+        assert_eq!((&*summary.groups[0].error, summary.groups.len(), summary.jobs_beyond(1000)), ("common", 1000, 501));
     }
 }

@@ -70,6 +70,7 @@ fn change_schedule(change: Change) -> What {
 
 fn operator(request: Request) -> What {
     What::Operator(Box::new(OperatorRequest {
+        bulk: None,
         from: "10.0.0.9:5000".into(),
         request: Some(request),
         ..Default::default()

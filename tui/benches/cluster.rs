@@ -3,6 +3,8 @@
 //! `cargo build --release --workspace && cargo bench --workspace --bench cluster` needs an idle machine. An argument selects
 //! benchmarks by name: `-- failover`.
 
+#[path = "common/backlog.rs"]
+mod backlog;
 #[path = "common/figures.rs"]
 mod figures;
 #[path = "../tests/real/large_keys.rs"]
@@ -32,13 +34,15 @@ use self::{
     terminal::Terminal,
 };
 
-const ALL: [(&str, Measure); 6] = [
+const ALL: [(&str, Measure); 8] = [
     ("failover", failover),
     ("commands", commands_without_a_leader),
     ("stop", stop),
     ("logins", logins),
     ("lists", lists),
     ("deletes", large_deletes),
+    ("queries", backlog::queries),
+    ("disk space", backlog::disk_space),
 ];
 
 fn main() -> ExitCode {

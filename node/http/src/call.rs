@@ -5,8 +5,6 @@ use std::{sync::Arc, time::Duration};
 use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
 use raftdeck_shared::{
-    client::Client,
-    ids::JobId,
     operations::Declared,
     wire::{self, answer::Outcome, call::Request},
 };
@@ -16,10 +14,12 @@ use tonic::Status;
 use crate::error::{Error, status_code};
 
 /// How long a request waits for a leader.
-pub(crate) const LEADER_WITHIN: Duration = Duration::from_secs(5);
+const LEADER_WITHIN: Duration = Duration::from_secs(5);
 
 /// Pause between two attempts.
-const PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const PAUSE: Duration = Duration::from_millis(50);
+
+pub type Answer<'a, T> = BoxFuture<'a, Result<T, Status>>;
 
 /// A node, as the caller of one request may use it.
 pub trait Node: Send + Sync {
@@ -30,10 +30,18 @@ pub trait Node: Send + Sync {
     fn check(&self, path: &str) -> Result<(), Status>;
 
     /// Executes an operation in the groups that it concerns, wherever their leaders are.
-    fn execute(&self, request: Request) -> BoxFuture<'_, Result<Outcome, Status>>;
+    fn execute(&self, request: Request) -> Answer<'_, Outcome>;
 
-    /// Returns a client whose reads are those of the caller.
-    fn reader(&self) -> Client;
+    /// This and the following methods are the gRPC calls of the same names, for all groups.
+    fn get(&self, request: wire::GetRequest) -> Answer<'_, wire::GetReply>;
+
+    fn list<'a>(&'a self, request: &'a wire::ListRequest) -> Answer<'a, wire::ListReply>;
+
+    fn schedules<'a>(&'a self, name: &'a str) -> Answer<'a, wire::SchedulesReply>;
+
+    fn act(&self, request: wire::BulkRequest) -> Answer<'_, wire::BulkReply>;
+
+    fn retry_dependents(&self, parent: u64) -> Answer<'_, wire::BulkReply>;
 }
 
 /// What an operation does when it is sent a second time.
@@ -82,8 +90,16 @@ impl Call {
             sleep(PAUSE).await;
         }
     }
+}
 
-    pub(crate) async fn job(&self, id: u64) -> Result<wire::Job, Error> {
-        Ok(self.node.reader().get(JobId(id), 0, LEADER_WITHIN).await?.job.unwrap_or_default())
+/// Reads, and tries again during an election.
+pub(crate) async fn read<'a, T>(attempt: impl Fn() -> Answer<'a, T>) -> Result<T, Error> {
+    let deadline = Instant::now() + LEADER_WITHIN;
+    loop {
+        match attempt().await {
+            Err(status) if status.code() == tonic::Code::FailedPrecondition && Instant::now() < deadline => {}
+            outcome => return Ok(outcome?),
+        }
+        sleep(PAUSE).await;
     }
 }

@@ -7,7 +7,6 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
-use raftdeck_shared::client::ClientError;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tonic::{Code, Status};
@@ -129,16 +128,6 @@ impl From<Status> for Error {
             }
             Some((_, field)) => Error::in_field(field, message),
             None => Error::new(status_code(code), message),
-        }
-    }
-}
-
-/// Only for reads, of which nothing is ever done.
-impl From<ClientError> for Error {
-    fn from(error: ClientError) -> Error {
-        match error {
-            ClientError::Refused { code, message } => Status::new(code, message).into(),
-            ClientError::NotDone(why) | ClientError::Unknown(why) => Error::new(StatusCode::SERVICE_UNAVAILABLE, why),
         }
     }
 }

@@ -3,18 +3,14 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use raftdeck_shared::{
-    client::{ClientError, Revived},
-    ids::JobId,
-    states, wire,
-};
+use raftdeck_shared::{states, wire};
 use raftdeck_types::{JobState, duration};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    call::{Call, LEADER_WITHIN, Repeated},
+    call::{self, Call, Repeated},
     error::Error,
     new_job::NewJob,
     route::{Output, Route},
@@ -24,14 +20,10 @@ use crate::{
 /// Longest wait for the end of a job.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The pause between two looks at a job grows from the first to the second.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
-
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::new("POST /v1/jobs", "Submit", "Submit a job", submit),
         Route::new("POST /v1/bulks", "SubmitBulk", "Submit up to 1000 jobs: all or none", submit_bulk),
-        Route::new("GET /v1/jobs", "List", "List jobs, the newest first", list),
         Route::new("GET /v1/jobs/{id}", "Get", "Read a job, or wait for its end", get),
         Route::new("POST /v1/jobs/{id}/cancel", "Cancel", "Cancel a job", cancel),
         Route::new("POST /v1/jobs/{id}/retry", "Retry", "Run a waiting job now, or a failed one again", retry),
@@ -105,7 +97,7 @@ async fn submit_bulk(call: Call, Bulk { jobs }: Bulk) -> Result<SubmittedBulk, E
 
 /// A job, as it is in a list.
 #[derive(Serialize, JsonSchema)]
-struct Listed {
+pub(crate) struct Listed {
     id: u64,
     state: State,
     queue: String,
@@ -191,70 +183,28 @@ async fn get(call: Call, Wait { wait }: Wait) -> Result<Job, Error> {
     let wait = wait.map_or(Some(Duration::ZERO), |wait| duration::parse(&wait)).filter(|wait| *wait <= WAIT_MAX);
     let wait =
         wait.ok_or_else(|| Error::in_field("wait", format!("expected a duration such as 10s, at most {WAIT_MAX:?}")))?;
-    let (id, deadline, mut pause) = (call.id()?, Instant::now() + wait, PAUSES.0);
+    let id = call.id()?;
+    let deadline = Instant::now() + wait;
     let is_open = |read: &Result<wire::Job, Error>| match read {
         Ok(job) => !states::from_number(job.state).is_some_and(JobState::is_final),
         Err(error) => error.status == StatusCode::SERVICE_UNAVAILABLE,
     };
-    let mut read = call.job(id).await;
-    while is_open(&read) && Instant::now() < deadline {
-        sleep(pause.min(deadline - Instant::now())).await;
-        (read, pause) = (call.job(id).await, PAUSES.1.min(2 * pause));
-    }
-    let job = read?;
+    let request = || {
+        let wait_ms = duration::millis(deadline.saturating_duration_since(Instant::now()));
+        wire::GetRequest { id, min_index: 0, wait_ms }
+    };
+    // The leader waits, but it may answer early.
+    let job = loop {
+        let read = call::read(|| call.node.get(request())).await.map(|reply| reply.job.unwrap_or_default());
+        if !is_open(&read) || Instant::now() >= deadline {
+            break read?;
+        }
+        sleep(call::PAUSE).await;
+    };
     let (payload, payload_base64) = text_or_base64(Some(job.payload.clone()));
     let (result, result_base64) =
         text_or_base64((job.state() == wire::JobState::Completed).then(|| job.result.clone()));
     Ok(Job { listed: job.into(), payload, payload_base64, result, result_base64 })
-}
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Filter {
-    /// One state, or several with commas between them.
-    state: Option<String>,
-    queue: Option<String>,
-    handler: Option<String>,
-    batch: Option<String>,
-    /// A part of the error, in any case.
-    error: Option<String>,
-    /// 50 if it is left out.
-    #[schemars(range(min = 1, max = 1000))]
-    limit: Option<u32>,
-    /// The `next_before` of the last page.
-    before: Option<u64>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Page {
-    jobs: Vec<Listed>,
-    /// Null on the last page. Another page may have fewer jobs than the limit, or none.
-    next_before: Option<u64>,
-}
-
-impl Output for Page {}
-
-async fn list(call: Call, filter: Filter) -> Result<Page, Error> {
-    let states = filter.state.iter().flat_map(|states| states.split(','));
-    let states = states.map(|state| state.parse().map(|state: JobState| state.number().into()));
-    if let Some(limit) = filter.limit.filter(|limit| !(1..=1000).contains(limit)) {
-        return Err(Error::in_field("limit", format!("it is {limit}, the limits are 1 to 1000")));
-    }
-    let request = wire::ListRequest {
-        states: states.collect::<Result<_, _>>().map_err(|why| Error::in_field("state", why))?,
-        queue: filter.queue.unwrap_or_default(),
-        handler: filter.handler.unwrap_or_default(),
-        batch: filter.batch.unwrap_or_default(),
-        error: filter.error.unwrap_or_default(),
-        limit: filter.limit.unwrap_or(0),
-        before_id: filter.before.unwrap_or(0),
-        ..Default::default()
-    };
-    let page = call.node.reader().list(request, LEADER_WITHIN).await?;
-    Ok(Page {
-        next_before: page.more.then_some(page.next_before),
-        jobs: page.jobs.into_iter().map(Into::into).collect(),
-    })
 }
 
 /// A job after a change.
@@ -311,22 +261,18 @@ async fn retry(call: Call, Retry { dependents, force }: Retry) -> Result<Retried
     if !(reply.refused.is_empty() || revives && has_begun) {
         return Err(Error::conflict(reply.refused));
     }
-    let mut revived = Revived::default();
+    let mut revived = wire::BulkReply::default();
     if revives {
-        let refused =
-            |status: tonic::Status| ClientError::Refused { code: status.code(), message: status.message().into() };
-        let retry = |request| async move { call.execute(request, Repeated::IsHarmless).await.map_err(refused) };
-        let done = call.node.reader().retry_dependents_with(&[JobId(id)], LEADER_WITHIN, retry).await;
-        revived = done.map_err(|why| {
-            Error::new(StatusCode::GATEWAY_TIMEOUT, format!("job {id} was retried, but not all its dependents: {why}"))
+        revived = call.node.retry_dependents(id).await.map_err(|status| {
+            Error::new(StatusCode::GATEWAY_TIMEOUT, format!("job {id} was retried, but {}", status.message()))
         })?;
     }
     Ok(Retried {
         id,
         state: reply.state.into(),
         overrode: reply.overrode,
-        dependents: revived.retried.into_iter().map(|id| id.0).collect(),
-        refused: revived.refused.into_values().collect(),
+        dependents: revived.dependents,
+        refused: revived.refusals.into_values().collect(),
     })
 }
 

@@ -9,6 +9,7 @@ mod error;
 mod jobs;
 mod new_job;
 mod openapi;
+mod queries;
 mod route;
 mod schedules;
 mod values;
@@ -25,10 +26,13 @@ use axum::{
 
 use self::{error::Error, route::Route};
 
-pub use self::{call::Node, error::refusal};
+pub use self::{
+    call::{Answer, Node},
+    error::refusal,
+};
 
 fn routes() -> Vec<Route> {
-    [jobs::routes(), workers::routes(), schedules::routes()].into_iter().flatten().collect()
+    [jobs::routes(), queries::routes(), workers::routes(), schedules::routes()].into_iter().flatten().collect()
 }
 
 /// Returns the routes. `node_for` gives the node as the caller of a request may use it.

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    call::{Call, LEADER_WITHIN, Repeated},
+    call::{self, Call, Repeated},
     error::Error,
     new_job::NewJob,
     route::{Output, Route},
@@ -105,12 +105,12 @@ struct Schedules {
 impl Output for Schedules {}
 
 async fn list(call: Call, _: Nothing) -> Result<Schedules, Error> {
-    let reply = call.node.reader().schedules("", LEADER_WITHIN).await?;
+    let reply = call::read(|| call.node.schedules("")).await?;
     Ok(Schedules { schedules: reply.schedules.into_iter().map(Into::into).collect() })
 }
 
 async fn get(call: Call, _: Nothing) -> Result<Schedule, Error> {
-    let reply = call.node.reader().schedules(&call.subject, LEADER_WITHIN).await?;
+    let reply = call::read(|| call.node.schedules(&call.subject)).await?;
     Ok(reply.schedules.into_iter().next().unwrap_or_default().into())
 }
 

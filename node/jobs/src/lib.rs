@@ -99,6 +99,7 @@ pub use self::{
         Jobs,
         batches::Batch,
         block::Block,
+        excerpt::Excerpt,
         idempotency::IdempotencyEntry,
         lease::{Lease, LeaseRefusal, Settled, Standing},
         outbox::{Message, MessageKind},

@@ -110,6 +110,14 @@ impl LiveSummary {
     }
 }
 
+impl Job {
+    /// About what its record takes in the state database, without the payload and the result.
+    pub fn head_bytes(&self) -> usize {
+        let history_bytes: usize = self.history.iter().map(|event| EVENT_BYTES + event.note.len()).sum();
+        RECORD_BYTES + history_bytes + self.end.error.as_deref().map_or(0, str::len)
+    }
+}
+
 impl Jobs {
     /// Every small table. Schema, writing, snapshots and restoring follow from this list.
     pub(crate) fn tables(&mut self) -> Vec<&mut dyn Persisted> {
@@ -178,9 +186,7 @@ impl Jobs {
         }
         let has_own_row = job.payload_bytes() >= PAYLOAD_ROW_BYTES_MIN && self.format.has(Feature::PayloadStoredOnce);
         let payload_bytes = if has_own_row { 0 } else { job.payload_bytes() };
-        let history_bytes: usize = job.history.iter().map(|event| EVENT_BYTES + event.note.len()).sum();
-        let error_bytes = job.end.error.as_deref().map_or(0, str::len);
-        self.changed_bytes += (RECORD_BYTES + payload_bytes + history_bytes + error_bytes) as u64;
+        self.changed_bytes += (job.head_bytes() + payload_bytes) as u64;
     }
 
     /// Takes the changes since the last call, and adds the changed jobs to the sums of the digests. So a job that

@@ -49,6 +49,8 @@ pub enum Feature {
     PayloadStoredOnce,
     /// Replicas ask each other for records that are corrupt.
     Repair,
+    /// A step of a bulk action is one operation.
+    BulkSteps,
 }
 
 impl Feature {
@@ -66,7 +68,7 @@ impl Feature {
             | Feature::ValueRows
             | Feature::EtcdReplies
             | Feature::KeyPieces => LogFormat(4),
-            Feature::PayloadStoredOnce | Feature::Repair => LogFormat(5),
+            Feature::PayloadStoredOnce | Feature::Repair | Feature::BulkSteps => LogFormat(5),
         }
     }
 }

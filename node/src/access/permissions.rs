@@ -29,6 +29,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Jobs/Schedules"
         | "/raftdeck.v1.Jobs/Limits"
         | "/raftdeck.v1.Jobs/Workers" => READERS_OF_JOBS,
+        "/raftdeck.v1.BulkActions/Act" | "/raftdeck.v1.BulkActions/RetryDependents" => OPERATORS,
 
         "/raftdeck.v1.Admin/Status" | "/raftdeck.v1.Admin/Members" => &Role::ALL,
         "/raftdeck.v1.Admin/Observe"
@@ -113,6 +114,7 @@ pub(super) fn respects_queues(path: &str) -> bool {
             let is_by_queue = operation(path).is_some_and(|permission| permission.by_queue);
             is_by_queue || matches!(call, "Calls" | "OpenSession" | "Get" | "List" | "AwaitJobs")
         }
+        Some(("/raftdeck.v1.BulkActions", _)) => true,
         Some(("/raftdeck.v1.Admin", "Status" | "Members") | ("/grpc.reflection.v1.ServerReflection", _)) => true,
         _ => false,
     }

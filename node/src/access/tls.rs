@@ -11,7 +11,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use raftdeck_etcd::certificates::{ClientCertificates, common_name};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     certificate::{Certificate, Files, provider},
@@ -30,6 +29,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tracing::{error, info, warn};
 
 use super::principal::Principal;
+use crate::api::etcd::certificates::{ClientCertificates, common_name};
 
 /// Interval at which the files are looked at.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);

@@ -16,25 +16,31 @@ mod users;
 
 use std::sync::Arc;
 
-use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     client::{API_MESSAGE_BYTES_MAX, Client, FORWARD_BYTES_MAX},
     wire::{
-        DESCRIPTORS, access_server::AccessServer, admin_server::AdminServer, groups_server::GroupsServer,
-        jobs_server::JobsServer,
+        DESCRIPTORS, access_server::AccessServer, admin_server::AdminServer, bulk_actions_server::BulkActionsServer,
+        groups_server::GroupsServer, jobs_server::JobsServer,
     },
 };
 use tokio::{net::TcpListener, sync::watch};
 
-use self::jobs::service::JobsService;
+use self::jobs::{BulkService, JobsService};
 use crate::{
     access::Gate,
     context::NodeContext,
     net::listener::{self, Services},
 };
 
-pub(crate) use self::jobs::service::GroupParts;
 pub use self::state_db::StateDb;
+
+/// What the api needs of one group.
+#[derive(Debug)]
+pub(crate) struct GroupParts {
+    pub(crate) context: Arc<NodeContext>,
+    pub(crate) state_db: StateDb,
+    pub(crate) keys: etcd::Store,
+}
 
 /// Serves the api listener, and that for HTTP. When `stop` is true, it accepts no more calls, and ends with the last one.
 pub(crate) async fn serve(
@@ -49,32 +55,28 @@ pub(crate) async fn serve(
     let reflection = reflection.build_v1().expect("the descriptors of proto/ are valid");
     let (health_reporter, health) = tonic_health::server::health_reporter();
     tokio::spawn(report_health(health_reporter, Arc::clone(&groups[0].context)));
-    let first = JobsService::new(Arc::clone(&groups), &client);
-    let service = |group| first.in_group(group).expect("the group exists");
-    for group in GroupId::all(groups.len()).skip(1) {
-        tokio::spawn(service(group).send_forever());
-    }
+    let first = &groups[0].context;
+    let forwarder = jobs::start(&groups, &client, &stop);
     if let Some(http) = http {
-        tokio::spawn(jobs::http::serve(http, first.clone(), gate.clone(), stop.clone()));
+        tokio::spawn(jobs::http::serve(http, forwarder.clone(), gate.clone(), stop.clone()));
     }
-    if groups.len() > 2 {
-        tokio::spawn(first.clone().trim_forever());
-    }
+    let bulk = BulkActionsServer::new(BulkService { forwarder: forwarder.clone(), stop: stop.clone() });
     let routes = groups.iter().map(|GroupParts { context, state_db, keys }| {
-        let jobs = JobsServer::new(service(context.group))
+        let jobs = JobsServer::new(JobsService::new(&forwarder))
             .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
         let admin = AdminServer::new(admin::AdminService::new(Arc::clone(context), state_db.clone(), keys.clone()))
             .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
         let placement =
-            groups::GroupsService { context: Arc::clone(&first.context), jobs: first.clone(), stop: stop.clone() };
+            groups::GroupsService { context: Arc::clone(first), forwarder: forwarder.clone(), stop: stop.clone() };
         etcd::services(keys)
             .add_service(health.clone())
             .add_service(reflection.clone())
             .add_service(jobs)
+            .add_service(bulk.clone())
             .add_service(admin)
-            .add_service(AccessServer::new(users::AccessService(Arc::clone(&first.context))))
+            .add_service(AccessServer::new(users::AccessService(Arc::clone(first))))
             .add_service(GroupsServer::new(placement).max_decoding_message_size(FORWARD_BYTES_MAX))
             .prepare()
     });

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use raftdeck_replica::storage::{Files, StateStore};
 
-use super::jobs::payloads::ReadAhead;
 use crate::runtime::state_thread::StateThread;
 
 /// The state database, for reads.
@@ -16,5 +15,4 @@ pub struct StateDb {
     pub store: StateStore,
     /// The directory that it is in.
     pub files: Arc<dyn Files>,
-    pub(crate) ahead: Arc<ReadAhead>,
 }

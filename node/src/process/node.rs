@@ -356,7 +356,6 @@ fn assemble_groups(
             thread: disk.state.clone(),
             store: disk.state_store.clone(),
             files: Arc::new(GroupFiles { files: Arc::clone(&directory), group }),
-            ahead: Arc::default(),
         };
         let publisher = Publisher::new(Arc::clone(&setup), Arc::clone(&context.observer), Arc::clone(latencies));
         let driver =

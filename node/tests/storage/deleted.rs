@@ -7,7 +7,7 @@ use raftdeck_jobs::{Cancel, Delete, FinishedJobs, JobId, JobState, NewJob, Op, S
 use raftdeck_machine::Call;
 use raftdeck_replica::{
     group::Command,
-    storage::{JobFilter, Opened, StateStore},
+    storage::{Opened, StateStore, search},
 };
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 
@@ -19,15 +19,9 @@ fn a_missing_job_that_was_not_deleted_is_reported_as_damage() {
     let mut node = home.open();
     append(&mut node, &[write(3, entries(1..=4, 3), 1)]);
     finish_jobs(&mut node, 5);
-    let left = |node: &raftdeck_replica::storage::Opened| {
-        node.state_store.list_finished(&node.state, &JobFilter::default(), JobId(0), 9).unwrap().jobs.len()
-    };
+    let left = |node: &Opened| listed(node).len();
     let jobs_in = |state, before_ms| FinishedJobs { queue: Some("default".into()), state: Some(state), before_ms };
-    let unwritten = JobFilter { deleted: vec![jobs_in(JobState::Cancelled, 2)], ..JobFilter::default() };
-    assert!(
-        node.state_store.list_finished(&node.state, &unwritten, JobId(0), 9).unwrap().jobs.is_empty(),
-        "deleted jobs are not listed"
-    );
+    assert!(listed_without(&node, vec![jobs_in(JobState::Cancelled, 2)]).is_empty(), "deleted jobs are not listed");
     let no_match = [jobs_in(JobState::Completed, 9), jobs_in(JobState::Cancelled, 1)];
     for (index, deleted, expected) in [(2, no_match.to_vec(), 5), (3, vec![jobs_in(JobState::Cancelled, 2)], 0)] {
         node.machine.apply_nothing(index);
@@ -69,8 +63,20 @@ fn a_job_that_finished_and_was_deleted_between_two_writes_is_gone() {
 
 /// The ids of the finished jobs that can be read.
 fn listed(node: &Opened) -> Vec<u64> {
-    let part = node.state_store.list_finished(&node.state, &JobFilter::default(), JobId(0), 9).unwrap();
-    part.jobs.iter().map(|job| job.id.0).collect()
+    listed_without(node, Vec::new())
+}
+
+/// As [`listed`], while the machine knows of deletions that are not written yet.
+fn listed_without(node: &Opened, deleted: Vec<FinishedJobs>) -> Vec<u64> {
+    let mut nothing_in_memory = node.machine.service().jobs.excerpt(JobId(u64::MAX), &[]);
+    nothing_in_memory.deleted = deleted;
+    let mut ids = Vec::new();
+    let mut found = |job: &raftdeck_jobs::Job| {
+        ids.push(job.id.0);
+        std::ops::ControlFlow::Continue(())
+    };
+    search::step(&node.state, &nothing_in_memory, &Default::default(), 0, &mut found).unwrap();
+    ids
 }
 
 /// The number of finished jobs in the file.

@@ -2,11 +2,11 @@
 
 from . import jobs_pb2 as wire
 from .async_client import AsyncClient
-from .client import Client, Error, NotDone, Refused, Unknown
+from .client import Client, Error, NotDone, Refused, Unknown, quote
 from .lock import Lock, LockLost
 from .worker import Discard, Interrupted, Job, Parent, Snooze, Worker
 
 __all__ = [
     "AsyncClient", "Client", "Discard", "Error", "Interrupted", "Job", "Lock", "LockLost", "NotDone", "Parent",
-    "Refused", "Snooze", "Unknown", "Worker", "wire",
+    "Refused", "Snooze", "Unknown", "Worker", "quote", "wire",
 ]  # fmt: skip

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
 from . import jobs_pb2 as wire
-from .client import FINISHED, PAUSE, Client, NotDone
+from .client import FINISHED, WAIT_PAUSE, Client, NotDone
 from .forks import PerProcess
 
 P = ParamSpec("P")
@@ -54,17 +54,16 @@ class AsyncClient:
 
     async def wait(self, job_id: int, timeout: float | None = None) -> wire.Job:
         """Returns a job once it is completed, cancelled or discarded. Raises `TimeoutError` if that takes too long."""
-        pause = PAUSE
         async with asyncio.timeout(timeout):
             while True:
                 try:
-                    if (job := await self.get(job_id)).state in FINISHED:
+                    if (job := await self._get_finished(job_id)).state in FINISHED:
                         return job
                 except NotDone:
                     pass  # The cluster may come back.
-                await asyncio.sleep(pause)
-                pause = min(1.5 * pause, 1.0)
+                await asyncio.sleep(WAIT_PAUSE)
 
+    _get_finished = _awaitable(Client._get_finished)
     call = _awaitable(Client.call)
     close = _awaitable(Client.close)
     submit = _awaitable(Client.submit)
@@ -77,6 +76,10 @@ class AsyncClient:
     retry = _awaitable(Client.retry)
     jobs = _awaitable(Client.jobs)
     count = _awaitable(Client.count)
+    summary = _awaitable(Client.summary)
+    cancel_all = _awaitable(Client.cancel_all)
+    retry_all = _awaitable(Client.retry_all)
+    purge_all = _awaitable(Client.purge_all)
     purge = _awaitable(Client.purge)
     delete = _awaitable(Client.delete)
     event = _awaitable(Client.event)

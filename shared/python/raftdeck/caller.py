@@ -31,7 +31,14 @@ ATTEMPT_MAX = 2.0  # before another node is asked; it doubles for a node that ha
 PAUSE = 0.04  # between attempts
 PAUSE_FULL = 0.2  # between attempts at a cluster that is full
 
-METHODS = {method.input_type.name: method for method in wire.DESCRIPTOR.services_by_name["Jobs"].methods}
+METHODS = {
+    method.input_type.name: method
+    for service in wire.DESCRIPTOR.services_by_name.values()
+    for method in service.methods
+}
+
+# Any node works these off. They have no session, so an attempt takes as long as it needs, and is not repeated.
+BULK_REQUESTS = (wire.BulkRequest, wire.RetryDependentsRequest)
 
 # The attempt may have been done.
 UNDECIDED = {Code.UNAVAILABLE, Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.CANCELLED, Code.INTERNAL}
@@ -172,6 +179,8 @@ class Caller:
     def call(self, request: Message, timeout: float = TIMEOUT) -> Any:
         """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
         deadline = time.monotonic() + timeout
+        if isinstance(request, BULK_REQUESTS):
+            return self._attempts(request, None, deadline)
         if (self.group_count(timeout) if hasattr(request, "session") else self._count) > 1:
             own = groups.of_request(request, self._count)
             return self.in_group(own.pop() if len(own) == 1 else 0).call(request, _left(deadline))
@@ -195,6 +204,9 @@ class Caller:
     def _attempts(self, request: Any, session: wire.SessionCall | None, deadline: float) -> Any:
         """Asks one node after the other, until one decides the request or the time is up."""
         maybe_done = False
+        is_bulk = isinstance(request, BULK_REQUESTS)
+        first_timeout = _left(deadline) if is_bulk else ATTEMPT_MAX
+        started = time.monotonic()
         patience: dict[str, float] = {}
         failure: Error = NotDone("no time to ask a node")
         while _left(deadline):
@@ -203,7 +215,7 @@ class Caller:
                 request.session.CopyFrom(session)
             address, pause = self._leader, PAUSE
             try:
-                return self._send(address, request, deadline, patience.setdefault(address, ATTEMPT_MAX))
+                return self._send(address, request, deadline, patience.setdefault(address, first_timeout))
             except grpc.RpcError as error:
                 code, text, headers = _status(error)
             if code == Code.DEADLINE_EXCEEDED:
@@ -218,7 +230,7 @@ class Caller:
             elif code == Code.FAILED_PRECONDITION:
                 self._leave(address, headers)
             elif code in UNDECIDED:
-                maybe_done |= session is not None and not text.startswith(NEVER_SENT)
+                maybe_done |= (session is not None or is_bulk) and not text.startswith(NEVER_SENT)
                 self._leave(address, headers)
             elif code == Code.RESOURCE_EXHAUSTED:
                 failure, pause = Refused(code, text), PAUSE_FULL
@@ -226,6 +238,10 @@ class Caller:
                     session.seq += 1  # The session may have recorded the refusal.
             elif code != Code.ABORTED:  # ABORTED: another leader replaced the entry, so try again.
                 raise Refused(code, text)
+            if is_bulk and maybe_done:
+                raise Unknown(f"the outcome is unknown: {text}")
+            if is_bulk and time.monotonic() - started > TIMEOUT:
+                break
             if _left(deadline) < 2 * pause:
                 break  # An attempt without time for its reply would only make the outcome unknown.
             time.sleep(pause)

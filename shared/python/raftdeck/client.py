@@ -1,8 +1,9 @@
 """The client: a method for each thing that can be done to jobs, queues, workers, schedules and locks."""
 
+import sys
+import threading
 import time
-from collections import defaultdict, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import Any
@@ -17,11 +18,23 @@ from .caller import Error as Error
 from .caller import NotDone as NotDone
 from .caller import Refused as Refused
 from .caller import Unknown as Unknown
+from .forks import PerProcess
 from .lock import Lock
 from .values import Value, duration_ms, job_state, new_job, time_ms
 from .values import to_bytes as to_bytes
 
 PAGE_MAX = 1000  # jobs
+
+# All times are in seconds.
+BULK_TIMEOUT = 3600.0
+WAIT_AT_ONCE = 2.0  # for which a node waits for the end of a job
+WAIT_PAUSE = 0.1  # between two such calls
+
+# A call that waits takes a thread or a connection, which other calls need too. Further calls do not wait.
+_places_to_wait = PerProcess(lambda: threading.Semaphore(16))
+
+# The nodes know which states these stand for.
+STATE_WORDS = {"waiting", "failed", "unfinished", "finished"}
 
 FINISHED = {wire.JOB_STATE_COMPLETED, wire.JOB_STATE_CANCELLED, wire.JOB_STATE_DISCARDED}
 
@@ -55,16 +68,30 @@ class Client(Caller):
 
     def wait(self, job_id: int, timeout: float = float("inf")) -> wire.Job:
         """Returns a job once it is completed, cancelled or discarded. Raises `TimeoutError` if that takes too long."""
-        deadline, pause, cause = time.monotonic() + timeout, PAUSE, None
+        deadline = time.monotonic() + timeout
+        cause = None
         while left := _left(deadline):
             try:
-                if (job := self.get(job_id, left)).state in FINISHED:
+                if (job := self._get_finished(job_id, left)).state in FINISHED:
                     return job
             except NotDone as error:
                 cause = error
-            time.sleep(min(pause, _left(deadline)))
-            pause = min(1.5 * pause, 1.0)
+            time.sleep(min(WAIT_PAUSE, _left(deadline)))
         raise TimeoutError(f"job {job_id} has not finished within {timeout:g} s") from cause
+
+    def _get_finished(self, job_id: int, timeout: float = TIMEOUT) -> wire.Job:
+        """Reads a job after the node has waited a while for its end."""
+        places = _places_to_wait.get()
+        # grpcio would stop all green threads for as long as the node waits.
+        has_green_threads = "gevent" in sys.modules or "eventlet" in sys.modules
+        if has_green_threads or not places.acquire(blocking=False):
+            return self.get(job_id, timeout)
+        try:
+            wait_ms = round(1000 * min(WAIT_AT_ONCE, timeout / 2))
+            reply: wire.GetReply = self.call(wire.GetRequest(id=job_id, wait_ms=wait_ms), timeout)
+            return reply.job
+        finally:
+            places.release()
 
     def cancel(self, job_id: int) -> wire.CancelReply:
         """Cancels a job. One that runs is asked to stop."""
@@ -92,36 +119,52 @@ class Client(Caller):
         With `force`, it runs whatever it depends on. With `dependents`, the jobs that its end has cancelled wait again.
         """
         reply: wire.RetryReply = self.call(wire.RetryRequest(id=job_id, force=force, keep_waiting=dependents))
-        if dependents and not reply.refused:
-            self._revive_dependents(self.get(job_id))
+        if dependents:
+            try:
+                self.call(wire.RetryDependentsRequest(parents=[job_id]), BULK_TIMEOUT)
+            except (NotDone, Refused) as error:
+                raise Unknown(f"job {job_id} may have been retried, but not its dependents: {error}") from error
         return reply
 
-    def _revive_dependents(self, first: wire.Job) -> None:
-        children = defaultdict(list)
-        for job in reversed([job for job in self._listed(_selection(["cancelled"])) if job.cancelled_by]):
-            for parent in job.waits_for:
-                children[parent].append(job)
-        revived, parents = {first.id}, deque([first])
-        while parents:
-            job = parents.popleft()
-            for child in children[f"job {job.id}"] + children[f"batch {job.batch} of queue {job.queue}"]:
-                try:
-                    # One that is refused comes again with its next parent.
-                    retry = wire.RetryRequest(id=child.id, keep_waiting=True)
-                    if child.id not in revived and not self.call(retry).refused:
-                        revived.add(child.id)
-                        parents.append(child)
-                except Refused as refusal:
-                    if refusal.code != Code.NOT_FOUND:
-                        raise
+    def cancel_all(self, query: str, *, as_of: str = "", timeout: float = BULK_TIMEOUT) -> wire.BulkReply:
+        """Cancels the unfinished jobs that match a query, such as `"queue:mail age>1h"`. `done` of the reply counts them.
+
+        With `as_of` of a `summary`, only the jobs that it has counted. After `Unknown`, the call can be repeated.
+        """
+        reply: wire.BulkReply = self.call(wire.BulkRequest(action="cancel", query=query, as_of=as_of), timeout)
+        return reply
+
+    def retry_all(
+        self,
+        query: str,
+        *,
+        as_of: str = "",
+        rate: int = 100,
+        force: bool = False,
+        dependents: bool = False,
+        timeout: float = BULK_TIMEOUT,
+    ) -> wire.BulkReply:
+        """Retries the jobs that match a query, `rate` in a second. If it names no state, the discarded ones."""
+        request = wire.BulkRequest(
+            action="retry", query=query, as_of=as_of, rate=rate, force=force, dependents=dependents
+        )
+        reply: wire.BulkReply = self.call(request, timeout)
+        return reply
+
+    def purge_all(self, query: str, *, as_of: str = "", timeout: float = BULK_TIMEOUT) -> wire.BulkReply:
+        """Deletes the finished jobs that match a query. See `cancel_all`."""
+        reply: wire.BulkReply = self.call(wire.BulkRequest(action="purge", query=query, as_of=as_of), timeout)
+        return reply
 
     def jobs(
         self,
         *states: str,
+        query: str = "",
         queue: str = "",
         handler: str = "",
         batch: str = "",
         error: str = "",
+        payload: str = "",
         older_than: timedelta = timedelta(0),
         newer_than: timedelta = timedelta(0),
         before: int = 0,
@@ -129,29 +172,60 @@ class Client(Caller):
     ) -> list[wire.Job]:
         """Returns the newest jobs in any of these states, such as `"discarded"`, without payloads and results.
 
-        `error` is a part of their error, and `before` the last id of the previous page. With `limit=None`, returns all.
+        `query` has further conditions, such as `"attempt>3 !queue:mail"`. `error` and `payload` are parts of theirs.
+        `before` is the last id of the previous page. With `limit=None`, returns all.
         """
-        request = _selection(states, queue=queue, handler=handler, batch=batch, error=error, before_id=before)
+        request = _selection(states, query, payload, queue=queue, handler=handler, batch=batch, error=error)
+        request.before_id = before
         request.older_than_ms = duration_ms("older_than", older_than)
         request.newer_than_ms = duration_ms("newer_than", newer_than)
         most = None if limit is None else max(limit, 0)
         request.limit = min(most or PAGE_MAX, PAGE_MAX)
         return list(islice(self._listed(request), most))
 
-    def count(self, *states: str, queue: str = "", handler: str = "", batch: str = "", error: str = "") -> int:
+    def count(
+        self,
+        *states: str,
+        query: str = "",
+        queue: str = "",
+        handler: str = "",
+        batch: str = "",
+        error: str = "",
+        payload: str = "",
+    ) -> int:
         """Counts the jobs that `jobs` would list."""
-        request = _selection(states, queue=queue, handler=handler, batch=batch, error=error, summary=True)
+        request = _selection(states, query, payload, queue=queue, handler=handler, batch=batch, error=error)
+        request.summary = True
         return sum(page.summary.jobs for page in self._pages(request))
+
+    def summary(self, query: str = "") -> wire.JobSummary:
+        """Counts the jobs that match a query, by state, handler and `pattern` of their error, the largest group first."""
+        summary = wire.JobSummary()
+        groups: dict[tuple[int, str, str], wire.JobGroup] = {}
+        for page in self._pages(_selection([], query, "", summary=True)):
+            summary.jobs += page.summary.jobs
+            summary.as_of = page.summary.as_of
+            for group in page.summary.groups:
+                known = groups.setdefault((group.state, group.handler, group.pattern or group.error), group)
+                if known is not group:
+                    known.jobs += group.jobs
+        summary.groups.extend(sorted(groups.values(), key=lambda group: -group.jobs))
+        return summary
 
     def _listed(self, request: wire.ListRequest) -> Iterator[wire.Job]:
         return (job for page in self._pages(request) for job in page.jobs)
 
     def _pages(self, request: wire.ListRequest) -> Iterator[wire.ListReply]:
         while True:
-            yield (page := self.call(request))
+            page = self.call(request)
+            if request.query and not page.HasField("next_before_ms"):
+                raise Refused(Code.UNIMPLEMENTED, "a node runs a release without queries; upgrade the nodes first")
+            yield page
             if not (page.more and page.next_before):
                 return
             request.before_id = page.next_before
+            request.before_ms = page.next_before_ms
+            request.as_of = page.summary.as_of
 
     def purge(self, *, queue: str = "", state: str = "", older_than: timedelta = timedelta(0)) -> None:
         """Deletes the finished jobs of a queue, or of all queues."""
@@ -271,5 +345,19 @@ class Client(Caller):
         return Lock(self, name, ttl, limit, timeout)
 
 
-def _selection(states: Iterable[str], **fields: Any) -> wire.ListRequest:
-    return wire.ListRequest(states=map(job_state, states), limit=PAGE_MAX, allow_empty=True, **fields)
+def _selection(states: Sequence[str], query: str, payload: str, **fields: Any) -> wire.ListRequest:
+    request = wire.ListRequest(limit=PAGE_MAX, allow_empty=True, before_ms=0, **fields)
+    conditions = [query]
+    if STATE_WORDS.isdisjoint(states):
+        request.MergeFrom(wire.ListRequest(states=map(job_state, states)))
+    else:
+        conditions.append("state:" + ",".join(map(quote, states)))
+    if payload:
+        conditions.append("payload:" + quote(payload))
+    request.query = " ".join(conditions).strip()
+    return request
+
+
+def quote(text: str) -> str:
+    """Makes any text one value of a query, as in `f"error:{quote(text)}"`."""
+    return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'

@@ -32,6 +32,59 @@ JOB_STATE_DISCARDED: JobState
 JOB_STATE_BLOCKED: JobState
 JOB_STATE_SUSPENDED: JobState
 
+class BulkRequest(_message.Message):
+    __slots__ = ("action", "query", "as_of", "rate", "force", "dependents", "progress")
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    QUERY_FIELD_NUMBER: _ClassVar[int]
+    AS_OF_FIELD_NUMBER: _ClassVar[int]
+    RATE_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    DEPENDENTS_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    action: str
+    query: str
+    as_of: str
+    rate: int
+    force: bool
+    dependents: bool
+    progress: bool
+    def __init__(self, action: _Optional[str] = ..., query: _Optional[str] = ..., as_of: _Optional[str] = ..., rate: _Optional[int] = ..., force: _Optional[bool] = ..., dependents: _Optional[bool] = ..., progress: _Optional[bool] = ...) -> None: ...
+
+class RetryDependentsRequest(_message.Message):
+    __slots__ = ("parents", "progress")
+    PARENTS_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    parents: _containers.RepeatedScalarFieldContainer[int]
+    progress: bool
+    def __init__(self, parents: _Optional[_Iterable[int]] = ..., progress: _Optional[bool] = ...) -> None: ...
+
+class BulkReply(_message.Message):
+    __slots__ = ("finished", "done", "skipped", "refused", "refusals", "dependents", "index", "started_at_ms")
+    class RefusalsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: str
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[str] = ...) -> None: ...
+    FINISHED_FIELD_NUMBER: _ClassVar[int]
+    DONE_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
+    REFUSALS_FIELD_NUMBER: _ClassVar[int]
+    DEPENDENTS_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    finished: bool
+    done: int
+    skipped: int
+    refused: int
+    refusals: _containers.ScalarMap[int, str]
+    dependents: _containers.RepeatedScalarFieldContainer[int]
+    index: int
+    started_at_ms: int
+    def __init__(self, finished: _Optional[bool] = ..., done: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Mapping[int, str]] = ..., dependents: _Optional[_Iterable[int]] = ..., index: _Optional[int] = ..., started_at_ms: _Optional[int] = ...) -> None: ...
+
 class CallFrame(_message.Message):
     __slots__ = ("calls",)
     CALLS_FIELD_NUMBER: _ClassVar[int]
@@ -933,12 +986,14 @@ class Wait(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., key: _Optional[str] = ..., waiting: _Optional[int] = ..., next: _Optional[int] = ..., behind: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class GetRequest(_message.Message):
-    __slots__ = ("id", "min_index")
+    __slots__ = ("id", "min_index", "wait_ms")
     ID_FIELD_NUMBER: _ClassVar[int]
     MIN_INDEX_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     id: int
     min_index: int
-    def __init__(self, id: _Optional[int] = ..., min_index: _Optional[int] = ...) -> None: ...
+    wait_ms: int
+    def __init__(self, id: _Optional[int] = ..., min_index: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class GetReply(_message.Message):
     __slots__ = ("job", "applied")
@@ -949,7 +1004,7 @@ class GetReply(_message.Message):
     def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ..., applied: _Optional[int] = ...) -> None: ...
 
 class ListRequest(_message.Message):
-    __slots__ = ("states", "queue", "handler", "before_id", "limit", "min_index", "words", "error", "older_than_ms", "newer_than_ms", "summary", "allow_empty", "batch")
+    __slots__ = ("states", "queue", "handler", "before_id", "limit", "min_index", "words", "error", "older_than_ms", "newer_than_ms", "summary", "allow_empty", "batch", "query", "before_ms", "skip_unavailable", "as_of")
     STATES_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -963,6 +1018,10 @@ class ListRequest(_message.Message):
     SUMMARY_FIELD_NUMBER: _ClassVar[int]
     ALLOW_EMPTY_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
+    QUERY_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_MS_FIELD_NUMBER: _ClassVar[int]
+    SKIP_UNAVAILABLE_FIELD_NUMBER: _ClassVar[int]
+    AS_OF_FIELD_NUMBER: _ClassVar[int]
     states: _containers.RepeatedScalarFieldContainer[JobState]
     queue: str
     handler: str
@@ -976,47 +1035,61 @@ class ListRequest(_message.Message):
     summary: bool
     allow_empty: bool
     batch: str
-    def __init__(self, states: _Optional[_Iterable[_Union[JobState, str]]] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., before_id: _Optional[int] = ..., limit: _Optional[int] = ..., min_index: _Optional[int] = ..., words: _Optional[_Iterable[str]] = ..., error: _Optional[str] = ..., older_than_ms: _Optional[int] = ..., newer_than_ms: _Optional[int] = ..., summary: _Optional[bool] = ..., allow_empty: _Optional[bool] = ..., batch: _Optional[str] = ...) -> None: ...
+    query: str
+    before_ms: int
+    skip_unavailable: bool
+    as_of: str
+    def __init__(self, states: _Optional[_Iterable[_Union[JobState, str]]] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., before_id: _Optional[int] = ..., limit: _Optional[int] = ..., min_index: _Optional[int] = ..., words: _Optional[_Iterable[str]] = ..., error: _Optional[str] = ..., older_than_ms: _Optional[int] = ..., newer_than_ms: _Optional[int] = ..., summary: _Optional[bool] = ..., allow_empty: _Optional[bool] = ..., batch: _Optional[str] = ..., query: _Optional[str] = ..., before_ms: _Optional[int] = ..., skip_unavailable: _Optional[bool] = ..., as_of: _Optional[str] = ...) -> None: ...
 
 class ListReply(_message.Message):
-    __slots__ = ("jobs", "applied", "more", "next_before", "discarded", "summary")
+    __slots__ = ("jobs", "applied", "more", "next_before", "discarded", "summary", "next_before_ms", "scanned", "unavailable_groups")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     APPLIED_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     NEXT_BEFORE_FIELD_NUMBER: _ClassVar[int]
     DISCARDED_FIELD_NUMBER: _ClassVar[int]
     SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    NEXT_BEFORE_MS_FIELD_NUMBER: _ClassVar[int]
+    SCANNED_FIELD_NUMBER: _ClassVar[int]
+    UNAVAILABLE_GROUPS_FIELD_NUMBER: _ClassVar[int]
     jobs: _containers.RepeatedCompositeFieldContainer[Job]
     applied: int
     more: bool
     next_before: int
     discarded: int
     summary: JobSummary
-    def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., applied: _Optional[int] = ..., more: _Optional[bool] = ..., next_before: _Optional[int] = ..., discarded: _Optional[int] = ..., summary: _Optional[_Union[JobSummary, _Mapping]] = ...) -> None: ...
+    next_before_ms: int
+    scanned: int
+    unavailable_groups: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., applied: _Optional[int] = ..., more: _Optional[bool] = ..., next_before: _Optional[int] = ..., discarded: _Optional[int] = ..., summary: _Optional[_Union[JobSummary, _Mapping]] = ..., next_before_ms: _Optional[int] = ..., scanned: _Optional[int] = ..., unavailable_groups: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class JobSummary(_message.Message):
-    __slots__ = ("jobs", "groups", "incomplete")
+    __slots__ = ("jobs", "groups", "incomplete", "as_of")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
+    AS_OF_FIELD_NUMBER: _ClassVar[int]
     jobs: int
     groups: _containers.RepeatedCompositeFieldContainer[JobGroup]
     incomplete: bool
-    def __init__(self, jobs: _Optional[int] = ..., groups: _Optional[_Iterable[_Union[JobGroup, _Mapping]]] = ..., incomplete: _Optional[bool] = ...) -> None: ...
+    as_of: str
+    def __init__(self, jobs: _Optional[int] = ..., groups: _Optional[_Iterable[_Union[JobGroup, _Mapping]]] = ..., incomplete: _Optional[bool] = ..., as_of: _Optional[str] = ...) -> None: ...
 
 class JobGroup(_message.Message):
-    __slots__ = ("state", "handler", "error", "jobs", "newest")
+    __slots__ = ("state", "handler", "error", "jobs", "newest", "pattern")
     STATE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     JOBS_FIELD_NUMBER: _ClassVar[int]
     NEWEST_FIELD_NUMBER: _ClassVar[int]
+    PATTERN_FIELD_NUMBER: _ClassVar[int]
     state: JobState
     handler: str
     error: str
     jobs: int
     newest: int
-    def __init__(self, state: _Optional[_Union[JobState, str]] = ..., handler: _Optional[str] = ..., error: _Optional[str] = ..., jobs: _Optional[int] = ..., newest: _Optional[int] = ...) -> None: ...
+    pattern: str
+    def __init__(self, state: _Optional[_Union[JobState, str]] = ..., handler: _Optional[str] = ..., error: _Optional[str] = ..., jobs: _Optional[int] = ..., newest: _Optional[int] = ..., pattern: _Optional[str] = ...) -> None: ...
 
 class Job(_message.Message):
     __slots__ = ("id", "queue", "handler", "priority", "state", "attempt", "max_attempts", "submitted_at_ms", "submit_index", "run_at_ms", "finished_at_ms", "token", "deadline_ms", "worker", "completed_token", "cancel_requested", "error", "payload", "result", "payload_bytes", "history", "history_dropped", "timeout_ms", "retry_delay_ms", "started_at_ms", "ended_at_ms", "waits_for", "unique_key", "key", "weight", "expires_at_ms", "needs", "batch", "progress", "dependencies", "dependents", "schedule", "scheduled_at_ms", "cancelled_by")

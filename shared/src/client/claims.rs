@@ -1,9 +1,7 @@
-//! Claims. One that waited in several groups could get jobs from all of them. So the client waits in each group without
-//! claiming, and then claims in one at a time.
+//! Claims, and the wait for jobs without a claim.
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::sync::watch;
 use tonic::{Response, Status};
 
@@ -75,33 +73,8 @@ impl Client {
 
     pub(super) async fn claim_by(&self, claim: &ClaimRequest, deadline: Deadline) -> Result<ClaimReply, ClientError> {
         let groups = GroupSet::of_queues(&claim.queues, self.group_count(deadline.within).await?);
-        if let Some(group) = groups.only() {
-            return self.of(group).call_with(claim.clone(), deadline.left(), wait(claim) + ATTEMPT_MAX).await;
-        }
-        let end = Deadline::after(wait(claim));
-        let watch = |group, after_index| async move {
-            let claim = ClaimRequest { wait_ms: end.left().as_millis() as u64, ..claim.clone() };
-            let within = deadline.left().min(end.left() + ATTEMPT_MAX);
-            (group, self.of(group).await_jobs(claim, after_index, within).await)
-        };
-        let mut waiting: FuturesUnordered<_> = self.in_turn(groups).map(|group| watch(group, 0)).collect();
-        let mut nothing = Ok(ClaimReply::default());
-        while let Some((group, available)) = waiting.next().await {
-            match available {
-                Ok(true) => {
-                    let now = ClaimRequest { wait_ms: 0, ..claim.clone() };
-                    let within = deadline.left().min(2 * ATTEMPT_MAX);
-                    let reply = self.of(group).call_with(now, within, ATTEMPT_MAX).await?;
-                    if !reply.jobs.is_empty() {
-                        return Ok(reply);
-                    }
-                    waiting.push(watch(group, reply.index));
-                }
-                Ok(false) => {}
-                Err(error) => nothing = Err(error),
-            }
-        }
-        nothing
+        let client = self.of_groups(groups);
+        client.call_with(claim.clone(), deadline.left(), wait(claim) + client.attempt_max()).await
     }
 
     /// Waits until a claim would get a job in a state after `after_index`. Returns false if its wait ends first.

@@ -33,7 +33,7 @@ impl Client {
     /// Returns a client whose reads, and requests to [`Client::forward`], are those of another caller.
     #[must_use]
     pub fn on_behalf_of(&self, origin: Origin) -> Client {
-        let router = self.router.as_ref().map(Router::with_same_cursor);
+        let router = self.router.as_ref().map(|_| Router::default());
         Client { router, origin: Some(Arc::new(origin)), ..self.in_group(self.requester.routes.group) }
     }
 

@@ -1,11 +1,11 @@
-//! Sends a request to the Raft groups that it concerns, through a client for each group.
+//! Sends a request straight to the leader of its Raft group. If it concerns several groups, a node splits it.
 //!
 //! A new client names no group, and says that it can route. A cluster with one group serves it. A node of a cluster with several refuses
 //! what it cannot dispatch, such as a new session, and names the number of groups: that is all a client needs to route by itself.
 
 use std::{
     sync::{
-        Arc, Mutex, OnceLock,
+        OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, UNIX_EPOCH},
@@ -17,7 +17,6 @@ use tonic::Code;
 use super::{
     Client, ClientError,
     attempts::{ATTEMPT_MAX, Deadline, Repeat},
-    pages::Cursor,
     parts,
     routes::Route,
 };
@@ -36,21 +35,13 @@ pub(super) struct Router {
     /// Names no group, so that a node sends its calls to the groups.
     unrouted: OnceLock<Box<Client>>,
     turn: AtomicUsize,
-    /// Where the last page of jobs began, and where it ended.
-    pub(super) cursor: Arc<Mutex<Vec<Cursor>>>,
 }
 
 impl Default for Router {
     fn default() -> Router {
         // Clients that submit one job each must not all choose the same partition.
         let turn = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros() as usize;
-        Router { clients: OnceLock::new(), turn: turn.into(), cursor: Arc::default(), unrouted: OnceLock::new() }
-    }
-}
-
-impl Router {
-    pub(super) fn with_same_cursor(&self) -> Router {
-        Router { cursor: Arc::clone(&self.cursor), ..Router::default() }
+        Router { clients: OnceLock::new(), turn: turn.into(), unrouted: OnceLock::new() }
     }
 }
 
@@ -94,9 +85,19 @@ impl Client {
         &router.clients.get_or_init(all)[group.position()]
     }
 
-    fn unrouted(&self) -> &Client {
+    /// Returns the client of a single group. For several, returns one that names none, so that a node passes its calls on.
+    pub(super) fn of_groups(&self, groups: GroupSet) -> &Client {
+        if let Some(group) = groups.only() {
+            return self.of(group);
+        }
         let router = self.router.as_ref().expect("this client routes");
         router.unrouted.get_or_init(|| Box::new(self.in_group(NO_GROUP)))
+    }
+
+    /// The timeout of a first attempt. A node that passes a call on may first wait for a group that is down.
+    pub(super) fn attempt_max(&self) -> Duration {
+        let is_passed_on = self.router.is_none() && self.requester.routes.group == NO_GROUP;
+        if is_passed_on { 2 * ATTEMPT_MAX } else { ATTEMPT_MAX }
     }
 
     /// Returns the groups, and begins with another one each time.
@@ -135,47 +136,19 @@ impl Client {
         let scope = scope.map_err(|message| ClientError::Refused { code: Code::InvalidArgument, message })?;
         let groups = match (request, scope) {
             (Request::Claim(claim), _) => return self.claim_by(claim, deadline).await.map(Outcome::Claim),
-            // A node sees to it that a group that is down gets the event later.
-            (Request::Event(_), Scope::Each(all)) if all.only().is_none() => {
-                match self.unrouted().call_with(request.clone(), deadline.left(), 2 * ATTEMPT_MAX).await {
-                    // A node of release 0.2.0 opens no session without a group.
-                    Err(ClientError::Refused { code: Code::InvalidArgument, .. }) => all,
-                    outcome => return outcome,
-                }
-            }
-            (Request::ChangeSchedule(change), Scope::Each(all)) => {
-                self.find_schedule(&change.name, all, deadline).await?.0.into()
-            }
-            (Request::SetSchedule(set), Scope::Any(own)) => {
-                let others = GroupSet::all(count).iter().filter(|group| !own.contains(*group)).collect();
-                let name = set.schedule.as_ref().map_or("", |schedule| &schedule.name);
-                self.refuse_second_schedule(name, others, deadline).await?;
-                own
-            }
             (_, Scope::Any(groups)) => self.in_turn(groups).take(1).collect(),
             (_, Scope::Each(groups) | Scope::Split(groups)) => groups,
         };
-        let call = |group| self.of(group).call_with(parts::part(request, group, count), deadline.left(), ATTEMPT_MAX);
-        match groups.only() {
-            Some(group) => call(group).await,
-            None => parts::merge(request, count, groups.iter().zip(join_all(groups.iter().map(call)).await).collect()),
-        }
-    }
-
-    /// A schedule lives with its queue, so its own group does not know whether another one has the name.
-    async fn refuse_second_schedule(
-        &self,
-        name: &str,
-        others: GroupSet,
-        deadline: Deadline,
-    ) -> Result<(), ClientError> {
-        match self.find_schedule(name, others, deadline).await {
-            Ok(_) => Err(ClientError::Refused {
-                code: Code::AlreadyExists,
-                message: format!("schedule {name} exists for a queue of another group; remove it first"),
-            }),
-            Err(ClientError::Refused { code: Code::NotFound, .. }) => Ok(()),
-            Err(error) => Err(error),
+        let client = self.of_groups(groups);
+        let has_parts = groups.only().is_none() && !matches!(request, Request::ChangeSchedule(_));
+        match client.call_with(request.clone(), deadline.left(), client.attempt_max()).await {
+            // A node of release 0.2.0 passes nothing on, and no node takes more leases at once than one group does.
+            Err(ClientError::Refused { code: Code::InvalidArgument, .. }) if has_parts => {
+                let call =
+                    |group| self.of(group).call_with(parts::part(request, group, count), deadline.left(), ATTEMPT_MAX);
+                parts::merge(request, count, groups.iter().zip(join_all(groups.iter().map(call)).await).collect())
+            }
+            outcome => outcome,
         }
     }
 }

@@ -33,6 +33,7 @@ use crate::{
 };
 
 mod attempts;
+mod bulk;
 mod call_stream;
 mod claims;
 mod connection;
@@ -42,11 +43,11 @@ pub(crate) mod error;
 mod forward;
 mod groups;
 mod keys;
+mod lists;
 mod lock;
 mod names;
 mod not_connected;
 mod operator;
-mod pages;
 pub mod parts;
 mod pipelines;
 mod reads;
@@ -55,6 +56,7 @@ mod sessions;
 mod token;
 
 pub use self::{
+    bulk::{BulkAction, BulkError},
     connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
     credentials::{ALPN, Credentials},
     dial::Dial,
@@ -63,6 +65,7 @@ pub use self::{
     },
     forward::FORWARD_BYTES_MAX,
     keys::{KeyRange, Keys},
+    lists::PAGE_BYTES,
     lock::{Lock, LockError, Lost},
     not_connected::NotConnected,
     pipelines::Revived,
@@ -340,7 +343,7 @@ impl Client {
             let reply = rpc(jobs(route.channel), request);
             async move { reply.await.map(Response::into_inner) }
         };
-        self.requester.attempt(deadline, ATTEMPT_MAX, Repeat::Allowed, attempt).await
+        self.requester.attempt(deadline, self.attempt_max(), Repeat::Allowed, attempt).await
     }
 }
 

@@ -1,4 +1,6 @@
 //! Resumes a pipeline: retries the jobs that the failure of another one has cancelled.
+//!
+//! The walk over the dependents exists only here. A node runs it for all clients.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,8 +10,12 @@ use std::{
 use futures_util::{StreamExt as _, future::OptionFuture, stream};
 use tonic::Code;
 
-use super::{Client, ClientError};
-use crate::{ids::JobId, wire};
+use super::{Channel, Client, ClientError, attempts::Deadline};
+use crate::{
+    groups::GroupSet,
+    ids::JobId,
+    wire::{self, bulk_actions_client::BulkActionsClient},
+};
 
 /// Most retries that are in flight at a time.
 const PARALLEL: usize = 32;
@@ -31,16 +37,30 @@ pub struct Revived {
 
 impl Client {
     /// Retries the jobs that were cancelled because these jobs had failed, then their dependents, and so on. Each waits for its parents
-    /// again; one that still has a failed parent stays cancelled. For a user with limited queues, only the queues of these jobs are
-    /// searched. `within` limits each call.
+    /// again; one that still has a failed parent stays cancelled. For a user with limited queues, only those queues are
+    /// searched. `within` limits how long the node may be silent.
     ///
     /// # Errors
     /// See [`ClientError`]. Some may have been retried, and the call can be repeated.
     pub async fn retry_dependents(&self, parents: &[JobId], within: Duration) -> Result<Revived, ClientError> {
-        self.retry_dependents_with(parents, within, |retry| self.call(retry, within)).await
+        let begin = |mut service: BulkActionsClient<Channel>| async move {
+            let parents = parents.iter().map(|id| id.0).collect();
+            service.retry_dependents(wire::RetryDependentsRequest { parents, progress: true }).await
+        };
+        match self.follow_action(begin, within, |_| ()).await {
+            Ok(reply) => Ok(Revived {
+                retried: reply.dependents.into_iter().map(JobId).collect(),
+                refused: reply.refusals.into_iter().map(|(id, why)| (JobId(id), why)).collect(),
+            }),
+            // The node runs an earlier release.
+            Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
+                self.retry_dependents_with(parents, within, |retry| self.call(retry, within)).await
+            }
+            Err(error) => Err(error),
+        }
     }
 
-    /// As [`Client::retry_dependents`]. This client only reads, and `retry` retries one job.
+    /// As [`Client::retry_dependents`], in this process. This client only reads, and `retry` retries one job.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -53,16 +73,21 @@ impl Client {
         let (mut waiting, mut own_names) = (BTreeMap::<String, Vec<u64>>::new(), BTreeMap::new());
         // Blocked jobs count, too: an earlier call may have ended after them.
         let states = [wire::JobState::Cancelled, wire::JobState::Blocked].map(Into::into).into();
-        let request = wire::ListRequest { states, limit: 1000, allow_empty: true, ..Default::default() };
-        let mut requests = vec![request];
-        while let Some(request) = requests.pop() {
-            let page = match self.list(request.clone(), within).await {
+        let request =
+            wire::ListRequest { states, limit: 1000, allow_empty: true, before_ms: Some(0), ..Default::default() };
+        let groups = GroupSet::all(self.group_count(within).await?);
+        let mut requests = Vec::from_iter(groups.iter().map(|group| (group, request.clone())));
+        while let Some((group, request)) = requests.pop() {
+            let page = match self.of(group).list_group(request.clone(), Deadline::after(within)).await {
+                // A leader of an earlier release wants the name of a queue.
                 Err(ClientError::Refused { code: Code::PermissionDenied, .. }) if request.queue.is_empty() => {
                     let mut queues = BTreeSet::new();
                     for id in parents {
                         queues.extend(self.get(*id, 0, within).await?.job.map(|job| job.queue));
                     }
-                    requests.extend(queues.into_iter().map(|queue| wire::ListRequest { queue, ..request.clone() }));
+                    requests.extend(
+                        queues.into_iter().map(|queue| (group, wire::ListRequest { queue, ..request.clone() })),
+                    );
                     continue;
                 }
                 page => page?,
@@ -74,7 +99,7 @@ impl Client {
                     own_names.insert(job.id, (is_blocked, names(&job)));
                 }
             }
-            requests.extend(page.more.then_some(wire::ListRequest { before_id: page.next_before, ..request }));
+            requests.extend(page.more.then_some((group, wire::ListRequest { before_id: page.next_before, ..request })));
         }
         let mut level = BTreeSet::from_iter(parents.iter().map(|id| format!("job {id}")));
         if waiting.keys().any(|name| name.starts_with("batch ")) {

@@ -1,18 +1,31 @@
-//! A read over several groups is linearizable in each of them, fails if any group fails, and has no log index: it ignores
-//! `min_index`, and `applied` of its reply is 0.
+//! Reads of single jobs, schedules, limits and workers.
+//!
+//! A node serves a read that concerns several groups. It is linearizable in each of them, fails if any group fails, and has no log
+//! index: it ignores `min_index`, and `applied` of its reply is 0.
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
-use tonic::Code;
+use raftdeck_types::{JobState, duration::millis};
+use tonic::Response;
 
-use super::{Client, ClientError, attempts::Deadline};
+use super::{
+    Client, ClientError,
+    attempts::{ATTEMPT_MAX, Deadline, Repeat},
+    jobs,
+    routes::Route,
+};
 use crate::{
     groups::GroupSet,
-    ids::{GroupId, JobId},
-    plain::shown,
+    ids::JobId,
+    states,
     wire::{self, forward_request::Method},
 };
+
+/// How long one request waits for a job. A node that hangs is left after this time.
+const WAIT_AT_ONCE: Duration = Duration::from_secs(5);
+
+/// The pause after a node has answered without waiting.
+const WAIT_PAUSE: Duration = Duration::from_millis(100);
 
 impl Client {
     /// Reads one job, from a state that includes at least the log of its group up to `min_index`.
@@ -20,74 +33,46 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn get(&self, id: JobId, min_index: u64, within: Duration) -> Result<wire::GetReply, ClientError> {
-        let group = self.requester.routes.group_count().and_then(|count| GroupSet::of_job(id.0, count).only());
-        let (client, request) = (group.map_or(self, |group| self.of(group)), wire::GetRequest { id: id.0, min_index });
-        client.read_as(Method::Get, request, Deadline::after(within), |mut c, r| async move { c.get(r).await }).await
+        let request = wire::GetRequest { id: id.0, min_index, wait_ms: 0 };
+        self.of_job(id)
+            .read_as(Method::Get, request, Deadline::after(within), |mut c, r| async move { c.get(r).await })
+            .await
     }
 
-    /// Lists jobs, newest first. A page may have fewer jobs than the limit: see `next_before` of the reply.
+    /// Waits until a job is completed, cancelled or discarded, also through elections and outages. Returns `None` if it has not
+    /// finished after `timeout`.
     ///
     /// # Errors
-    /// See [`ClientError`].
-    pub async fn list(&self, request: wire::ListRequest, within: Duration) -> Result<wire::ListReply, ClientError> {
-        let (request, deadline) = (&request, Deadline::after(within));
-        let several = |count| async move {
-            let groups = GroupSet::of_queue(&request.queue, count);
-            match groups.only() {
-                Some(group) => self.of(group).list_group(request.clone(), deadline).await,
-                None if request.summary => {
-                    let summary = Some(self.summarize(request.clone(), deadline.left()).await?);
-                    Ok(wire::ListReply { summary, ..wire::ListReply::default() })
-                }
-                None => self.list_groups(request, groups, deadline).await,
-            }
-        };
-        Box::pin(self.one_or_several(self.list_group(request.clone(), deadline), several)).await
-    }
-
-    pub(super) async fn list_group(
-        &self,
-        request: wire::ListRequest,
-        deadline: Deadline,
-    ) -> Result<wire::ListReply, ClientError> {
-        self.read_as(Method::List, request, deadline, |mut c, r| async move { c.list(r).await }).await
-    }
-
-    /// Counts the matching jobs. After `within`, it finishes the current page and sets `incomplete`.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn summarize(
-        &self,
-        request: wire::ListRequest,
-        within: Duration,
-    ) -> Result<wire::JobSummary, ClientError> {
-        let add = |sum: &mut wire::JobSummary, next: wire::JobSummary| {
-            sum.incomplete |= next.incomplete;
-            sum.append(next);
-        };
-        let mut summary =
-            self.read_groups(&request.queue, |client| client.summarize_group(&request, within), add).await?;
-        summary.sort();
-        Ok(summary)
-    }
-
-    async fn summarize_group(
-        &self,
-        request: &wire::ListRequest,
-        within: Duration,
-    ) -> Result<wire::JobSummary, ClientError> {
-        let deadline = Deadline::after(within);
-        let mut request = wire::ListRequest { summary: true, min_index: 0, ..request.clone() };
-        let mut summary = wire::JobSummary::default();
+    /// There is no such job, or no leader has answered in the end.
+    pub async fn wait(&self, id: JobId, timeout: Duration) -> Result<Option<wire::Job>, ClientError> {
+        let end = Deadline::after(timeout);
         loop {
-            let part = self.list_group(request.clone(), Deadline::after(within)).await?;
-            summary.append(part.summary.unwrap_or_default());
-            if !part.more || deadline.left().is_zero() {
-                return Ok(wire::JobSummary { incomplete: part.more, ..summary });
+            let client = self.of_job(id);
+            let attempt = |route: Route, limit| {
+                let wait_ms = millis(end.left().min(WAIT_AT_ONCE));
+                let request = client.request(wire::GetRequest { id: id.0, min_index: 0, wait_ms }, limit);
+                async move { jobs(route.channel).get(request).await.map(Response::into_inner) }
+            };
+            let pause = Deadline::after(WAIT_PAUSE);
+            let deadline = Deadline::after(end.left().max(ATTEMPT_MAX)).with_grace(ATTEMPT_MAX);
+            let reply = client.requester.attempt(deadline, WAIT_AT_ONCE + ATTEMPT_MAX, Repeat::Allowed, attempt).await;
+            let job = match reply.map_err(|failed| ClientError::from(failed).before_sending()) {
+                // An interactive client gives up at once while all nodes are down.
+                Err(ClientError::NotDone(_)) if !end.left().is_zero() => None,
+                reply => reply?.job,
+            };
+            let finished = job.filter(|job| states::from_number(job.state).is_some_and(JobState::is_final));
+            if finished.is_some() || end.left().is_zero() {
+                return Ok(finished);
             }
-            request.before_id = part.next_before;
+            tokio::time::sleep(pause.left().min(end.left())).await;
         }
+    }
+
+    /// The client of the group of a job, once the number of groups is known. Until then, nodes redirect this one.
+    fn of_job(&self, id: JobId) -> &Client {
+        let group = self.requester.routes.group_count().and_then(|count| GroupSet::of_job(id.0, count).only());
+        group.map_or(self, |group| self.of(group))
     }
 
     /// Reads one schedule with its history, or all schedules if the name is empty.
@@ -96,43 +81,11 @@ impl Client {
     /// See [`ClientError`].
     pub async fn schedules(&self, name: &str, within: Duration) -> Result<wire::SchedulesReply, ClientError> {
         let deadline = Deadline::after(within);
-        if !name.is_empty() {
-            let several = |count| async move { Ok(self.find_schedule(name, GroupSet::all(count), deadline).await?.1) };
-            return self.one_or_several(self.schedules_of_group(name, deadline), several).await;
-        }
-        let add = |sum: &mut wire::SchedulesReply, next: wire::SchedulesReply| {
-            sum.schedules.extend(next.schedules);
-            sum.applied = 0;
-        };
-        let mut reply = self.read_groups("", |client| client.schedules_of_group("", deadline), add).await?;
-        reply.schedules.sort_by_cached_key(|status| status.schedule.as_ref().map(|schedule| schedule.name.clone()));
-        Ok(reply)
-    }
-
-    async fn schedules_of_group(&self, name: &str, deadline: Deadline) -> Result<wire::SchedulesReply, ClientError> {
-        let request = wire::SchedulesRequest { name: name.to_owned(), min_index: 0 };
-        self.read_as(Method::Schedules, request, deadline, |mut c, r| async move { c.schedules(r).await }).await
-    }
-
-    /// Finds the group that has a schedule, and does not wait for the others.
-    pub(super) async fn find_schedule(
-        &self,
-        name: &str,
-        groups: GroupSet,
-        deadline: Deadline,
-    ) -> Result<(GroupId, wire::SchedulesReply), ClientError> {
-        let ask = |group| async move { Ok((group, self.of(group).schedules_of_group(name, deadline).await?)) };
-        let mut replies: FuturesUnordered<_> = groups.iter().filter(|_| !name.is_empty()).map(ask).collect();
-        let mut failure =
-            ClientError::Refused { code: Code::NotFound, message: format!("there is no schedule {}", shown(name)) };
-        while let Some(reply) = replies.next().await {
-            match reply {
-                Ok(found) => return Ok(found),
-                Err(ClientError::Refused { code: Code::NotFound, .. }) => {}
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure.before_sending())
+        let request = || wire::SchedulesRequest { name: name.to_owned(), min_index: 0 };
+        self.read_queue("", |client| {
+            client.read_as(Method::Schedules, request(), deadline, |mut c, r| async move { c.schedules(r).await })
+        })
+        .await
     }
 
     /// Lists the queues with limits.
@@ -140,19 +93,11 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn limits(&self, within: Duration) -> Result<wire::LimitsReply, ClientError> {
-        let (request, deadline) = (wire::LimitsRequest { min_index: 0 }, Deadline::after(within));
-        let add = |sum: &mut wire::LimitsReply, next: wire::LimitsReply| {
-            sum.queues.extend(next.queues);
-            sum.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
-            sum.queues.dedup_by(|a, b| a.queue == b.queue); // Each partition has the limits of its queue.
-            sum.waits.extend(next.waits);
-            sum.applied = 0;
-        };
-        self.read_groups(
-            "",
-            |client| client.read_as(Method::Limits, request, deadline, |mut c, r| async move { c.limits(r).await }),
-            add,
-        )
+        let deadline = Deadline::after(within);
+        let request = wire::LimitsRequest::default();
+        self.read_queue("", |client| {
+            client.read_as(Method::Limits, request, deadline, |mut c, r| async move { c.limits(r).await })
+        })
         .await
     }
 
@@ -161,39 +106,21 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn workers(&self, within: Duration) -> Result<wire::WorkersReply, ClientError> {
-        let (request, deadline) = (wire::WorkersRequest { min_index: 0 }, Deadline::after(within));
-        let add = |sum: &mut wire::WorkersReply, next: wire::WorkersReply| {
-            for worker in next.workers {
-                match sum.workers.binary_search_by(|known| known.name.cmp(&worker.name)) {
-                    Ok(place) => sum.workers[place].running += worker.running,
-                    Err(place) => sum.workers.insert(place, worker),
-                }
-            }
-            sum.applied = 0;
-        };
-        self.read_groups(
-            "",
-            |client| client.read_as(Method::Workers, request, deadline, |mut c, r| async move { c.workers(r).await }),
-            add,
-        )
+        let deadline = Deadline::after(within);
+        let request = wire::WorkersRequest::default();
+        self.read_queue("", |client| {
+            client.read_as(Method::Workers, request, deadline, |mut c, r| async move { c.workers(r).await })
+        })
         .await
     }
 
-    /// Reads from each group of a queue, or of all queues, and adds the replies up.
-    async fn read_groups<'a, T, F: Future<Output = Result<T, ClientError>>>(
+    /// Reads with the client for the groups of a queue, or of all queues if the name is empty.
+    pub(super) async fn read_queue<'a, T, F: Future<Output = Result<T, ClientError>>>(
         &'a self,
         queue: &str,
         read: impl Fn(&'a Client) -> F,
-        add: fn(&mut T, T),
     ) -> Result<T, ClientError> {
-        let read = &read;
-        let several = |count| async move {
-            let reads = Vec::from_iter(GroupSet::of_queue(queue, count).iter().map(|group| read(self.of(group))));
-            let mut replies = try_join_all(reads).await?.into_iter();
-            let mut sum = replies.next().expect("a queue has a group");
-            replies.for_each(|next| add(&mut sum, next));
-            Ok(sum)
-        };
-        self.one_or_several(async { read(self).await }, several).await
+        let several = |count| read(self.of_groups(GroupSet::of_queue(queue, count)));
+        Box::pin(self.one_or_several(read(self), several)).await
     }
 }

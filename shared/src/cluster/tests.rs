@@ -70,7 +70,7 @@ fn a_node_may_have_a_name_as_its_address_and_listen_on_another_one() {
 fn each_error_names_the_file_and_the_line() {
     for (from, to, error) in [
         ("id = 2", "id = 1", "DIR/cluster.toml:10: node id 1 is used twice"),
-        ("id = 2", "id = 2\nmetrics = '127.0.0.1:7202'", "DIR/cluster.toml:14: address 127.0.0.1:7202 is used twice"),
+        ("id = 2", "id = 2\nmetrics = '127.0.0.1:7202'", "DIR/cluster.toml:11: address 127.0.0.1:7202 is used twice"),
         ("7202", "7101", "DIR/cluster.toml:13: address 127.0.0.1:7101 is used twice"),
         (
             "127.0.0.1:7102",

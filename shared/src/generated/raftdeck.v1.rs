@@ -659,6 +659,66 @@ impl FaultEnd {
         }
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BulkRequest {
+    /// cancel, retry, purge, terminate, suspend or unsuspend
+    #[prost(string, tag = "1")]
+    pub action: ::prost::alloc::string::String,
+    /// at least one condition. If it names no state: for a retry the discarded jobs, else all to which the action applies
+    #[prost(string, tag = "2")]
+    pub query: ::prost::alloc::string::String,
+    /// from a count of the same query: only jobs that it has counted are affected
+    #[prost(string, tag = "3")]
+    pub as_of: ::prost::alloc::string::String,
+    /// of a retry: maximum of jobs a second, 100 by default
+    #[prost(uint32, tag = "4")]
+    pub rate: u32,
+    /// of a retry, as in `RetryRequest`
+    #[prost(bool, tag = "5")]
+    pub force: bool,
+    /// of a retry: continues as `RetryDependents`
+    #[prost(bool, tag = "6")]
+    pub dependents: bool,
+    /// sends the counts so far several times a second. Otherwise the stream has one message
+    #[prost(bool, tag = "7")]
+    pub progress: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryDependentsRequest {
+    #[prost(uint64, repeated, tag = "1")]
+    pub parents: ::prost::alloc::vec::Vec<u64>,
+    #[prost(bool, tag = "2")]
+    pub progress: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BulkReply {
+    #[prost(bool, tag = "1")]
+    pub finished: bool,
+    /// jobs to which it was done; a cancel asks running ones to stop
+    #[prost(uint64, tag = "2")]
+    pub done: u64,
+    /// jobs that matched and were left alone: they were refused, had changed, or are newer than `as_of`
+    #[prost(uint64, tag = "3")]
+    pub skipped: u64,
+    /// jobs and dependents that a parent or a unique key keeps from a retry
+    #[prost(uint64, tag = "4")]
+    pub refused: u64,
+    /// the reasons for up to 10,000 of these, by id
+    #[prost(btree_map = "uint64, string", tag = "5")]
+    pub refusals: ::prost::alloc::collections::BTreeMap<
+        u64,
+        ::prost::alloc::string::String,
+    >,
+    /// that were retried; up to 500,000
+    #[prost(uint64, repeated, tag = "6")]
+    pub dependents: ::prost::alloc::vec::Vec<u64>,
+    /// of the last step; 0 with several groups
+    #[prost(uint64, tag = "7")]
+    pub index: u64,
+    /// the time from which the ages of the query counted
+    #[prost(uint64, tag = "8")]
+    pub started_at_ms: u64,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallFrame {
     #[prost(message, repeated, tag = "1")]
@@ -1677,6 +1737,9 @@ pub struct GetRequest {
     /// waits until the leader has applied this index (read your own writes)
     #[prost(uint64, tag = "2")]
     pub min_index: u64,
+    /// Waits up to this long, at most 30 s, until the job has finished. A node with many such calls, or of a release before 0.4.0, answers at once.
+    #[prost(uint64, tag = "3")]
+    pub wait_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetReply {
@@ -1726,12 +1789,25 @@ pub struct ListRequest {
     /// empty: all
     #[prost(string, tag = "13")]
     pub batch: ::prost::alloc::string::String,
+    /// further conditions, such as `state:failed age>1h payload:1042`; see docs/reference/queries.md
+    #[prost(string, tag = "14")]
+    pub query: ::prost::alloc::string::String,
+    /// `next_before_ms` of the last page, and 0 for the first. A caller that sets it may get empty pages also from several groups. If it is limited to
+    /// some queues, it need not name one.
+    #[prost(uint64, optional, tag = "15")]
+    pub before_ms: ::core::option::Option<u64>,
+    /// leaves out the groups that do not answer, instead of failing
+    #[prost(bool, tag = "16")]
+    pub skip_unavailable: bool,
+    /// of the last part of a summary
+    #[prost(string, tag = "17")]
+    pub as_of: ::prost::alloc::string::String,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListReply {
-    /// newest first; without payload, result and history
+    /// newest first; without payload, result and history. A page ends at about 2 MiB
     #[prost(message, repeated, tag = "1")]
     pub jobs: ::prost::alloc::vec::Vec<Job>,
     /// each job is as of this entry or a later one
@@ -1749,6 +1825,15 @@ pub struct ListReply {
     /// of this part; `more` says whether there are others
     #[prost(message, optional, tag = "6")]
     pub summary: ::core::option::Option<JobSummary>,
+    /// The next page has no job that was submitted later. Absent from releases before 0.4.0, which ignore the fields from `query` on.
+    #[prost(uint64, optional, tag = "7")]
+    pub next_before_ms: ::core::option::Option<u64>,
+    /// jobs that were looked at for this page
+    #[prost(uint64, tag = "8")]
+    pub scanned: u64,
+    /// that `skip_unavailable` has left out
+    #[prost(uint64, repeated, tag = "9")]
+    pub unavailable_groups: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -1756,14 +1841,17 @@ pub struct ListReply {
 pub struct JobSummary {
     #[prost(uint64, tag = "1")]
     pub jobs: u64,
-    /// at most 100; further ones are in the sum only
+    /// the 1000 largest; further ones are in the sum only
     #[prost(message, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<JobGroup>,
-    /// the time was up before all jobs were counted
+    /// not all jobs were counted: the time was up, or a group was left out
     #[prost(bool, tag = "3")]
     pub incomplete: bool,
+    /// the state that was counted, for the next part and for `BulkRequest`
+    #[prost(string, tag = "4")]
+    pub as_of: ::prost::alloc::string::String,
 }
-/// Jobs of one state and one handler with the same error, apart from numbers in it.
+/// Jobs of one state and one handler with the same pattern of their error.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1773,7 +1861,7 @@ pub struct JobGroup {
     pub state: i32,
     #[prost(string, tag = "2")]
     pub handler: ::prost::alloc::string::String,
-    /// the first line, of the newest job
+    /// of the newest job: its first line, or the last one of a traceback
     #[prost(string, tag = "3")]
     pub error: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
@@ -1781,6 +1869,9 @@ pub struct JobGroup {
     /// the id of the newest
     #[prost(uint64, tag = "5")]
     pub newest: u64,
+    /// that line with a * for each id, address and number that is no status or exit code
+    #[prost(string, tag = "6")]
+    pub pattern: ::prost::alloc::string::String,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -2678,6 +2769,7 @@ pub mod jobs_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Limits"));
             self.inner.unary(req, path, codec).await
         }
+        /// Reads a job, or waits for its end.
         pub async fn get(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequest>,
@@ -2696,6 +2788,7 @@ pub mod jobs_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Get"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists or counts the jobs that match a query.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRequest>,
@@ -2882,10 +2975,12 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::LimitsRequest>,
         ) -> std::result::Result<tonic::Response<super::LimitsReply>, tonic::Status>;
+        /// Reads a job, or waits for its end.
         async fn get(
             &self,
             request: tonic::Request<super::GetRequest>,
         ) -> std::result::Result<tonic::Response<super::GetReply>, tonic::Status>;
+        /// Lists or counts the jobs that match a query.
         async fn list(
             &self,
             request: tonic::Request<super::ListRequest>,
@@ -4228,6 +4323,401 @@ pub mod jobs_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "raftdeck.v1.Jobs";
     impl<T> tonic::server::NamedService for JobsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod bulk_actions_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Actions on many jobs. Any node serves them for all groups, in bounded steps and without a session. An action is not atomic, and stops when its
+    /// caller leaves. The last message of the stream has `finished`. UNKNOWN means that a part may be done; the request can then be repeated.
+    #[derive(Debug, Clone)]
+    pub struct BulkActionsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BulkActionsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BulkActionsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BulkActionsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BulkActionsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Cancels, retries or deletes the jobs that match a query.
+        pub async fn act(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BulkRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BulkReply>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.BulkActions/Act",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.BulkActions", "Act"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Retries the jobs that the failure of some jobs has cancelled, then their dependents, and so on. Each waits for its parents again.
+        pub async fn retry_dependents(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RetryDependentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BulkReply>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.BulkActions/RetryDependents",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.BulkActions", "RetryDependents"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod bulk_actions_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BulkActionsServer.
+    #[async_trait]
+    pub trait BulkActions: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Act method.
+        type ActStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::BulkReply, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Cancels, retries or deletes the jobs that match a query.
+        async fn act(
+            &self,
+            request: tonic::Request<super::BulkRequest>,
+        ) -> std::result::Result<tonic::Response<Self::ActStream>, tonic::Status>;
+        /// Server streaming response type for the RetryDependents method.
+        type RetryDependentsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::BulkReply, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Retries the jobs that the failure of some jobs has cancelled, then their dependents, and so on. Each waits for its parents again.
+        async fn retry_dependents(
+            &self,
+            request: tonic::Request<super::RetryDependentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::RetryDependentsStream>,
+            tonic::Status,
+        >;
+    }
+    /// Actions on many jobs. Any node serves them for all groups, in bounded steps and without a session. An action is not atomic, and stops when its
+    /// caller leaves. The last message of the stream has `finished`. UNKNOWN means that a part may be done; the request can then be repeated.
+    #[derive(Debug)]
+    pub struct BulkActionsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BulkActionsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BulkActionsServer<T>
+    where
+        T: BulkActions,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/raftdeck.v1.BulkActions/Act" => {
+                    #[allow(non_camel_case_types)]
+                    struct ActSvc<T: BulkActions>(pub Arc<T>);
+                    impl<
+                        T: BulkActions,
+                    > tonic::server::ServerStreamingService<super::BulkRequest>
+                    for ActSvc<T> {
+                        type Response = super::BulkReply;
+                        type ResponseStream = T::ActStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BulkRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BulkActions>::act(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ActSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.BulkActions/RetryDependents" => {
+                    #[allow(non_camel_case_types)]
+                    struct RetryDependentsSvc<T: BulkActions>(pub Arc<T>);
+                    impl<
+                        T: BulkActions,
+                    > tonic::server::ServerStreamingService<
+                        super::RetryDependentsRequest,
+                    > for RetryDependentsSvc<T> {
+                        type Response = super::BulkReply;
+                        type ResponseStream = T::RetryDependentsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RetryDependentsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BulkActions>::retry_dependents(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RetryDependentsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BulkActionsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "raftdeck.v1.BulkActions";
+    impl<T> tonic::server::NamedService for BulkActionsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -6308,6 +6798,9 @@ pub struct OperatorRequest {
     /// its name, or that of the node; empty without TLS
     #[prost(string, tag = "30")]
     pub principal: ::prost::alloc::string::String,
+    /// instead of `request`
+    #[prost(message, optional, tag = "41")]
+    pub bulk: ::core::option::Option<BulkAction>,
     #[prost(
         oneof = "operator_request::Request",
         tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 29, 40"
@@ -6373,6 +6866,22 @@ pub mod operator_request {
         #[prost(message, tag = "40")]
         Recover(super::RecoverRequest),
     }
+}
+/// A bulk action has one entry before its first change, and one at its end.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BulkAction {
+    #[prost(string, tag = "1")]
+    pub action: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub query: ::prost::alloc::string::String,
+    /// at the end: the number of jobs
+    #[prost(uint64, optional, tag = "3")]
+    pub done: ::core::option::Option<u64>,
+    /// it failed, or its caller left
+    #[prost(bool, tag = "4")]
+    pub interrupted: bool,
 }
 /// An administrative call of etcd's API.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -82,7 +82,7 @@ pub trait Declared: OperationRequest {
 /// `$d` is a dollar sign, for the macro that this one defines. `$r` is the request and `$n` the number of groups.
 macro_rules! declare {
     ($d:tt |$r:ident, $n:ident| $($method:ident: $variant:ident($request:ident) -> $reply:ident {
-        roles: $roles:ident, $(queues: $queues:expr,)? groups: $groups:expr, $(audit: $audit:expr,)?
+        roles: $roles:ident, by_queue: $by_queue:literal, queues: $queues:expr, groups: $groups:expr, $(audit: $audit:expr,)?
     })*) => {
         /// Expands the macro `$each` with the list of operations: `method: Variant(Request) -> Reply;`. `method` is the name of
         /// the RPC, `Variant` the name in `Call.request` and `Answer.outcome`, the others are messages of [`wire`].
@@ -101,7 +101,7 @@ macro_rules! declare {
 
             fn queues(&self) -> Queues<'_> {
                 let $r = self;
-                None$(.or(Some($queues)))?.unwrap_or(Queues::All)
+                $queues
             }
 
             fn audit(&self) -> Option<Audit> {
@@ -115,7 +115,7 @@ macro_rules! declare {
         pub fn permission(rpc: &str) -> Option<Permission> {
             match rpc {
                 $(stringify!($variant) => {
-                    Some(Permission { roles: roles::$roles, by_queue: !stringify!($($queues)?).is_empty() })
+                    Some(Permission { roles: roles::$roles, by_queue: $by_queue })
                 })*
                 _ => None,
             }
@@ -155,71 +155,92 @@ macro_rules! declare {
 }
 
 // roles:  who may call it.
-// queues: what a user who is limited to some queues must have. Without this column, such a user may not call it.
+// by_queue: whether a user who is limited to some queues may call it.
+// queues: what such a user must have.
 // groups: where it is executed. `client::parts` splits a request for several groups, and merges their replies.
 // audit:  its entry in the audit log, if it has one.
 declare! { $ |r, n|
     submit: Submit(SubmitRequest) -> SubmitReply {
-        roles: SUBMITTERS, queues: Queues::OfNewJobs(r.job.as_slice()), groups: new_jobs(r.job.as_slice(), n)?,
+        roles: SUBMITTERS, by_queue: true, queues: Queues::OfNewJobs(r.job.as_slice()),
+        groups: new_jobs(r.job.as_slice(), n)?,
     }
     submit_bulk: SubmitBulk(SubmitBulkRequest) -> SubmitBulkReply {
-        roles: SUBMITTERS, queues: Queues::OfNewJobs(&r.jobs), groups: new_jobs(&r.jobs, n)?,
+        roles: SUBMITTERS, by_queue: true, queues: Queues::OfNewJobs(&r.jobs),
+        groups: new_jobs(&r.jobs, n)?,
     }
     claim: Claim(ClaimRequest) -> ClaimReply {
-        roles: WORKERS, queues: Queues::Listed(&r.queues), groups: queues(&r.queues, n),
+        roles: WORKERS, by_queue: true, queues: Queues::Listed(&r.queues),
+        groups: queues(&r.queues, n),
     }
     heartbeat: Heartbeat(HeartbeatLeasesRequest) -> HeartbeatLeasesReply {
-        roles: WORKERS, queues: Queues::None, groups: leases(r.leases.iter().copied().map(Some), n),
+        roles: WORKERS, by_queue: true, queues: Queues::None,
+        groups: leases(r.leases.iter().copied().map(Some), n),
     }
     ack: Ack(AckRequest) -> SettleReply {
-        roles: WORKERS, queues: Queues::None, groups: leases(r.acks.iter().map(|ack| ack.lease), n),
+        roles: WORKERS, by_queue: true, queues: Queues::None,
+        groups: leases(r.acks.iter().map(|ack| ack.lease), n),
     }
     fail: Fail(FailRequest) -> SettleReply {
-        roles: WORKERS, queues: Queues::None, groups: leases(r.failures.iter().map(|failure| failure.lease), n),
+        roles: WORKERS, by_queue: true, queues: Queues::None,
+        groups: leases(r.failures.iter().map(|failure| failure.lease), n),
     }
     release: Release(ReleaseRequest) -> SettleReply {
-        roles: WORKERS, queues: Queues::None, groups: leases(r.leases.iter().copied().map(Some), n),
+        roles: WORKERS, by_queue: true, queues: Queues::None,
+        groups: leases(r.leases.iter().copied().map(Some), n),
     }
     cancel: Cancel(CancelRequest) -> CancelReply {
-        roles: OPERATORS, queues: Queues::OfJob(r.id), groups: jobs([r.id], n), audit: Audit::CancelJob(r.id),
+        roles: OPERATORS, by_queue: true, queues: Queues::OfJob(r.id),
+        groups: jobs([r.id], n), audit: Audit::CancelJob(r.id),
     }
     retry: Retry(RetryRequest) -> RetryReply {
-        roles: OPERATORS, queues: Queues::OfJob(r.id), groups: jobs([r.id], n), audit: Audit::RetryJob(r.id),
+        roles: OPERATORS, by_queue: true, queues: Queues::OfJob(r.id),
+        groups: jobs([r.id], n), audit: Audit::RetryJob(r.id),
     }
     pause_queue: PauseQueue(PauseQueueRequest) -> PauseQueueReply {
-        roles: OPERATORS, queues: Queues::Named(&r.queue), groups: queue(&r.queue, n),
+        roles: OPERATORS, by_queue: true, queues: Queues::Named(&r.queue),
+        groups: queue(&r.queue, n),
         audit: if r.paused { Audit::PauseQueue(r.queue.clone()) } else { Audit::ResumeQueue(r.queue.clone()) },
     }
     purge: Purge(PurgeRequest) -> PurgeReply {
-        roles: OPERATORS, queues: Queues::Named(&r.queue), groups: queue(&r.queue, n), audit: Audit::Purge(r.clone()),
+        roles: OPERATORS, by_queue: true, queues: Queues::Named(&r.queue),
+        groups: queue(&r.queue, n), audit: Audit::Purge(r.clone()),
     }
     set_schedule: SetSchedule(SetScheduleRequest) -> ScheduleReply {
-        roles: OPERATORS, groups: schedule(r.schedule.as_ref(), n),
+        roles: OPERATORS, by_queue: false, queues: Queues::All,
+        groups: schedule(r.schedule.as_ref(), n),
         audit: Audit::SetSchedule(r.schedule.as_ref().map(|schedule| schedule.name.clone()).unwrap_or_default()),
     }
     change_schedule: ChangeSchedule(ChangeScheduleRequest) -> ScheduleReply {
-        roles: OPERATORS, groups: all(n), audit: Audit::ChangeSchedule(r.clone()),
+        roles: OPERATORS, by_queue: false, queues: Queues::All,
+        groups: all(n), audit: Audit::ChangeSchedule(r.clone()),
     }
     delete: Delete(DeleteRequest) -> DeleteReply {
-        roles: OPERATORS, groups: jobs(r.ids.iter().copied(), n), audit: Audit::DeleteJobs(r.ids.len() as u64),
+        roles: OPERATORS, by_queue: false, queues: Queues::All,
+        groups: jobs(r.ids.iter().copied(), n), audit: Audit::DeleteJobs(r.ids.len() as u64),
     }
     event: Event(EventRequest) -> EventReply {
-        roles: SUBMITTERS, groups: all(n), audit: Audit::Event(r.name.clone()),
+        roles: SUBMITTERS, by_queue: false, queues: Queues::All,
+        groups: all(n), audit: Audit::Event(r.name.clone()),
     }
     set_limits: SetLimits(SetLimitsRequest) -> SetLimitsReply {
-        roles: OPERATORS, queues: Queues::Named(limited(r)), groups: queue(limited(r), n),
+        roles: OPERATORS, by_queue: true, queues: Queues::Named(limited(r)),
+        groups: queue(limited(r), n),
         audit: Audit::SetLimits(limited(r).to_owned()),
     }
     report: Report(ReportRequest) -> ReportReply {
-        roles: WORKERS, queues: Queues::None, groups: leases(r.lease.map(Some), n),
+        roles: WORKERS, by_queue: true, queues: Queues::None,
+        groups: leases(r.lease.map(Some), n),
     }
     register: Register(RegisterRequest) -> WorkerReply {
-        roles: WORKERS, queues: Queues::None, groups: all(n),
+        roles: WORKERS, by_queue: true, queues: Queues::None,
+        groups: all(n),
     }
     quiet: Quiet(QuietRequest) -> WorkerReply {
-        roles: OPERATORS, groups: all(n), audit: Audit::Quiet(r.clone()),
+        roles: OPERATORS, by_queue: false, queues: Queues::All,
+        groups: all(n), audit: Audit::Quiet(r.clone()),
     }
     change_job: ChangeJob(ChangeJobRequest) -> ChangeJobReply {
-        roles: OPERATORS, queues: Queues::OfJob(r.id), groups: jobs([r.id], n), audit: Audit::ChangeJob(r.clone()),
+        roles: OPERATORS, by_queue: true, queues: Queues::OfJob(r.id),
+        groups: jobs([r.id], n), audit: Audit::ChangeJob(r.clone()),
     }
 }

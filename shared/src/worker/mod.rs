@@ -277,7 +277,12 @@ impl Worker {
     /// Shows a worker that drains as stopping in the list of workers.
     async fn register_as_stopping(&self) {
         if !self.options.drain.is_zero() {
-            let _ = self.register(&self.client, true).await; // The registration expires, too.
+            // A failure does no harm, because the registration expires too.
+            let groups = GroupSet::all(self.client.group_count(LAST_REGISTRATION_WITHIN).await.unwrap_or(0));
+            futures_util::future::join_all(Vec::from_iter(
+                groups.iter().map(|group| self.register(self.client.of(group), true)),
+            ))
+            .await;
         }
     }
 

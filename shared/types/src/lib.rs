@@ -9,6 +9,7 @@ mod job_state;
 pub mod keys;
 pub mod limits;
 mod progress;
+pub mod query;
 mod queue_name;
 mod raft_ids;
 pub mod random;

@@ -54,7 +54,7 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
         let Some(What::Operator(operator)) = &request.what else { continue };
         let json = json!({
             "at_ms": request.at_ms, "node": view.name_of(request.node), "principal": operator.principal,
-            "from": operator.from, "text": text, "request": operator.request,
+            "from": operator.from, "text": text, "request": operator.bulk.as_ref().map_or(json!(operator.request), |bulk| json!({ "bulk": bulk })),
         });
         out.print(&json, || format!("{} {}  {text}", day(request.at_ms), clock(request.at_ms)))?;
     }

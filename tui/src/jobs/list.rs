@@ -5,7 +5,7 @@ use raftdeck_control::{
     cluster::{CALL_WITHIN, Target},
     commands::{
         Context, Execute, Impact, Outcome, Roles,
-        jobs::selection::{self, JobFilter},
+        jobs::filter::{self, JobFilter},
         roles,
     },
     failure::Failure,
@@ -180,22 +180,10 @@ fn describe(job: &wire::Job) -> String {
 async fn list(target: &Target, args: &ListArgs, out: &Out) -> Result<(), Failure> {
     let client = target.client_of_caller()?;
     if args.summary {
-        return selection::summarize(&client, &args.filter).await?.print(out);
+        return filter::summarize(&client, args.filter.request(), &target.caller).await?.print(out);
     }
-    let mut request = wire::ListRequest {
-        before_id: args.before.unwrap_or(0),
-        limit: args.limit,
-        allow_empty: true,
-        ..args.filter.request()
-    };
-    // A node looks at millions of jobs in parts, of which some have no match.
-    let mut reply = client.list(request.clone(), CALL_WITHIN).await?;
-    while reply.more && reply.jobs.len() < args.limit as usize && reply.next_before > 0 {
-        (request.before_id, request.limit) = (reply.next_before, args.limit - reply.jobs.len() as u32);
-        let next = client.list(request.clone(), CALL_WITHIN).await?;
-        reply.jobs.extend(next.jobs);
-        (reply.more, reply.next_before) = (next.more, next.next_before);
-    }
+    let request = wire::ListRequest { before_id: args.before.unwrap_or(0), limit: args.limit, ..args.filter.request() };
+    let reply = filter::search(&client, request, &target.caller).await?;
     let jobs: Vec<Value> = reply.jobs.iter().map(in_list).collect();
     // A node of an earlier release does not say where the next page begins.
     let last = reply.jobs.last().map_or(0, |job| job.id);

@@ -21,10 +21,7 @@ use clap::{
 };
 use raftdeck_control::{
     caller::Caller,
-    cluster::{
-        CALL_WITHIN, Target,
-        poll::{self, Seen},
-    },
+    cluster::{CALL_WITHIN, Target},
     commands::{ActionKind, Cluster, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     failure::Failure,
     progress::Progress,
@@ -308,27 +305,21 @@ fn to_json(job: &Submitted, ended: Option<&Job>, file: Option<String>) -> Value 
 }
 
 pub async fn wait_final(client: &Client, job: &Submitted, deadline: Instant) -> Result<Job, Failure> {
-    let (id, index) = (job.id, job.index);
-    let mut seen = job_state(job.state);
-    let within = deadline.saturating_duration_since(Instant::now());
-    poll::until(within, async || {
-        let left = deadline.saturating_duration_since(Instant::now());
-        match client.get(JobId(id), index, left).await {
-            Ok(reply) => {
-                let now = reply.job.ok_or_else(|| format!("job {id}: the node answered without it"))?;
-                seen = job_state(now.state);
-                if seen.parse::<JobState>().is_ok_and(JobState::is_final) {
-                    return Ok(Seen::Done(now));
-                }
-            }
-            // Reads can always be repeated: only the deadline ends the wait.
-            Err(ClientError::NotDone(_) | ClientError::Unknown(_)) => {}
-            Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),
-        }
-        let how = format!("it was submitted at index {index}");
-        Ok(Seen::NotYet(format!("job {id} is still {seen} at the end of the wait (--within); {how}")))
-    })
-    .await
+    let Submitted { id, index, .. } = *job;
+    let last_seen = match client.wait(JobId(id), deadline.saturating_duration_since(Instant::now())).await {
+        Ok(Some(finished)) => return Ok(finished),
+        Ok(None) => client.get(JobId(id), index, CALL_WITHIN).await.ok().and_then(|reply| reply.job),
+        Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),
+        Err(ClientError::NotDone(_) | ClientError::Unknown(_)) => None,
+    };
+    let state = job_state(last_seen.as_ref().map_or(job.state, |seen| seen.state));
+    match last_seen {
+        Some(finished) if state.parse().is_ok_and(JobState::is_final) => Ok(finished),
+        _ => Err(format!(
+            "job {id} is still {state} at the end of the wait (--within); it was submitted at index {index}"
+        )
+        .into()),
+    }
 }
 
 #[cfg(test)]

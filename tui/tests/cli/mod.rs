@@ -101,7 +101,7 @@ fn invalid_arguments_give_one_line_and_exit_code_2() {
         (
             &["jobs", "--state", "done"],
             "invalid value 'done' for '--state <STATE>': \"done\" is not a job state; the states are scheduled, \
-             available, running, retryable, completed, cancelled, discarded, blocked, suspended",
+             available, running, retryable, completed, cancelled, discarded, blocked, suspended, also waiting, failed, unfinished, finished",
         ),
         (&["add"], "the following required arguments were not provided: <NODE>"),
         (&["add", "n 4"], "invalid value 'n 4' for '<NODE>': node name \"n 4\": 1 to 64 of a-z A-Z 0-9 . _ -"),

@@ -26,7 +26,7 @@ async fn a_retry_makes_a_waiting_job_available_and_is_refused_for_other_states()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_by_filter_goes_through_all_pages() {
+async fn a_list_goes_through_all_pages_and_an_older_node_gets_no_query() {
     let job = |id| Job { id, state: JobState::Discarded.into(), ..Job::default() };
     let page = |jobs: &[u64], next_before| ListReply {
         jobs: jobs.iter().map(|id| job(*id)).collect(),
@@ -35,16 +35,16 @@ async fn a_retry_by_filter_goes_through_all_pages() {
         ..ListReply::default()
     };
     let fake = fake_leader(|script| {
-        script.retried = retried(JobState::Available, true, "");
-        // After the first page, the jobs are counted. The middle of a long list has no match.
-        script.pages = vec![page(&[9, 8], 8), page(&[], 0), page(&[], 5), page(&[3], 0)];
+        // The middle of a long list has no match.
+        script.pages = vec![page(&[9, 8], 8), page(&[], 5), page(&[3], 0)];
     });
-    let json = r#"{"retried":3,"skipped":0,"dependents":[]}"#;
-    assert_eq!(call_at(&fake, &["retry", "--handler", "mail", "--rate", "1000", "--json"]).await, ok(json));
-    let mut requests = fake.script.lock().unwrap().requests.clone();
-    requests.sort();
-    let lists = ["list [7] before 0", "list [7] before 0", "list [7] before 5", "list [7] before 8"];
-    assert_eq!(requests, [&lists[..], &["retry 3", "retry 8", "retry 9"]].concat());
+    let listed: serde_json::Value =
+        serde_json::from_str(&call_at(&fake, &["jobs", "--state", "failed", "--json"]).await.1).unwrap();
+    assert_eq!(Vec::from_iter(listed["jobs"].as_array().unwrap().iter().map(|job| job["id"].clone())), [9, 8, 3]);
+    assert_eq!(fake.script.lock().unwrap().requests, ["list [7] before 0", "list [7] before 8", "list [7] before 5"]);
+    let older = "a node runs a release without queries and bulk actions; upgrade the nodes first";
+    assert_eq!(call_at(&fake, &["jobs", "--payload", "x"]).await, error(1, older));
+    assert_eq!(call_at(&fake, &["retry", "--handler", "mail"]).await, error(1, older));
     let wrong = "completed jobs cannot be retried, only discarded, cancelled, retryable, scheduled";
     assert_eq!(call_at(&fake, &["retry", "--state", "completed"]).await, error(2, wrong));
 }

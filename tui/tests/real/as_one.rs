@@ -120,7 +120,7 @@ async fn a_worker_for_one_group_works_through_any_node() {
     let Outcome::Claim(claimed) = answer().await else { panic!("expected the claim") };
     assert_eq!(claimed.jobs[0].id, late.id);
     for made in made {
-        let read = one.get(wire::GetRequest { id: made.id, min_index: 0 }).await.unwrap().into_inner();
+        let read = one.get(wire::GetRequest { id: made.id, ..Default::default() }).await.unwrap().into_inner();
         assert_eq!(read.job.unwrap().state(), JobState::Completed);
     }
 }
@@ -225,7 +225,10 @@ async fn a_forwarded_call_keeps_its_user_role_and_queues() {
             assert_eq!(alice.ack(ack).await.unwrap().into_inner().settled[0].state(), JobState::Completed);
         }
         assert_eq!(alice.claim(claim.clone()).await.unwrap().into_inner().jobs, []);
-        assert_eq!(alice.get(wire::GetRequest { id: hidden, min_index: 0 }).await.unwrap_err().code(), Code::NotFound);
+        assert_eq!(
+            alice.get(wire::GetRequest { id: hidden, ..Default::default() }).await.unwrap_err().code(),
+            Code::NotFound
+        );
         assert_eq!(
             alice.cancel(wire::CancelRequest { id: hidden, session: None }).await.unwrap_err().code(),
             Code::NotFound

@@ -31,6 +31,11 @@ pub enum JobEvent {
     Cancelled {
         job: JobId,
     },
+    /// A bulk action has changed these jobs. A cancel that has ended them counts as a terminate.
+    ChangedTogether {
+        change: crate::JobChange,
+        jobs: JobSpan,
+    },
     /// The job is running; its worker is asked to stop.
     CancelRequested {
         job: JobId,

@@ -3,6 +3,7 @@
 pub(crate) mod backoff;
 pub(crate) mod end;
 pub(crate) mod event;
+mod matching;
 pub(crate) mod new_job;
 pub(crate) mod options;
 mod transition;

@@ -49,7 +49,7 @@ impl JobOp for Cancel {
 }
 
 impl Jobs {
-    fn cancel(&mut self, id: JobId, at: At) -> Result<CancelOutcome, CancelRefusal> {
+    pub(super) fn cancel(&mut self, id: JobId, at: At) -> Result<CancelOutcome, CancelRefusal> {
         if let Some(is_requested) = self.live.get(&id).map(|job| job.cancel_requested) {
             if is_requested {
                 return Ok(CancelOutcome::Requested);

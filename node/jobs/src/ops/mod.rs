@@ -3,6 +3,7 @@
 //! This file is their list. `docs/design/extending.md` says what else a new operation touches ("Add an operation").
 
 mod ack;
+mod bulk_step;
 mod cancel;
 mod change_job;
 mod change_schedule;
@@ -34,9 +35,9 @@ mod tick;
 mod trim;
 
 pub use self::{
-    ack::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, event::*, fail::*,
-    heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*, requeue::*, resume::*,
-    retry::*, set_limits::*, set_schedule::*, submit::*, submit_checked::*, submit_with::*, trim::*,
+    ack::*, bulk_step::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, event::*,
+    fail::*, heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*, requeue::*,
+    resume::*, retry::*, set_limits::*, set_schedule::*, submit::*, submit_checked::*, submit_with::*, trim::*,
 };
 
 use std::fmt;
@@ -103,6 +104,7 @@ pub enum Op {
     DeliverResults(DeliverResults),
     /// For a schedule that has [`Extras`](crate::schedule::Extras).
     SetScheduleWith(#[serde(with = "set_schedule::with_extras")] SetSchedule),
+    BulkStep(BulkStep),
 }
 
 /// The reply to an operation. New replies are added at the end: the place of a reply is its number in the sessions.
@@ -157,6 +159,7 @@ pub enum Reply {
     /// As `Heartbeats`, for a worker that is quiet.
     QuietHeartbeats(Vec<Result<Renewed, LeaseRefusal>>),
     Delivered,
+    BulkStepped(Result<u64, OutdatedSelection>),
 }
 
 impl Reply {
@@ -184,6 +187,7 @@ impl Reply {
             Self::LimitsSet(outcome) => refusal(outcome),
             Self::JobChanged(outcome) => refusal(outcome),
             Self::Reported(outcome) => refusal(outcome),
+            Self::BulkStepped(outcome) => refusal(outcome),
             Self::Worker(outcome) => refusal(outcome),
             Self::SessionRefused(refusal) => Some(refusal.to_string()),
             Self::Claimed(_)
@@ -234,6 +238,7 @@ macro_rules! for_request {
             Op::Relay($request) => $do,
             Op::Trim($request) => $do,
             Op::Resume($request) => $do,
+            Op::BulkStep($request) => $do,
             Op::DeliverResults($request) => $do,
         }
     };
@@ -271,6 +276,7 @@ impl Op {
             Deliver(_) | Delivered(_) => 3,
             SubmitChecked(_) | JoinSession(_) | Relay(_) | Trim(_) | Resume(_) | DeliverResults(_)
             | SetScheduleWith(_) => 4,
+            BulkStep(_) => 5,
         }
     }
 
@@ -329,6 +335,7 @@ impl Op {
                 request.apply(jobs, at, events);
                 Reply::Delivered
             }
+            Op::BulkStep(request) => Reply::BulkStepped(request.apply(jobs, at, events)),
             Op::Delete(request) => Reply::Deleted { unfinished: request.apply(jobs, at, events) },
             Op::SubmitWith(request) => Reply::Submitted(request.apply(jobs, at, events)),
             Op::SendEvent(request) => Reply::EventSent { waiting: request.apply(jobs, at, events) },
@@ -416,7 +423,10 @@ impl Operation for Op {
         // leased twice under one token.
         !matches!(
             (earlier, self),
-            (Self::Fail(_) | Self::Release(_) | Self::Snooze(_) | Self::ChangeJob(_), Self::Claim(_))
+            (
+                Self::Fail(_) | Self::Release(_) | Self::Snooze(_) | Self::ChangeJob(_) | Self::BulkStep(_),
+                Self::Claim(_)
+            )
         )
     }
 }

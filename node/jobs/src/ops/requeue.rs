@@ -112,12 +112,16 @@ impl Jobs {
         self.put(job.into(), at).state
     }
 
+    /// Whether all jobs that have finished since a reading are among the recent ones.
+    pub(super) fn remembers_ends_since(&self, read: ReadAt) -> bool {
+        self.finish_seq.saturating_sub(read.finished) <= self.bounds.recent_max as u64
+    }
+
     /// Whether this is still the record of a finished job.
     fn is_current(&self, record: &Job, read: ReadAt) -> bool {
-        let is_known_since = self.finish_seq.saturating_sub(read.finished) <= self.bounds.recent_max as u64;
         let is_last = self.recents.get(record.id).is_none_or(|last| Some(last.finish_seq) == record.end.finish_seq);
         let is_kept = self.withdrawals.numbers().deleted_at <= read.index;
-        record.state.is_final() && is_known_since && is_last && is_kept
+        record.state.is_final() && self.remembers_ends_since(read) && is_last && is_kept
     }
 }
 

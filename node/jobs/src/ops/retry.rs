@@ -56,6 +56,13 @@ pub enum RetryRefusal {
     NotUnique { job: JobId, holder: JobId },
 }
 
+impl RetryRefusal {
+    /// Whether another job keeps this one from its retry.
+    pub fn holds_back(self) -> bool {
+        matches!(self, Self::ParentFailed { .. } | Self::BatchFailed { .. } | Self::NotUnique { .. })
+    }
+}
+
 fn failed(state: Option<JobState>) -> String {
     match state {
         None => "was deleted; force the retry to run without it".into(),

@@ -46,7 +46,7 @@ struct Unpacked {
     digest: u64,
 }
 
-fn packed(page: &Page, id: JobId) -> Option<Arc<Job>> {
+pub(super) fn packed(page: &Page, id: JobId) -> Option<Arc<Job>> {
     page.get(id.0 % PLACES).map(|record| Arc::new(Job::unpack(&record)))
 }
 
@@ -90,7 +90,17 @@ impl Live {
             let ids = (0..PLACES).rev().map(move |place| JobId(number * PLACES + place));
             ids.filter(move |own| *own < id).filter_map(|own| packed(page, own))
         });
-        newest_first(self.unpacked.range(..id).rev().map(|(_, own)| Arc::clone(&own.job)), cold)
+        newest_first(self.warm_before(id), cold)
+    }
+
+    /// As [`Live::before`], only the jobs that are not packed.
+    pub(super) fn warm_before(&self, id: JobId) -> impl Iterator<Item = Arc<Job>> {
+        self.unpacked.range(..id).rev().map(|(_, own)| Arc::clone(&own.job))
+    }
+
+    /// Copies of the pages that may have jobs with a smaller id, each with its number, the newest first.
+    pub(super) fn pages_before(&self, id: JobId) -> impl Iterator<Item = (u64, Page)> {
+        self.pages.range(..id.0.div_ceil(PLACES)).rev().map(|(number, page)| (*number, page.clone()))
     }
 
     /// Adds a job. `digest` is 0 if it has changed since storage took it.

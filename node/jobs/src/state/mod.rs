@@ -5,6 +5,7 @@
 pub(crate) mod batches;
 pub(crate) mod block;
 pub(crate) mod dependencies;
+pub(crate) mod excerpt;
 mod fairness;
 mod firing;
 pub(crate) mod idempotency;
@@ -299,6 +300,10 @@ impl Jobs {
             all.into_iter().flatten().chain(begun),
             self.finished.range(..id).rev().map(|(_, job)| Arc::clone(job)),
         )
+    }
+
+    pub fn is_live(&self, id: JobId) -> bool {
+        self.live.contains_key(&id)
     }
 
     pub fn live_count(&self) -> usize {

@@ -273,7 +273,7 @@ impl Model {
             Op::SetSchedule(request) => Reply::Scheduled(self.set_schedule(request)),
             Op::ChangeSchedule(request) => Reply::Scheduled(self.change_schedule(request)),
             Op::Requeue(requeue) => Reply::Retried(self.requeue(requeue)),
-            Op::Delete(_) | Op::SubmitChecked(_) | Op::Resume(_) | Op::SetScheduleWith(_) => {
+            Op::Delete(_) | Op::BulkStep(_) | Op::SubmitChecked(_) | Op::Resume(_) | Op::SetScheduleWith(_) => {
                 unreachable!("not among the random operations")
             }
             // A purge deletes records in storage, and outdates what was read before.

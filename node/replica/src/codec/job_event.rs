@@ -1,6 +1,6 @@
 //! Converts what a log entry did to jobs or queues into its message.
 
-use raftdeck_jobs::{FinishedJobs, JobEvent, JobId, JobSpan};
+use raftdeck_jobs::{FinishedJobs, JobChange, JobEvent, JobId, JobSpan};
 use raftdeck_shared::wire::{JobIds, JobsClaimed, JobsPurged, jobs_changed::Event};
 
 pub(super) fn to_wire(event: JobEvent) -> Event {
@@ -17,6 +17,11 @@ pub(super) fn to_wire(event: JobEvent) -> Event {
         JobEvent::Unblocked { jobs } => Event::Unblocked(span(jobs)),
         JobEvent::ParentFailed { jobs } => Event::ParentFailed(span(jobs)),
         JobEvent::Cancelled { job } => Event::Cancelled(one(job)),
+        JobEvent::ChangedTogether { jobs, change } => match change {
+            JobChange::Terminate => Event::Cancelled(span(jobs)),
+            JobChange::Suspend => Event::Suspended(span(jobs)),
+            JobChange::Unsuspend => Event::Unsuspended(span(jobs)),
+        },
         JobEvent::CancelRequested { job } => Event::CancelRequested(one(job)),
         JobEvent::Retried { job } => Event::Retried(one(job)),
         JobEvent::Suspended { job } => Event::Suspended(one(job)),

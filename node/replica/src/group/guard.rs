@@ -39,7 +39,8 @@ impl Guard {
     pub fn check(&self, replica: &Replica, op: &Op, user: Option<&str>) -> Result<(), Refused> {
         // Nodes write these operations on jobs by themselves.
         let is_unasked = op.as_jobs().is_some() && op.format() >= Feature::SteadyTime.since();
-        let older = if is_unasked { replica.awaited_upgrade() } else { replica.older_member(op.format()) };
+        let awaited = if is_unasked { replica.awaited_upgrade() } else { None };
+        let older = awaited.or_else(|| replica.older_member(op.format()));
         let checked = older.map_or(Ok(()), |node| Err(Refused::OlderRelease(node)));
         let checked = checked.and_then(|()| check_leases(replica, op, user));
         let checked = checked.and_then(|()| self.check_handlers(replica, op));

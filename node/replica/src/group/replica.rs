@@ -570,6 +570,13 @@ impl<S: Founded> Replica<S> {
         self.next_write_bytes() > self.retention.behind_bytes
     }
 
+    /// Whether a bulk action may take its next step. It stays well below the size at which backpressure would hold the requests of others.
+    #[must_use]
+    pub fn has_room_for_bulk_step(&self) -> bool {
+        const WRITE_BYTES_MAX: u64 = 5 << 20;
+        self.machine.service().changed_bytes() <= WRITE_BYTES_MAX.min(self.retention.behind_bytes as u64 / 2)
+    }
+
     /// About the size of the next write of the state database. A small entry may change large records.
     fn next_write_bytes(&self) -> usize {
         if self.is_state_usable { self.untaken_bytes.max(self.machine.service().changed_bytes() as usize) } else { 0 }

@@ -94,6 +94,13 @@ pub(super) fn read_job(row: &Row<'_>) -> Result<Job, StorageError> {
     }
 }
 
+/// The bytes of the column `record`, if they match `crc` and contain the payload as it is.
+pub(super) fn plain_record<'a>(row: &'a Row<'_>) -> Option<&'a [u8]> {
+    let record = blob(row, 0).ok()?;
+    let is_plain = !matches!(record, [HEAD | COMPRESSED, ..]);
+    (is_plain && row.get(1).ok() == Some(crc32fast::hash(record))).then_some(record)
+}
+
 /// The digest in the head is its checksum.
 fn read_payload(row: &Row<'_>) -> Result<Bytes, StorageError> {
     match blob(row, 0)? {

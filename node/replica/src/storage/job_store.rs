@@ -3,11 +3,7 @@
 //! A record is a blob with a checksum (`job_rows`). Finished jobs also have the columns by which lists are filtered. Finished jobs
 //! that were deleted (see `deletion`) are still counted, so that a check notices if another one is missing.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use raftdeck_jobs::{
-    FinishedJobs, Job, JobId, JobRecords, JobState, LiveSummary, Withdrawn, limits::PAYLOAD_ROW_BYTES_MIN,
-};
+use raftdeck_jobs::{Job, JobId, JobRecords, JobState, LiveSummary, Withdrawn, limits::PAYLOAD_ROW_BYTES_MIN};
 use raftdeck_machine::Feature;
 use tokio_rusqlite::rusqlite::{self, Connection, types::Value};
 
@@ -21,102 +17,7 @@ use super::{
 };
 
 /// Most finished jobs are completed: only the others have an index by state.
-const COMPLETED: u8 = JobState::Completed.number();
-
-/// Most finished jobs that are looked at in one go, because a write may wait meanwhile.
-const LOOKED_AT_MAX: usize = 2_000;
-
-/// Which jobs a list contains. An empty field matches every job.
-#[derive(Clone, Debug, Default)]
-pub struct JobFilter {
-    pub states: Vec<JobState>,
-    pub queue: String,
-    pub handler: String,
-    pub batch: String,
-    /// Words in the texts of a job (see [`JobFilter::takes`]), in lower case.
-    pub words: Vec<String>,
-    /// A part of the error, in lower case.
-    pub error: String,
-    /// They finished before this time, or if they have not finished, were submitted before it.
-    pub before_ms: Option<u64>,
-    /// As `before_ms`, at this time or later.
-    pub since_ms: Option<u64>,
-    /// Only jobs with a smaller id.
-    pub before: Option<JobId>,
-    /// Jobs that were deleted, whether the state database still has them or not.
-    pub deleted: Vec<FinishedJobs>,
-    /// Jobs whose record in the state database is no longer true.
-    pub withdrawn: BTreeSet<JobId>,
-}
-
-impl JobFilter {
-    /// Whether the list contains this job.
-    #[must_use]
-    pub fn takes(&self, job: &Job) -> bool {
-        self.takes_place(job.state, &job.queue, &job.handler)
-            && self.before.is_none_or(|before| job.id < before)
-            && self.takes_time(job.end.finished_at_ms.unwrap_or(job.submitted_at_ms))
-            && (self.batch.is_empty() || job.options.batch().is_some_and(|batch| *batch == self.batch))
-            && self.takes_text(job)
-            && !self.deleted.iter().any(|deleted| deleted.contains(job))
-    }
-
-    fn takes_place(&self, state: JobState, queue: &str, handler: &str) -> bool {
-        (self.states.is_empty() || self.states.contains(&state))
-            && (self.queue.is_empty() || self.queue == queue)
-            && (self.handler.is_empty() || self.handler == handler)
-    }
-
-    fn takes_time(&self, at_ms: u64) -> bool {
-        self.before_ms.is_none_or(|before_ms| at_ms < before_ms)
-            && self.since_ms.is_none_or(|since_ms| at_ms >= since_ms)
-    }
-
-    /// Builds the text of a job only if there are words: a list may look at millions of jobs.
-    fn takes_text(&self, job: &Job) -> bool {
-        let error = || job.end.error.as_deref().unwrap_or_default().to_lowercase();
-        let has_error = self.error.is_empty() || (job.end.error.is_some() && error().contains(&self.error));
-        if !has_error {
-            return false;
-        }
-        if self.words.is_empty() {
-            return true;
-        }
-        let worker = job.lease.as_ref().map_or("", |lease| &lease.worker);
-        let text =
-            format!("{} {} {} {} {worker} ", job.id, job.state, job.queue, job.handler).to_lowercase() + &error();
-        self.words.iter().all(|word| text.contains(word))
-    }
-
-    /// The states of finished jobs that it takes.
-    fn finished_states(&self) -> Vec<JobState> {
-        let is_wanted = |state: &JobState| state.is_final() && (self.states.is_empty() || self.states.contains(state));
-        JobState::ALL.into_iter().filter(is_wanted).collect()
-    }
-}
-
-/// A part of a list, the newest job first.
-#[derive(Clone, Debug, Default)]
-pub struct JobPart {
-    pub jobs: Vec<Job>,
-    /// Jobs with a smaller id were not looked at. `None` if there are no more.
-    pub next: Option<JobId>,
-}
-
-impl JobPart {
-    /// One list of several that are each complete up to some job. A job that is in more than one is taken from the last.
-    #[must_use]
-    pub fn join(parts: Vec<JobPart>, limit: usize) -> JobPart {
-        let next = parts.iter().filter_map(|part| part.next).max();
-        let jobs = parts.into_iter().flat_map(|part| part.jobs);
-        let jobs: BTreeMap<JobId, Job> =
-            jobs.filter(|job| next.is_none_or(|next| job.id >= next)).map(|job| (job.id, job)).collect();
-        let has_more = jobs.len() > limit;
-        let jobs: Vec<Job> = jobs.into_values().rev().take(limit).collect();
-        let next = if has_more { jobs.last().map(|job| job.id) } else { next };
-        JobPart { jobs, next }
-    }
-}
+pub(super) const COMPLETED: u8 = JobState::Completed.number();
 
 pub(super) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     tx.execute_batch(&format!(
@@ -301,64 +202,6 @@ pub(super) fn find(conn: &Connection, id: JobId) -> Result<Option<Job>, StorageE
     let mut found = find_all(conn, &[id])?;
     let purges = deletion::purges(conn).map_err(StorageError::sqlite(STATE))?;
     Ok(found.pop().filter(|job| !purges.iter().any(|purge| purge.contains(job))))
-}
-
-/// The next finished jobs that match, the newest first. Looks at a limited number, and at none with a smaller id than `down_to`.
-pub(super) fn list_finished(
-    conn: &Connection,
-    filter: &JobFilter,
-    down_to: JobId,
-    limit: usize,
-) -> Result<JobPart, StorageError> {
-    let purges = deletion::purges(conn).map_err(StorageError::sqlite(STATE))?;
-    let is_listed = |job: &Job| filter.takes(job) && !purges.iter().any(|purge| purge.contains(job));
-    let states = filter.finished_states();
-    if states.contains(&JobState::Completed) {
-        return scan(conn, "", filter, down_to, limit, is_listed);
-    }
-    // Each state has its part of the index.
-    let scan_state = |state: &JobState| {
-        let condition = format!("state = {} and state > {COMPLETED} and", state.number());
-        scan(conn, &condition, filter, down_to, limit, is_listed)
-    };
-    Ok(JobPart::join(states.iter().map(scan_state).collect::<Result<_, _>>()?, limit))
-}
-
-fn scan(
-    conn: &Connection,
-    condition: &str,
-    filter: &JobFilter,
-    down_to: JobId,
-    limit: usize,
-    is_listed: impl Fn(&Job) -> bool,
-) -> Result<JobPart, StorageError> {
-    let error = StorageError::sqlite(STATE);
-    let sql = format!(
-        "select record, crc, id, state, queue, handler from finished where {condition} id < ? and id >= ? order by id desc"
-    );
-    let mut statement = conn.prepare_cached(&sql).map_err(&error)?;
-    let before = filter.before.map_or(i64::MAX, |before| i64::try_from(before.0).unwrap_or(i64::MAX));
-    let mut rows = statement.query([before, down_to.0.cast_signed()]).map_err(&error)?;
-    let mut part = JobPart::default();
-    let mut looked_at = 0;
-    while let Some(row) = rows.next().map_err(&error)? {
-        let id = JobId(row.get::<_, i64>(2).map_err(&error)?.cast_unsigned());
-        // Most rows are passed over by their columns: their records are not decoded.
-        let state = JobState::from_number(row.get(3).map_err(&error)?);
-        let (queue, handler) = (row.get_ref(4).map_err(&error)?, row.get_ref(5).map_err(&error)?);
-        let (queue, handler) = (queue.as_str().unwrap_or_default(), handler.as_str().unwrap_or_default());
-        let is_possible = state.is_some_and(|state| filter.takes_place(state, queue, handler));
-        if is_possible && !filter.withdrawn.contains(&id) {
-            let job = read_job(row).map_err(|error| error.in_record(Record::Job(id)))?;
-            part.jobs.extend(Some(job).filter(&is_listed));
-        }
-        looked_at += 1;
-        if looked_at == LOOKED_AT_MAX || part.jobs.len() == limit {
-            part.next = Some(id);
-            break;
-        }
-    }
-    Ok(part)
 }
 
 /// How many jobs have failed for good and are still there, up to a limit.

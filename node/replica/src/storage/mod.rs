@@ -48,6 +48,7 @@ pub mod restore;
 mod retention;
 pub mod scrub;
 pub mod sealed;
+pub mod search;
 pub mod set_aside;
 pub mod snapshot;
 mod sqlite;
@@ -64,7 +65,6 @@ pub use self::{
     error::StorageError,
     generation::advance_generation,
     group_files::GroupFiles,
-    job_store::{JobFilter, JobPart},
     log_store::{Found, LogStore},
     mark::{FileMark, Mark, MarkFile},
     opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups},

@@ -30,8 +30,7 @@ use super::{
     deletion,
     directory::Files,
     error::StorageError,
-    job_blocks,
-    job_store::{self, JobFilter, JobPart},
+    job_blocks, job_store,
     sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_with, set_cache},
     transaction::{Database, Transaction},
 };
@@ -431,21 +430,6 @@ impl StateStore {
     pub fn kept(&self, conn: &Connection, surplus: u64) -> Result<raftdeck_jobs::Kept, StorageError> {
         let finished = read_meta(conn)?.map_or(0, |meta| meta.finish_seq);
         deletion::kept(conn, &self.retention, finished, surplus).map_err(StorageError::sqlite(STATE))
-    }
-
-    /// The next finished jobs that match, the newest first, at most `limit`, and none with a smaller id than `down_to`. Live ones
-    /// are better read from the machine.
-    ///
-    /// # Errors
-    /// As [`StateStore::job`].
-    pub fn list_finished(
-        &self,
-        conn: &Connection,
-        filter: &JobFilter,
-        down_to: JobId,
-        limit: usize,
-    ) -> Result<JobPart, StorageError> {
-        job_store::list_finished(conn, filter, down_to, limit)
     }
 
     /// How many jobs have failed for good and are still there, up to `limit`.

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use raftdeck_jobs::{Job, JobId, JobState, Op, Requeue, SessionCall};
+use raftdeck_jobs::{Job, JobId, JobState, Op, Requeue, Selection, SessionCall};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{
     group::{self, Ticket},
     scheduler::{Proposal, Request},
     storage::StorageError,
 };
+use raftdeck_shared::query::Query;
 
 use super::{Cluster, Node, Steer, event::ClusterEvent};
 use crate::violation::Violation;
@@ -125,10 +126,9 @@ impl Cluster {
             return Ok(Vec::new());
         };
         let (machine, jobs) = (up.scheduler.replica().machine(), &up.scheduler.replica().machine().service().jobs);
-        let held = jobs.held_before(JobId(u64::MAX), &[JobState::Discarded]).map(|job| job.id);
-        let stored = node.disk.failed_jobs(jobs.withdrawn())?.into_iter().map(|job| job.id);
+        let query = Query::default().in_states(&[JobState::Cancelled, JobState::Discarded]);
         let mut failed = Vec::new();
-        for id in held.chain(stored.filter(|id| jobs.job(*id).is_none())) {
+        for id in node.disk.search(jobs, &query)? {
             let mut lookup = jobs.look_up(id, machine.applied());
             lookup.complete(|id| node.disk.job(id))?;
             if let Op::Requeue(requeue) = lookup.retry() {
@@ -136,6 +136,18 @@ impl Cluster {
             }
         }
         Ok(failed)
+    }
+
+    /// Selects jobs on a node for a bulk action. `None` if the node is down, or cannot read its disk.
+    pub(crate) fn select(&self, node: NodeId, query: &Query) -> Option<Selection> {
+        let machine = self.replica(node)?.machine();
+        let jobs = &machine.service().jobs;
+        Some(Selection {
+            jobs: self.nodes[&node].disk.search(jobs, query).ok()?,
+            read: jobs.read_at(machine.applied()),
+            ignores_progress: query.ignores_progress(),
+            bytes: 0,
+        })
     }
 
     /// Reads a job from the state database of a node that is up.

@@ -6,22 +6,22 @@
 pub(crate) mod corruption;
 pub mod vfs;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeMap, ops::ControlFlow};
 
-use raftdeck_jobs::{Job, JobId, JobState};
+use raftdeck_jobs::{Job, JobId, Jobs};
 use raftdeck_raft::{GroupId, Index, LogStart, Membership, NodeId, Restart, StorageId, Term, Write, WriteSeq};
 use raftdeck_replica::{
     codec::membership::storage_id,
     group::Machine,
     storage::{
-        self, BACKUP, Files, GENERATION, GroupFiles, INSTALLING, Identity, JobFilter, LOG, LogStore, StateStore,
-        StorageError,
+        self, BACKUP, Files, GENERATION, GroupFiles, INSTALLING, Identity, LOG, LogStore, StateStore, StorageError,
         backup::{self, BackupError},
         restore,
         set_aside::Tail,
         tasks::{Done, GroupDisk, LogDone, LogTask, StateTask, Task},
     },
 };
+use raftdeck_shared::query::Query;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
 
@@ -176,12 +176,21 @@ impl Disk {
         is_done
     }
 
-    /// Jobs that were cancelled or discarded, the newest first.
-    pub(crate) fn failed_jobs(&self, withdrawn: &BTreeSet<JobId>) -> Result<Vec<Job>, StorageError> {
+    /// The newest jobs that match a query without ages, at most 20. `jobs` are those in the memory of the node.
+    pub(crate) fn search(&self, jobs: &Jobs, query: &Query) -> Result<Vec<JobId>, StorageError> {
         let open = self.open.as_ref().expect("the node is up");
-        let states = vec![JobState::Cancelled, JobState::Discarded];
-        let filter = JobFilter { states, withdrawn: withdrawn.clone(), ..JobFilter::default() };
-        open.state.list_finished(&open.state_conn, &filter, JobId(0), 20).map(|part| part.jobs)
+        let mut found = Vec::new();
+        storage::search::step(
+            &open.state_conn,
+            &jobs.excerpt(JobId(u64::MAX), &query.states()),
+            query,
+            0,
+            &mut |job| {
+                found.push(job.id);
+                if found.len() < 20 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            },
+        )?;
+        Ok(found)
     }
 
     pub(crate) fn job(&self, id: JobId) -> Result<Option<Job>, StorageError> {

@@ -1,6 +1,7 @@
 //! The clients of a simulated cluster. They submit, claim, complete and read, sometimes ask the wrong node, and check
 //! the answers against each other.
 
+mod bulk;
 mod features;
 mod operator;
 mod promises;

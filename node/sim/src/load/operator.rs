@@ -26,6 +26,7 @@ use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Machine, Refused, Replica, Ticket};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
+use super::bulk::BulkActions;
 use crate::{cluster::Cluster, violation::Violation};
 
 /// One seed in so many has an operator.
@@ -56,6 +57,7 @@ pub(crate) struct Operator {
     lost: Option<u64>,
     /// Finished jobs that were read, to be retried now or later.
     read: Vec<Requeue>,
+    bulk: BulkActions,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +78,7 @@ impl Operator {
             resumes: BTreeSet::new(),
             lost: None,
             read: Vec::new(),
+            bulk: BulkActions::default(),
         })
     }
 
@@ -91,7 +94,8 @@ impl Operator {
         if cluster.replica(node).is_some_and(|replica| !has_schedule(replica)) {
             return cluster.request(node, Op::SetSchedule(each_second(EACH_SECOND))).map(drop);
         }
-        match self.rng.random_range(0..22_u8) {
+        self.bulk.check(cluster, node)?;
+        match self.rng.random_range(0..26_u8) {
             0..3 => self.set(cluster, node, true),
             3..6 => self.set(cluster, node, false),
             6..9 => {
@@ -102,7 +106,8 @@ impl Operator {
             11..13 => self.purge(cluster, node),
             13..16 => self.on_live(cluster, node, |_| true, |job| Op::Cancel(Cancel { job })),
             16..21 => self.requeue(cluster, node),
-            21.. => self.delete(cluster, node),
+            21 => self.delete(cluster, node),
+            22.. => self.bulk.ask(cluster, node, &mut self.rng),
         }
     }
 
@@ -143,7 +148,12 @@ impl Operator {
     ) -> Result<(), Violation> {
         let seen = cluster.replica(node).into_iter().flat_map(|replica| replica.machine().service().jobs.live());
         match seen.filter(|job| wanted(job)).map(|job| job.id).choose(&mut self.rng) {
-            Some(job) => cluster.request(node, op(job)).map(drop),
+            Some(job) => {
+                if matches!(op(job), Op::Cancel(_)) {
+                    self.bulk.cancelled_by_id.push(job);
+                }
+                cluster.request(node, op(job)).map(drop)
+            }
             None => Ok(()),
         }
     }
@@ -193,6 +203,9 @@ impl Operator {
         answer: Option<&Result<Applied, Refused>>,
     ) -> Result<Option<&'static str>, Violation> {
         self.moment += 1;
+        if let Some(Ok(applied)) = answer {
+            self.bulk.answered(ticket, applied.index);
+        }
         let asked = self.open.remove(&ticket);
         match (answer, asked) {
             (Some(Ok(Applied { index, reply: Reply::Claimed(jobs) })), _) => self.claimed(*index, jobs).map(|()| None),

@@ -3,7 +3,7 @@
 use raftdeck_host::clock::wall_ms;
 use raftdeck_shared::{
     describe::describe,
-    wire::{Observation, OperatorRequest, observation::What, operator_request::Request},
+    wire::{BulkAction, Observation, OperatorRequest, observation::What, operator_request::Request},
 };
 use tonic::{Code, Status};
 use tracing::info;
@@ -19,9 +19,18 @@ pub(crate) fn record<T>(
 ) {
     let is_refused = outcome.as_ref().is_err_and(|status| status.code() != Code::Unknown);
     let Some(request) = request.into().filter(|_| !is_refused) else { return };
+    write(context, caller, OperatorRequest { request: Some(request), ..OperatorRequest::default() });
+}
+
+/// Records the start or the end of a bulk action.
+pub(crate) fn record_bulk(context: &NodeContext, caller: &Caller, bulk: BulkAction) {
+    write(context, caller, OperatorRequest { bulk: Some(bulk), ..OperatorRequest::default() });
+}
+
+fn write(context: &NodeContext, caller: &Caller, asked: OperatorRequest) {
     let from = caller.address.map_or_else(|| "an unknown address".to_owned(), |from| from.to_string());
     let principal = caller.principal.name();
-    let what = Some(What::Operator(Box::new(OperatorRequest { from, principal, request: Some(request) })));
+    let what = Some(What::Operator(Box::new(OperatorRequest { from, principal, ..asked })));
     let observation = Observation { at_ms: wall_ms(), node: context.node.0, what, ..Observation::default() };
     info!("{}", describe(&observation, &|node| context.book.name_of(node)).unwrap_or_default());
     context.audit.record(observation.clone());

@@ -2,7 +2,7 @@
 
 use raftdeck_jobs::{NewJob, Op, limits::NAME_BYTES_MAX};
 use raftdeck_machine::SessionOwner;
-use raftdeck_shared::{operations::Queues, wire};
+use raftdeck_shared::{operations::Queues, query::Query, wire};
 use tonic::Status;
 
 use crate::{access::Principal, handle::Proposal};
@@ -51,6 +51,16 @@ pub(crate) fn check_queue(queue: &str, principal: &Principal) -> Result<(), Stat
         _ => Err(principal
             .beyond_queues(&format!("use the queue {:?}", queue.chars().take(NAME_BYTES_MAX).collect::<String>()))),
     }
+}
+
+/// Checks the queues that a query names. One that names none gets those of the user.
+pub(crate) fn confine_query(query: Query, principal: &Principal) -> Result<Query, Status> {
+    let named = query.queues();
+    named.iter().try_for_each(|queue| check_queue(queue, principal))?;
+    Ok(match principal.queues() {
+        Some(own) if named.is_empty() => query.in_queues(own.iter().map(|queue| queue.as_str())),
+        _ => query,
+    })
 }
 
 /// Removes the queues of other users from a status.

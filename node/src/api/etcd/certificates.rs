@@ -26,7 +26,7 @@ struct Authorities {
 }
 
 #[derive(Debug)]
-pub struct ClientCertificates {
+pub(crate) struct ClientCertificates {
     own: Authorities,
     named: Option<Authorities>,
     subjects: Vec<DistinguishedName>,
@@ -55,7 +55,7 @@ fn has_signed(
 
 /// Returns the common name of a certificate, or an empty one.
 #[must_use]
-pub fn common_name(certificate: &CertificateDer<'_>) -> String {
+pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> String {
     let name = parse(certificate)
         .ok()
         .and_then(|parsed| Some(parsed.subject().iter_common_name().last()?.as_str().ok()?.to_owned()));
@@ -109,7 +109,7 @@ impl ClientCertificates {
     ///
     /// # Errors
     /// Names the file, and what is wrong with it.
-    pub fn read(own: &Path, named: Option<&Path>) -> Result<ClientCertificates, String> {
+    pub(crate) fn read(own: &Path, named: Option<&Path>) -> Result<ClientCertificates, String> {
         let (own, named) = (Authorities::read(own)?, named.map(Authorities::read).transpose()?);
         let subjects = named
             .iter()
@@ -122,13 +122,13 @@ impl ClientCertificates {
 
     /// Whether a chain that has passed the handshake comes from the cluster's authorities.
     #[must_use]
-    pub fn is_own(&self, chain: &[CertificateDer<'_>]) -> bool {
+    pub(crate) fn is_own(&self, chain: &[CertificateDer<'_>]) -> bool {
         self.named.is_none() || self.own.have_issued(chain)
     }
 
     /// Whether it comes from those that the setting names.
     #[must_use]
-    pub fn is_named(&self, chain: &[CertificateDer<'_>]) -> bool {
+    pub(crate) fn is_named(&self, chain: &[CertificateDer<'_>]) -> bool {
         self.named.as_ref().is_some_and(|named| named.have_issued(chain))
     }
 }

@@ -14,10 +14,10 @@ use raftdeck_shared::etcd::etcdserverpb::{
 };
 use tonic::Status;
 
-use crate::errors::refused;
+use super::errors::refused;
 
 /// A revision below 0 stays so: in a transaction, it counts as compacted.
-pub fn range(request: pb::RangeRequest) -> Result<Range, Status> {
+pub(crate) fn range(request: pb::RangeRequest) -> Result<Range, Status> {
     let unknown = |_| Status::invalid_argument("etcdserver: invalid sort option");
     let order = SortOrder::try_from(request.sort_order).map_err(unknown)?;
     let sort_by = match SortTarget::try_from(request.sort_target).map_err(unknown)? {
@@ -40,7 +40,7 @@ pub fn range(request: pb::RangeRequest) -> Result<Range, Status> {
     })
 }
 
-pub fn put(request: pb::PutRequest) -> Put {
+pub(crate) fn put(request: pb::PutRequest) -> Put {
     let pb::PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease } = request;
     Put {
         key,
@@ -52,11 +52,11 @@ pub fn put(request: pb::PutRequest) -> Put {
     }
 }
 
-pub fn delete(request: pb::DeleteRangeRequest) -> Delete {
+pub(crate) fn delete(request: pb::DeleteRangeRequest) -> Delete {
     Delete { span: Span { key: request.key, end: request.range_end }, returns_previous: request.prev_kv }
 }
 
-pub fn txn(request: pb::TxnRequest) -> Result<Txn, Status> {
+pub(crate) fn txn(request: pb::TxnRequest) -> Result<Txn, Status> {
     let actions = |requests: Vec<pb::RequestOp>| requests.into_iter().map(action).collect::<Result<_, _>>();
     Ok(Txn {
         compares: request.compare.into_iter().map(compare).collect::<Result<_, _>>()?,
@@ -102,19 +102,19 @@ fn compare(compare: pb::Compare) -> Result<Compare, Status> {
     Ok(Compare { span: Span { key: compare.key, end: compare.range_end }, relation, target })
 }
 
-pub fn key_value(key: KeyValue) -> pb::KeyValue {
+pub(crate) fn key_value(key: KeyValue) -> pb::KeyValue {
     let KeyValue { key, value, absent_bytes, created, modified, version, lease } = key;
     assert_eq!(absent_bytes, 0, "a key would be sent without its value");
     pb::KeyValue { key, value, create_revision: created, mod_revision: modified, version, lease: lease.0 }
 }
 
-pub fn event(Event { change, previous }: Event) -> pb::Event {
+pub(crate) fn event(Event { change, previous }: Event) -> pb::Event {
     let kind = if change.is_deleted() { EventType::Delete } else { EventType::Put };
     pb::Event { r#type: kind.into(), kv: Some(key_value(change)), prev_kv: previous.map(key_value) }
 }
 
 /// What an action did. Only the reply as a whole has a complete header.
-pub fn response(done: Done, header: pb::ResponseHeader) -> Response {
+pub(crate) fn response(done: Done, header: pb::ResponseHeader) -> Response {
     let before = header.revision - i64::from(done.has_changed());
     part(done, Some(header), &mut [before, header.revision])
 }
@@ -148,20 +148,20 @@ fn part(done: Done, header: Option<pb::ResponseHeader>, revisions: &mut [i64; 2]
 
 /// Whether a transaction has reads, all of which may be stale, and nothing else.
 #[must_use]
-pub fn is_serializable(txn: &pb::TxnRequest) -> bool {
+pub(crate) fn is_serializable(txn: &pb::TxnRequest) -> bool {
     let mut all = txn.success.iter().chain(&txn.failure).peekable();
     all.peek().is_some()
         && all.all(|op| matches!(&op.request, Some(Request::RequestRange(range)) if range.serializable))
 }
 
 /// The action in a reply to one.
-pub fn done(reply: Reply) -> Result<Done, Status> {
+pub(crate) fn done(reply: Reply) -> Result<Done, Status> {
     match reply.outcome {
         Ok(Outcome::Done(done)) => Ok(done),
         other => Err(unexpected(&other)),
     }
 }
 
-pub fn unexpected(outcome: &Result<Outcome, Refusal>) -> Status {
+pub(crate) fn unexpected(outcome: &Result<Outcome, Refusal>) -> Status {
     Status::internal(format!("the store replied to another operation: {outcome:?}"))
 }

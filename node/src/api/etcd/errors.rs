@@ -1,25 +1,41 @@
-//! Errors with the codes and texts of etcd. Clients recognize them by their text.
+//! Errors with the codes and texts of etcd. Clients recognize them by their text. Within the node, a status keeps its typed cause.
+
+use std::{error::Error, sync::Arc};
 
 use raftdeck_keys::Refusal;
 use tonic::{Code, Status};
 
-pub fn no_leader() -> Status {
-    Status::unavailable("etcdserver: no leader")
+#[derive(Debug, thiserror::Error)]
+#[error("etcdserver: no leader")]
+struct NoLeader;
+
+fn caused_by(code: Code, cause: impl Error + Send + Sync + 'static) -> Status {
+    let mut status = Status::new(code, cause.to_string());
+    status.set_source(Arc::new(cause));
+    status
 }
 
-pub fn timed_out() -> Status {
+pub(crate) fn no_leader() -> Status {
+    caused_by(Code::Unavailable, NoLeader)
+}
+
+pub(crate) fn is_no_leader(status: &Status) -> bool {
+    status.source().is_some_and(|cause| cause.is::<NoLeader>())
+}
+
+pub(crate) fn timed_out() -> Status {
     Status::unavailable("etcdserver: request timed out")
 }
 
-pub fn stopped() -> Status {
+pub(crate) fn stopped() -> Status {
     Status::unavailable("etcdserver: server stopped")
 }
 
-pub fn too_many() -> Status {
+pub(crate) fn too_many() -> Status {
     Status::resource_exhausted("etcdserver: too many requests")
 }
 
-pub fn refused(refusal: Refusal) -> Status {
+pub(crate) fn refused(refusal: Refusal) -> Status {
     use Refusal::*;
     let code = match refusal {
         Compacted | FutureRevision | LeaseTooLong => Code::OutOfRange,
@@ -33,21 +49,21 @@ pub fn refused(refusal: Refusal) -> Status {
         NoKey | EmptyKey | HasValue | HasLease | TooManyActions | DuplicateKey | WrongPassword | EmptyUser
         | EmptyRole | NoPermissionGiven | RootIsNeeded | TooCostly | ReplyTooLarge => Code::InvalidArgument,
     };
-    Status::new(code, refusal.to_string())
+    caused_by(code, refusal)
 }
 
 /// Whether an action was refused for its size, and can be done as a large one.
-pub fn is_too_costly(status: &Status) -> bool {
-    status.code() == Code::InvalidArgument && status.message() == Refusal::TooCostly.to_string()
+pub(crate) fn is_too_costly(status: &Status) -> bool {
+    status.source().and_then(|cause| cause.downcast_ref()) == Some(&Refusal::TooCostly)
 }
 
 /// Puts the error of gRPC's library in Go in the place of tonic's, for a request that is far too large.
-pub fn as_in_go(status: &Status) -> Option<Status> {
+pub(crate) fn as_in_go(status: &Status) -> Option<Status> {
     let sizes = status.message().strip_prefix("Error, decoded message length too large: found ")?;
     let (found, limit) = sizes.strip_suffix(" bytes")?.split_once(" bytes, the limit is: ")?;
     Some(Status::resource_exhausted(format!("grpc: received message larger than max ({found} vs. {limit})")))
 }
 
-pub fn reply_too_large(bytes: usize, limit: usize) -> Status {
+pub(crate) fn reply_too_large(bytes: usize, limit: usize) -> Status {
     Status::resource_exhausted(format!("grpc: trying to send message larger than max ({bytes} vs. {limit})"))
 }

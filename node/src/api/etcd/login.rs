@@ -11,10 +11,10 @@ use raftdeck_keys::{Auth, Password, Sender};
 use raftdeck_shared::cluster::KeySettings;
 use tonic::Status;
 
-use crate::passwords::Passwords;
+use super::passwords::Passwords;
 
 #[derive(Debug)]
-pub struct Logins {
+pub(crate) struct Logins {
     ttl_ms: u64,
     /// When each token was last used, by its signature.
     used_ms: Mutex<HashMap<blake3::Hash, u64>>,
@@ -23,18 +23,18 @@ pub struct Logins {
 
 impl Logins {
     #[must_use]
-    pub fn new(settings: &KeySettings) -> Logins {
+    pub(crate) fn new(settings: &KeySettings) -> Logins {
         let passwords = Passwords::new(settings.bcrypt_cost as u8);
         Logins { ttl_ms: u64::from(settings.token_ttl_s) * 1000, used_ms: Mutex::default(), passwords }
     }
 
     /// Hashes a new password. `is_upgraded`: no member runs release 0.2.0.
-    pub async fn hash(&self, password: String, is_upgraded: bool) -> Result<Password, Status> {
+    pub(crate) async fn hash(&self, password: String, is_upgraded: bool) -> Result<Password, Status> {
         self.passwords.hash(password, is_upgraded).await
     }
 
     /// Returns a token if the password is the stored one. `now_ms` reads the clock.
-    pub async fn log_in(
+    pub(crate) async fn log_in(
         &self,
         user: &str,
         password: String,
@@ -46,7 +46,7 @@ impl Logins {
     }
 
     /// Returns the sender of a request with this token, or else this name in its certificate; `None` if the token is invalid.
-    pub fn identify(
+    pub(crate) fn identify(
         &self,
         token: Option<&str>,
         certified: Option<&str>,

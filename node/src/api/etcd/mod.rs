@@ -5,10 +5,13 @@
 
 mod auth;
 mod bulky;
+pub(crate) mod certificates;
 mod cluster;
 mod compaction;
+mod convert;
 mod counted;
 mod election;
+mod errors;
 mod feed;
 mod forwarded;
 mod gateway;
@@ -17,6 +20,9 @@ mod leader;
 mod lease;
 mod lock;
 mod lock_queue;
+mod login;
+mod pages;
+mod passwords;
 mod reader;
 mod snapshot;
 mod store;
@@ -26,7 +32,6 @@ mod watch;
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_etcd::{convert, errors};
 use raftdeck_shared::{
     client::Client,
     etcd::{

@@ -11,18 +11,18 @@ const RESTS_MAX: usize = 256;
 
 /// The keys of a range that come after a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rest {
+pub(crate) struct Rest {
     span: Span,
-    pub revision: i64,
-    pub count: i64,
+    pub(crate) revision: i64,
+    pub(crate) count: i64,
 }
 
 #[derive(Debug, Default)]
-pub struct Pages(Mutex<VecDeque<Rest>>);
+pub(crate) struct Pages(Mutex<VecDeque<Rest>>);
 
 impl Pages {
     /// Returns what is known of a range, if it continues a page. For the current keys, that holds only if there was no change since.
-    pub fn take(&self, range: &Range) -> Option<Rest> {
+    pub(crate) fn take(&self, range: &Range) -> Option<Rest> {
         let mut rests = range.is_page().then(|| self.0.lock().expect("no holder panics"))?;
         let place = rests
             .iter()
@@ -31,7 +31,7 @@ impl Pages {
     }
 
     /// Notes the reply to a read. `now` is the revision of the store.
-    pub fn note(&self, range: &Range, found: &Found, now: i64) {
+    pub(crate) fn note(&self, range: &Range, found: &Found, now: i64) {
         let Some(last) = found.keys.last().filter(|_| found.more && range.is_page()) else { return };
         let span = Span { key: [&last.key[..], b"\0"].concat().into(), end: range.span.end.to_vec().into() };
         let mut rests = self.0.lock().expect("no holder panics");

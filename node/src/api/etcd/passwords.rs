@@ -16,7 +16,7 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 use tonic::Status;
 use uuid::Uuid;
 
-use crate::errors::{stopped, too_many};
+use super::errors::{stopped, too_many};
 
 /// The rounds of PBKDF2. Stored hashes depend on this number.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();

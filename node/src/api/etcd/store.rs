@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_etcd::{login::Logins, pages::Pages};
 use raftdeck_host::clock::wall_ms;
 use raftdeck_keys::{Action, Auth, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Scan, Sender};
 use raftdeck_machine::{Feature, decode, digest, encode};
@@ -28,9 +27,11 @@ use tokio::{
 use tonic::{Code, Request, Status};
 
 use super::{
-    errors::{no_leader, refused, reply_too_large, stopped, timed_out, too_many},
+    errors::{is_no_leader, no_leader, refused, reply_too_large, stopped, timed_out, too_many},
     feed::Feed,
     leader::execute,
+    login::Logins,
+    pages::Pages,
     reader, values,
 };
 use crate::{
@@ -210,8 +211,7 @@ impl Store {
 
     /// Records an administrative call in the audit log, unless it was refused.
     pub(super) fn audit<T>(&self, method: &str, arguments: Vec<String>, outcome: &Result<T, Status>) {
-        let is_unknown =
-            |status: &Status| status.code() == Code::Unavailable && status.message() != no_leader().message();
+        let is_unknown = |status: &Status| status.code() == Code::Unavailable && !is_no_leader(status);
         if let Some(caller) = self.caller.as_ref().filter(|_| outcome.as_ref().err().is_none_or(is_unknown)) {
             let call = EtcdCall {
                 method: method.into(),

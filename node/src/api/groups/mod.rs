@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     call,
     jobs::{
-        service::JobsService,
+        self, Forwarder,
         stream::{self, Answers},
     },
 };
@@ -24,7 +24,7 @@ pub(super) struct GroupsService {
     /// That of group 1, which has the placement table.
     pub(super) context: std::sync::Arc<NodeContext>,
     /// Takes what other nodes send about jobs.
-    pub(super) jobs: JobsService,
+    pub(super) forwarder: Forwarder,
     /// True when the listener takes no more connections.
     pub(super) stop: tokio::sync::watch::Receiver<bool>,
 }
@@ -36,19 +36,27 @@ impl Groups for GroupsService {
     async fn forward_calls(&self, calls: Request<Streaming<wire::ForwardFrame>>) -> Result<Response<Answers>, Status> {
         // With a group for the stream, no call is passed on again.
         let (node, named) = (Caller::of(&calls), Some(GroupId::FIRST));
-        Ok(Response::new(stream::serve(self.jobs.clone(), named, node, calls.into_inner(), Some(self.stop.clone()))))
+        Ok(Response::new(stream::serve(
+            self.forwarder.clone(),
+            named,
+            node,
+            calls.into_inner(),
+            Some(self.stop.clone()),
+        )))
     }
 
     async fn deliver(&self, request: Request<wire::DeliverRequest>) -> Result<Response<wire::DeliverReply>, Status> {
         let messages =
             decode(&request.get_ref().messages).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.jobs.receive(Parcel::Commands(messages)).await.map(|()| Response::new(wire::DeliverReply {}))
+        jobs::receive(&self.forwarder.router, Parcel::Commands(messages))
+            .await
+            .map(|()| Response::new(wire::DeliverReply {}))
     }
 
     async fn forward(&self, request: Request<wire::ForwardRequest>) -> Result<Response<wire::ForwardReply>, Status> {
         let node = Caller::of(&request);
         Ok(Response::new(wire::ForwardReply {
-            message: self.jobs.serve_forwarded(request.into_inner(), node).await?.into(),
+            message: self.forwarder.serve_forwarded(request.into_inner(), node).await?.into(),
         }))
     }
 

@@ -8,13 +8,13 @@ use raftdeck_shared::wire;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::Status;
 
-use super::{operations, service::JobsService};
+use super::{group::Group, operations};
 use crate::{access::Caller, api::call::refusal::stopping};
 
 /// Shortest time between two looks at the replica, so that idle workers cost a busy group little.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-impl JobsService {
+impl Group {
     /// Returns false if the wait of the claim has ended.
     pub(super) async fn until_claimable(
         &self,

@@ -11,7 +11,7 @@ use raftdeck_shared::{states, wire};
 use tonic::Status;
 
 /// Longest error of a group of jobs, or of the last job of a schedule.
-const ERROR_CHARS: usize = 200;
+pub(super) const ERROR_CHARS: usize = 200;
 
 /// A new job; fields that the caller left out get their defaults.
 ///

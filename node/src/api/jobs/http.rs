@@ -2,47 +2,65 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-use raftdeck_http::{Node, browser};
+use raftdeck_http::{Answer, Node, browser};
 use raftdeck_raft::GroupId;
-use raftdeck_shared::{
-    client::Client,
-    wire::{answer::Outcome, call::Request},
-};
+use raftdeck_shared::wire::{self, answer::Outcome, call::Request};
 use tokio::{net::TcpListener, sync::watch};
 use tonic::Status;
 
-use super::service::JobsService;
+use super::{
+    across::{fan_out::FanOut, forward::Forwarder},
+    bulk::run::{Run, retry_dependents},
+};
 use crate::{
     access::{Caller, Gate},
     net::listener::{self, Services},
 };
 
-struct ForCaller(JobsService, Caller);
+struct ForCaller {
+    fan_out: FanOut,
+    caller: Caller,
+}
 
 impl Node for ForCaller {
     fn check(&self, path: &str) -> Result<(), Status> {
-        self.1.check(path)
+        self.caller.check(path)
     }
 
-    fn execute(&self, request: Request) -> BoxFuture<'_, Result<Outcome, Status>> {
-        let ForCaller(service, caller) = self;
-        match service.groups.len() {
-            1 => Box::pin(service.send(GroupId::FIRST, request, caller)),
-            _ => Box::pin(service.fan_out(request, caller)),
+    fn execute(&self, request: Request) -> Answer<'_, Outcome> {
+        match self.fan_out.forwarder.router.count() {
+            1 => Box::pin(self.fan_out.forwarder.send(GroupId::FIRST, request, &self.caller)),
+            _ => Box::pin(self.fan_out.execute(request, &self.caller)),
         }
     }
 
-    fn reader(&self) -> Client {
-        self.0.client_for(&self.1)
+    fn get(&self, request: wire::GetRequest) -> Answer<'_, wire::GetReply> {
+        Box::pin(self.fan_out.get(request, &self.caller))
+    }
+
+    fn list<'a>(&'a self, request: &'a wire::ListRequest) -> Answer<'a, wire::ListReply> {
+        Box::pin(self.fan_out.list(request, &self.caller))
+    }
+
+    fn schedules<'a>(&'a self, name: &'a str) -> Answer<'a, wire::SchedulesReply> {
+        Box::pin(self.fan_out.schedules(name, &self.caller))
+    }
+
+    fn act(&self, request: wire::BulkRequest) -> Answer<'_, wire::BulkReply> {
+        Box::pin(async move { Run::new(self.fan_out.forwarder.clone(), self.caller.clone(), &request)?.run().await })
+    }
+
+    fn retry_dependents(&self, parent: u64) -> Answer<'_, wire::BulkReply> {
+        Box::pin(async move { retry_dependents(&self.fan_out.forwarder, &self.caller, &[parent]).await })
     }
 }
 
 /// Ends as the api listener does.
-pub(crate) async fn serve(listener: TcpListener, service: JobsService, gate: Gate, stop: watch::Receiver<bool>) {
-    let hosts = (!gate.has_tls()).then(|| service.context.cluster.hosts());
+pub(crate) async fn serve(listener: TcpListener, forwarder: Forwarder, gate: Gate, stop: watch::Receiver<bool>) {
+    let hosts = (!gate.has_tls()).then(|| forwarder.router.first().context.cluster.hosts());
     let router = raftdeck_http::router(move |request| {
-        Arc::new(ForCaller(service.clone(), request.extensions().get().cloned().unwrap_or_else(Caller::nobody)))
+        let caller = request.extensions().get().cloned().unwrap_or_else(Caller::nobody);
+        Arc::new(ForCaller { fan_out: FanOut { forwarder: forwarder.clone() }, caller })
     });
     let routes = vec![browser::keep_out(router, hosts).into()];
     let services =

@@ -11,7 +11,11 @@ use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
 use tonic::{Code, Status};
 
-use super::{across::inquiry::Inquiry, operations::Details, service::JobsService};
+use super::{
+    across::{inquiry::Inquiry, outbox},
+    leader::Leader,
+    operations::Details,
+};
 use crate::{access::Caller, handle::Proposal};
 
 /// Most parents that are looked up while the replica waits.
@@ -20,13 +24,13 @@ const LOOKUPS_MAX: usize = 256;
 /// Time for another group to answer. A client waits two seconds for a node.
 pub(super) const OTHER_GROUP_MAX: Duration = Duration::from_secs(1);
 
-impl JobsService {
+impl Leader {
     /// Whether the leader reads something before it proposes this operation.
     pub(super) fn reads_first(&self, op: &Op) -> bool {
         match op {
             Op::Retry(_) => true,
             Op::SubmitWith(submit) => submit.needs_check(),
-            Op::SetSchedule(_) | Op::SetScheduleWith(_) => self.groups.len() > 2,
+            Op::SetSchedule(_) | Op::SetScheduleWith(_) => self.group.group_count() > 2,
             _ => false,
         }
     }
@@ -40,12 +44,14 @@ impl JobsService {
     ) -> Result<Applied, Status> {
         loop {
             let applied = match &proposal.op {
-                Op::Retry(retry) => self.retry_checked(retry.job, details, &proposal).await?,
+                Op::Retry(retry) => {
+                    self.retry_checked(&self.group.look_up(retry.job).await?, details, &proposal).await?
+                }
                 Op::SubmitWith(submit) => self.submit_checked(submit, &proposal, caller).await?,
                 Op::SetSchedule(set) | Op::SetScheduleWith(set) => {
                     self.set_unique_schedule(&set.name, &proposal).await?
                 }
-                _ => self.propose(proposal.clone()).await?,
+                _ => self.group.propose(proposal.clone()).await?,
             };
             if !applied.reply.is_outdated() {
                 return Ok(applied);
@@ -55,20 +61,25 @@ impl JobsService {
         }
     }
 
-    async fn retry_checked(&self, id: JobId, details: Details, proposal: &Proposal) -> Result<Applied, Status> {
-        let (lookup, force) = (self.look_up(id).await?, details.force);
+    pub(super) async fn retry_checked(
+        &self,
+        lookup: &Lookup,
+        details: Details,
+        proposal: &Proposal,
+    ) -> Result<Applied, Status> {
+        let force = details.force;
         let op = if details.keep_waiting && !force { lookup.retry_unless_blocked() } else { lookup.retry() };
         if let Op::Requeue(requeue) = &op {
             let parents = self.read_parents(requeue.job.options.parents().collect()).await?;
             let would_overtake = requeue.job.cancelled_by().is_some() || requeue.job.state == JobState::Blocked;
             let op = Op::Resume(Resume { requeue: requeue.clone(), parents, force });
-            match self.propose(Proposal { op, ..proposal.clone() }).await {
+            match self.group.propose(Proposal { op, ..proposal.clone() }).await {
                 // A member is older. The retry works as it did in that release, unless the job would overtake a parent.
                 Err(status) if status.code() == Code::Unimplemented && (force || !would_overtake) => {}
                 applied => return applied,
             }
         }
-        self.propose(Proposal { op, ..proposal.clone() }).await
+        self.group.propose(Proposal { op, ..proposal.clone() }).await
     }
 
     async fn submit_checked(
@@ -83,10 +94,12 @@ impl JobsService {
         }
         let has_lock = checked.lock.is_some();
         let live = checked.parents.states.iter().filter(|(_, parent)| **parent == Parent::Live).map(|(id, _)| *id);
-        let live = Vec::from_iter(live.filter(|id| id.group() != self.context.group.0));
-        let applied = match self.propose(Proposal { op: Op::SubmitChecked(checked), ..proposal.clone() }).await {
+        let live = Vec::from_iter(live.filter(|id| id.group() != self.group.id().0));
+        let applied = match self.group.propose(Proposal { op: Op::SubmitChecked(checked), ..proposal.clone() }).await {
             // A member is older. The submit works as it did in that release.
-            Err(status) if status.code() == Code::Unimplemented && !has_lock => self.propose(proposal.clone()).await?,
+            Err(status) if status.code() == Code::Unimplemented && !has_lock => {
+                self.group.propose(proposal.clone()).await?
+            }
             applied => applied?,
         };
         if !live.is_empty() && matches!(applied.reply, Reply::Submitted(Ok(_))) {
@@ -98,15 +111,19 @@ impl JobsService {
     /// The jobs that a user with limited queues may not read. One whose group does not answer counts among them.
     async fn unreadable(&self, jobs: BTreeSet<JobId>, caller: &Caller) -> BTreeSet<JobId> {
         let hidden = async |job: JobId| {
-            let group = if self.groups.len() == 1 { self.context.group } else { GroupId(job.group()) };
-            let is_readable = match group == self.context.group {
+            let group = if self.group.group_count() == 1 { self.group.id() } else { GroupId(job.group()) };
+            let is_readable = match group == self.group.id() {
                 true => self
+                    .group
                     .look_up(job)
                     .await
                     .is_ok_and(|found| found.job().is_some_and(|job| caller.principal.may_use(&job.queue))),
-                false => {
-                    self.client_of(group, Some(caller), false).get(job, 0, self.limit(OTHER_GROUP_MAX)).await.is_ok()
-                }
+                false => self
+                    .forwarder
+                    .client_of(group, Some(caller), false)
+                    .get(job, 0, self.group.limit(OTHER_GROUP_MAX))
+                    .await
+                    .is_ok(),
             };
             (!is_readable).then_some(job)
         };
@@ -116,14 +133,15 @@ impl JobsService {
     /// Sends watches ahead of the outbox. If this group fails after the reply, the parents may be deleted before it is back.
     async fn watch_now(&self, parents: Vec<JobId>) {
         let watches =
-            self.read_jobs(move |jobs, _| Vec::from_iter(parents.iter().filter_map(|id| jobs.watch(*id)))).await;
+            self.group.read_jobs(move |jobs, _| Vec::from_iter(parents.iter().filter_map(|id| jobs.watch(*id)))).await;
         let watches = watches.unwrap_or_default();
         let parcels = watches.chunk_by(|a, b| a.to() == b.to()).flat_map(|same| same.chunks(LOOKUPS_MAX));
         let send = async |watches: &[raftdeck_jobs::Message]| {
-            self.send_parcel(
+            outbox::send_parcel(
+                &self.forwarder,
                 GroupId(watches[0].to()),
                 &Parcel::Reminders(watches.to_vec()),
-                self.limit(OTHER_GROUP_MAX) / 2,
+                self.group.limit(OTHER_GROUP_MAX) / 2,
             )
             .await
         };
@@ -137,7 +155,7 @@ impl JobsService {
     }
 
     async fn read_parents(&self, ids: BTreeSet<JobId>) -> Result<Parents, Status> {
-        self.must_lead()?;
+        self.group.must_lead()?;
         let ids = Vec::from_iter(ids);
         let reads = ids.chunk_by(|a, b| a.group() == b.group()).map(|same| self.parents_anywhere(same));
         let mut parents = Parents::default();
@@ -148,11 +166,12 @@ impl JobsService {
     /// Reads parents that are in one group. Returns none if that is another group, and it does not answer.
     async fn parents_anywhere(&self, ids: &[JobId]) -> Result<Parents, Status> {
         let group = GroupId(ids[0].group());
-        if self.groups.len() == 1 || group == self.context.group {
+        if self.group.group_count() == 1 || group == self.group.id() {
             return self.parents(ids).await;
         }
         Ok(self
-            .inquire(group, None, &Inquiry::Parents(ids.to_vec()), self.limit(OTHER_GROUP_MAX))
+            .forwarder
+            .inquire(group, None, &Inquiry::Parents(ids.to_vec()), self.group.limit(OTHER_GROUP_MAX))
             .await
             .unwrap_or_default())
     }
@@ -161,9 +180,10 @@ impl JobsService {
     pub(super) async fn parents(&self, ids: &[JobId]) -> Result<Parents, Status> {
         let mut parents = Parents::default();
         for ids in ids.chunks(LOOKUPS_MAX).map(<[JobId]>::to_vec) {
-            let lookups =
-                self.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up_parent(*id, applied)).collect());
-            let lookups = self.completed(lookups.await?).await?;
+            let lookups = self
+                .group
+                .read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up_parent(*id, applied)).collect());
+            let lookups = self.group.completed(lookups.await?).await?;
             parents.extend([Parents::from_iter(&lookups)]);
         }
         Ok(parents)
@@ -171,36 +191,19 @@ impl JobsService {
 
     /// Asks group 1 for the lock of a fence, unless this group has it.
     async fn read_lock(&self, submit: &SubmitWith) -> Result<Option<LockReading>, Status> {
-        let Some((lock, token)) = submit.fences().pop_first().filter(|_| self.groups.len() > 1) else {
+        let Some((lock, token)) = submit.fences().pop_first().filter(|_| self.group.group_count() > 1) else {
             return Ok(None);
         };
         let own = lock.clone();
         let query =
-            self.read_machine(move |machine| (machine.service().keys.holds_lock(&own, token), machine.applied()));
+            self.group.read_machine(move |machine| (machine.service().keys.holds_lock(&own, token), machine.applied()));
         let (false, index) = query.await? else { return Ok(None) };
         let inquiry = Inquiry::Lock { lock: lock.clone(), token };
-        let oldest: Option<i64> = match self.inquire(GroupId::FIRST, None, &inquiry, self.limit(OTHER_GROUP_MAX)).await
-        {
-            Err(status) if status.code() == Code::Unimplemented => None, // Its leader is older.
-            oldest => oldest?,
-        };
+        let oldest: Option<i64> =
+            match self.forwarder.inquire(GroupId::FIRST, None, &inquiry, self.group.limit(OTHER_GROUP_MAX)).await {
+                Err(status) if status.code() == Code::Unimplemented => None, // Its leader is older.
+                oldest => oldest?,
+            };
         Ok(oldest.map(|oldest| LockReading { oldest, index }))
-    }
-
-    pub(super) async fn look_up(&self, id: JobId) -> Result<Lookup, Status> {
-        let lookup = self.read_jobs(move |jobs, applied| jobs.look_up(id, applied)).await?;
-        Ok(self.completed(vec![lookup]).await?.remove(0))
-    }
-
-    /// Adds the records that only the state database has.
-    pub(super) async fn completed(&self, mut lookups: Vec<Lookup>) -> Result<Vec<Lookup>, Status> {
-        if lookups.iter().all(Lookup::is_complete) {
-            return Ok(lookups);
-        }
-        self.read_state_db(move |conn, store| {
-            lookups.iter_mut().try_for_each(|lookup| lookup.complete(|id| store.job(conn, id)))?;
-            Ok(std::mem::take(&mut lookups))
-        })
-        .await
     }
 }

@@ -1,20 +1,69 @@
-//! The job service. A request comes on its own (`rpc`) or on a stream (`stream`), finds its group (`routing`), and is converted
-//! (`operations`). The other files have the conversions and reads of one topic each.
+//! The job service. A request comes on its own (`rpc`), on a stream (`stream`) or over HTTP (`http`), and passes these parts:
+//!
+//! | part | its job |
+//! |---|---|
+//! | `Router` (`routing`) | finds the group of a request |
+//! | `FanOut` (`across`) | splits a request that names no group, and merges the replies |
+//! | `Forwarder` (`across::forward`) | brings a request to the leader of a group, here or on another node |
+//! | `Leader` (`leader`, `lookups`) | executes it there, after `operations` has converted it |
+//! | `Group` (`group`) | reads this node's replica, and proposes to it |
+//!
+//! `search` evaluates queries, `bulk` runs bulk actions, `payloads` loads the payloads of claims, `waiters` waits for jobs, and
+//! `across::outbox` delivers what one group has for another. The other files have the conversions and reads of one topic each.
 
 mod across;
 mod awaiting;
+mod bulk;
 mod convert;
+mod group;
 pub(super) mod http;
+mod leader;
 mod lookups;
 mod operations;
 mod options;
-pub(crate) mod payloads;
+mod payloads;
 mod peers;
 mod queue_limits;
-pub(super) mod reads;
 mod routing;
 mod rpc;
 mod schedules;
-pub(super) mod service;
+mod search;
 pub(super) mod stream;
+mod waiters;
 mod workers;
+
+use std::sync::Arc;
+
+use raftdeck_shared::client::Client;
+use tokio::sync::watch;
+
+pub(super) use self::{
+    across::{forward::Forwarder, outbox::receive},
+    bulk::BulkService,
+    rpc::JobsService,
+};
+use self::{
+    across::{outbox::Outbox, trim},
+    group::Group,
+    peers::Peers,
+    routing::Router,
+};
+use super::GroupParts;
+
+/// Starts the tasks of the job service. `client` reaches the other nodes.
+pub(super) fn start(parts: &[GroupParts], client: &Client, stop: &watch::Receiver<bool>) -> Forwarder {
+    let groups: Arc<[Arc<Group>]> =
+        parts.iter().map(|parts| Arc::new(Group::new(Arc::clone(&parts.context), parts.state_db.clone()))).collect();
+    let peers = Arc::new(Peers::new(client, groups.len()));
+    let forwarder = Forwarder { router: Router::new(Arc::clone(&groups)), peers };
+    for group in groups.iter() {
+        tokio::spawn(waiters::wake_until_stop(Arc::clone(group), stop.clone()));
+    }
+    for group in groups.iter().skip(1) {
+        tokio::spawn(Outbox { group: Arc::clone(group), forwarder: forwarder.clone() }.send_forever());
+    }
+    if groups.len() > 2 {
+        tokio::spawn(trim::trim_forever(forwarder.clone()));
+    }
+    forwarder
+}

@@ -25,8 +25,8 @@ use super::{
     convert::{
         ack, choice, claimed_to_wire, failure, known_state, lease, renewal_to_wire, settled_to_wire, submitted_to_wire,
     },
+    group::Group,
     options,
-    service::JobsService,
 };
 use crate::{
     access::Caller,
@@ -74,19 +74,19 @@ pub(super) struct Prepared {
 ///
 /// # Errors
 /// A limit is exceeded, or the request is beyond what the caller may use.
-pub(super) fn prepare<O: Serve>(service: &JobsService, mut request: O, caller: &Caller) -> Result<Prepared, Status> {
+pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) -> Result<Prepared, Status> {
     let user = caller.principal.user().map(|user| &**user);
-    let session = caller.logged(service.session(request.session().take(), user))?;
+    let session = caller.logged(group.session(request.session().take(), user))?;
     let job = if let Queues::OfJob(id) = request.queues() { Some(JobId(id)) } else { None };
     let (details, audit) = (Details { job, ..request.details() }, request.audit());
     // A request that is invalid is told so first.
     let in_scope = scope::check_queues(request.queues(), &caller.principal);
     let op = request.into_op()?;
     op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
-    options::check_parents(&op, service.groups.len())?;
+    options::check_parents(&op, group.group_count())?;
     let mut proposal = Proposal { op, session, wait: details.wait, user: None };
     caller.logged(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;
-    let call = Call::begin(&service.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);
+    let call = Call::begin(&group.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);
     Ok(Prepared { details, proposal, call })
 }
 
@@ -264,16 +264,12 @@ impl Serve for wire::RetryRequest {
         let (state, refused) = match &outcome {
             Ok(RetryOutcome::Blocked) => (Some(JobState::Blocked), String::new()),
             Ok(_) => (Some(JobState::Available), String::new()),
-            Err(
-                refusal @ (RetryRefusal::ParentFailed { .. }
-                | RetryRefusal::BatchFailed { .. }
-                | RetryRefusal::NotUnique { .. }),
-            ) => (None, refusal.to_string()),
             Err(refusal @ RetryRefusal::Running { .. }) => (Some(JobState::Running), refusal.to_string()),
             Err(refusal @ RetryRefusal::Finished { state, .. }) => (*state, refusal.to_string()),
             // The service reads the job again before it answers.
             Err(refusal @ RetryRefusal::Outdated { .. }) => return Err(Status::aborted(refusal.to_string())),
             Err(refusal @ RetryRefusal::UnknownJob { .. }) => return Err(Status::not_found(refusal.to_string())),
+            Err(held_back) => (None, held_back.to_string()),
         };
         let (changed, overrode) = (outcome.is_ok_and(RetryOutcome::has_changed), outcome == Ok(RetryOutcome::Overrode));
         Ok(wire::RetryReply {

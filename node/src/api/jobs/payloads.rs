@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use futures_util::future::join_all;
@@ -11,7 +11,7 @@ use raftdeck_replica::scheduler::give_back;
 use tonic::Status;
 use tracing::warn;
 
-use super::service::JobsService;
+use super::group::Group;
 use crate::handle::Proposal;
 
 /// Most jobs of one lane that are read ahead.
@@ -19,7 +19,7 @@ const AHEAD_JOBS: usize = 1024;
 
 /// Records that were read before their claims. One may be outdated, which the digest of its payload shows.
 #[derive(Debug, Default)]
-pub(crate) struct ReadAhead(Mutex<Ahead>);
+pub(super) struct Payloads(Mutex<Ahead>);
 
 #[derive(Debug, Default)]
 struct Ahead {
@@ -30,7 +30,7 @@ struct Ahead {
     is_reading: bool,
 }
 
-impl ReadAhead {
+impl Payloads {
     fn lock(&self) -> MutexGuard<'_, Ahead> {
         self.0.lock().expect("no holder panics")
     }
@@ -46,76 +46,74 @@ pub(super) fn lacking(reply: &mut Reply) -> Option<&mut Vec<ClaimedJob>> {
     jobs.iter().any(|job| job.absent.is_some()).then_some(jobs)
 }
 
-impl JobsService {
-    /// Leaves out a job whose payload is no longer stored: its lease has ended. One whose payload is corrupt, and is not
-    /// repaired at once, goes back to its queue.
-    pub(super) async fn add_payloads(&self, jobs: &mut Vec<ClaimedJob>) -> Result<(), Status> {
-        let (missed, reads_ahead) = {
-            let mut ahead = self.state_db.ahead.lock();
-            for job in jobs.iter_mut() {
-                if let Some(stored) = ahead.jobs.remove(&job.id) {
-                    ahead.bytes -= size(stored.payload.len());
-                    job.take_payload(&stored);
-                }
+/// Leaves out a job whose payload is no longer stored: its lease has ended. One whose payload is corrupt, and is not
+/// repaired at once, goes back to its queue.
+pub(super) async fn add(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Result<(), Status> {
+    let (missed, reads_ahead) = {
+        let mut ahead = group.payloads.lock();
+        for job in jobs.iter_mut() {
+            if let Some(stored) = ahead.jobs.remove(&job.id) {
+                ahead.bytes -= size(stored.payload.len());
+                job.take_payload(&stored);
             }
-            let missed = Vec::from_iter(jobs.iter().filter(|job| job.absent.is_some()).map(|job| job.id));
-            ahead.until_next = ahead.until_next.saturating_sub(jobs.len());
-            let reads_ahead = !ahead.is_reading && (ahead.until_next == 0 || !missed.is_empty());
-            ahead.is_reading |= reads_ahead;
-            (missed, reads_ahead)
+        }
+        let missed = Vec::from_iter(jobs.iter().filter(|job| job.absent.is_some()).map(|job| job.id));
+        ahead.until_next = ahead.until_next.saturating_sub(jobs.len());
+        let reads_ahead = !ahead.is_reading && (ahead.until_next == 0 || !missed.is_empty());
+        ahead.is_reading |= reads_ahead;
+        (missed, reads_ahead)
+    };
+    if let Some(last) = jobs.last().filter(|_| reads_ahead) {
+        tokio::spawn(read_ahead(Arc::clone(group), last.clone()));
+    }
+    if !missed.is_empty() {
+        let stored = read_payloads(group, missed).await;
+        let stored = HashMap::<_, _>::from_iter(stored.iter().map(|job| (job.id, job)));
+        jobs.iter_mut().for_each(|job| stored.get(&job.id).into_iter().for_each(|stored| job.take_payload(stored)));
+    }
+    let unread = Vec::from_iter(jobs.extract_if(.., |job| job.absent.is_some()));
+    if !unread.is_empty() {
+        // If that fails, the client repeats its claim, and another leader may be able to read the payloads.
+        let given_back = group.handle().request(Proposal::of(give_back(&unread))).await;
+        given_back.map_err(|error| Status::unknown(format!("a payload cannot be read, and {error}")))?;
+    }
+    Ok(())
+}
+
+/// Reads the records of jobs, as far as that is possible.
+async fn read_payloads(group: &Group, ids: Vec<JobId>) -> Vec<Job> {
+    let (store, wanted) = (group.state_db.store.clone(), ids.clone());
+    if let Ok(stored) = group.state_db.thread.read(move |conn| store.jobs(conn, &wanted)).await {
+        return stored;
+    }
+    // Each is read alone, so that all corrupt ones are repaired at the same time.
+    let reads = ids.into_iter().map(|id| async move {
+        let read = group.read_state_db(move |conn, store| store.job(conn, id)).await;
+        read.inspect_err(|status| warn!("job {id} cannot run: {}", status.message())).ok()?
+    });
+    join_all(reads).await.into_iter().flatten().collect()
+}
+
+/// Reads the jobs that follow one in its lane. They may take half of the room, so that two lanes fit.
+async fn read_ahead(group: Arc<Group>, like: ClaimedJob) {
+    let room = group.state_db.store.cache_bytes / 2;
+    let next = group.read_jobs(move |jobs, _| {
+        let mut bytes = 0;
+        let fits = |(_, payload_bytes): &(JobId, usize)| {
+            bytes += size(*payload_bytes);
+            bytes <= room / 2
         };
-        if let Some(last) = jobs.last().filter(|_| reads_ahead) {
-            tokio::spawn(self.clone().read_ahead(last.clone()));
-        }
-        if !missed.is_empty() {
-            let stored = self.read_payloads(missed).await;
-            let stored = HashMap::<_, _>::from_iter(stored.iter().map(|job| (job.id, job)));
-            jobs.iter_mut().for_each(|job| stored.get(&job.id).into_iter().for_each(|stored| job.take_payload(stored)));
-        }
-        let unread = Vec::from_iter(jobs.extract_if(.., |job| job.absent.is_some()));
-        if !unread.is_empty() {
-            // If that fails, the client repeats its claim, and another leader may be able to read the payloads.
-            let given_back = self.handle().request(Proposal::of(give_back(&unread))).await;
-            given_back.map_err(|error| Status::unknown(format!("a payload cannot be read, and {error}")))?;
-        }
-        Ok(())
+        Vec::from_iter(jobs.next_absent(&like, AHEAD_JOBS).take_while(fits).map(|(id, _)| id))
+    });
+    let mut ids = next.await.unwrap_or_default();
+    let until_next = ids.len().max(2) / 2;
+    ids.retain(|id| !group.payloads.lock().jobs.contains_key(id));
+    let stored = read_payloads(&group, ids).await;
+    let bytes: u64 = stored.iter().map(|job| size(job.payload.len())).sum();
+    let mut ahead = group.payloads.lock();
+    if ahead.bytes + bytes > room {
+        *ahead = Ahead::default();
     }
-
-    /// Reads the records of jobs, as far as that is possible.
-    async fn read_payloads(&self, ids: Vec<JobId>) -> Vec<Job> {
-        let (store, wanted) = (self.state_db.store.clone(), ids.clone());
-        if let Ok(stored) = self.state_db.thread.read(move |conn| store.jobs(conn, &wanted)).await {
-            return stored;
-        }
-        // Each is read alone, so that all corrupt ones are repaired at the same time.
-        let reads = ids.into_iter().map(|id| async move {
-            let read = self.read_state_db(move |conn, store| store.job(conn, id)).await;
-            read.inspect_err(|status| warn!("job {id} cannot run: {}", status.message())).ok()?
-        });
-        join_all(reads).await.into_iter().flatten().collect()
-    }
-
-    /// Reads the jobs that follow one in its lane. They may take half of the room, so that two lanes fit.
-    async fn read_ahead(self, like: ClaimedJob) {
-        let room = self.state_db.store.cache_bytes / 2;
-        let next = self.read_jobs(move |jobs, _| {
-            let mut bytes = 0;
-            let fits = |(_, payload_bytes): &(JobId, usize)| {
-                bytes += size(*payload_bytes);
-                bytes <= room / 2
-            };
-            Vec::from_iter(jobs.next_absent(&like, AHEAD_JOBS).take_while(fits).map(|(id, _)| id))
-        });
-        let mut ids = next.await.unwrap_or_default();
-        let until_next = ids.len().max(2) / 2;
-        ids.retain(|id| !self.state_db.ahead.lock().jobs.contains_key(id));
-        let stored = self.read_payloads(ids).await;
-        let bytes: u64 = stored.iter().map(|job| size(job.payload.len())).sum();
-        let mut ahead = self.state_db.ahead.lock();
-        if ahead.bytes + bytes > room {
-            *ahead = Ahead::default();
-        }
-        ahead.jobs.extend(stored.into_iter().map(|job| (job.id, job)));
-        (ahead.bytes, ahead.until_next, ahead.is_reading) = (ahead.bytes + bytes, until_next, false);
-    }
+    ahead.jobs.extend(stored.into_iter().map(|job| (job.id, job)));
+    (ahead.bytes, ahead.until_next, ahead.is_reading) = (ahead.bytes + bytes, until_next, false);
 }

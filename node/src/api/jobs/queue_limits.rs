@@ -8,8 +8,8 @@ use raftdeck_shared::wire;
 use tonic::Status;
 
 use super::{
+    group::Group,
     operations::{Details, Serve, unexpected},
-    service::JobsService,
 };
 use crate::api::call::refusal::stopping;
 
@@ -43,7 +43,7 @@ impl Serve for wire::SetLimitsRequest {
     }
 }
 
-impl JobsService {
+impl Group {
     pub(super) async fn read_limits(&self, request: wire::LimitsRequest) -> Result<wire::LimitsReply, Status> {
         crate::api::call::until_readable(&self.context, request.min_index).await?;
         let query = self.handle().query(|replica, _| {

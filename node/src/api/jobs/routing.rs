@@ -3,7 +3,7 @@
 //! These refusals depend on the request alone, so every node gives the same one to every attempt.
 
 use std::sync::{
-    Once,
+    Arc, Once,
     atomic::{AtomicUsize, Ordering},
 };
 
@@ -17,15 +17,41 @@ use raftdeck_shared::{
 use tonic::{Request, Status};
 use tracing::warn;
 
-use super::service::JobsService;
+use super::group::Group;
+use crate::net::listener::no_group;
 
 /// Spreads the jobs that any partition may take.
 static TURN: AtomicUsize = AtomicUsize::new(0);
 
-impl JobsService {
-    /// Returns the group that the header of a request names. The listener has chosen this service by it.
+/// The groups of this node. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct Router {
+    groups: Arc<[Arc<Group>]>,
+}
+
+impl Router {
+    pub(super) fn new(groups: Arc<[Arc<Group>]>) -> Router {
+        Router { groups }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.groups.len()
+    }
+
+    pub(super) fn first(&self) -> &Group {
+        &self.groups[0]
+    }
+
+    pub(super) fn group(&self, group: GroupId) -> Result<&Arc<Group>, Status> {
+        self.groups.get(group.position()).ok_or_else(|| no_group(group.0, self.groups.len()))
+    }
+
+    /// Returns the group that the header of a request names. The listener has checked that it exists.
     pub(super) fn named<T>(&self, request: &Request<T>) -> Option<GroupId> {
-        (self.groups.len() == 1 || request.metadata().contains_key(GROUP_HEADER)).then_some(self.context.group)
+        if self.groups.len() == 1 {
+            return Some(GroupId::FIRST);
+        }
+        request.metadata().get(GROUP_HEADER)?.to_str().ok()?.parse().ok().map(GroupId)
     }
 
     /// Whether this node passes a request to its groups, because the caller does not find them itself.
@@ -43,7 +69,7 @@ impl JobsService {
         if request.metadata().contains_key(FORWARD_HEADER) {
             return Ok(());
         }
-        if self.context.cluster.groups.sessions_need_group {
+        if self.first().context.cluster.groups.sessions_need_group {
             return Err(self.misrouted(format!(
                 "groups.sessions_need_group is set; expected the header {GROUP_HEADER}, or {FORWARD_HEADER}: 1"
             )));
@@ -73,17 +99,17 @@ impl JobsService {
         self.choose(named, Scope::of(request, self.groups.len()).map_err(Status::invalid_argument)?)
     }
 
-    /// Returns the service that reads a queue, or all queues if the name is empty. A named group answers with what it has.
-    pub(super) fn for_read<T>(&self, request: &Request<T>, queue: &str) -> Result<JobsService, Status> {
+    /// Returns the group that reads a queue, or all queues if the name is empty. A named group answers with what it has.
+    pub(super) fn for_read<T>(&self, request: &Request<T>, queue: &str) -> Result<&Arc<Group>, Status> {
         self.for_groups(
             request,
             self.named(request).map_or_else(|| GroupSet::of_queue(queue, self.groups.len()), GroupSet::from),
         )
     }
 
-    /// Returns the service for a request that concerns these groups.
-    pub(super) fn for_groups<T>(&self, request: &Request<T>, groups: GroupSet) -> Result<JobsService, Status> {
-        self.in_group(self.choose(self.named(request), Scope::Each(groups))?)
+    /// Returns the group for a request that concerns these groups.
+    pub(super) fn for_groups<T>(&self, request: &Request<T>, groups: GroupSet) -> Result<&Arc<Group>, Status> {
+        self.group(self.choose(self.named(request), Scope::Each(groups))?)
     }
 
     fn choose(&self, named: Option<GroupId>, scope: Scope) -> Result<GroupId, Status> {
@@ -98,8 +124,7 @@ impl JobsService {
                 .ok_or_else(|| format!("the call concerns {groups}; send it to each with the header {GROUP_HEADER}")),
             (None, Scope::Any(groups)) => {
                 // One that this node leads, or else redirects might never end.
-                let follows =
-                    |group: &GroupId| !self.groups[group.position()].context.handle.replica_state().borrow().leads;
+                let follows = |group: &GroupId| !self.groups[group.position()].leads();
                 Ok(groups.in_turn(TURN.fetch_add(1, Ordering::Relaxed)).min_by_key(follows).expect("no scope is empty"))
             }
         };
@@ -116,7 +141,9 @@ impl JobsService {
         status.metadata_mut().insert(GROUPS_HEADER, self.groups.len().into());
         status
     }
+}
 
+impl Group {
     /// Converts the session of a call by `user`.
     pub(crate) fn session(
         &self,
@@ -125,7 +152,7 @@ impl JobsService {
     ) -> Result<Option<SessionCall>, Status> {
         let Some(wire::SessionCall { id, seq }) = call else { return Ok(None) };
         let session = Some(SessionId(id)).filter(|id| id.is_shared()).unwrap_or(SessionId(id ^ self.session_mask()));
-        if self.groups.len() > 1 && session.owner() != user.map_or(SessionOwner::NONE, SessionOwner::named) {
+        if self.group_count() > 1 && session.owner() != user.map_or(SessionOwner::NONE, SessionOwner::named) {
             let group = self.context.group.0;
             return Err(Status::permission_denied(format!(
                 "session {id} was not opened by this user in group {group}"

@@ -16,9 +16,9 @@ use tonic::Status;
 
 use super::{
     convert::{brief_error, choice, new_job},
+    group::Group,
     operations::{Details, Serve, unexpected},
     options::{add_to_wire, options},
-    service::JobsService,
 };
 
 const CATCH_UP_MS_DEFAULT: u64 = 60 * 60 * 1000;
@@ -112,7 +112,7 @@ fn zone(name: &str) -> Result<Zone, Status> {
     })
 }
 
-impl JobsService {
+impl Group {
     pub(super) async fn read_schedules(&self, request: wire::SchedulesRequest) -> Result<wire::SchedulesReply, Status> {
         crate::api::call::until_readable(&self.context, request.min_index).await?;
         let name = Name::from(request.name);

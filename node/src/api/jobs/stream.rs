@@ -35,9 +35,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{
+    across::{fan_out::FanOut, forward::Forwarder},
+    group::Group,
+    leader::Leader,
     operations::{self, Details, Prepared, Serve},
     payloads,
-    service::JobsService,
 };
 use crate::{
     access::Caller,
@@ -67,7 +69,7 @@ pub(super) type Convert = fn(Details, Applied) -> Result<Outcome, Status>;
 
 /// A call without an answer.
 struct Pending {
-    service: Arc<JobsService>,
+    leader: Arc<Leader>,
     details: Details,
     convert: Convert,
     deadline: Instant,
@@ -100,7 +102,7 @@ impl Frame for wire::ForwardFrame {
 
 /// Serves a stream until its end. `named` is the group in its header. When `stop` is true, a frame without answers asks the client to end it.
 pub(crate) fn serve<F: Frame>(
-    service: JobsService,
+    forwarder: Forwarder,
     named: Option<GroupId>,
     caller: Caller,
     calls: Streaming<F>,
@@ -118,7 +120,7 @@ pub(crate) fn serve<F: Frame>(
         let ended = tokio::select! {
             biased;
             status = caller.changed() => Err(status),
-            ended = CallStream::new(service, named, caller.clone(), F::IS_FORWARDED).run(calls, &frames) => ended,
+            ended = CallStream::new(forwarder, named, caller.clone(), F::IS_FORWARDED).run(calls, &frames) => ended,
             never = ask_to_end => never,
         };
         if let Err(status) = ended {
@@ -149,7 +151,7 @@ fn fitting(answers: &[wire::Answer]) -> usize {
 
 /// The server's end of one stream.
 struct CallStream {
-    service: JobsService,
+    forwarder: Forwarder,
     named: Option<GroupId>,
     caller: Arc<Caller>,
     is_forwarded: bool,
@@ -166,11 +168,11 @@ struct CallStream {
 }
 
 impl CallStream {
-    fn new(service: JobsService, named: Option<GroupId>, caller: Caller, is_forwarded: bool) -> CallStream {
+    fn new(forwarder: Forwarder, named: Option<GroupId>, caller: Caller, is_forwarded: bool) -> CallStream {
         let (replies, outcomes) = mpsc::channel(OUTCOMES_MAX);
         let (pending, lookups, ready) = (BTreeMap::new(), FuturesUnordered::new(), Vec::new());
         let (caller, cancellable) = (Arc::new(caller), BTreeMap::new());
-        CallStream { service, named, caller, is_forwarded, pending, replies, outcomes, lookups, cancellable, ready }
+        CallStream { forwarder, named, caller, is_forwarded, pending, replies, outcomes, lookups, cancellable, ready }
     }
 
     fn pending_count(&self) -> usize {
@@ -246,20 +248,24 @@ impl CallStream {
         let mut calls = Vec::from_iter(calls.into_iter().zip(callers));
         calls.retain_mut(|(call, caller)| {
             if let Some(request) = self.for_all_groups(call) {
-                let (service, caller, number) = (self.service.clone(), Arc::clone(caller), call.number);
-                self.lookups.push(Box::pin(async move { (number, service.fan_out(request, &caller).await) }));
+                let fan_out = FanOut { forwarder: self.forwarder.clone() };
+                let caller = Arc::clone(caller);
+                let number = call.number;
+                self.lookups.push(Box::pin(async move { (number, fan_out.execute(request, &caller).await) }));
                 return false;
             }
             let named = if call.group == 0 { self.named } else { Some(GroupId(call.group)) };
-            let group =
-                call.request.as_mut().map_or(Ok(GroupId::FIRST), |request| self.service.group_for(named, request));
+            let group = call
+                .request
+                .as_mut()
+                .map_or(Ok(GroupId::FIRST), |request| self.forwarder.router.group_for(named, request));
             group.map(|group| call.group = group.0).map_err(|status| self.answer(call.number, Err(status))).is_ok()
         });
         while let Some(&(wire::Call { group, .. }, _)) = calls.first() {
             let others = calls.extract_if(.., |(call, _)| call.group != group).collect();
             let own = std::mem::replace(&mut calls, others);
-            match self.service.in_group(GroupId(group)) {
-                Ok(service) => self.take_for(&Arc::new(service), own),
+            match self.forwarder.leader_here(GroupId(group)) {
+                Ok(leader) => self.take_for(&Arc::new(leader), own),
                 Err(status) => own.into_iter().for_each(|(call, _)| self.answer(call.number, Err(status.clone()))),
             }
         }
@@ -276,57 +282,58 @@ impl CallStream {
         if self.named.is_some() { None } else { call.request.take_if(names_none) }
     }
 
-    fn take_for(&mut self, service: &Arc<JobsService>, calls: Vec<(wire::Call, Arc<Caller>)>) {
+    fn take_for(&mut self, leader: &Arc<Leader>, calls: Vec<(wire::Call, Arc<Caller>)>) {
         let now = Instant::now();
         let mut proposals = Vec::with_capacity(calls.len());
         for (wire::Call { number, request, .. }, caller) in calls {
             let is_limited = caller.principal.queues().is_some();
             let request = match request {
                 Some(call::Request::Keys(request)) => {
-                    self.pass_to_keys(Arc::clone(service), number, request, &caller);
+                    self.pass_to_keys(Arc::clone(leader), number, request, &caller);
                     continue;
                 }
                 request => request,
             };
-            match self.prepare(service, number, request, &caller) {
+            match self.prepare(&leader.group, number, request, &caller) {
                 Err(status) => self.answer(number, Err(status)),
                 // The replica sees that the caller has gone when this future is dropped.
                 Ok((prepared, convert)) if self.is_forwarded && prepared.proposal.wait > Some(Duration::ZERO) => {
-                    let (outcome, cancel) = abortable(execute(Arc::clone(service), prepared, convert, caller));
+                    let (outcome, cancel) = abortable(execute(Arc::clone(leader), prepared, convert, caller));
                     self.cancellable.insert(number, cancel);
                     let cancelled = |_| Err(Status::cancelled("the caller has gone"));
                     self.lookups.push(Box::pin(async move { (number, outcome.await.unwrap_or_else(cancelled)) }));
                 }
                 // The leader reads something first.
                 Ok((prepared, convert))
-                    if service.reads_first(&prepared.proposal.op) || (is_limited && prepared.details.job.is_some()) =>
+                    if leader.reads_first(&prepared.proposal.op) || (is_limited && prepared.details.job.is_some()) =>
                 {
-                    let outcome = execute(Arc::clone(service), prepared, convert, caller);
+                    let outcome = execute(Arc::clone(leader), prepared, convert, caller);
                     self.lookups.push(Box::pin(async move { (number, outcome.await) }));
                 }
                 Ok((Prepared { details, proposal, call }, convert)) => {
-                    let (service, deadline) = (Arc::clone(service), now + call.within);
-                    self.pending.insert(number, Pending { service, details, convert, deadline, call, caller });
+                    let (leader, deadline) = (Arc::clone(leader), now + call.within);
+                    self.pending.insert(number, Pending { leader, details, convert, deadline, call, caller });
                     proposals.push((number, proposal));
                 }
             }
         }
         let numbers: Vec<u64> = proposals.iter().map(|(number, _)| *number).collect();
-        if let Err(error) = service.handle().request_all(proposals, &self.replies) {
+        if let Err(error) = leader.group.handle().request_all(proposals, &self.replies) {
             for number in numbers {
                 self.pending.remove(&number);
-                self.answer(number, Err(service.status(&error)));
+                self.answer(number, Err(leader.group.status(&error)));
             }
         }
     }
 
     /// Begins an operation on keys, which another node passes on.
-    fn pass_to_keys(&mut self, service: Arc<JobsService>, number: u64, request: wire::KeysRequest, caller: &Caller) {
+    fn pass_to_keys(&mut self, leader: Arc<Leader>, number: u64, request: wire::KeysRequest, caller: &Caller) {
         let is_allowed = caller.check("/raftdeck.v1.Jobs/Keys");
         self.lookups.push(Box::pin(async move {
             let outcome = async {
                 is_allowed?;
-                etcd::serve_forwarded(&service.context, &request, service.session(request.session, None)?).await
+                etcd::serve_forwarded(&leader.group.context, &request, leader.group.session(request.session, None)?)
+                    .await
             };
             (number, outcome.await)
         }));
@@ -334,7 +341,7 @@ impl CallStream {
 
     fn prepare(
         &self,
-        service: &JobsService,
+        group: &Group,
         number: u64,
         request: Option<call::Request>,
         caller: &Caller,
@@ -343,16 +350,16 @@ impl CallStream {
         if self.pending.contains_key(&number) {
             return Err(Status::invalid_argument(format!("call {number} is already pending")));
         }
-        prepare(service, request, caller)
+        prepare(group, request, caller)
     }
 
     /// Answers a call that the replica has decided, unless it was answered at its deadline.
     fn decided(&mut self, number: u64, outcome: group::Outcome) {
-        let Some(Pending { service, details, convert, call, caller, .. }) = self.pending.remove(&number) else {
+        let Some(Pending { leader, details, convert, call, caller, .. }) = self.pending.remove(&number) else {
             return;
         };
-        let outcome = outcome.map_err(|refused| service.status(&refused.into()));
-        let mut applied = match call.end(&service.context, &caller, outcome) {
+        let outcome = outcome.map_err(|refused| leader.group.status(&refused.into()));
+        let mut applied = match call.end(&leader.group.context, &caller, outcome) {
             Ok(applied) => applied,
             Err(status) => return self.answer(number, Err(status)),
         };
@@ -360,7 +367,7 @@ impl CallStream {
             return self.answer(number, convert(details, applied));
         }
         self.lookups.push(Box::pin(async move {
-            let applied = service.complete(details, applied).await;
+            let applied = leader.complete(details, applied).await;
             (number, applied.and_then(|applied| convert(details, applied)))
         }));
     }
@@ -377,31 +384,31 @@ impl CallStream {
         let late: Vec<_> = self.pending.extract_if(.., |_, pending| pending.deadline <= now).collect();
         for (number, pending) in late {
             let outcome = Err(unconfirmed(pending.call.within));
-            let outcome = pending.call.end(&pending.service.context, &pending.caller, outcome);
+            let outcome = pending.call.end(&pending.leader.group.context, &pending.caller, outcome);
             self.answer(number, outcome);
         }
     }
 }
 
 async fn execute(
-    service: Arc<JobsService>,
+    leader: Arc<Leader>,
     prepared: Prepared,
     convert: Convert,
     caller: Arc<Caller>,
 ) -> Result<Outcome, Status> {
-    convert(prepared.details, service.execute(prepared, &caller).await?)
+    convert(prepared.details, leader.execute(prepared, &caller).await?)
 }
 
 macro_rules! prepare {
     ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
         /// Checks and converts a call of any operation.
         pub(super) fn prepare(
-            service: &JobsService,
+            group: &Group,
             request: call::Request,
             caller: &Caller,
         ) -> Result<(Prepared, Convert), Status> {
             match request {
-                $(call::Request::$variant(request) => prepare_as(service, request, caller),)*
+                $(call::Request::$variant(request) => prepare_as(group, request, caller),)*
                 call::Request::Keys(_) => Err(Status::invalid_argument("expected an operation on jobs, got one on keys")),
             }
         }
@@ -410,9 +417,9 @@ macro_rules! prepare {
 
 raftdeck_shared::operations!(prepare);
 
-fn prepare_as<O: Serve>(service: &JobsService, request: O, caller: &Caller) -> Result<(Prepared, Convert), Status> {
+fn prepare_as<O: Serve>(group: &Group, request: O, caller: &Caller) -> Result<(Prepared, Convert), Status> {
     caller.check(O::PATH)?;
-    let prepared = operations::prepare(service, request, caller)?;
+    let prepared = operations::prepare(group, request, caller)?;
     Ok((prepared, |details, applied| operations::answer::<O>(details, applied).map(O::into_outcome)))
 }
 

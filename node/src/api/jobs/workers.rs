@@ -8,8 +8,8 @@ use tonic::Status;
 
 use super::{
     convert::lease,
+    group::Group,
     operations::{Details, Serve, unexpected},
-    service::JobsService,
 };
 use crate::api::call::refusal::stopping;
 
@@ -64,7 +64,7 @@ impl Serve for wire::ReportRequest {
     }
 }
 
-impl JobsService {
+impl Group {
     pub(super) async fn read_workers(&self, request: wire::WorkersRequest) -> Result<wire::WorkersReply, Status> {
         crate::api::call::until_readable(&self.context, request.min_index).await?;
         let query = self.handle().query(move |replica, _| {

@@ -23,6 +23,8 @@ pub(crate) struct List {
     pub(crate) columns: &'static [(&'static str, u8)],
     /// What a filter can name beside the columns, or more strictly.
     pub(crate) fields: Fields,
+    /// Its filter is a query for jobs: the nodes evaluate it, and commands take it for all rows that match.
+    pub(crate) has_query: bool,
     pub(crate) scope: Scope,
     /// Asks the cluster for its rows, once a second while it is shown.
     pub(crate) read: Option<Read>,
@@ -56,6 +58,7 @@ impl List {
         view: "admin",
         columns: &[],
         fields: &[],
+        has_query: false,
         scope: Scope::Cluster,
         read: None,
         known: None,
@@ -69,6 +72,9 @@ impl List {
     };
 
     pub(crate) fn filter_fields(&self) -> Vec<(&'static str, Takes)> {
+        if self.has_query {
+            return raftdeck_shared::query::Query::field_names().map(|name| (name, Takes::JobQuery)).collect();
+        }
         self.fields.iter().copied().chain(self.columns.iter().map(|(name, _)| (*name, Takes::Any))).collect()
     }
 }

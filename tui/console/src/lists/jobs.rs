@@ -1,15 +1,20 @@
 //! The jobs, newest first. The leaders apply the filter, and the history keeps each page.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    ops::ControlFlow,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use raftdeck_control::{
-    commands::jobs::selection::describe_group,
+    commands::jobs::filter::{describe_group, describe_search, describe_unavailable},
+    failure::Failure,
     text::{job_details, job_due_ms, job_error, job_output, now_ms, progress_bar, span_ms},
 };
 use raftdeck_shared::{
     ids::JobId,
     operations::roles::READERS_OF_JOBS,
-    wire::{Job, ListReply, ListRequest},
+    wire::{Job, JobSummary, ListReply, ListRequest},
 };
 
 use super::{
@@ -22,7 +27,7 @@ use crate::{
     style::{text::clean, theme::Tone},
     world::{
         fact::Fact,
-        jobs::{self, Wanted, state},
+        jobs::{self, state},
     },
 };
 
@@ -43,7 +48,7 @@ pub(crate) const LIST: List = List {
         ("ran", 4),
         ("worker, error", 0),
     ],
-    fields: jobs::FIELDS,
+    has_query: true,
     read: Some(|api, request| Box::pin(read(api, request))),
     known: Some(known),
     read_details: Some(|api, request| Box::pin(read_details(api, request))),
@@ -89,28 +94,44 @@ pub(crate) const LIST: List = List {
 /// Most groups of equal jobs that are named above the list.
 const CAUSES_MAX: usize = 4;
 
-fn wanted(request: &Request) -> Wanted {
-    let (queues, handlers) = (request.queues.iter().map(String::as_str), request.handlers.iter().map(String::as_str));
-    jobs::wanted(Some(&request.query.filter), &queues, &handlers)
+/// The timeout of one request, in which a node may wait for groups that are down.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// Begins or continues a search, for a short time. Returns the reply so far, and whether the search is unfinished.
+async fn search(api: &Api, request: &Request, list: ListRequest) -> Result<(ListReply, bool), Failure> {
+    let begun = Instant::now();
+    let mut is_unfinished = false;
+    let until_time_is_up = |_: &ListReply| {
+        is_unfinished = begun.elapsed() >= SEARCH_MAX;
+        if is_unfinished { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    let list = ListRequest { query: request.query.filter.text.trim().to_owned(), skip_unavailable: true, ..list };
+    let reply =
+        api.client.continue_search(list, request.so_far.as_deref().cloned(), SEARCH_TIMEOUT, until_time_is_up).await?;
+    Ok((reply, is_unfinished))
 }
 
-/// `<17` begins a page after job 17, and `17` with it.
+/// `<17@1000` begins a page after job 17, which was submitted at that time, and `17` with that job.
 async fn read(api: Arc<Api>, request: Request) -> Answer {
-    let (wanted, from, begun) = (wanted(&request), &request.query.from, Instant::now());
-    let before_id = from.trim_start_matches('<').parse().unwrap_or(0);
-    let mut list = ListRequest { limit: jobs::PAGE_MAX, before_id, allow_empty: true, ..wanted.request.clone() };
-    let mut page = api.client.list(list.clone(), CALL_MAX).await?;
-    // A node looks at millions of jobs in parts, of which some have no match.
-    while page.jobs.is_empty() && page.more && page.next_before > 0 && begun.elapsed() < SEARCH_MAX {
-        list.before_id = page.next_before;
-        page = api.client.list(list.clone(), CALL_MAX).await?;
+    let mut list = ListRequest { limit: jobs::PAGE_MAX, ..ListRequest::default() };
+    if let Some(after) = request.query.from.strip_prefix('<') {
+        let (id, submitted_at_ms) = after.split_once('@').unwrap_or((after, "0"));
+        list.before_id = id.parse()?;
+        list.before_ms = Some(submitted_at_ms.parse()?);
+    } else if let Ok(first) = request.query.from.parse::<u64>() {
+        let job = api.client.get(JobId(first), 0, CALL_MAX).await.ok().and_then(|reply| reply.job);
+        list.before_id = first + 1;
+        list.before_ms = job.map(|job| job.submitted_at_ms);
     }
-    if let Ok(first) = from.parse() {
-        let first = api.client.get(JobId(first), 0, CALL_MAX).await.ok().and_then(|reply| reply.job);
-        page.jobs.splice(..0, first.map(|job| Job { payload: Default::default(), result: Default::default(), ..job }));
-    }
-    let page = jobs::clean_page(page);
-    Ok(Table { selection: Some(jobs::selection(&wanted)), ..table(Arc::new(page), now_ms()) })
+    let (page, is_unfinished) = search(&api, &request, list).await?;
+    let page = Arc::new(jobs::clean_page(page));
+    Ok(if is_unfinished { unfinished(page, now_ms()) } else { table(page, now_ms()) })
+}
+
+pub(crate) fn unfinished(so_far: Arc<ListReply>, now_ms: u64) -> Table {
+    let note = format!("{} (esc stops)", describe_search(&so_far));
+    Table { so_far: Some(Arc::clone(&so_far)), next: None, fact: None, ..table(so_far, now_ms) }
+        .noting(Tone::Focus, Some(note))
 }
 
 fn known(Known { world, .. }: &Known<'_>) -> Table {
@@ -124,8 +145,10 @@ fn known(Known { world, .. }: &Known<'_>) -> Table {
 }
 
 pub(crate) fn table(page: Arc<ListReply>, now_ms: u64) -> Table {
-    let next = page.more.then(|| format!("<{}", page.next_before)).filter(|_| page.next_before > 0);
+    let time = page.next_before_ms.map(|submitted_at_ms| format!("@{submitted_at_ms}")).unwrap_or_default();
+    let next = (page.more && page.next_before > 0).then(|| format!("<{}{time}", page.next_before));
     let table = Table { next, ..page.jobs.iter().map(|job| row(job, now_ms)).collect() }.at_entry(page.applied);
+    let table = table.noting(Tone::Bad, describe_unavailable(&page));
     let discarded = (page.discarded > 0).then(|| format!("{} discarded (f shows only these)", page.discarded));
     Table { fact: Some(Fact::Jobs(page)), ..table.noting(Tone::Warn, discarded) }
 }
@@ -156,11 +179,7 @@ fn row(job: &Job, now_ms: u64) -> Row {
         .argument("state", Some(state(job)))
         .argument("handler", Some(&job.handler))
         .argument("queue", Some(&job.queue))
-        .argument("priority", Some(job.priority))
-        .argument("attempt", Some(job.attempt))
         .argument("worker", Some(&job.worker))
-        .argument("node", Some(&job.worker))
-        .argument("error", Some(&job.error))
         .argument("command", Some(format!("job {}", job.id)))
 }
 
@@ -217,16 +236,19 @@ fn with_details(mut row: Row, job: &Job) -> Row {
 }
 
 async fn count(api: Arc<Api>, request: Request) -> Answer {
-    let request = wanted(&request).request;
-    let summary = api.client.summarize(request.clone(), CALL_MAX).await?;
-    Ok(counted(request, summary))
+    let (reply, is_unfinished) =
+        search(&api, &request, ListRequest { summary: true, ..ListRequest::default() }).await?;
+    let table = counted(reply.summary.as_ref().ok_or("the node cannot count jobs")?);
+    Ok(Table { so_far: is_unfinished.then(|| Arc::new(reply)), ..table })
 }
 
-pub(crate) fn counted(request: ListRequest, summary: raftdeck_shared::wire::JobSummary) -> Table {
+pub(crate) fn counted(summary: &JobSummary) -> Table {
     let causes = summary.groups.iter().take(CAUSES_MAX);
     let notes = causes.map(|group| (Tone::Plain, format!("{:>7}  {}", group.jobs, describe_group(group)))).collect();
     let state = format!("of {}{}", summary.jobs, if summary.incomplete { " or more" } else { "" });
-    Table { notes, state, matching: Some((request, Arc::new(jobs::clean_summary(summary)))), ..Table::default() }
+    let others = summary.jobs_beyond(CAUSES_MAX);
+    let left_out = (others > 0).then(|| format!("{others:>7}  in smaller groups"));
+    Table { notes, state, ..Table::default() }.noting(Tone::Plain, left_out)
 }
 
 fn toggle_suspension(rows: &[Row]) -> Vec<Call> {

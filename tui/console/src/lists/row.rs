@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 pub(crate) use raftdeck_control::text::row::{Row, Value, lines};
-use raftdeck_shared::wire::{JobSummary, ListRequest, QueueStatus};
+use raftdeck_shared::wire::{ListReply, QueueStatus};
 
 use crate::{
     style::theme::Tone,
@@ -22,10 +22,9 @@ pub struct Table {
     pub(crate) notes: Vec<(Tone, String)>,
     /// What the history keeps of it.
     pub(crate) fact: Option<Fact>,
-    /// The options of a command for all rows that match, also those of other pages; or why there are none.
-    pub(crate) selection: Option<Result<Vec<String>, String>>,
-    /// These two are for the questions before commands.
-    pub(crate) matching: Option<(ListRequest, Arc<JobSummary>)>,
+    /// What a search has found so far, if it has not ended. The console asks for more as long as it shows the list.
+    pub(crate) so_far: Option<Arc<ListReply>>,
+    /// For the questions before commands.
     pub(crate) queues: Vec<QueueStatus>,
 }
 

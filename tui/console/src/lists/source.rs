@@ -14,7 +14,7 @@ use raftdeck_control::{
 use raftdeck_shared::{
     client::{Channel, Client, admin, describe},
     ids::GroupId,
-    wire::admin_client::AdminClient,
+    wire::{ListReply, admin_client::AdminClient},
 };
 use tonic::{Response, Status};
 
@@ -38,7 +38,7 @@ pub(crate) struct Known<'a> {
 /// What is asked for. An answer is shown only while that stays the same.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Query {
-    /// A source may apply it; the console does so in any case.
+    /// A source may apply it; the console does so in any case, unless it is a query for jobs.
     pub(crate) filter: Filter,
     /// The id of a row, or the `next` of a table; empty for the first page. For details, the id of their row.
     pub(crate) from: String,
@@ -54,8 +54,8 @@ pub(crate) struct Request {
     pub(crate) nodes: Vec<(u64, String, String)>,
     /// For each group the address of its leader, or else of a replica.
     pub(crate) servers: Vec<Option<String>>,
-    pub(crate) queues: Vec<String>,
-    pub(crate) handlers: Vec<String>,
+    /// That of the last [`Table`], if this request continues its search.
+    pub(crate) so_far: Option<Arc<ListReply>>,
 }
 
 impl Request {

@@ -38,6 +38,8 @@ pub(crate) struct Feed {
     pub(crate) is_open: bool,
     /// With the time at which it came.
     pub(crate) answer: Option<(Query, Arc<Table>, u64)>,
+    /// Where the search for `asked` continues, if it has not ended.
+    pub(crate) so_far: Option<Arc<raftdeck_shared::wire::ListReply>>,
     /// Why the last question has no answer.
     pub(crate) error: Option<String>,
 }
@@ -88,6 +90,8 @@ pub(crate) struct Listed {
     pub(crate) table: Arc<Table>,
     order: Vec<usize>,
     pub(crate) cursor: usize,
+    /// It has no other page. Only then is it sorted, because the top of one page would pass for the top of all.
+    pub(crate) is_whole: bool,
 }
 
 impl Listed {
@@ -160,6 +164,10 @@ impl Model {
             self.query(list, Part::Rows),
         );
         match answer.filter(|(query, ..)| self.is_live() && (query.group, &query.node) == (now.group, &now.node)) {
+            // The console cannot tell which of the rows before match another query.
+            Some((asked, ..)) if list.has_query && asked.filter != now.filter && !now.filter.is_empty() => {
+                Arc::default()
+            }
             Some((_, table, _)) => Arc::clone(table),
             None => Arc::new(
                 list.known
@@ -175,11 +183,12 @@ impl Model {
         let mut order = Vec::from_iter(
             (0..table.rows.len()).filter(|at| filter.is_none_or(|filter| row::matches(&table.rows[*at], filter))),
         );
-        if let Some((column, _)) = listing.sort.map(|at| list.columns[at]) {
+        let is_whole = table.next.is_none() && listing.pages.is_empty();
+        if is_whole && let Some((column, _)) = listing.sort.map(|at| list.columns[at]) {
             let value = |at: &usize| table.rows[*at].get(column).map(|(value, _)| value);
             order.sort_by(|a, b| Value::order(value(a), value(b)));
         }
-        if listing.is_reversed {
+        if is_whole && listing.is_reversed {
             order.reverse();
         }
         let place = |id: &String| order.iter().position(|at| table.rows[*at].id == *id);
@@ -187,7 +196,7 @@ impl Model {
             Some(id) => place(id).unwrap_or(listing.place).min(order.len().saturating_sub(1)),
             None => listing.resting.as_ref().and_then(place).filter(|at| *at < RESTING_MAX).unwrap_or_default(),
         };
-        Listed { table, order, cursor }
+        Listed { table, order, cursor, is_whole }
     }
 
     /// The row under the cursor, or the one that is open.

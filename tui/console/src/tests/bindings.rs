@@ -277,11 +277,7 @@ fn an_invalid_filter_is_explained_and_the_last_valid_one_stays() {
     assert_eq!(shown(&console), 0, "`state:` is a field of jobs, so events are searched for the text");
     console.keys("4:filter state:flying");
     console.press(KeyCode::Enter);
-    assert!(
-        toast(&console).starts_with("state:flying is not a filter: expected state: and one of "),
-        "{}",
-        toast(&console)
-    );
+    assert!(toast(&console).starts_with("\"flying\" is not a job state; the states are "), "{}", toast(&console));
     assert!(console.model.filter().is_none());
 }
 
@@ -391,6 +387,10 @@ fn marked_jobs_are_cancelled_together_after_a_confirmation() {
     console.list_jobs(jobs());
     console.keys("/queue:mail");
     console.press(KeyCode::Enter);
+    assert!(console.draw(80, 24).contains("loading"), "the nodes have not answered yet");
+    let mut of_mail = jobs();
+    of_mail.jobs.retain(|job| job.queue == "mail");
+    console.list_jobs(of_mail);
     console.keys("  c");
     console.press(KeyCode::Tab);
     let effects = console.press(KeyCode::Enter);
@@ -541,10 +541,7 @@ fn the_filter_for_jobs_is_sent_to_the_leader() {
     let effects = console.press(KeyCode::Enter);
     let [(_, request)] = &asks(&effects, Part::Rows)[..] else { panic!("{effects:?}") };
     assert_eq!((console.model.view, &*request.query.filter.text), (View::Jobs, "queue:Mail"));
-    assert_eq!(
-        (&request.queues[..], asks(&effects, Part::Count).len()),
-        (&["Mail", "default"].map(String::from)[..], 1)
-    );
+    assert_eq!(asks(&effects, Part::Count).len(), 1);
 }
 
 #[test]

@@ -459,30 +459,24 @@ fn all_jobs_that_match_are_retried_by_one_command() {
     console.keys("a");
     assert_eq!(toast(&console), "filter the jobs first: press / or f");
     let effects = console.keys("f");
-    assert_eq!((asks(&effects, Part::Count).len(), acts(console.keys("a"))), (1, vec![]));
-    assert_eq!(toast(&console), "the jobs that match have not come yet");
-    let request = wire::ListRequest { states: vec![wire::JobState::Discarded.into()], ..Default::default() };
-    let (handler, error) = ("count".into(), "refused".into());
-    let group = wire::JobGroup { state: request.states[0], handler, error, jobs: 3_000, newest: 308 };
-    let summary = wire::JobSummary { jobs: 3_000, groups: vec![group], incomplete: false };
-    console.answer(&lists::jobs::LIST, Part::Count, lists::jobs::counted(request, summary));
+    assert_eq!(asks(&effects, Part::Count).len(), 1);
+    let state = wire::JobState::Discarded.into();
+    let group =
+        wire::JobGroup { state, handler: "count".into(), error: "refused".into(), jobs: 3_000, ..Default::default() };
+    let summary = wire::JobSummary { jobs: 3_077, groups: vec![group], ..Default::default() };
+    console.answer(&lists::jobs::LIST, Part::Count, lists::jobs::counted(&summary));
     let screen = text(&console.model, 120, 40);
-    assert!(screen.contains("   3000  discarded count: refused"), "{screen}");
-    // 308 is discarded, and the only one of the page.
-    console.keys("m");
-    console.list_jobs(jobs());
-    console.keys("ar");
-    let (line, preview) = asked(&console);
-    assert_eq!(line, "raftdeck retry --state discarded --handler count");
-    assert_eq!(preview.now, "all discarded jobs of handler count, counted when it runs");
-    console.press(KeyCode::Esc);
-    console.keys("f");
-    console.list_jobs(jobs());
-    console.keys("ar");
-    let (line, preview) = asked(&console);
-    assert_eq!(line, "raftdeck retry --state discarded");
-    assert_eq!(preview.now, "3000 jobs match; most: 3000 discarded count: refused");
-    assert_eq!(confirm(&mut console), [run(1, "retry --state discarded")]);
+    assert!(
+        screen.contains("   3000  discarded count: refused") && screen.contains("77  in smaller groups"),
+        "{screen}"
+    );
+    let mut discarded = jobs();
+    discarded.jobs.retain(|job| job.state == state);
+    console.list_jobs(discarded);
+    let effects = console.keys("mar");
+    assert_eq!(acts(console.keys("y")), [], "the jobs are counted first");
+    let [Effect::Run { command, .. }] = &console.bind_and_confirm(effects)[..] else { panic!("nothing runs") };
+    assert_eq!(command.words(), ["retry", "--query", "state:discarded handler:count"]);
     assert!(!console.model.listing(&lists::jobs::LIST).is_all_marked);
 }
 

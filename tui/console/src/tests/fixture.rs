@@ -97,14 +97,8 @@ impl TestConsole {
 
     /// Answers the list of jobs as its source would.
     pub(super) fn list_jobs(&mut self, page: wire::ListReply) -> Vec<Effect> {
-        let filter = self.model.query(&lists::jobs::LIST, Part::Rows).filter;
-        let wanted = crate::world::jobs::wanted(Some(&filter), &["mail"].into_iter(), &["count"].into_iter());
         let table = lists::jobs::table(Arc::new(crate::world::jobs::clean_page(page)), self.at().unix_ms);
-        self.answer(
-            &lists::jobs::LIST,
-            Part::Rows,
-            Table { selection: Some(crate::world::jobs::selection(&wanted)), ..table },
-        )
+        self.answer(&lists::jobs::LIST, Part::Rows, table)
     }
 
     /// Draws a frame, to which the next keys and clicks refer. Returns its text.

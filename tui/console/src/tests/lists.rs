@@ -296,8 +296,40 @@ fn a_queue_opens_its_own_jobs_and_not_those_of_one_that_differs_in_case() {
     console.keys("j");
     let effects = console.press(KeyCode::Enter);
     let [(_, request)] = &asks(&effects, Part::Rows)[..] else { panic!("{effects:?}") };
-    let (queues, none) = (request.queues.iter().map(String::as_str), std::iter::empty());
-    assert_eq!(crate::world::jobs::wanted(Some(&request.query.filter), &queues, &none).request.queue, "q1");
+    assert_eq!(request.query.filter.query.queues(), ["q1"]);
+}
+
+fn page_of_one_job(more: bool) -> wire::ListReply {
+    let jobs = vec![wire::Job { id: 7, queue: "mail".into(), ..Default::default() }];
+    wire::ListReply { jobs, more, next_before: 7, scanned: 900, ..Default::default() }
+}
+
+#[test]
+fn a_long_search_shows_its_progress_and_goes_on_until_the_filter_is_cleared() {
+    let mut console = TestConsole::healthy();
+    console.keys("4");
+    console.list_jobs(page_of_one_job(false));
+    console.enter("filter payload:1042");
+    assert!(console.model.row().is_none(), "the rows before may not match");
+    let unfinished = || lists::jobs::unfinished(page_of_one_job(true).into(), 0);
+    let effects = console.answer(&lists::jobs::LIST, Part::Rows, unfinished());
+    assert_eq!(asks(&effects, Part::Rows)[0].1.so_far.as_ref().map(|so_far| so_far.next_before), Some(7));
+    assert!(console.draw(80, 24).contains("searching: 1 found in 900 jobs (esc stops)"));
+    let searched = console.model.query(&lists::jobs::LIST, Part::Rows);
+    console.press(KeyCode::Esc);
+    let effects = console.tell(Body::Table("jobs", Part::Rows, searched, Ok(unfinished().into())));
+    assert_eq!(asks(&effects, Part::Rows)[0].1.so_far, None);
+}
+
+#[test]
+fn one_page_of_several_is_not_sorted_and_a_group_that_is_down_is_named() {
+    let mut console = TestConsole::healthy();
+    console.keys("4");
+    console.list_jobs(wire::ListReply { unavailable_groups: vec![3], ..page_of_one_job(true) });
+    console.enter("sort ran");
+    let screen = console.draw(80, 24);
+    assert!(screen.contains("not sorted: there are other pages") && !screen.contains("by ran"), "{screen}");
+    assert!(screen.contains("group g3 does not answer: its jobs are left out"), "{screen}");
 }
 
 #[test]

@@ -241,6 +241,9 @@ fn views() {
         let mut console = with_view(with_election(TestConsole::healthy()), "4");
         console.keys("o/!completed");
         console.press(KeyCode::Enter);
+        let mut matching = jobs();
+        matching.jobs.retain(|job| job.state() != wire::JobState::Completed);
+        console.list_jobs(matching);
         console.keys(" j ");
         console
     }));

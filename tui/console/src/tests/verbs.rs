@@ -108,8 +108,8 @@ fn a_line_has_usage_completion_and_history() {
     console.keys(":link ");
     assert!(console.draw(80, 24).contains("link [OPTIONS]"));
 
-    console.enter("retry --error \"on purpose\"");
-    assert_eq!(console.keys("y"), [run(1, "retry --error 'on purpose'")]);
+    let effects = console.enter("retry --error \"on purpose\"");
+    assert_eq!(console.bind_and_confirm(effects), [run(2, "retry --error 'on purpose'")]);
     console.enter("kill --help");
     assert!(console.draw(80, 24).contains("--hard"));
     console.keys(":");

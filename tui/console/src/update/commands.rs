@@ -64,7 +64,6 @@ pub(crate) fn cluster(model: &Model) -> Cluster {
             .map_or(world.queues(), |(table, _)| &table.queues)
             .to_vec(),
         jobs: world.jobs.iter().flat_map(|page| &page.jobs).map(|job| (job.id, jobs::state(job).to_owned())).collect(),
-        matching: model.answer(&lists::jobs::LIST, Part::Count).and_then(|(table, _)| table.matching.clone()),
     }
 }
 

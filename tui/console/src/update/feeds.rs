@@ -35,6 +35,7 @@ pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
     if model.view == View::Log && model.browse.log.of != Some(Slot(model.cursor)) {
         model.browse.log = LogText { of: Some(Slot(model.cursor)), ..LogText::default() };
     }
+    stop_hidden_searches(model);
     if !model.is_live() {
         return Vec::new();
     }
@@ -49,6 +50,17 @@ pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
     let mut effects = Vec::from_iter(parts.into_iter().filter_map(|(list, part)| ask(model, list, part, ASK_EVERY_MS)));
     effects.extend(log(model));
     effects
+}
+
+/// A search goes on only while its list is shown.
+fn stop_hidden_searches(model: &mut Model) {
+    let shown = if model.is_live() && model.view != View::Page { model.lists_shown() } else { Vec::new() };
+    let hidden = model.browse.listings.iter_mut().filter(|(name, _)| shown.iter().all(|list| list.name != **name));
+    for feed in hidden.flat_map(|(_, listing)| listing.feeds.values_mut()) {
+        if feed.so_far.take().is_some() {
+            feed.asked = None;
+        }
+    }
 }
 
 /// Asks for the names that complete what is being typed.
@@ -72,11 +84,16 @@ fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Opt
         let pause_ms = every_ms.max(SEARCH_SHARE * answered_ms.saturating_sub(*at_ms));
         *asked == query && now_ms.saturating_sub(*at_ms) < pause_ms
     });
-    if feed.is_open || is_recent {
+    let is_same_query = feed.asked.as_ref().is_some_and(|(asked, _)| *asked == query);
+    let so_far = if is_same_query { feed.so_far.clone() } else { None };
+    if feed.is_open || (is_recent && so_far.is_none()) {
         return None;
     }
     feed.error.take_if(|_| feed.asked.as_ref().is_some_and(|(asked, _)| *asked != query));
-    (feed.asked, feed.is_open) = (Some((query.clone(), now_ms)), true);
+    if so_far.is_none() {
+        feed.asked = Some((query.clone(), now_ms));
+    }
+    feed.is_open = true;
     let world = &model.live;
     let live = || world.nodes.iter().filter(|node| node.live());
     let address = |id: NodeId| live().find(|node| node.id == Some(id)).map(|node| node.api.clone());
@@ -90,9 +107,7 @@ fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Opt
         }
     };
     let nodes = live().map(|node| (node.id.map_or(0, |id| id.0), node.name.clone(), node.api.clone())).collect();
-    let [queues, handlers] =
-        ["queue", "handler"].map(|kind| if query.filter.is_empty() { Vec::new() } else { model.names(kind) });
-    Some(Effect::Ask(list, part, Box::new(Request { query, nodes, servers, queues, handlers })))
+    Some(Effect::Ask(list, part, Box::new(Request { query, nodes, servers, so_far })))
 }
 
 fn log(model: &mut Model) -> Option<Effect> {
@@ -126,8 +141,13 @@ pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answ
     let listing = model.listing_mut(list);
     let feed = listing.feeds.entry(part).or_default();
     feed.is_open = false;
+    feed.so_far = answer.as_ref().ok().and_then(|table| table.so_far.clone());
+    let has_whole_answer =
+        feed.answer.as_ref().is_some_and(|(asked, table, _)| *asked == query && table.so_far.is_none());
     match (answer, held) {
         _ if !is_wanted => {}
+        // A search that is repeated shows its last result until it has ended.
+        _ if has_whole_answer && feed.so_far.is_some() => {}
         (_, Some(first)) => listing.pages.push(first),
         (Ok(table), None) => (feed.answer, feed.error) = (Some((query, table, now_ms)), None),
         (Err(why), None) => feed.error = Some(why),

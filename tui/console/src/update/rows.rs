@@ -14,7 +14,6 @@ use crate::{
         msg::{ActId, Effect},
         view::View,
     },
-    style::theme::Tone,
     world::filter::Filter,
 };
 
@@ -117,28 +116,26 @@ pub(crate) fn mark(model: &mut Model, list: &List) {
 
 /// Marks all rows that match the filter, or removes the marks.
 pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
-    let (listed, is_loaded) = (model.listed(list), model.answer(list, Part::Rows).is_some());
-    let has_pages = matches!(listed.table.selection, Some(Ok(_)));
-    match &listed.table.selection {
-        Some(_) if has_pages || model.filter().is_none_or(Filter::is_empty) || !is_loaded => {
-            selection(model, list)?;
-        }
-        Some(Err(why)) if listed.table.next.is_some() || !model.listing(list).pages.is_empty() => {
-            model.notify(Tone::Warn, format!("only the {} listed ones are marked: {why}", listed.len()));
-        }
-        _ => {}
+    if list.has_query {
+        query_option(model)?;
     }
-    let was_all = model.listing(list).is_all_marked || model.listing(list).marks.len() == listed.len();
+    let listed = model.listed(list);
+    let was_all =
+        model.listing(list).is_all_marked || (!list.has_query && model.listing(list).marks.len() == listed.len());
     model.unmark();
     let listing = model.listing_mut(list);
-    listing.is_all_marked = has_pages && !was_all;
-    listing.marks = listed.rows().filter(|_| !has_pages && !was_all).map(|row| (row.id.clone(), row.clone())).collect();
+    if list.has_query {
+        listing.is_all_marked = !was_all;
+    } else if !was_all {
+        listing.marks = listed.rows().map(|row| (row.id.clone(), row.clone())).collect();
+    }
     Ok(())
 }
 
-fn selection(model: &Model, list: &List) -> Result<Vec<String>, String> {
-    let answer = model.answer(list, Part::Rows).and_then(|(table, _)| table.selection.clone());
-    answer.unwrap_or_else(|| Err(format!("the {} that match have not come yet", list.name)))
+/// The option of a command for all jobs that match the filter.
+fn query_option(model: &Model) -> Result<String, String> {
+    let filter = model.filter().ok_or("filter the jobs first: press / or f")?;
+    Ok(format!("--query={}", filter.text))
 }
 
 /// Sorts by a column, or as the source does.
@@ -181,7 +178,7 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
         Does::Together(verb, calls) if model.listing(list).is_all_marked && model.view != View::Page => {
             // If the key has two directions, the row under the cursor decides.
             let verb = calls(row.as_slice()).first().map_or(verb, |call| call.verb);
-            let call = selection(model, list)?.into_iter().fold(Call::new(verb), Call::option);
+            let call = Call::new(verb).option(query_option(model)?);
             return ask(model, list, vec![call]);
         }
         Does::Together(_, calls) => {

@@ -87,17 +87,31 @@ pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, S
         } else {
             "only a running cluster has them"
         };
+        if list.has_query && part == Part::Rows && model.filters.get(list.name).is_some_and(|filter| !filter.is_empty())
+        {
+            return Some((
+                Tone::Warn,
+                "the page as it was shown then: only a running cluster applies the filter".into(),
+            ));
+        }
         return list.known.is_none().then(|| (Tone::Dim, when.into()));
     }
     if let Err(why) = model.check_role(list.name, list.roles) {
         return Some((Tone::Warn, why));
     }
     let feed = model.listing(list).feeds.get(&part)?;
+    if list.has_query && part == Part::Rows && feed.error.is_none() && model.answer(list, part).is_none() {
+        return Some((Tone::Dim, "loading".into()));
+    }
     let last_ms = feed.answer.as_ref().map(|(.., at_ms)| model.now.run_ms.saturating_sub(*at_ms));
     let age_ms = model.answer(list, part).map(|(_, age_ms)| age_ms).or(last_ms.filter(|_| part == Part::Rows));
     let old = age_ms.filter(|age_ms| *age_ms > FRESH_MS).map(|age_ms| format!("{} old", span_ms(age_ms)));
+    let is_long_search = list.has_query && model.filter().is_some() && (!feed.is_open || feed.so_far.is_some());
     match (old, &feed.error) {
         (Some(old), Some(why)) => Some((Tone::Bad, format!("{old}: {why}"))),
+        (Some(old), None) if is_long_search => {
+            Some((Tone::Plain, format!("{old}: a long search is repeated less often")))
+        }
         (Some(old), None) => Some((Tone::Warn, format!("{old}: waiting for the cluster"))),
         (None, Some(why)) => Some((Tone::Bad, why.clone())),
         (None, None) => age_ms.is_none().then(|| (Tone::Dim, "loading".into())),
@@ -108,8 +122,12 @@ pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, S
 fn notes(model: &Model, list: &List, listed: &Listed) -> Vec<(Tone, String)> {
     let trouble = trouble(model, list, Part::Rows).filter(|(tone, _)| *tone != Tone::Dim);
     let counted = model.answer(list, Part::Count).into_iter().flat_map(|(table, _)| &table.notes);
+    let is_order_refused = !listed.is_whole && (model.listing(list).sort.is_some() || model.listing(list).is_reversed);
+    let unsorted =
+        is_order_refused.then(|| (Tone::Warn, "not sorted: there are other pages; narrow the filter (/) first".into()));
     trouble
         .into_iter()
+        .chain(unsorted)
         .chain(listed.table.notes.iter().chain(counted).map(|(tone, text)| (*tone, clean(text))))
         .collect()
 }
@@ -131,6 +149,7 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
         _ if listed.len() > 0 => String::new(),
         Some((Tone::Dim, text)) => text,
         Some(_) => String::new(),
+        None if listed.table.so_far.is_some() => "no match so far".into(),
         None if listed.table.next.is_some() => "no match so far (down looks further)".into(),
         None if filter.is_some() => format!("no matching {} (esc clears the filter)", list.name),
         None => list.empty.into(),
@@ -143,8 +162,8 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
         (listed.len() > 0).then(|| count(listed.len(), "row").replacen(' ', &format!("{more} "), 1)),
         model.answer(list, Part::Count).filter(|_| !is_whole).map(|(table, _)| table.state.clone()),
         (!listing.pages.is_empty()).then(|| "further down (g: top)".into()),
-        listing.sort.map(|at| format!("by {}", list.columns[at].0)),
-        listing.is_reversed.then(|| "reversed".into()),
+        if listed.is_whole { listing.sort.map(|at| format!("by {}", list.columns[at].0)) } else { None },
+        (listed.is_whole && listing.is_reversed).then(|| "reversed".into()),
         Some(clean(&listed.table.state)),
     ];
     let state = Vec::from_iter(state.into_iter().flatten().filter(|part| !part.is_empty())).join("  ");

@@ -1,11 +1,8 @@
 //! What a command needs to know of the cluster. The command line asks all nodes; the console knows it already.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
-use raftdeck_shared::{
-    ids::NodeId,
-    wire::{JobSummary, ListRequest, QueueStatus},
-};
+use raftdeck_shared::{ids::NodeId, wire::QueueStatus};
 
 use crate::{
     cluster::{
@@ -31,8 +28,6 @@ pub struct Cluster {
     pub queues: Vec<QueueStatus>,
     /// The states of the jobs that the console lists.
     pub jobs: BTreeMap<u64, String>,
-    /// How many jobs match a filter of the console.
-    pub matching: Option<(ListRequest, Arc<JobSummary>)>,
 }
 
 #[derive(Clone, Debug)]
@@ -80,7 +75,6 @@ impl Cluster {
             is_local: target.folder.is_some(),
             queues: view.queues().to_vec(),
             jobs: BTreeMap::new(),
-            matching: None,
         })
     }
 

@@ -32,6 +32,7 @@ pub mod jobs {
     pub mod cancel;
     pub mod change_job;
     pub mod event;
+    pub mod filter;
     pub mod limit;
     pub mod pause;
     pub mod purge;

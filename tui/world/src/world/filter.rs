@@ -1,10 +1,10 @@
-//! Filters of lists: `text`, `!text`, `node:n2`, `kind:vote`, `term>6`, `state:running`. All words must match.
+//! Filters of lists: `text`, `!text`, `node:n2`, `kind:vote`, `term>6`. All words must match.
 //!
 //! Each list names its fields and what they take. A word without a field of the list is searched in the text of a line. A field
-//! with a value that it can never have (`term>abc`, `state:flying`) is an error, because it would hide every line.
+//! with a value that it can never have (`term>abc`, `kind:pig`) is an error, because it would hide every line.
 
 use raftdeck_shared::describe::KINDS;
-use raftdeck_types::JobState;
+use raftdeck_types::query::{Query, QueryError};
 
 /// The kind of value that a filter field accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +15,8 @@ pub enum Takes {
     Number,
     /// Either of them.
     Any,
-    /// A part of the name of a job state.
-    State,
+    /// It is a field of a [`Query`] for jobs. The whole filter is then such a query, which only the nodes evaluate.
+    JobQuery,
     /// A part of the name of an observation, or of `lost`.
     Kind,
 }
@@ -27,20 +27,18 @@ impl Takes {
     /// Checks the value that was typed for a field. The error is what was expected.
     fn check(self, name: &str, how: How, value: &str) -> Result<(), String> {
         let is_valid = match self {
-            Takes::Text => how == How::Has,
+            Takes::Text | Takes::JobQuery => how == How::Has,
             Takes::Any => how == How::Has || value.parse::<u64>().is_ok(),
             Takes::Number => value.parse::<u64>().is_ok(),
-            Takes::State => how == How::Has && JobState::ALL.iter().any(|state| state.as_str().contains(value)),
             Takes::Kind => how == How::Has && KINDS.into_iter().chain(["lost"]).any(|kind| kind.contains(value)),
         };
         if is_valid && !value.is_empty() {
             return Ok(());
         }
         Err(match self {
-            Takes::Text => format!("{name}:TEXT"),
+            Takes::Text | Takes::JobQuery => format!("{name}:TEXT"),
             Takes::Any => format!("{name}:TEXT, {name}>6 or {name}<6"),
             Takes::Number => format!("{name}:6, {name}>6 or {name}<6"),
-            Takes::State => format!("{name}: and one of {}", JobState::ALL.map(JobState::as_str).join(", ")),
             Takes::Kind => format!("{name}:vote, {name}:append, {name}:lost and such"),
         })
     }
@@ -83,6 +81,7 @@ fn split(word: &str) -> Option<(&str, How, &str)> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     words: Vec<Word>,
+    pub query: Query,
     /// As it was typed.
     pub text: String,
 }
@@ -90,6 +89,10 @@ pub struct Filter {
 impl Filter {
     /// Parses a filter for a list with these fields.
     pub fn new(text: &str, fields: &[(&'static str, Takes)]) -> Result<Filter, String> {
+        if fields.iter().any(|(_, takes)| *takes == Takes::JobQuery) {
+            let query = text.parse().map_err(|error: QueryError| error.to_string())?;
+            return Ok(Filter { words: Vec::new(), query, text: text.to_owned() });
+        }
         let mut words = Vec::new();
         for typed in text.split_whitespace() {
             let (not, word) = typed.strip_prefix('!').map_or((false, typed), |rest| (true, rest));
@@ -108,7 +111,7 @@ impl Filter {
                 None => words.push(Word { not, field: None, value: word }),
             }
         }
-        Ok(Filter { words, text: text.to_owned() })
+        Ok(Filter { words, query: Query::default(), text: text.to_owned() })
     }
 
     /// Whether the last word may be the beginning of a field, which is not to be searched in the text.
@@ -119,7 +122,7 @@ impl Filter {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.words.is_empty()
+        self.words.is_empty() && self.query.is_empty()
     }
 
     /// The words: each with its field and its value in lower case, if it asks for a part of a text. `None` for a word that excludes
@@ -149,8 +152,7 @@ impl Filter {
 mod tests {
     use super::*;
 
-    const FIELDS: Fields =
-        &[("node", Takes::Text), ("term", Takes::Number), ("state", Takes::State), ("kind", Takes::Kind)];
+    const FIELDS: Fields = &[("node", Takes::Text), ("term", Takes::Number), ("kind", Takes::Kind)];
 
     #[test]
     fn a_filter_matches_when_all_of_its_words_match() {
@@ -180,19 +182,17 @@ mod tests {
     #[test]
     fn a_value_that_a_field_cannot_have_is_an_error() {
         let number = "expected term:6, term>6 or term<6";
-        let states = "expected state: and one of scheduled, available, running, retryable, completed, cancelled, discarded, blocked, suspended";
         for (text, why) in [
             ("votes term>abc", format!("term>abc is not a filter: {number}")),
             ("!term:", format!("!term: is not a filter: {number}")),
             ("TERM<", format!("TERM< is not a filter: {number}")),
             ("node:", "node: is not a filter: expected node:TEXT".to_owned()),
             ("node>3", "node>3 is not a filter: expected node:TEXT".to_owned()),
-            ("state:flying", format!("state:flying is not a filter: {states}")),
             ("kind:pig", "kind:pig is not a filter: expected kind:vote, kind:append, kind:lost and such".to_owned()),
         ] {
             assert_eq!(Filter::new(text, FIELDS).unwrap_err(), why);
         }
-        for text in ["term:7", "state:run", "STATE:Running", "kind:vote", "kind:lost", "kind:append", "flying:", "x>"] {
+        for text in ["term:7", "kind:vote", "kind:lost", "kind:append", "flying:", "x>"] {
             assert!(Filter::new(text, FIELDS).is_ok(), "{text}");
         }
         let unfinished = ["t", "votes !TERM", "kin"].map(|text| Filter::is_unfinished(text, FIELDS));

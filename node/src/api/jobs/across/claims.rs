@@ -14,13 +14,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
 
 use super::{
+    fan_out::FanOut,
     forward::is_not_done,
     inquiry::{Inquiry, Prospect},
 };
-use crate::{
-    access::Caller,
-    api::jobs::{lookups::OTHER_GROUP_MAX, service::JobsService},
-};
+use crate::{access::Caller, api::jobs::lookups::OTHER_GROUP_MAX};
 
 /// Time for a group that did not answer the last time. A group that is down must not slow the workers of the others.
 const SILENT_MAX: Duration = Duration::from_millis(50);
@@ -31,7 +29,7 @@ const ELECTION_MAX: Duration = Duration::from_secs(2);
 /// Pause after a group has refused to wait.
 const PAUSE: Duration = Duration::from_millis(200);
 
-impl JobsService {
+impl FanOut {
     pub(super) async fn claim_in(
         &self,
         groups: GroupSet,
@@ -82,15 +80,19 @@ impl JobsService {
         loop {
             let asks = groups.in_turn(turn).map(|group| {
                 self.probe(group);
-                let within =
-                    if self.peers.silent_for(group).is_some() { SILENT_MAX } else { self.limit(OTHER_GROUP_MAX) };
-                self.prospect(group, Request::Claim(claim.clone()), caller, within)
+                let within = if self.forwarder.peers.silent_for(group).is_some() {
+                    SILENT_MAX
+                } else {
+                    self.forwarder.limit(OTHER_GROUP_MAX)
+                };
+                self.forwarder.prospect(group, Request::Claim(claim.clone()), caller, within)
             });
             let asked = Vec::from_iter(groups.in_turn(turn).zip(join_all(Vec::from_iter(asks)).await));
             let may_be_repeat =
                 claim.session.is_some() && !asked.iter().any(|(_, own)| matches!(own, Ok(Prospect::Done)));
-            let is_electing =
-                |group: GroupId| self.peers.silent_for(group).is_some_and(|time| time < self.limit(ELECTION_MAX));
+            let is_electing = |group: GroupId| {
+                self.forwarder.peers.silent_for(group).is_some_and(|time| time < self.forwarder.limit(ELECTION_MAX))
+            };
             match asked
                 .iter()
                 .find_map(|(group, own)| own.as_ref().err().filter(|_| may_be_repeat && is_electing(*group)))
@@ -104,17 +106,18 @@ impl JobsService {
 
     /// Gives a silent group the usual time now and then, beside the claims: it may only be slow.
     fn probe(&self, group: GroupId) {
-        if self.peers.takes_probe(group, self.limit(OTHER_GROUP_MAX)) {
-            let (service, inquiry) = (self.clone(), Inquiry::Parents(Vec::new()));
+        if self.forwarder.peers.takes_probe(group, self.forwarder.limit(OTHER_GROUP_MAX)) {
+            let forwarder = self.forwarder.clone();
+            let inquiry = Inquiry::Parents(Vec::new());
             tokio::spawn(async move {
-                service.inquire::<Vec<()>>(group, None, &inquiry, service.limit(OTHER_GROUP_MAX)).await
+                forwarder.inquire::<Vec<()>>(group, None, &inquiry, forwarder.limit(OTHER_GROUP_MAX)).await
             });
         }
     }
 
     /// A group that has lost its leader, or has no room on its disks, has no jobs for now.
     async fn claim_now(&self, group: GroupId, claim: &ClaimRequest, caller: &Caller) -> Result<ClaimReply, Status> {
-        match self.send(group, Request::Claim(claim.clone()), caller).await {
+        match self.forwarder.send(group, Request::Claim(claim.clone()), caller).await {
             Ok(outcome) => Ok(ClaimRequest::reply(outcome).unwrap_or_default()),
             Err(status) if is_not_done(&status) || status.code() == tonic::Code::ResourceExhausted => {
                 sleep(SILENT_MAX).await;
@@ -137,10 +140,10 @@ impl JobsService {
             let left = end.saturating_duration_since(Instant::now());
             let claim = Some(ClaimRequest { wait_ms: left.as_millis() as u64, ..claim.clone() });
             let request = wire::AwaitJobsRequest { claim, after_index };
-            let available = match self.in_group(group).ok().filter(|service| service.leads()) {
-                Some(service) => service.until_claimable(request, caller).await.is_ok_and(|available| available),
+            let available = match self.forwarder.router.group(group).ok().filter(|own| own.leads()) {
+                Some(own) => own.until_claimable(request, caller).await.is_ok_and(|available| available),
                 None => {
-                    let client = self.client_of(group, Some(caller), true);
+                    let client = self.forwarder.client_of(group, Some(caller), true);
                     let reply = client.forward(Method::AwaitJobs, &request, PAUSE, left).await;
                     // A leader of an older release cannot be asked, so the caller must try.
                     let is_older = matches!(reply, Err(ClientError::Refused { code: tonic::Code::Unimplemented, .. }));
@@ -151,7 +154,7 @@ impl JobsService {
                 }
             };
             if available {
-                self.peers.set_silent(group, false);
+                self.forwarder.peers.set_silent(group, false);
                 return group;
             }
             sleep(PAUSE).await;
@@ -161,8 +164,8 @@ impl JobsService {
     /// Waits until a claim would get a job in any of its groups.
     pub(crate) async fn await_in_any(&self, claim: ClaimRequest, caller: &Caller) -> Result<bool, Status> {
         let end = Instant::now() + Duration::from_millis(claim.wait_ms).clamp(PAUSE, CLAIM_WAIT_MAX);
-        crate::api::jobs::operations::prepare(self, claim.clone(), caller)?;
-        let groups = GroupSet::of_queues(&claim.queues, self.groups.len());
+        crate::api::jobs::operations::prepare(self.forwarder.router.first(), claim.clone(), caller)?;
+        let groups = GroupSet::of_queues(&claim.queues, self.forwarder.router.count());
         let mut waiting: FuturesUnordered<_> =
             groups.iter().map(|group| self.wait_in(group, &claim, 0, end, caller)).collect();
         Ok(timeout_at(end, waiting.next()).await.is_ok())

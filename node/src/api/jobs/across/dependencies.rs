@@ -16,7 +16,7 @@ use tonic::Status;
 use super::inquiry::Inquiry;
 use crate::{
     access::{Caller, Principal},
-    api::jobs::service::JobsService,
+    api::jobs::leader::Leader,
 };
 
 /// Most dependencies, and most dependents, that are shown.
@@ -38,11 +38,11 @@ pub(super) struct Branch {
     remote: Option<JobId>,
 }
 
-impl JobsService {
+impl Leader {
     /// Fills in the dependencies and dependents of a live job.
     pub(crate) async fn add_relatives(&self, job: &mut wire::Job, caller: &Caller) -> Result<(), Status> {
         let (id, principal) = (JobId(job.id), caller.principal.clone());
-        let own = self.read_jobs(move |jobs, _| {
+        let own = self.group.read_jobs(move |jobs, _| {
             let job = jobs.job(id).filter(|job| !job.state.is_final())?;
             let mut tree = Vec::new();
             add_conditions(jobs, &principal, &job, 0, &mut tree);
@@ -50,9 +50,9 @@ impl JobsService {
         });
         let Some((tree, own, watchers)) = own.await? else { return Ok(()) };
         let inquiry = Inquiry::Children(id);
-        let proposals = watchers
-            .into_iter()
-            .map(|group| self.inquire::<Vec<u64>>(GroupId(group), Some(caller), &inquiry, self.limit(GROUP_MAX)));
+        let proposals = watchers.into_iter().map(|group| {
+            self.forwarder.inquire::<Vec<u64>>(GroupId(group), Some(caller), &inquiry, self.group.limit(GROUP_MAX))
+        });
         let (tree, others) = join(self.with_other_groups(tree, caller), join_all(Vec::from_iter(proposals))).await;
         job.dependents = own.into_iter().chain(others.into_iter().flatten().flatten()).take(SHOWN_MAX).collect();
         let to_wire = |Branch { depth, name, handler, state, finished, total, .. }| wire::Dependency {
@@ -68,18 +68,19 @@ impl JobsService {
     }
 
     async fn with_other_groups(&self, mut tree: Vec<Branch>, caller: &Caller) -> Vec<Branch> {
-        let (end, mut silent) = (Instant::now() + self.limit(GROUP_MAX), Vec::new());
+        let (end, mut silent) = (Instant::now() + self.group.limit(GROUP_MAX), Vec::new());
         for place in 0..SHOWN_MAX {
             let Some(&Branch { depth, remote: Some(job), .. }) = tree.get(place) else { continue };
-            if silent.contains(&job.group()) || Instant::now() > end + self.limit(GROUP_MAX) {
+            if silent.contains(&job.group()) || Instant::now() > end + self.group.limit(GROUP_MAX) {
                 continue;
             }
             match self
+                .forwarder
                 .inquire::<Vec<Branch>>(
                     GroupId(job.group()),
                     Some(caller),
                     &Inquiry::Tree { job, depth },
-                    self.limit(GROUP_MAX),
+                    self.group.limit(GROUP_MAX),
                 )
                 .await
             {

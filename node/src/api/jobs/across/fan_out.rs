@@ -20,29 +20,34 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::{
-    forward::{LEADER_MAX, is_not_done},
+    forward::{Forwarder, LEADER_MAX, is_not_done, is_unknown},
     inquiry::{Inquiry, Prospect},
 };
 use crate::{
     access::Caller,
-    api::jobs::{lookups::OTHER_GROUP_MAX, service::JobsService, stream},
+    api::jobs::{lookups::OTHER_GROUP_MAX, stream},
 };
 
 /// Time for each of the steps of an event, after which a group gets it later.
 const EVENT_STEP_MAX: Duration = Duration::from_millis(600);
 
-impl JobsService {
+#[derive(Clone, Debug)]
+pub(crate) struct FanOut {
+    pub(crate) forwarder: Forwarder,
+}
+
+impl FanOut {
     /// Opens a session in all groups that answer.
     pub(crate) async fn open_shared_session(&self, caller: &Caller) -> Result<u64, Status> {
         let owner = caller.principal.user().map_or(SessionOwner::NONE, |user| SessionOwner::named(user));
         let session = SessionId::shared(owner, uuid::Uuid::new_v4().as_u64_pair().1);
         // Also in group 1: all nodes are its members, so it knows whether one runs an older release.
         let inquiry = Inquiry::JoinSession(session);
-        let joins = GroupId::all(self.groups.len())
-            .map(|group| self.inquire::<bool>(group, None, &inquiry, self.limit(OTHER_GROUP_MAX)));
+        let joins = GroupId::all(self.forwarder.router.count())
+            .map(|group| self.forwarder.inquire::<bool>(group, None, &inquiry, self.forwarder.limit(OTHER_GROUP_MAX)));
         let joined = join_all(Vec::from_iter(joins)).await;
         if joined.iter().any(|joined| joined.as_ref().is_err_and(|status| status.code() == Code::Unimplemented)) {
-            return Err(self.session_without_group());
+            return Err(self.forwarder.router.session_without_group());
         }
         if joined.iter().any(|joined| matches!(joined, Ok(false))) {
             return Err(Status::aborted("the id of the session is in use"));
@@ -57,25 +62,25 @@ impl JobsService {
     }
 
     /// Executes an operation in the groups that it concerns.
-    pub(crate) async fn fan_out(&self, mut request: Request, caller: &Caller) -> Result<Outcome, Status> {
+    pub(crate) async fn execute(&self, mut request: Request, caller: &Caller) -> Result<Outcome, Status> {
         let session = *request.session();
         if session.is_some_and(|call| !SessionId(call.id).is_shared()) {
-            return Err(self.session_without_group());
+            return Err(self.forwarder.router.session_without_group());
         }
         // What is wrong with any part is refused before a group has done its own.
-        let (prepared, _) = stream::prepare(self, request.clone(), caller)?;
+        let (prepared, _) = stream::prepare(self.forwarder.router.first(), request.clone(), caller)?;
         if let (Request::Claim(asked), Op::Claim(confined)) = (&mut request, prepared.proposal.op) {
             asked.queues = confined.queues.iter().map(ToString::to_string).collect();
         }
-        let (count, turn) = (self.groups.len(), self.turn(session));
+        let (count, turn) = (self.forwarder.router.count(), self.forwarder.router.turn(session));
         let outcome = match (Scope::of(&request, count), request) {
             (Err(_), Request::SubmitBulk(bulk)) => self.submit_parts(bulk, turn, caller).await,
             (Err(why), _) => Err(Status::invalid_argument(why)),
             (Ok(Scope::Any(groups)), request) => {
-                self.send(groups.in_turn(turn).next().expect("no scope is empty"), request, caller).await
+                self.forwarder.send(groups.in_turn(turn).next().expect("no scope is empty"), request, caller).await
             }
             (Ok(Scope::Each(groups) | Scope::Split(groups)), request) => match (groups.only(), request) {
-                (Some(group), request) => self.send(group, request, caller).await,
+                (Some(group), request) => self.forwarder.send(group, request, caller).await,
                 (None, Request::Claim(claim)) => self.claim_in(groups, claim, turn, caller).await.map(Outcome::Claim),
                 (None, request @ Request::Heartbeat(_)) => self.renew_in(groups, &request, caller).await,
                 (None, Request::Event(event)) => self.send_event_in(groups, event, caller).await,
@@ -88,8 +93,8 @@ impl JobsService {
 
     /// These operations change nothing when they are done again, so a caller whose session has expired in one group may repeat them.
     async fn send_to_each(&self, groups: GroupSet, request: &Request, caller: &Caller) -> Result<Outcome, Status> {
-        let count = self.groups.len();
-        let sends = groups.iter().map(|group| self.send(group, parts::part(request, group, count), caller));
+        let count = self.forwarder.router.count();
+        let sends = groups.iter().map(|group| self.forwarder.send(group, parts::part(request, group, count), caller));
         let outcomes = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(sends)).await));
         let mut errors = outcomes.iter().filter_map(|(_, outcome)| outcome.as_ref().err());
         if let Some(refusal) = errors.find(|status| status.metadata().contains_key(SESSION_HEADER)) {
@@ -104,10 +109,11 @@ impl JobsService {
 
     /// A worker must not give up the jobs of all groups because one is down. The leases of that one get no outcome.
     async fn renew_in(&self, groups: GroupSet, request: &Request, caller: &Caller) -> Result<Outcome, Status> {
-        let count = self.groups.len();
+        let count = self.forwarder.router.count();
         let parts = Vec::from_iter(groups.iter().map(|group| (group, parts::part(request, group, count))));
         let sends = parts.iter().map(|(group, part)| async {
-            let sent = timeout(self.limit(OTHER_GROUP_MAX), self.send(*group, part.clone(), caller)).await;
+            let sent =
+                timeout(self.forwarder.limit(OTHER_GROUP_MAX), self.forwarder.send(*group, part.clone(), caller)).await;
             sent.unwrap_or_else(|_| Err(Status::unknown(format!("group {} does not answer", group.0))))
         });
         let outcomes = join_all(Vec::from_iter(sends)).await;
@@ -125,7 +131,7 @@ impl JobsService {
     /// Only the group that has the schedule finds it. No other is waited for.
     async fn change_schedule_in(&self, groups: GroupSet, request: Request, caller: &Caller) -> Result<Outcome, Status> {
         let mut sends: FuturesUnordered<_> =
-            groups.iter().map(|group| self.send(group, request.clone(), caller)).collect();
+            groups.iter().map(|group| self.forwarder.send(group, request.clone(), caller)).collect();
         let mut errors = Vec::new();
         while let Some(outcome) = sends.next().await {
             match outcome {
@@ -145,17 +151,20 @@ impl JobsService {
         caller: &Caller,
     ) -> Result<Outcome, Status> {
         let request = &Request::Event(event.clone());
-        let asks = groups.iter().map(|group| self.prospect(group, request.clone(), caller, self.limit(EVENT_STEP_MAX)));
+        let asks = groups
+            .iter()
+            .map(|group| self.forwarder.prospect(group, request.clone(), caller, self.forwarder.limit(EVENT_STEP_MAX)));
         let prospects = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(asks)).await));
         if let Some((group, _)) = prospects.iter().find(|(_, prospect)| matches!(prospect, Ok(Prospect::Refused))) {
-            self.send(*group, request.clone(), caller).await?;
+            self.forwarder.send(*group, request.clone(), caller).await?;
         }
         let up: GroupSet = prospects.iter().filter(|(_, prospect)| prospect.is_ok()).map(|(group, _)| *group).collect();
         if up.iter().next().is_none() {
             return Err(prospects.into_iter().find_map(|(_, prospect)| prospect.err()).expect("no scope is empty"));
         }
-        let sends =
-            up.iter().map(|group| timeout(self.limit(EVENT_STEP_MAX), self.send(group, request.clone(), caller)));
+        let sends = up.iter().map(|group| {
+            timeout(self.forwarder.limit(EVENT_STEP_MAX), self.forwarder.send(group, request.clone(), caller))
+        });
         let sent = up.iter().zip(join_all(Vec::from_iter(sends)).await);
         let (done, outcomes): (Vec<_>, Vec<_>) =
             sent.filter_map(|(group, sent)| Some((group, sent.ok()?.ok()?))).unzip();
@@ -167,9 +176,12 @@ impl JobsService {
             let partly = |status: Status| {
                 Status::unknown(format!("done in {}; {}", GroupSet::from_iter(done.clone()), status.message()))
             };
-            self.inquire::<()>(*keeper, None, &keep, self.limit(LEADER_MAX)).await.map_err(partly)?;
+            self.forwarder
+                .inquire::<()>(*keeper, None, &keep, self.forwarder.limit(LEADER_MAX))
+                .await
+                .map_err(partly)?;
         }
-        Ok(parts::sum(request, self.groups.len(), outcomes))
+        Ok(parts::sum(request, self.forwarder.router.count(), outcomes))
     }
 
     /// Submits a bulk with jobs of several groups. No group gets its part until all have said that they would take theirs.
@@ -179,8 +191,12 @@ impl JobsService {
         turn: usize,
         caller: &Caller,
     ) -> Result<Outcome, Status> {
-        let group_of =
-            |job| Ok(GroupSet::of_new_job(job, self.groups.len())?.in_turn(turn).next().expect("a job has a group"));
+        let group_of = |job| {
+            Ok(GroupSet::of_new_job(job, self.forwarder.router.count())?
+                .in_turn(turn)
+                .next()
+                .expect("a job has a group"))
+        };
         let homes: Vec<GroupId> =
             bulk.jobs.iter().map(group_of).collect::<Result<_, String>>().map_err(Status::invalid_argument)?;
         let groups = GroupSet::from_iter(homes.iter().copied());
@@ -188,19 +204,21 @@ impl JobsService {
             let jobs = bulk.jobs.iter().zip(&homes).filter(|(_, home)| **home == group).map(|(job, _)| job.clone());
             Request::SubmitBulk(wire::SubmitBulkRequest { jobs: jobs.collect(), session: bulk.session })
         };
-        let asks = groups.iter().map(|group| self.prospect(group, part(group), caller, self.limit(LEADER_MAX)));
+        let asks = groups
+            .iter()
+            .map(|group| self.forwarder.prospect(group, part(group), caller, self.forwarder.limit(LEADER_MAX)));
         let prospects: Vec<Prospect> = join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
         let is_begun = prospects.contains(&Prospect::Done);
         let mut outcomes = Vec::new();
         // The group that would refuse says why.
         for (group, _) in groups.iter().zip(prospects).filter(|(_, prospect)| *prospect == Prospect::Refused) {
-            outcomes.push((group, self.send(group, part(group), caller).await));
+            outcomes.push((group, self.forwarder.send(group, part(group), caller).await));
             if outcomes.iter().any(|(_, outcome)| outcome.is_err()) {
                 return Err(all_done(outcomes, is_begun).expect_err("one has failed"));
             }
         }
         let rest: GroupSet = groups.iter().filter(|group| outcomes.iter().all(|(sent, _)| sent != group)).collect();
-        let sends = rest.iter().map(|group| self.send(group, part(group), caller));
+        let sends = rest.iter().map(|group| self.forwarder.send(group, part(group), caller));
         outcomes.extend(rest.iter().zip(join_all(Vec::from_iter(sends)).await));
         outcomes.sort_by_key(|(group, _)| *group);
         let made = all_done(outcomes, is_begun)?
@@ -226,13 +244,6 @@ fn all_done(outcomes: Vec<(GroupId, Result<Outcome, Status>)>, is_begun: bool) -
         Some((_, status)) => Err(status.clone()),
         None => Ok(outcomes.into_iter().flat_map(|(_, outcome)| outcome).collect()),
     }
-}
-
-fn is_unknown(status: &Status) -> bool {
-    matches!(
-        status.code(),
-        Code::Unknown | Code::Unavailable | Code::Internal | Code::DeadlineExceeded | Code::Cancelled
-    )
 }
 
 /// A client of release 0.2.0 takes the cluster for one group once it has a session. It must not learn otherwise halfway.

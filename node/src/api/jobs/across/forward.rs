@@ -3,7 +3,7 @@
 //! The first node has authenticated the caller, and ends the call if the user changes. The leader trusts that node, and treats the
 //! request as if the caller had sent it: with its role, its queues, its leases and its address in the audit log.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use prost::Message;
 use raftdeck_raft::GroupId;
@@ -16,16 +16,36 @@ use tonic::{Code, Status};
 
 use crate::{
     access::Caller,
-    api::{call::CHANGE_MAX, jobs::service::JobsService},
+    api::{
+        call::CHANGE_MAX,
+        jobs::{leader::Leader, peers::Peers, routing::Router, search::page},
+    },
 };
 
 /// How long a node looks for the leader of a group before it tells the caller that nothing was done.
 pub(crate) const LEADER_MAX: Duration = Duration::from_millis(1500);
 
-impl JobsService {
+/// Clones share everything.
+#[derive(Clone, Debug)]
+pub(crate) struct Forwarder {
+    pub(crate) router: Router,
+    pub(in crate::api::jobs) peers: Arc<Peers>,
+}
+
+impl Forwarder {
+    /// This node as the leader of a group, whether it leads or not.
+    pub(crate) fn leader_here(&self, group: GroupId) -> Result<Leader, Status> {
+        Ok(Leader { group: Arc::clone(self.router.group(group)?), forwarder: self.clone() })
+    }
+
+    /// A timeout that follows the timing of the cluster.
+    pub(crate) fn limit(&self, default: Duration) -> Duration {
+        self.router.first().limit(default)
+    }
+
     /// Returns a client that reads from all groups in the name of a caller.
     pub(crate) fn client_for(&self, caller: &Caller) -> Client {
-        GroupId::all(self.groups.len()).for_each(|group| drop(self.client_of(group, None, false)));
+        GroupId::all(self.router.count()).for_each(|group| drop(self.client_of(group, None, false)));
         self.peers.client.on_behalf_of(caller.origin())
     }
 
@@ -34,7 +54,7 @@ impl JobsService {
         let client = if is_apart { &self.peers.waiting } else { &self.peers.client };
         let client = caller
             .map_or_else(|| client.in_group(group), |caller| client.on_behalf_of(caller.origin()).in_group(group));
-        if let Some(served) = self.groups.get(group.position()) {
+        if let Ok(served) = self.router.group(group) {
             let leader = served.context.handle.replica_state().borrow().leader;
             if let Some(leader) = served.context.redirect(leader).and_then(|node| served.context.book.find(node)) {
                 client.expect_leader(&leader.api);
@@ -50,9 +70,9 @@ impl JobsService {
         request: call::Request,
         caller: &Caller,
     ) -> Result<Outcome, Status> {
-        let service = self.in_group(group)?;
-        if service.leads() {
-            match service.call(request.clone(), caller).await {
+        let leader = self.leader_here(group)?;
+        if leader.group.leads() {
+            match leader.call(request.clone(), caller).await {
                 Err(status) if is_not_done(&status) => {}
                 outcome => return outcome,
             }
@@ -75,9 +95,7 @@ impl JobsService {
         match outcome {
             Ok(outcome) => outcome,
             // The leader runs an older release, so the caller must go there itself.
-            Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
-                Box::pin(service.call(request, caller)).await
-            }
+            Err(ClientError::Refused { code: Code::Unimplemented, .. }) => Box::pin(leader.call(request, caller)).await,
             Err(ClientError::Unknown(reason)) => Err(Status::unknown(format!("group {}: {reason}", group.0))),
             Err(error) => Err(not_done(error)),
         }
@@ -85,29 +103,30 @@ impl JobsService {
 
     /// Serves a request that another node has passed on.
     pub(crate) async fn serve_forwarded(&self, request: wire::ForwardRequest, node: Caller) -> Result<Vec<u8>, Status> {
-        let (service, method) = (self.in_group(GroupId(request.group))?, request.method());
+        let leader = self.leader_here(GroupId(request.group))?;
+        let method = request.method();
         let caller = &node.on_behalf_of(request.origin)?;
         let message = request.message;
         Ok(match method {
             Method::Call => {
                 let request = decode::<wire::Call>(message)?.request;
                 let request = request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
-                let outcome = match service.call(request, caller).await {
+                let outcome = match leader.call(request, caller).await {
                     Err(status) if is_not_done(&status) => return Err(status),
                     outcome => outcome.unwrap_or_else(|status| Outcome::Failure(calls::failure(&status))),
                 };
                 wire::Answer { number: 0, outcome: Some(outcome) }.encode_to_vec()
             }
             Method::AwaitJobs => {
-                wire::AwaitJobsReply { available: service.until_claimable(decode(message)?, caller).await? }
+                wire::AwaitJobsReply { available: leader.group.until_claimable(decode(message)?, caller).await? }
                     .encode_to_vec()
             }
-            Method::Get => service.read_job(decode(message)?, caller).await?.encode_to_vec(),
-            Method::List => service.list_jobs(decode(message)?, caller).await?.encode_to_vec(),
-            Method::Limits => service.read_limits(decode(message)?).await?.encode_to_vec(),
-            Method::Workers => service.read_workers(decode(message)?).await?.encode_to_vec(),
-            Method::Schedules => service.read_schedules(decode(message)?).await?.encode_to_vec(),
-            Method::Inquiry => service.answer_inquiry(&decode::<Vec<u8>>(message)?, caller).await?.encode_to_vec(),
+            Method::Get => leader.read_job(decode(message)?, caller).await?.encode_to_vec(),
+            Method::List => page::list(&leader.group, &decode(message)?, caller).await?.encode_to_vec(),
+            Method::Limits => leader.group.read_limits(decode(message)?).await?.encode_to_vec(),
+            Method::Workers => leader.group.read_workers(decode(message)?).await?.encode_to_vec(),
+            Method::Schedules => leader.group.read_schedules(decode(message)?).await?.encode_to_vec(),
+            Method::Inquiry => leader.answer_inquiry(&decode::<Vec<u8>>(message)?, caller).await?.encode_to_vec(),
             Method::Unspecified => return Err(Status::unimplemented("this node does not know the call")),
         })
     }
@@ -118,7 +137,7 @@ pub(super) fn decode<T: Message + Default>(message: impl bytes::Buf) -> Result<T
 }
 
 /// Whether nothing was done, and another attempt may succeed.
-pub(super) fn is_not_done(status: &Status) -> bool {
+pub(crate) fn is_not_done(status: &Status) -> bool {
     matches!(status.code(), Code::FailedPrecondition | Code::Aborted) && !status.metadata().contains_key(SESSION_HEADER)
 }
 
@@ -128,4 +147,28 @@ pub(super) fn not_done(error: ClientError) -> Status {
         ClientError::Refused { code, message } => Status::new(code, message),
         ClientError::NotDone(reason) | ClientError::Unknown(reason) => Status::failed_precondition(reason),
     }
+}
+
+/// As [`not_done`], with the name of the group.
+pub(super) fn not_done_in(group: GroupId, error: ClientError) -> Status {
+    match not_done(error) {
+        status if is_not_done(&status) => unanswered(group, &status),
+        status => status,
+    }
+}
+
+pub(super) fn unanswered(group: GroupId, status: &Status) -> Status {
+    Status::failed_precondition(format!("group {} does not answer: {}", group.0, status.message()))
+}
+
+pub(crate) fn older_leader(group: GroupId) -> Status {
+    Status::unimplemented(format!("the leader of group {} runs a release without queries; upgrade it first", group.0))
+}
+
+/// Whether the request may have been done.
+pub(crate) fn is_unknown(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::Unknown | Code::Unavailable | Code::Internal | Code::DeadlineExceeded | Code::Cancelled
+    )
 }

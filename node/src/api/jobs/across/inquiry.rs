@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use prost::Message as _;
 use raftdeck_host::clock::wall_ms;
-use raftdeck_jobs::{JobId, Name, Op, Parcel, Relay, Reply, SessionCall, SessionId, Trim, limits::SESSION_TTL_MS};
+use raftdeck_jobs::{
+    BulkStep, JobId, Name, Op, Parcel, Relay, Reply, Selection, SessionCall, SessionId, Trim, limits::SESSION_TTL_MS,
+};
 use raftdeck_machine::{At, decode, encode};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Machine;
@@ -15,11 +17,16 @@ use tonic::Status;
 
 use super::{
     dependencies,
-    forward::{self, is_not_done, not_done},
+    forward::{self, Forwarder, is_not_done, not_done, unanswered},
+    outbox, trim,
 };
 use crate::{
     access::Caller,
-    api::jobs::{service::JobsService, stream},
+    api::jobs::{
+        bulk::steps::{self, Select},
+        leader::Leader,
+        stream,
+    },
 };
 
 /// New inquiries are added at the end: the place of one is its number between nodes.
@@ -55,6 +62,13 @@ pub(crate) enum Inquiry {
         groups: Vec<u64>,
     },
     Receive(Parcel),
+    /// This and the next two are the steps of a bulk action.
+    Select(Select),
+    BulkStep(BulkStep),
+    RetrySelected {
+        selection: Selection,
+        force: bool,
+    },
 }
 
 /// What would become of a call in a group. A call for several groups goes to them in this order.
@@ -68,7 +82,7 @@ pub(super) enum Prospect {
     Idle,
 }
 
-impl JobsService {
+impl Forwarder {
     /// Asks the leader of a group. A failure counts as "not done".
     pub(crate) async fn inquire<T: DeserializeOwned>(
         &self,
@@ -77,10 +91,12 @@ impl JobsService {
         inquiry: &Inquiry,
         within: Duration,
     ) -> Result<T, Status> {
-        let (inquiry, service, started) = (encode(inquiry, 64), self.in_group(group)?, Instant::now());
+        let inquiry = encode(inquiry, 64);
+        let leader = self.leader_here(group)?;
+        let started = Instant::now();
         let mut answer = None;
-        if service.leads() {
-            let here = timeout(within, service.answer_inquiry(&inquiry, caller.unwrap_or(&Caller::nobody()))).await;
+        if leader.group.leads() {
+            let here = timeout(within, leader.answer_inquiry(&inquiry, caller.unwrap_or(&Caller::nobody()))).await;
             answer = here.ok().filter(|answer| !answer.as_ref().is_err_and(is_not_done));
         }
         let answer: Result<Vec<u8>, Status> = match answer {
@@ -92,7 +108,7 @@ impl JobsService {
         };
         self.peers.set_silent(group, answer.as_ref().is_err_and(is_not_done));
         let answer = answer.map_err(|status| match is_not_done(&status) {
-            true => Status::failed_precondition(format!("group {} does not answer: {}", group.0, status.message())),
+            true => unanswered(group, &status),
             false => status,
         });
         decode(&answer?).map_err(|error| Status::internal(error.to_string()))
@@ -108,7 +124,9 @@ impl JobsService {
         let call = wire::Call { number: 0, group: group.0, request: Some(request) };
         self.inquire(group, Some(caller), &Inquiry::Prospect(call.encode_to_vec()), within).await
     }
+}
 
+impl Leader {
     /// Boxed, because an answer may need further inquiries.
     pub(super) fn answer_inquiry<'a>(
         &'a self,
@@ -117,11 +135,11 @@ impl JobsService {
     ) -> futures_util::future::BoxFuture<'a, Result<Vec<u8>, Status>> {
         Box::pin(async move {
             let inquiry = decode(inquiry).map_err(|error| Status::invalid_argument(error.to_string()))?;
-            self.must_lead()?;
+            self.group.must_lead()?;
             let principal = caller.principal.clone();
             Ok(match inquiry {
                 Inquiry::Parents(ids) => {
-                    crate::api::call::until_readable(&self.context, 0).await?;
+                    crate::api::call::until_readable(&self.group.context, 0).await?;
                     encode(&self.parents(&ids).await?, 64)
                 }
                 Inquiry::Lock { lock, token } => {
@@ -142,20 +160,30 @@ impl JobsService {
                 }
                 Inquiry::Prospect(call) => encode(&self.own_prospect(forward::decode(&call[..])?, caller).await?, 8),
                 // The leader of group 1 may count for the cluster. It neither counts nor trims a group that reports no jobs.
-                Inquiry::Kept { .. } if !self.counts_for_cluster() => encode(&raftdeck_jobs::Kept::default(), 64),
-                Inquiry::Kept { surplus } => {
-                    encode(&self.read_state_db(move |conn, store| store.kept(conn, surplus)).await?, 64)
+                Inquiry::Kept { .. } if !trim::counts_for_cluster(&self.group) => {
+                    encode(&raftdeck_jobs::Kept::default(), 64)
                 }
-                Inquiry::Trim(trim) => encode(&self.decide_own(Op::Trim(trim)).await.map(drop)?, 8),
+                Inquiry::Kept { surplus } => {
+                    encode(&self.group.read_state_db(move |conn, store| store.kept(conn, surplus)).await?, 64)
+                }
+                Inquiry::Trim(trim) => encode(&self.group.propose_own(Op::Trim(trim)).await.map(drop)?, 8),
                 Inquiry::JoinSession(session) => {
-                    let reply =
-                        self.decide_own(Op::JoinSession(SessionId::shared(session.owner(), session.0))).await?.reply;
+                    let reply = self
+                        .group
+                        .propose_own(Op::JoinSession(SessionId::shared(session.owner(), session.0)))
+                        .await?
+                        .reply;
                     encode(&matches!(reply, Reply::SessionOpened { .. }), 8)
                 }
                 Inquiry::KeepEvent { event, groups } => {
-                    encode(&self.decide_own(Op::Relay(Relay::Keep { event, groups })).await.map(drop)?, 8)
+                    encode(&self.group.propose_own(Op::Relay(Relay::Keep { event, groups })).await.map(drop)?, 8)
                 }
-                Inquiry::Receive(parcel) => encode(&self.receive(parcel).await?, 8),
+                Inquiry::Receive(parcel) => encode(&outbox::receive(&self.forwarder.router, parcel).await?, 8),
+                Inquiry::Select(select) => encode(&steps::select(&self.group, select, caller).await?, 64),
+                Inquiry::BulkStep(step) => encode(&steps::change(&self.group, step).await?, 16),
+                Inquiry::RetrySelected { selection, force } => {
+                    encode(&steps::retry(self, &selection, force).await?, 64)
+                }
             })
         })
     }
@@ -164,41 +192,44 @@ impl JobsService {
         &self,
         read: impl FnOnce(&Machine) -> T + Send + 'static,
     ) -> Result<Vec<u8>, Status> {
-        crate::api::call::until_readable(&self.context, 0).await?;
-        Ok(encode(&self.read_machine(read).await?, 64))
+        crate::api::call::until_readable(&self.group.context, 0).await?;
+        Ok(encode(&self.group.read_machine(read).await?, 64))
     }
 
     async fn own_prospect(&self, call: wire::Call, caller: &Caller) -> Result<Prospect, Status> {
         let request = call.request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
-        let proposal = stream::prepare(self, request, caller)?.0.proposal;
-        crate::api::call::until_readable(&self.context, 0).await?;
+        let proposal = stream::prepare(&self.group, request, caller)?.0.proposal;
+        crate::api::call::until_readable(&self.group.context, 0).await?;
         let checked = match &proposal.op {
             Op::SubmitWith(submit) if submit.needs_check() => Some(self.check(submit).await?),
             _ => None,
         };
         let (parents, has_lock) =
             checked.map(|checked| (checked.parents.states, checked.lock.is_some())).unwrap_or_default();
-        let cluster = self.context.cluster.clone();
-        self.read_machine(move |machine| {
-            let (state, at) = (machine.service(), At { index: machine.applied(), now_ms: machine.now_ms() });
-            let is_known = |handler: &str| cluster.knows_handler(handler) || state.jobs.has_handler(handler);
-            let is_session = |is: fn(&Machine, SessionCall) -> bool| proposal.session.map(|call| is(machine, call));
-            let idle_ms = proposal.session.and_then(|call| machine.idle_ms(call.session));
-            match &proposal.op {
-                _ if is_session(Machine::has_run) == Some(true) => Prospect::Done,
-                _ if is_session(Machine::is_new_call) == Some(false) => Prospect::Refused,
-                Op::Claim(claim) if !state.jobs.claimable(claim) => Prospect::Idle,
-                Op::Claim(_) => Prospect::Ready,
-                // A session ends only with the next entry, and an idle group writes none.
-                _ if idle_ms.is_some_and(|idle_ms| idle_ms + wall_ms().saturating_sub(at.now_ms) >= SESSION_TTL_MS) => {
-                    Prospect::Refused
+        let cluster = self.group.context.cluster.clone();
+        self.group
+            .read_machine(move |machine| {
+                let (state, at) = (machine.service(), At { index: machine.applied(), now_ms: machine.now_ms() });
+                let is_known = |handler: &str| cluster.knows_handler(handler) || state.jobs.has_handler(handler);
+                let is_session = |is: fn(&Machine, SessionCall) -> bool| proposal.session.map(|call| is(machine, call));
+                let idle_ms = proposal.session.and_then(|call| machine.idle_ms(call.session));
+                match &proposal.op {
+                    _ if is_session(Machine::has_run) == Some(true) => Prospect::Done,
+                    _ if is_session(Machine::is_new_call) == Some(false) => Prospect::Refused,
+                    Op::Claim(claim) if !state.jobs.claimable(claim) => Prospect::Idle,
+                    Op::Claim(_) => Prospect::Ready,
+                    // A session ends only with the next entry, and an idle group writes none.
+                    _ if idle_ms
+                        .is_some_and(|idle_ms| idle_ms + wall_ms().saturating_sub(at.now_ms) >= SESSION_TTL_MS) =>
+                    {
+                        Prospect::Refused
+                    }
+                    op if !op.required_handlers().all(is_known) => Prospect::Refused,
+                    op if state.jobs.would_refuse(op, &parents, at) => Prospect::Refused,
+                    op if !has_lock && state.fenced(op, at).is_some() => Prospect::Refused,
+                    _ => Prospect::Ready,
                 }
-                op if !op.required_handlers().all(is_known) => Prospect::Refused,
-                op if state.jobs.would_refuse(op, &parents, at) => Prospect::Refused,
-                op if !has_lock && state.fenced(op, at).is_some() => Prospect::Refused,
-                _ => Prospect::Ready,
-            }
-        })
-        .await
+            })
+            .await
     }
 }

@@ -2,10 +2,11 @@
 
 mod claims;
 mod dependencies;
-mod fan_out;
+pub(super) mod fan_out;
 pub(super) mod forward;
 pub(super) mod inquiry;
-mod outbox;
-pub(super) mod reads;
+mod lists;
+pub(super) mod outbox;
+mod reads;
 mod schedule_names;
-mod trim;
+pub(super) mod trim;

@@ -1,56 +1,117 @@
-//! Serves the reads of a caller that names no group. The client library merges them, here in the name of that caller.
+//! Serves the reads of a caller that names no group. Such a read is linearizable in each group, and fails if any group fails.
 //!
-//! `min_index` is left out: the caller may have it from another group, and each group's answer is linearizable without it.
+//! `min_index` is left out, because the caller may have it from another group. A reply of several groups has the index 0.
 
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
+use prost::Message;
+use raftdeck_raft::GroupId;
 use raftdeck_shared::{
-    client::ClientError,
-    groups::{GroupSet, job_id_offset},
-    wire,
+    client::CLAIM_WAIT_MAX,
+    groups::GroupSet,
+    wire::{self, forward_request::Method},
 };
-use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::forward::{LEADER_MAX, not_done};
-use crate::{
-    access::Caller,
-    api::jobs::{lookups::OTHER_GROUP_MAX, service::JobsService},
+use super::{
+    fan_out::FanOut,
+    forward::{LEADER_MAX, not_done_in},
 };
+use crate::access::Caller;
 
-/// Converts a merged read. `None` if a leader runs an older release, so that the caller must go there itself.
-pub(crate) fn merged<T>(read: Result<T, ClientError>) -> Option<Result<tonic::Response<T>, Status>> {
-    match read {
-        Err(ClientError::Refused { code: Code::Unimplemented, .. }) => None,
-        read => Some(read.map(tonic::Response::new).map_err(not_done)),
+impl FanOut {
+    pub(crate) async fn get(&self, request: wire::GetRequest, caller: &Caller) -> Result<wire::GetReply, Status> {
+        let group = GroupSet::of_job(request.id, self.forwarder.router.count()).only().expect("a job has one group");
+        let wait = Duration::from_millis(request.wait_ms).min(CLAIM_WAIT_MAX);
+        let client = self.forwarder.client_of(group, Some(caller), !wait.is_zero());
+        let request = wire::GetRequest { min_index: 0, ..request };
+        let reply = client.forward(Method::Get, &request, 2 * self.forwarder.limit(LEADER_MAX), wait).await;
+        reply.map_err(|error| not_done_in(group, error))
     }
-}
 
-impl JobsService {
-    pub(crate) async fn list_all(
+    pub(crate) async fn limits(&self, caller: &Caller) -> Result<wire::LimitsReply, Status> {
+        let add = |sum: &mut wire::LimitsReply, next: wire::LimitsReply| {
+            sum.queues.extend(next.queues);
+            sum.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
+            sum.queues.dedup_by(|a, b| a.queue == b.queue); // Each partition has the limits of its queue.
+            sum.waits.extend(next.waits);
+            sum.applied = 0;
+        };
+        self.read_all(Method::Limits, &wire::LimitsRequest::default(), caller, add).await
+    }
+
+    pub(crate) async fn workers(&self, caller: &Caller) -> Result<wire::WorkersReply, Status> {
+        let add = |sum: &mut wire::WorkersReply, next: wire::WorkersReply| {
+            for worker in next.workers {
+                match sum.workers.binary_search_by(|known| known.name.cmp(&worker.name)) {
+                    Ok(place) => sum.workers[place].running += worker.running,
+                    Err(place) => sum.workers.insert(place, worker),
+                }
+            }
+            sum.applied = 0;
+        };
+        self.read_all(Method::Workers, &wire::WorkersRequest::default(), caller, add).await
+    }
+
+    /// Reads one schedule, or all if the name is empty.
+    pub(crate) async fn schedules(&self, name: &str, caller: &Caller) -> Result<wire::SchedulesReply, Status> {
+        let request = wire::SchedulesRequest { name: name.to_owned(), min_index: 0 };
+        if !name.is_empty() {
+            return self.find_schedule(&request, caller).await;
+        }
+        let add = |sum: &mut wire::SchedulesReply, next: wire::SchedulesReply| {
+            sum.schedules.extend(next.schedules);
+            sum.applied = 0;
+        };
+        let mut reply = self.read_all(Method::Schedules, &request, caller, add).await?;
+        reply.schedules.sort_by_cached_key(|status| status.schedule.as_ref().map(|schedule| schedule.name.clone()));
+        Ok(reply)
+    }
+
+    /// Only one group has the schedule. The others are not waited for.
+    async fn find_schedule(
         &self,
-        request: wire::ListRequest,
+        request: &wire::SchedulesRequest,
         caller: &Caller,
-    ) -> Result<wire::ListReply, ClientError> {
-        let (client, request) = (self.client_for(caller), wire::ListRequest { min_index: 0, ..request });
-        if !request.summary {
-            return client.list(request, 2 * self.limit(LEADER_MAX)).await;
+    ) -> Result<wire::SchedulesReply, Status> {
+        let groups = GroupSet::all(self.forwarder.router.count());
+        let mut replies: FuturesUnordered<_> =
+            groups.iter().map(|group| self.read_in(group, Method::Schedules, request, caller)).collect();
+        let mut errors = Vec::new();
+        while let Some(reply) = replies.next().await {
+            match reply {
+                Ok(found) => return Ok(found),
+                Err(status) => errors.push(status),
+            }
         }
-        // The order does not matter for counting, so the groups are counted one after the other, by falling ids.
-        let (end, mut summary, mut discarded) =
-            (Instant::now() + self.limit(OTHER_GROUP_MAX), wire::JobSummary::default(), 0);
-        let groups = Vec::from_iter(GroupSet::of_queue(&request.queue, self.groups.len()).iter());
-        let mut before_id = if request.before_id == 0 { u64::MAX } else { request.before_id };
-        let next = |before_id| groups.iter().copied().rfind(|group| job_id_offset(*group) < before_id);
-        while let Some(group) = next(before_id).filter(|_| Instant::now() < end) {
-            let part = client
-                .in_group(group)
-                .list(wire::ListRequest { before_id, ..request.clone() }, self.limit(LEADER_MAX))
-                .await?;
-            summary.append(part.summary.unwrap_or_default());
-            discarded += if part.more { 0 } else { part.discarded };
-            before_id = if part.more { part.next_before } else { job_id_offset(group) };
-        }
-        let more = next(before_id).is_some();
-        let next_before = if more { before_id } else { 0 };
-        Ok(wire::ListReply { more, next_before, discarded, summary: Some(summary), ..wire::ListReply::default() })
+        Err(errors.into_iter().max_by_key(|status| status.code() != Code::NotFound).expect("a group has queues"))
+    }
+
+    async fn read_all<Reply: Message + Default>(
+        &self,
+        method: Method,
+        request: &impl Message,
+        caller: &Caller,
+        add: fn(&mut Reply, Reply),
+    ) -> Result<Reply, Status> {
+        let groups = GroupSet::all(self.forwarder.router.count());
+        let reads = Vec::from_iter(groups.iter().map(|group| self.read_in(group, method, request, caller)));
+        let mut replies = try_join_all(reads).await?.into_iter();
+        let mut sum = replies.next().expect("a group has queues");
+        replies.for_each(|next| add(&mut sum, next));
+        Ok(sum)
+    }
+
+    async fn read_in<Reply: Message + Default>(
+        &self,
+        group: GroupId,
+        method: Method,
+        request: &impl Message,
+        caller: &Caller,
+    ) -> Result<Reply, Status> {
+        let client = self.forwarder.client_of(group, Some(caller), false);
+        let reply = client.forward(method, request, self.forwarder.limit(LEADER_MAX), Duration::ZERO).await;
+        reply.map_err(|error| not_done_in(group, error))
     }
 }

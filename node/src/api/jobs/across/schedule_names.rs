@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use super::inquiry::Inquiry;
 use crate::{
-    api::jobs::{lookups::OTHER_GROUP_MAX, peers::Peers, service::JobsService},
+    api::jobs::{leader::Leader, lookups::OTHER_GROUP_MAX, peers::Peers},
     handle::Proposal,
 };
 
@@ -41,17 +41,19 @@ impl Drop for Mark {
     }
 }
 
-impl JobsService {
+impl Leader {
     pub(crate) async fn set_unique_schedule(&self, name: &Name, proposal: &Proposal) -> Result<Applied, Status> {
         let mut mark = Some(self.mark(name));
         let session = proposal.session;
-        let has_run = self.read_machine(move |machine| session.is_some_and(|call| machine.has_run(call))).await?;
+        let has_run = self.group.read_machine(move |machine| session.is_some_and(|call| machine.has_run(call))).await?;
         while !has_run && self.use_of_name(name.clone()).await? != NameUse::Taken {
-            let others =
-                Vec::from_iter(GroupSet::all(self.groups.len()).iter().filter(|group| *group != self.context.group));
+            let others = Vec::from_iter(
+                GroupSet::all(self.group.group_count()).iter().filter(|group| *group != self.group.id()),
+            );
             let inquiry = Inquiry::Schedule(name.clone());
-            let proposals =
-                others.iter().map(|group| self.inquire(*group, None, &inquiry, self.limit(OTHER_GROUP_MAX)));
+            let proposals = others
+                .iter()
+                .map(|group| self.forwarder.inquire(*group, None, &inquiry, self.group.limit(OTHER_GROUP_MAX)));
             let mut rivals = Vec::new();
             for (group, answer) in others.iter().zip(join_all(Vec::from_iter(proposals)).await) {
                 match answer {
@@ -67,29 +69,30 @@ impl JobsService {
             }
             match rivals.first() {
                 None if mark.is_some() => break,
-                Some(rival) if *rival < self.context.group => mark = None,
+                Some(rival) if *rival < self.group.id() => mark = None,
                 _ => mark = mark.or_else(|| Some(self.mark(name))),
             }
             sleep(PAUSE).await;
         }
         // A task of its own: the entry may be committed after the caller has gone.
-        let (service, proposal) = (self.clone(), proposal.clone());
-        let proposal = tokio::spawn(async move { (service.propose(proposal).await, mark).0 });
+        let group = Arc::clone(&self.group);
+        let proposal = proposal.clone();
+        let proposal = tokio::spawn(async move { (group.propose(proposal).await, mark).0 });
         proposal.await.map_err(|_| Status::unknown("the node is stopping"))?
     }
 
     fn mark(&self, name: &Name) -> Mark {
-        let mark = (self.context.group, name.clone());
-        self.peers.naming.lock().expect("no holder panics").push(mark.clone());
-        Mark(Arc::clone(&self.peers), mark)
+        let mark = (self.group.id(), name.clone());
+        self.forwarder.peers.naming.lock().expect("no holder panics").push(mark.clone());
+        Mark(Arc::clone(&self.forwarder.peers), mark)
     }
 
     pub(super) async fn use_of_name(&self, name: Name) -> Result<NameUse, Status> {
         // The mark first: it goes only after the schedule has come.
         let is_marked =
-            self.peers.naming.lock().expect("no holder panics").contains(&(self.context.group, name.clone()));
-        crate::api::call::until_readable(&self.context, 0).await?;
-        Ok(match self.read_jobs(move |jobs, _| jobs.schedule(&name).is_some()).await? {
+            self.forwarder.peers.naming.lock().expect("no holder panics").contains(&(self.group.id(), name.clone()));
+        crate::api::call::until_readable(&self.group.context, 0).await?;
+        Ok(match self.group.read_jobs(move |jobs, _| jobs.schedule(&name).is_some()).await? {
             true => NameUse::Taken,
             false if is_marked => NameUse::Marked,
             false => NameUse::Free,

@@ -9,55 +9,55 @@ use raftdeck_shared::{cluster::RetentionScope, groups::GroupSet};
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::inquiry::Inquiry;
-use crate::api::jobs::{lookups::OTHER_GROUP_MAX, service::JobsService};
+use super::{forward::Forwarder, inquiry::Inquiry};
+use crate::api::jobs::{group::Group, lookups::OTHER_GROUP_MAX};
 
 /// Pause between two rounds.
 const EVERY: Duration = Duration::from_secs(2);
 
-impl JobsService {
-    pub(super) fn counts_for_cluster(&self) -> bool {
-        self.context.retention_scope == RetentionScope::Cluster
-    }
+pub(super) fn counts_for_cluster(group: &Group) -> bool {
+    group.context.retention_scope == RetentionScope::Cluster
+}
 
-    /// Ends with the node.
-    pub(crate) async fn trim_forever(self) {
-        if !self.counts_for_cluster() {
-            return; // The storage of each group holds it to the limit.
+/// Ends with the node.
+pub(crate) async fn trim_forever(forwarder: Forwarder) {
+    let first = forwarder.router.first();
+    if !counts_for_cluster(first) {
+        return; // The storage of each group holds it to the limit.
+    }
+    let mut needs_warning = first.context.cluster.jobs.keep_finished_per.is_none();
+    let (mut replica_state, keep) = (first.handle().replica_state(), first.context.cluster.jobs.keep_finished);
+    let groups = GroupSet::all(forwarder.router.count());
+    while replica_state.has_changed().is_ok()
+        && replica_state.wait_for(|replica_state| replica_state.leads).await.is_ok()
+    {
+        sleep(EVERY).await;
+        let asked = Trim::surplus(&kept_in(&forwarder, groups, 0).await, keep);
+        if asked == 0 {
+            continue;
         }
-        let mut needs_warning = self.context.cluster.jobs.keep_finished_per.is_none();
-        let (mut replica_state, keep) = (self.handle().replica_state(), self.context.cluster.jobs.keep_finished);
-        let groups = GroupSet::all(self.groups.len());
-        while replica_state.has_changed().is_ok()
-            && replica_state.wait_for(|replica_state| replica_state.leads).await.is_ok()
-        {
-            sleep(EVERY).await;
-            let asked = Trim::surplus(&self.kept_in(groups, 0).await, keep);
-            if asked == 0 {
-                continue;
-            }
-            let kept = self.kept_in(groups, asked).await;
-            let Some(trim) = Trim::choose(&kept, keep, asked) else { continue };
-            if std::mem::take(&mut needs_warning) {
-                warn!(
-                    "the groups together have more than keep_finished = {keep} finished jobs, so the oldest are deleted; to keep \
+        let kept = kept_in(&forwarder, groups, asked).await;
+        let Some(trim) = Trim::choose(&kept, keep, asked) else { continue };
+        if std::mem::take(&mut needs_warning) {
+            warn!(
+                "the groups together have more than keep_finished = {keep} finished jobs, so the oldest are deleted; to keep \
                      as many in each group, set keep_finished_per = \"group\" under [jobs]"
-                );
-            }
-            let has_older = |kept: &Kept| kept.oldest_ms.first().is_some_and(|oldest| *oldest < trim.before_ms);
-            let inquiry = Inquiry::Trim(trim);
-            let older = groups.iter().zip(&kept).filter(|(_, kept)| has_older(kept));
-            join_all(Vec::from_iter(
-                older.map(|(group, _)| self.inquire::<()>(group, None, &inquiry, self.limit(OTHER_GROUP_MAX))),
-            ))
-            .await;
+            );
         }
+        let has_older = |kept: &Kept| kept.oldest_ms.first().is_some_and(|oldest| *oldest < trim.before_ms);
+        let inquiry = Inquiry::Trim(trim);
+        let older = groups.iter().zip(&kept).filter(|(_, kept)| has_older(kept));
+        join_all(Vec::from_iter(
+            older.map(|(group, _)| forwarder.inquire::<()>(group, None, &inquiry, forwarder.limit(OTHER_GROUP_MAX))),
+        ))
+        .await;
     }
+}
 
-    async fn kept_in(&self, groups: GroupSet, surplus: u64) -> Vec<Kept> {
-        let inquiry = Inquiry::Kept { surplus };
-        let proposals =
-            Vec::from_iter(groups.iter().map(|group| self.inquire(group, None, &inquiry, self.limit(OTHER_GROUP_MAX))));
-        join_all(proposals).await.into_iter().map(Result::unwrap_or_default).collect()
-    }
+async fn kept_in(forwarder: &Forwarder, groups: GroupSet, surplus: u64) -> Vec<Kept> {
+    let inquiry = Inquiry::Kept { surplus };
+    let proposals = Vec::from_iter(
+        groups.iter().map(|group| forwarder.inquire(group, None, &inquiry, forwarder.limit(OTHER_GROUP_MAX))),
+    );
+    join_all(proposals).await.into_iter().map(Result::unwrap_or_default).collect()
 }

@@ -2,15 +2,18 @@
 
 use clap::Args;
 use raftdeck_jobs::JobState;
-use raftdeck_shared::{client::Client, ids::JobId};
+use raftdeck_shared::{
+    client::{BulkAction, Client},
+    ids::JobId,
+};
 use serde_json::json;
 
-use super::selection::{self, Bulk, LIVE, Selection};
+use super::selection::{self, Selection};
 use crate::{
     cluster::CALL_WITHIN,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+        execute::{ActionKind, Bound, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
     text::{job_error, job_state},
@@ -22,8 +25,6 @@ pub struct Cancel {
     jobs: Selection,
 }
 
-const BULK: Bulk = Bulk { verb: "Cancel", when: "", done: "cancelled", takes: &LIVE, default: &LIVE, rate: None };
-
 impl Execute for Cancel {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
@@ -33,25 +34,25 @@ impl Execute for Cancel {
             after: "cancelled, and not run again".into(),
             note: "A running job ends when its worker learns of it; finished jobs stay as they are.".into(),
             undo: "retry them (r)".into(),
-            ..BULK.preview(&self.jobs, cluster)?
+            ..self.jobs.preview(BulkAction::Cancel, cluster)?
         })
+    }
+
+    fn confirmation(&self) -> Confirmation {
+        self.jobs.confirmation()
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        self.jobs.bind(BulkAction::Cancel, context, self.preview(&Cluster::default())?, |jobs| Cancel { jobs }).await
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let client = target.client_of_caller()?;
-        let Some(filter) = BULK.filter(&self.jobs)? else {
+        if self.jobs.is_by_id() {
             return Ok(selection::each(&self.jobs.ids, async |id| cancel(&client, id).await).await);
-        };
-        if self.jobs.dry_run {
-            return selection::summarize(&client, &filter).await;
         }
-        let client = &client;
-        let cancel = |id| async move {
-            let reply = client.cancel(JobId(id), CALL_WITHIN).await?;
-            Ok(matches!(job_state(reply.state), "cancelled" | "running"))
-        };
-        BULK.run(client, target, &filter, cancel).await
+        self.jobs.run(BulkAction::Cancel, &client, &target.caller).await
     }
 }
 

@@ -1,22 +1,22 @@
 //! `purge`: deletes finished jobs.
 
 use clap::Args;
-use raftdeck_jobs::JobState;
 use raftdeck_shared::{
-    client::Client,
+    client::{BulkAction, Client, ClientError},
     wire::{DeleteRequest, ListRequest, PurgeRequest},
 };
-use serde_json::json;
+use serde_json::{Value, json};
+use tonic::Code;
 
-use super::selection::{self, Bulk, JobFilter, Selection};
+use super::selection::{self, Selection};
 use crate::{
     cluster::CALL_WITHIN,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+        execute::{ActionKind, Bound, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
-    text::{count, ms},
+    text::{count, job_state},
 };
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -24,13 +24,6 @@ pub struct Purge {
     #[command(flatten)]
     jobs: Selection,
 }
-
-const FINISHED: [JobState; 3] = [JobState::Completed, JobState::Cancelled, JobState::Discarded];
-
-const BULK: Bulk = Bulk { verb: "Delete", when: "", done: "purged", takes: &FINISHED, default: &FINISHED, rate: None };
-
-/// Most jobs of one request.
-const PAGE: u32 = 1_000;
 
 impl Execute for Purge {
     const ROLES: Roles = roles::OPERATORS;
@@ -41,72 +34,81 @@ impl Execute for Purge {
             after: "they are gone on every node; the counts of their queues stay".into(),
             note: "Waiting and running jobs are not affected.".into(),
             undo: "none".into(),
-            ..BULK.preview(&self.jobs, cluster)?
+            ..self.jobs.preview(BulkAction::Purge, cluster)?
         })
+    }
+
+    fn confirmation(&self) -> Confirmation {
+        self.jobs.confirmation()
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        self.jobs.bind(BulkAction::Purge, context, self.preview(&Cluster::default())?, |jobs| Purge { jobs }).await
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let client = target.client_of_caller()?;
-        let Some(filter) = BULK.filter(&self.jobs)? else {
-            let unfinished = delete(&client, self.jobs.ids.clone()).await?;
-            let failed = (!unfinished.is_empty())
-                .then(|| format!("{} not finished: nothing to purge", selection::name(&unfinished)));
-            let purged = self.jobs.ids.len() - unfinished.len();
-            let json = json!({ "purged": purged, "unfinished": unfinished });
-            return Ok(Outcome { failed, ..Outcome::new(&json, format!("purged {}", count(purged, "job"))) });
-        };
+        if self.jobs.is_by_id() {
+            return delete(&client, &self.jobs.ids).await;
+        }
         if self.jobs.dry_run {
-            return selection::summarize(&client, &filter).await;
+            return self.jobs.count(BulkAction::Purge, &client, &target.caller).await;
         }
-        match purge_request(&self.jobs.filter) {
-            Some(request) => {
-                let reply = client.call(request.clone(), CALL_WITHIN).await?;
-                let json = json!({
-                    "queue": self.jobs.filter.queue,
-                    "state": self.jobs.filter.states.first().map(|state| state.as_str()),
-                    "finished_before_ms": reply.before_ms,
-                    "index": reply.index,
-                });
-                Ok(Outcome::new(&json, format!("purged all {}", filter.describe())))
+        let request = self.jobs.request(BulkAction::Purge)?;
+        let sent = self.jobs.send(BulkAction::Purge, request, &client, &target.caller).await;
+        match (sent, self.plain_purge()) {
+            (Ok((reply, text)), plain) => {
+                let mut json = match plain {
+                    Some(plain) => {
+                        to_json(&plain, reply.started_at_ms.saturating_sub(plain.older_than_ms), reply.index)
+                    }
+                    None => json!({}),
+                };
+                json["purged"] = reply.done.into();
+                Ok(Outcome::new(&json, text))
             }
-            None => purge_matching(&client, &filter).await,
+            (Err(ClientError::Refused { code: Code::Unimplemented | Code::DataLoss, .. }), Some(plain)) => {
+                let reply = client.call(plain.clone(), CALL_WITHIN).await?;
+                Ok(Outcome::new(&to_json(&plain, reply.before_ms, reply.index), "purged all jobs that match".into()))
+            }
+            (Err(error), _) => Err(error.into()),
         }
     }
 }
 
-/// One request for all jobs, if the cluster can find them by itself.
-fn purge_request(filter: &JobFilter) -> Option<PurgeRequest> {
-    let JobFilter { states, queue, handler: None, batch: None, error: None, older_than, newer_than: None } = filter
-    else {
-        return None;
-    };
-    let state = match &states[..] {
-        [] => 0,
-        [state] => state.number().into(),
-        _ => return None,
-    };
-    let queue = queue.clone().unwrap_or_default();
-    Some(PurgeRequest { queue, state, older_than_ms: older_than.map_or(0, ms), session: None })
-}
-
-async fn purge_matching(client: &Client, filter: &JobFilter) -> Result<Outcome, Failure> {
-    let mut purged = 0;
-    let mut request = ListRequest { limit: PAGE, allow_empty: true, ..filter.request() };
-    loop {
-        let page = client.list(request.clone(), CALL_WITHIN).await?;
-        let ids: Vec<u64> = page.jobs.iter().map(|job| job.id).collect();
-        if !ids.is_empty() {
-            purged += ids.len() - delete(client, ids).await?.len();
-        }
-        if !page.more {
-            return Ok(Outcome::new(&json!({ "purged": purged }), format!("purged {}", count(purged, "job"))));
-        }
-        request.before_id = page.next_before;
+impl Purge {
+    /// The same purge as one operation, if the filter is simple enough. That gives no count, but it reads no record, which may be
+    /// corrupt, and nodes of earlier releases have it.
+    fn plain_purge(&self) -> Option<PurgeRequest> {
+        let request = self.jobs.filter.request();
+        let ListRequest { states, queue, older_than_ms, .. } = request.clone();
+        let purge = PurgeRequest {
+            queue: queue.clone(),
+            state: states.first().copied().unwrap_or(0),
+            older_than_ms,
+            session: None,
+        };
+        let is_simple =
+            states.len() <= 1 && request == ListRequest { states, queue, older_than_ms, ..Default::default() };
+        (is_simple && self.jobs.as_of.is_none()).then_some(purge)
     }
 }
 
-/// Deletes jobs by id. Returns those that have not finished.
-async fn delete(client: &Client, ids: Vec<u64>) -> Result<Vec<u64>, Failure> {
-    Ok(client.call(DeleteRequest { ids, session: None }, CALL_WITHIN).await?.unfinished)
+fn to_json(purge: &PurgeRequest, before_ms: u64, index: u64) -> Value {
+    json!({
+        "queue": (!purge.queue.is_empty()).then_some(&purge.queue),
+        "state": (purge.state != 0).then(|| job_state(purge.state)),
+        "finished_before_ms": before_ms,
+        "index": index,
+    })
+}
+
+async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
+    let unfinished = client.call(DeleteRequest { ids: ids.to_vec(), session: None }, CALL_WITHIN).await?.unfinished;
+    let failed =
+        (!unfinished.is_empty()).then(|| format!("{} not finished: nothing to purge", selection::name(&unfinished)));
+    let purged = ids.len() - unfinished.len();
+    let json = json!({ "purged": purged, "unfinished": unfinished });
+    Ok(Outcome { failed, ..Outcome::new(&json, format!("purged {}", count(purged, "job"))) })
 }

@@ -1,25 +1,24 @@
 //! `retry`: runs jobs again that wait, or that ended without success. They keep their ids and their history.
 
-use std::{sync::Mutex, time::Instant};
+use std::time::Duration;
 
 use clap::Args;
-use raftdeck_jobs::JobState;
 use raftdeck_shared::{
-    client::{Client, ClientError, Revived},
+    client::{BulkAction, Client, ClientError, Revived},
     ids::JobId,
-    wire::{JobState as WireState, RetryReply, RetryRequest},
+    wire::{BulkRequest, JobState as WireState, ListRequest, RetryReply, RetryRequest},
 };
 use serde_json::json;
 
-use super::selection::{self, Bulk, JobFilter, Selection};
+use super::selection::{self, Selection};
 use crate::{
     cluster::{CALL_WITHIN, Target},
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+        execute::{ActionKind, Bound, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     },
     failure::Failure,
-    text::{count, job_error, job_state, ms, span_ms},
+    text::{count, format_duration, job_error, job_state},
 };
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -37,39 +36,40 @@ pub struct Retry {
     force: bool,
 }
 
-impl Retry {
-    fn bulk(&self) -> Bulk {
-        let takes = &[JobState::Discarded, JobState::Cancelled, JobState::Retryable, JobState::Scheduled];
-        let default = &[JobState::Discarded];
-        Bulk { verb: "Retry", when: " now", done: "retried", takes, default, rate: Some(self.rate) }
-    }
-}
-
 impl Execute for Retry {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let is_by_id = !self.jobs.ids.is_empty();
-        let pace = if is_by_id { String::new() } else { format!(", at most {} a second", self.rate) };
+        let pace = if self.jobs.is_by_id() { String::new() } else { format!(", at most {} a second", self.rate) };
         Ok(Preview {
             after: format!("available now, with their ids and history{pace}"),
             note: "Running and completed jobs stay as they are. A finished job waits again for its parents; a blocked one no longer does.".into(),
             undo: "cancel (c)".into(),
-            ..self.bulk().preview(&self.jobs, cluster)?
+            ..self.jobs.preview(BulkAction::Retry, cluster)?
         })
+    }
+
+    fn confirmation(&self) -> Confirmation {
+        self.jobs.confirmation()
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        self.jobs
+            .bind(BulkAction::Retry, context, self.preview(&Cluster::default())?, |jobs| Retry { jobs, ..*self })
+            .await
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let client = target.client_of_caller()?;
-        let Some(filter) = self.bulk().filter(&self.jobs)? else {
+        if self.jobs.is_by_id() {
             return Ok(selection::each(&self.jobs.ids, async |id| self.one(&client, id).await).await);
-        };
-        if self.jobs.dry_run {
-            return selection::summarize(&client, &filter).await;
         }
-        self.all(&client, target, &filter).await
+        if self.jobs.dry_run {
+            return self.jobs.count(BulkAction::Retry, &client, &target.caller).await;
+        }
+        self.all(&client, target).await
     }
 }
 
@@ -115,46 +115,29 @@ impl Retry {
         Ok(Outcome::new(&json, text + &revived))
     }
 
-    async fn all(&self, client: &Client, target: &Target, filter: &JobFilter) -> Result<Outcome, Failure> {
-        let (start, seen) = (Instant::now(), Mutex::new((Vec::new(), Vec::new())));
-        let retry = |id| {
-            let seen = &seen;
-            async move {
-                let reply = self.call(client, id).await?;
-                let (retried, held_back) = &mut *seen.lock().expect("no holder panics");
-                match reply.state() {
-                    _ if reply.changed => retried.push(JobId(id)),
-                    WireState::Unspecified => held_back.push((id, reply.refused)),
-                    _ => {}
-                }
-                Ok(reply.changed)
-            }
-        };
-        let (first, skipped) = self.bulk().act_on_all(client, target, filter, retry).await?;
-        // Children come before their parents in a list. Their turn comes again as long as that helps.
-        let mut before = 0;
-        let (retried, held_back) = loop {
-            let mut again = {
-                let (retried, held_back) = &mut *seen.lock().expect("no holder panics");
-                if std::mem::replace(&mut before, retried.len()) == retried.len() {
-                    break (std::mem::take(retried), std::mem::take(held_back));
-                }
-                std::mem::take(held_back)
-            };
-            again.sort();
-            for (id, _) in again {
-                retry(id).await.map_err(|error| job_error(id, &error))?;
-            }
-        };
-        let (done, (dependents, revived)) = (retried.len() as u64, self.revive(client, &retried).await?);
-        let skipped = skipped + first - done;
-        let mut text = format!("{} in {}{revived}", self.bulk().describe(done), span_ms(ms(start.elapsed())));
-        if let changed @ 1.. = skipped - held_back.len() as u64 {
-            text += &format!("; {changed} had changed meanwhile");
+    async fn all(&self, client: &Client, target: &Target) -> Result<Outcome, Failure> {
+        let Retry { rate, force, dependents, .. } = *self;
+        let request = BulkRequest { rate, force, dependents, ..self.jobs.request(BulkAction::Retry)? };
+        self.tell_duration(&request, client, target).await;
+        let (reply, mut text) = self.jobs.send(BulkAction::Retry, request, client, &target.caller).await?;
+        if dependents {
+            text += &format!("; {} retried", count(reply.dependents.len(), "dependent job"));
         }
-        let failed = (done == 0 && !held_back.is_empty()).then(|| "no job was retried".to_owned());
-        text.extend(held_back.iter().min().map(|(_, why)| format!("; {} refused, such as: {why}", held_back.len())));
-        let outcome = Outcome::new(&json!({ "retried": done, "skipped": skipped, "dependents": dependents }), text);
-        Ok(Outcome { failed, ..outcome })
+        if let Some(why) = reply.refusals.values().next() {
+            text += &format!("; {} refused, such as: {why}", reply.refused);
+        }
+        let failed = (reply.done == 0 && reply.refused > 0).then(|| "no job was retried".to_owned());
+        let json = json!({ "retried": reply.done, "skipped": reply.skipped, "dependents": reply.dependents });
+        Ok(Outcome { failed, ..Outcome::new(&json, text) })
+    }
+
+    /// Says how long the rate makes the retry take, if that is a second or more.
+    async fn tell_duration(&self, request: &BulkRequest, client: &Client, target: &Target) {
+        let counting = ListRequest { query: request.query.clone(), skip_unavailable: true, ..Default::default() };
+        let jobs = client.summarize(counting, CALL_WITHIN).await.map_or(0, |summary| summary.jobs);
+        if let seconds @ 1.. = jobs / u64::from(self.rate) {
+            let duration = format_duration(Duration::from_secs(seconds));
+            target.caller.tell(&format!("waiting, about {duration}: {jobs} jobs, {} a second (--rate)", self.rate));
+        }
     }
 }

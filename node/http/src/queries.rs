@@ -1,0 +1,223 @@
+//! The routes that take a query: list jobs, count them, and act on all that match.
+
+use raftdeck_shared::{
+    client::BulkAction,
+    query::{Query, states_named},
+    wire,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    call::{self, Call},
+    error::Error,
+    jobs::Listed,
+    route::{Output, Route},
+    values::{State, some},
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new("GET /v1/jobs", "List", "List jobs, the newest first", list),
+        Route::new("GET /v1/jobs/summary", "List", "Count jobs by state, handler and error", summary),
+        Route::new("POST /v1/jobs/cancel", "Cancel", "Cancel all jobs that match a query", cancel),
+        Route::new("POST /v1/jobs/retry", "Retry", "Retry all jobs that match a query", retry),
+        Route::new("POST /v1/jobs/purge", "Purge", "Delete all finished jobs that match a query", purge),
+    ]
+}
+
+fn parse(query: &str) -> Result<Query, Error> {
+    query.parse().map_err(|why| Error::in_field("query", why))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Filter {
+    /// Conditions such as `state:failed age>1h !queue:mail`.
+    query: Option<String>,
+    /// One state, or several with commas between them.
+    state: Option<String>,
+    queue: Option<String>,
+    handler: Option<String>,
+    batch: Option<String>,
+    /// A part of the error, in any case.
+    error: Option<String>,
+    /// A part of the payload, in any case.
+    payload: Option<String>,
+    /// 50 if it is left out.
+    #[schemars(range(min = 1, max = 1000))]
+    limit: Option<u32>,
+    /// The `next_before` of the last page.
+    before: Option<u64>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Page {
+    jobs: Vec<Listed>,
+    /// Null on the last page. Another page may have fewer jobs than the limit, or none.
+    next_before: Option<u64>,
+}
+
+impl Output for Page {}
+
+async fn list(call: Call, filter: Filter) -> Result<Page, Error> {
+    if let Some(limit) = filter.limit.filter(|limit| !(1..=1000).contains(limit)) {
+        return Err(Error::in_field("limit", format!("it is {limit}, the limits are 1 to 1000")));
+    }
+    let states = filter.state.iter().flat_map(|states| states.split(',')).map(states_named);
+    let states = states.collect::<Result<Vec<_>, _>>().map_err(|why| Error::in_field("state", why))?;
+    let query = parse(&filter.query.unwrap_or_default())?.with_payload(&filter.payload.unwrap_or_default());
+    let request = wire::ListRequest {
+        query: query.to_string(),
+        states: states.into_iter().flatten().map(|state| state.number().into()).collect(),
+        queue: filter.queue.unwrap_or_default(),
+        handler: filter.handler.unwrap_or_default(),
+        batch: filter.batch.unwrap_or_default(),
+        error: filter.error.unwrap_or_default(),
+        limit: filter.limit.unwrap_or(0),
+        before_id: filter.before.unwrap_or(0),
+        ..Default::default()
+    };
+    let page = call::read(|| call.node.list(&request)).await?;
+    Ok(Page {
+        next_before: page.more.then_some(page.next_before),
+        jobs: page.jobs.into_iter().map(Into::into).collect(),
+    })
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Counted {
+    /// All jobs if it is left out.
+    query: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Summary {
+    jobs: u64,
+    /// The 1000 largest, the largest first.
+    groups: Vec<Group>,
+    /// The number of jobs in further groups.
+    other_jobs: u64,
+    /// Binds a cancel, a retry or a purge with the same query to the jobs that were counted.
+    as_of: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Group {
+    jobs: u64,
+    state: State,
+    handler: String,
+    /// Their error, with a `*` for what varies.
+    pattern: Option<String>,
+    /// The id of one of the newest, and its error.
+    newest: u64,
+    error: Option<String>,
+}
+
+impl Output for Summary {}
+
+async fn summary(call: Call, Counted { query }: Counted) -> Result<Summary, Error> {
+    let query = parse(&query.unwrap_or_default())?.to_string();
+    let mut request = wire::ListRequest { query, summary: true, before_ms: Some(0), ..Default::default() };
+    let mut summary = wire::JobSummary::default();
+    loop {
+        let part = call::read(|| call.node.list(&request)).await?;
+        summary.append(part.summary.unwrap_or_default());
+        if !part.more {
+            break;
+        }
+        request.before_id = part.next_before;
+        request.as_of.clone_from(&summary.as_of);
+    }
+    summary.sort();
+    let group = |wire::JobGroup { state, handler, error, jobs, newest, pattern }| Group {
+        jobs,
+        state: state.into(),
+        handler,
+        pattern: some(pattern),
+        newest,
+        error: some(error),
+    };
+    let other_jobs = summary.jobs_beyond(usize::MAX);
+    Ok(Summary {
+        jobs: summary.jobs,
+        groups: summary.groups.into_iter().map(group).collect(),
+        other_jobs,
+        as_of: summary.as_of,
+    })
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Matching {
+    #[schemars(example = &"queue:mail age>1h")]
+    query: String,
+    /// From a summary with the same query: only the jobs that it has counted are affected.
+    as_of: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct RetryMatching {
+    /// If it names no state, the discarded jobs.
+    #[schemars(example = &"queue:mail error:timeout")]
+    query: String,
+    /// From a summary with the same query: only the jobs that it has counted are affected.
+    as_of: Option<String>,
+    /// Maximum of jobs a second; 100 if it is left out.
+    rate: Option<std::num::NonZeroU32>,
+    /// Also retry the jobs that their failure has cancelled.
+    dependents: Option<bool>,
+    /// Run them whatever they depend on, and even if another job holds their unique key.
+    force: Option<bool>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Acted {
+    /// The number of jobs that were cancelled or asked to stop, retried, or deleted.
+    done: u64,
+    /// The number of matching jobs that were left alone: they were refused, had changed, or are newer than `as_of`.
+    skipped: u64,
+    /// The further jobs that were retried with them.
+    dependents: Vec<u64>,
+    /// Why jobs were not retried.
+    refused: Vec<String>,
+}
+
+impl Output for Acted {}
+
+fn request(action: BulkAction, Matching { query, as_of }: Matching) -> Result<wire::BulkRequest, Error> {
+    let query = parse(&query)?;
+    action.selection(query.clone()).map_err(|why| Error::in_field("query", why))?;
+    if as_of.as_deref() == Some("") {
+        return Err(Error::in_field("as_of", "it is empty, expected that of a summary"));
+    }
+    Ok(wire::BulkRequest { as_of: as_of.unwrap_or_default(), ..action.on(&query) })
+}
+
+async fn act(call: Call, request: wire::BulkRequest) -> Result<Acted, Error> {
+    let wire::BulkReply { done, skipped, dependents, refusals, .. } = call.node.act(request).await?;
+    Ok(Acted { done, skipped, dependents, refused: refusals.into_values().collect() })
+}
+
+async fn cancel(call: Call, matching: Matching) -> Result<Acted, Error> {
+    act(call, request(BulkAction::Cancel, matching)?).await
+}
+
+async fn purge(call: Call, matching: Matching) -> Result<Acted, Error> {
+    act(call, request(BulkAction::Purge, matching)?).await
+}
+
+async fn retry(
+    call: Call,
+    RetryMatching { query, as_of, rate, dependents, force }: RetryMatching,
+) -> Result<Acted, Error> {
+    let request = wire::BulkRequest {
+        rate: rate.map_or(0, Into::into),
+        dependents: dependents.unwrap_or_default(),
+        force: force.unwrap_or_default(),
+        ..request(BulkAction::Retry, Matching { query, as_of })?
+    };
+    act(call, request).await
+}

@@ -1,0 +1,39 @@
+//! A job as queries see it.
+
+use raftdeck_types::query::JobFields;
+
+use super::{HistoryKind, Job};
+
+impl Job {
+    pub fn fields(&self) -> JobFields<'_> {
+        let last_attempt = self.last_attempt();
+        JobFields {
+            id: self.id.0,
+            state: self.state,
+            queue: &self.queue,
+            handler: &self.handler,
+            batch: self.options.batch().map_or("", |batch| batch),
+            key: self.options.key().map_or("", |key| key),
+            schedule: self.options.scheduled().map_or("", |(schedule, _)| schedule),
+            worker: self.lease.as_ref().map_or("", |lease| &lease.worker),
+            error: self.end.error.as_deref().unwrap_or_default(),
+            priority: self.priority.into(),
+            attempt: self.attempt.into(),
+            submitted_at_ms: self.submitted_at_ms,
+            run_at_ms: self.run_at_ms,
+            started_at_ms: last_attempt.map(|(started_at_ms, _)| started_at_ms),
+            ended_at_ms: last_attempt.and_then(|(_, ended_at_ms)| ended_at_ms),
+            finished_at_ms: self.end.finished_at_ms,
+        }
+    }
+
+    /// Whether a query certainly says the same about this job now as it did after the entry `index`. Every change that a query can
+    /// see is in the history. `ignores_progress` is that of the query.
+    pub fn is_as_it_was(&self, index: u64, ignores_progress: bool) -> bool {
+        let earlier = self.history.partition_point(|event| event.index <= index);
+        let is_progress = |what| !matches!(what, HistoryKind::Retried | HistoryKind::Replaced);
+        let may_progress = ignores_progress && !self.state.is_final();
+        // Without an earlier event, the job is newer, or the events since then are no longer all known.
+        earlier > 0 && self.history[earlier..].iter().all(|event| may_progress && is_progress(event.what))
+    }
+}

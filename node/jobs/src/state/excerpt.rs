@@ -1,0 +1,92 @@
+//! A copy of the jobs in memory for a range of ids, so that a search can look at them on another thread.
+//!
+//! Taking it costs the replica little: warm jobs are shared, and cold ones stay packed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+};
+
+use raftdeck_types::{JobId, JobState};
+
+use super::{
+    Jobs, has_begun,
+    live::packed,
+    page::{PLACES, Page},
+};
+use crate::job::{FinishedJobs, Job};
+
+/// Maximum of the jobs that an excerpt takes from each table.
+const JOBS_MAX: usize = 4096;
+
+#[derive(Clone, Debug)]
+pub struct Excerpt {
+    /// It has all jobs in memory with these ids that may be in one of the wanted states.
+    pub ids: Range<JobId>,
+    /// Finished jobs that were deleted, although the state database or this excerpt may still have them.
+    pub deleted: Vec<FinishedJobs>,
+    /// Jobs whose finished record in the state database is no longer true.
+    pub withdrawn: BTreeSet<JobId>,
+    warm: BTreeMap<JobId, Arc<Job>>,
+    pages: BTreeMap<u64, Page>,
+}
+
+impl Jobs {
+    /// Copies the newest jobs with an id below `before`.
+    pub fn excerpt(&self, before: JobId, states: &[JobState]) -> Excerpt {
+        let before = before.min(self.next_id);
+        let wants = |is: fn(JobState) -> bool| states.iter().any(|state| is(*state));
+        let mut live = Vec::new();
+        let mut pages = Vec::new();
+        if wants(|state| !state.is_final() && !has_begun(state)) {
+            live.extend(self.live.warm_before(before).take(JOBS_MAX));
+            pages.extend(self.live.pages_before(before).take(JOBS_MAX / PLACES as usize));
+        } else if wants(has_begun) {
+            live.extend(self.begun.range(..before).rev().take(JOBS_MAX).map(|id| self.live.of(*id)));
+        }
+        let mut finished = Vec::new();
+        let mut withdrawn = Vec::new();
+        if wants(JobState::is_final) {
+            finished.extend(self.finished.range(..before).rev().take(JOBS_MAX).map(|(_, job)| Arc::clone(job)));
+            withdrawn.extend(self.withdrawn().range(..before).rev().take(JOBS_MAX));
+        }
+        // The excerpt is complete down to the first place at which a table was cut.
+        let cuts = [
+            live.get(JOBS_MAX - 1).map(|job| job.id),
+            pages.get(JOBS_MAX / PLACES as usize - 1).map(|(number, _)| JobId(number * PLACES)),
+            finished.get(JOBS_MAX - 1).map(|job| job.id),
+            withdrawn.get(JOBS_MAX - 1).copied(),
+        ];
+        let shown = |job: Arc<Job>| (job.id, if job.lease.is_some() { Arc::new(self.shown(&job)) } else { job });
+        Excerpt {
+            ids: cuts.into_iter().flatten().max().unwrap_or(JobId(0))..before,
+            deleted: self.deleted.clone(),
+            withdrawn: withdrawn.into_iter().collect(),
+            warm: live.into_iter().chain(finished).map(shown).collect(),
+            pages: pages.into_iter().collect(),
+        }
+    }
+}
+
+impl Excerpt {
+    /// The ids of its jobs, the oldest first.
+    pub fn job_ids(&self) -> Vec<JobId> {
+        let cold = self.pages.iter().flat_map(|(number, page)| {
+            (0..PLACES).filter(|place| page.has(*place)).map(move |place| JobId(number * PLACES + place))
+        });
+        let mut ids = Vec::from_iter(self.warm.keys().copied().chain(cold).filter(|id| self.ids.contains(id)));
+        ids.sort();
+        ids
+    }
+
+    /// One of its jobs. The payload may be absent.
+    pub fn job(&self, id: JobId) -> Option<Arc<Job>> {
+        self.warm.get(&id).cloned().or_else(|| packed(self.pages.get(&(id.0 / PLACES))?, id))
+    }
+
+    /// Whether the state database is known to have one of its jobs as it is.
+    pub fn is_cold(&self, id: JobId) -> bool {
+        !self.warm.contains_key(&id)
+    }
+}

@@ -1,0 +1,215 @@
+//! Lists and counts jobs in all groups that a query concerns.
+//!
+//! Each group searches for a slice of time, and says down to which [`Position`] it is complete. The merged page ends at the newest of these.
+
+use std::{cmp::Reverse, time::Duration};
+
+use futures_util::future::join_all;
+use raftdeck_raft::GroupId;
+use raftdeck_shared::{
+    groups::{GroupSet, group_of_job, job_id_offset},
+    wire::{self, ListReply, ListRequest, forward_request::Method},
+};
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::{
+    fan_out::FanOut,
+    forward::{LEADER_MAX, is_not_done, not_done_in, older_leader},
+};
+use crate::{
+    access::Caller,
+    api::jobs::search::{self, AsOf, SLICE, page, position::Position},
+};
+
+/// How long a caller that can do without a group waits for one that did not answer the last time.
+const SILENT_TIMEOUT: Duration = Duration::from_millis(150);
+
+fn position(job: &wire::Job) -> Position {
+    Position { submitted_at_ms: job.submitted_at_ms, id: job.id }
+}
+
+/// The jobs of one group, and the position down to which it has no others; `None` if it has no older ones either.
+struct Part {
+    reply: ListReply,
+    end: Option<Position>,
+}
+
+impl FanOut {
+    pub(crate) async fn list(&self, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
+        let query = search::query_of(request, &caller.principal)?;
+        let groups = GroupSet::of_queues(&query.queues(), self.forwarder.router.count());
+        if request.summary {
+            self.count(groups, request, caller).await
+        } else {
+            self.page(groups, request, caller).await
+        }
+    }
+
+    async fn page(&self, mut groups: GroupSet, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
+        let limit = page::limit_of(request)?;
+        let has_one_group = groups.only().is_some();
+        // Any other caller continues after the last job of a page, and may take a short page for the last one.
+        let knows_positions = request.before_ms.is_some();
+        let until = Instant::now() + LEADER_MAX / 2;
+        let mut next = self.start_of(request, has_one_group, caller).await?;
+        let mut page = ListReply::default();
+        loop {
+            let reads = Vec::from_iter(groups.iter().map(|group| self.part(group, request, next, caller)));
+            let mut parts = Vec::new();
+            for (group, part) in groups.iter().zip(join_all(reads).await) {
+                parts.extend(unless_skipped(part, request, group, &mut page)?);
+            }
+            groups = groups.iter().filter(|group| !page.unavailable_groups.contains(&group.0)).collect();
+            next = parts.iter().filter_map(|part| part.end).max();
+            page.discarded = parts.iter().map(|part| part.reply.discarded).sum();
+            for Part { reply, .. } in parts {
+                if has_one_group && page.applied == 0 {
+                    page.applied = reply.applied;
+                }
+                page.scanned += reply.scanned;
+                page.jobs.extend(reply.jobs.into_iter().filter(|job| Some(position(job)) >= next));
+            }
+            page.jobs.sort_by_key(|job| Reverse(position(job)));
+            if let Some(last) = page::cut(&mut page.jobs, limit) {
+                next = Some(position(last));
+                break;
+            }
+            if next.is_none() || knows_positions {
+                break;
+            }
+            if let Some(last) = page.jobs.last()
+                && (page.jobs.len() == limit || Instant::now() >= until)
+            {
+                next = Some(position(last));
+                break;
+            }
+        }
+        Ok(ListReply {
+            more: next.is_some(),
+            next_before: next.map_or(0, |next| next.id),
+            next_before_ms: Some(next.map_or(0, |next| next.submitted_at_ms)),
+            ..page
+        })
+    }
+
+    /// The position after which a page begins; `None` for the first page.
+    async fn start_of(
+        &self,
+        request: &ListRequest,
+        has_one_group: bool,
+        caller: &Caller,
+    ) -> Result<Option<Position>, Status> {
+        let id = request.before_id;
+        let submitted_at_ms = request.before_ms.unwrap_or(0);
+        if id == 0 {
+            return Ok(None);
+        }
+        if submitted_at_ms > 0 || has_one_group {
+            return Ok(Some(Position { submitted_at_ms, id }));
+        }
+        Ok(self.get(wire::GetRequest { id, ..Default::default() }, caller).await?.job.as_ref().map(position))
+    }
+
+    async fn part(
+        &self,
+        group: GroupId,
+        request: &ListRequest,
+        start: Option<Position>,
+        caller: &Caller,
+    ) -> Result<Part, Status> {
+        let mut request = ListRequest {
+            before_id: start.map_or(0, |start| start.id),
+            before_ms: Some(start.map_or(0, |start| start.submitted_at_ms)),
+            ..request.clone()
+        };
+        let reply = self.list_in(group, &request, caller).await?;
+        if let Some(submitted_at_ms) = reply.next_before_ms {
+            return Ok(Part { end: reply.more.then_some(Position { submitted_at_ms, id: reply.next_before }), reply });
+        }
+        // A leader of release 0.3.0 knows no positions. It begins with its newest job, and this node skips the newer ones.
+        let foreign_start = start.filter(|start| start.submitted_at_ms > 0 && group_of_job(start.id) != group);
+        if foreign_start.is_some() {
+            request.before_id = 0;
+        }
+        loop {
+            let mut reply = self.list_in(group, &request, caller).await?;
+            reply.jobs.retain(|job| foreign_start.is_none_or(|start| position(job) < start));
+            match reply.jobs.last() {
+                _ if !reply.more => return Ok(Part { reply, end: None }),
+                Some(last) => return Ok(Part { end: Some(position(last)), reply }),
+                None => request.before_id = reply.next_before,
+            }
+        }
+    }
+
+    /// The order does not matter for a count, so the groups are counted one after the other, by falling ids.
+    async fn count(&self, groups: GroupSet, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
+        let until = Instant::now() + SLICE;
+        let next_group = |before_id| groups.iter().filter(|group| job_id_offset(*group) < before_id).last();
+        let mut before_id = if request.before_id == 0 { u64::MAX } else { request.before_id };
+        let mut as_of = AsOf::parse(&request.as_of)?;
+        let mut summary = wire::JobSummary::default();
+        let mut reply = ListReply::default();
+        while let Some(group) = next_group(before_id) {
+            let asked = ListRequest { before_id, before_ms: Some(0), as_of: as_of.to_string(), ..request.clone() };
+            let part = self.list_in(group, &asked, caller).await;
+            before_id = job_id_offset(group);
+            match unless_skipped(part, request, group, &mut reply)? {
+                None => {
+                    as_of.applied.remove(&group);
+                    summary.incomplete = true;
+                }
+                Some(part) => {
+                    as_of.applied.entry(group).or_insert(part.applied);
+                    summary.append(part.summary.unwrap_or_default());
+                    reply.scanned += part.scanned;
+                    if part.more {
+                        before_id = part.next_before;
+                    } else {
+                        reply.discarded += part.discarded;
+                    }
+                }
+            }
+            if Instant::now() >= until {
+                break;
+            }
+        }
+        summary.as_of = as_of.to_string();
+        let more = next_group(before_id).is_some();
+        let next_before = if more { before_id } else { 0 };
+        Ok(ListReply { more, next_before, next_before_ms: Some(0), summary: Some(summary), ..reply })
+    }
+
+    /// Asks the leader of one group for one slice.
+    async fn list_in(&self, group: GroupId, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
+        let forwarder = &self.forwarder;
+        let request = ListRequest { min_index: 0, allow_empty: true, ..request.clone() };
+        let is_silent = request.skip_unavailable && forwarder.peers.silent_for(group).is_some();
+        let timeout = forwarder.limit(if is_silent { SILENT_TIMEOUT } else { LEADER_MAX });
+        let client = forwarder.client_of(group, Some(caller), false);
+        let reply = client.forward::<ListReply>(Method::List, &request, timeout, forwarder.limit(LEADER_MAX)).await;
+        let reply = reply.map_err(|error| not_done_in(group, error));
+        forwarder.peers.set_silent(group, reply.as_ref().is_err_and(is_not_done));
+        match reply? {
+            reply if reply.next_before_ms.is_none() && !request.query.is_empty() => Err(older_leader(group)),
+            reply => Ok(reply),
+        }
+    }
+}
+
+/// Returns `None` for a group that does not answer, and names it in the reply, if the request allows that.
+fn unless_skipped<T>(
+    part: Result<T, Status>,
+    request: &ListRequest,
+    group: GroupId,
+    reply: &mut ListReply,
+) -> Result<Option<T>, Status> {
+    match part {
+        Err(status) if request.skip_unavailable && is_not_done(&status) => {
+            reply.unavailable_groups.push(group.0);
+            Ok(None)
+        }
+        part => part.map(Some),
+    }
+}

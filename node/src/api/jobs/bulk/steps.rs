@@ -1,0 +1,204 @@
+//! The steps of a bulk action, as the leader of a group takes them.
+
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow,
+    time::{Duration, Instant},
+};
+
+use futures_util::future::try_join_all;
+use raftdeck_jobs::{
+    BulkChange, BulkStep, Cancel, CancelOutcome, ChangeJob, Delete, HistoryKind, Job, JobId, JobState, Op, Reply,
+    Retry, RetryRefusal, Selection,
+};
+use raftdeck_machine::Feature;
+use raftdeck_shared::client::BulkAction;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+use tonic::Status;
+
+use crate::{
+    access::Caller,
+    api::{
+        call::{refusal::stopping, scope, until_readable},
+        jobs::{
+            group::Group,
+            leader::Leader,
+            operations::{Details, unexpected},
+            search::{self, Collector, SLICE, Search},
+        },
+    },
+    handle::Proposal,
+};
+
+/// A selection ends at about this size of its records.
+const SELECTION_BYTES: u64 = 2 << 20;
+
+/// The pause while the state database has enough to write.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// Asks for the next jobs of a bulk action.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Select {
+    /// The action and the query, as they are in the request.
+    pub(super) action: String,
+    pub(super) query: String,
+    pub(super) now_ms: u64,
+    /// The entry at which the jobs were counted, if the action is bound to a count.
+    pub(super) counted_at: Option<u64>,
+    pub(super) before: JobId,
+    pub(super) limit: usize,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Selected {
+    pub(super) selection: Selection,
+    /// The number of jobs that match now, but may not have been counted.
+    pub(super) uncounted: u64,
+    pub(super) next: Option<JobId>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Stepped {
+    pub(super) done: u64,
+    pub(super) index: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Retried {
+    pub(super) retried: Vec<JobId>,
+    /// The jobs that a parent or a unique key keeps from their retry, each with the reason.
+    pub(super) refused: BTreeMap<JobId, String>,
+}
+
+#[derive(Clone, Default)]
+struct Selector {
+    limit: usize,
+    counted_at: Option<u64>,
+    ignores_progress: bool,
+    jobs: Vec<JobId>,
+    bytes: u64,
+    uncounted: u64,
+}
+
+impl Collector for Selector {
+    fn add(&mut self, job: &Job) -> ControlFlow<()> {
+        if self.counted_at.is_none_or(|index| job.is_as_it_was(index, self.ignores_progress)) {
+            self.jobs.push(job.id);
+            self.bytes += (job.head_bytes() + job.payload_bytes() + job.end.result.len()) as u64;
+        } else {
+            self.uncounted += 1;
+        }
+        let is_full = self.jobs.len() >= self.limit || self.bytes >= SELECTION_BYTES;
+        if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+}
+
+/// Selects the next jobs. It selects none while the state database has enough to write: that sets the pace of the action.
+pub(crate) async fn select(group: &Group, select: Select, caller: &Caller) -> Result<Selected, Status> {
+    let query = search::parse(&select.query)?;
+    let query = select.action.parse().and_then(|action: BulkAction| action.selection(query));
+    let query = query.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let query = scope::confine_query(query, &caller.principal)?;
+    let ignores_progress = query.ignores_progress();
+    until_readable(&group.context, 0).await?;
+    let until = Instant::now() + SLICE;
+    while !group.handle().query(|replica, _| replica.has_room_for_bulk_step()).await.map_err(|_| stopping())? {
+        if Instant::now() >= until {
+            return Err(Status::resource_exhausted("the state database of the leader is behind"));
+        }
+        sleep(PAUSE).await;
+    }
+    let search = Search { group, query: query.into(), now_ms: select.now_ms };
+    let empty =
+        Selector { limit: select.limit, counted_at: select.counted_at, ignores_progress, ..Selector::default() };
+    let step = search.step(select.before, empty).await?;
+    let Selector { jobs, bytes, uncounted, .. } = step.found;
+    Ok(Selected {
+        selection: Selection { jobs, read: step.read, ignores_progress, bytes },
+        uncounted,
+        next: step.searched.next,
+    })
+}
+
+/// Changes or deletes the selected jobs. Returns `None` if the selection is outdated.
+pub(crate) async fn change(group: &Group, step: BulkStep) -> Result<Option<Stepped>, Status> {
+    if !group.read_machine(|machine| machine.format().has(Feature::BulkSteps)).await? {
+        return change_by_id(group, step).await.map(Some);
+    }
+    let applied = group.propose_own(Op::BulkStep(step)).await?;
+    match applied.reply {
+        Reply::BulkStepped(done) => Ok(done.ok().map(|done| Stepped { done, index: applied.index.0 })),
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Uses the operations that members of earlier releases know. They do not notice a change since the selection.
+async fn change_by_id(group: &Group, BulkStep { change, selection }: BulkStep) -> Result<Stepped, Status> {
+    const AT_ONCE: usize = 64;
+    let ops = match change {
+        BulkChange::Cancel => selection.jobs.iter().map(|&job| Op::Cancel(Cancel { job })).collect(),
+        BulkChange::Other(change) => {
+            selection.jobs.iter().map(|&job| Op::ChangeJob(ChangeJob { job, change })).collect()
+        }
+        BulkChange::Delete => vec![Op::Delete(Delete { jobs: selection.jobs.clone() })],
+    };
+    let mut stepped = Stepped { done: 0, index: 0 };
+    for ops in ops.chunks(AT_ONCE) {
+        for applied in try_join_all(Vec::from_iter(ops.iter().map(|op| group.propose_own(op.clone())))).await? {
+            stepped.index = applied.index.0;
+            stepped.done += match applied.reply {
+                Reply::Deleted { unfinished } => (selection.jobs.len() - unfinished.len()) as u64,
+                Reply::Cancelled(Ok(CancelOutcome::AlreadyFinished { state })) => {
+                    u64::from(state == Some(JobState::Cancelled))
+                }
+                Reply::Cancelled(outcome) => u64::from(outcome.is_ok()),
+                Reply::JobChanged(outcome) => u64::from(outcome.is_ok()),
+                other => return Err(unexpected(&other)),
+            };
+        }
+    }
+    Ok(stepped)
+}
+
+enum Retrial {
+    Done,
+    /// The job has changed since it was selected.
+    Skipped,
+    Refused(RetryRefusal),
+}
+
+pub(crate) async fn retry(leader: &Leader, selection: &Selection, force: bool) -> Result<Retried, Status> {
+    until_readable(&leader.group.context, selection.read.index).await?;
+    let retries = Vec::from_iter(selection.jobs.iter().map(|id| retry_one(leader, *id, selection.read.index, force)));
+    let mut outcome = Retried::default();
+    for (id, retrial) in selection.jobs.iter().zip(try_join_all(retries).await?) {
+        match retrial {
+            Retrial::Done => outcome.retried.push(*id),
+            Retrial::Skipped => {}
+            Retrial::Refused(refusal) => drop(outcome.refused.insert(*id, refusal.to_string())),
+        }
+    }
+    Ok(outcome)
+}
+
+async fn retry_one(leader: &Leader, id: JobId, selected_at: u64, force: bool) -> Result<Retrial, Status> {
+    let details = Details { force, keep_waiting: true, ..Details::default() };
+    let proposal = Proposal::of(Op::Retry(Retry { job: id }));
+    loop {
+        let lookup = leader.group.look_up(id).await?;
+        let Some(job) = lookup.job() else { return Ok(Retrial::Skipped) };
+        if !job.is_as_it_was(selected_at, false) {
+            // An earlier attempt at this step may have retried it.
+            let was_retried =
+                job.history.iter().any(|event| event.index > selected_at && event.what == HistoryKind::Retried);
+            return Ok(if was_retried { Retrial::Done } else { Retrial::Skipped });
+        }
+        return Ok(match leader.retry_checked(&lookup, details, &proposal).await?.reply {
+            reply if reply.is_outdated() => continue,
+            Reply::Retried(Ok(outcome)) if outcome.has_changed() => Retrial::Done,
+            Reply::Retried(Err(refusal)) if refusal.holds_back() => Retrial::Refused(refusal),
+            _ => Retrial::Skipped,
+        });
+    }
+}

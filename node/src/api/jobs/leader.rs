@@ -1,0 +1,100 @@
+//! Executes a request in one group, as its leader. On any other node, the request ends with a redirect.
+
+use std::{sync::Arc, time::Duration};
+
+use raftdeck_jobs::{JobId, Op, Reply};
+use raftdeck_replica::group::Applied;
+use raftdeck_shared::wire::{self, answer::Outcome, call};
+use tonic::Status;
+
+use super::{
+    across::forward::Forwarder,
+    convert::job_to_wire,
+    group::{Group, no_job},
+    operations::{self, Details, Prepared},
+    payloads, stream,
+};
+use crate::{
+    access::Caller,
+    api::call::{CHANGE_MAX, scope, until_readable, within},
+    handle::Proposal,
+};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Leader {
+    pub(super) group: Arc<Group>,
+    /// Reaches the other groups, which may have the parents of a job, a lock, or the name of a schedule.
+    pub(super) forwarder: Forwarder,
+}
+
+impl Leader {
+    /// Checks and executes any operation.
+    pub(super) async fn call(&self, mut request: call::Request, caller: &Caller) -> Result<Outcome, Status> {
+        self.forwarder.router.group_for(Some(self.group.id()), &mut request)?;
+        let (prepared, convert) = stream::prepare(&self.group, request, caller)?;
+        convert(prepared.details, self.execute(prepared, caller).await?)
+    }
+
+    /// Executes an operation that has passed its checks.
+    pub(super) async fn execute(&self, prepared: Prepared, caller: &Caller) -> Result<Applied, Status> {
+        let Prepared { details, proposal, call } = prepared;
+        if let Some(job) = details.job
+            && caller.principal.queues().is_some()
+        {
+            // To this caller, the jobs of other queues do not exist.
+            self.read_job(wire::GetRequest { id: job.0, ..Default::default() }, caller).await?;
+        }
+        let decided = async {
+            match self.reads_first(&proposal.op) {
+                true => Box::pin(self.read_and_propose(proposal, details, caller)).await,
+                false => self.group.propose(proposal).await,
+            }
+        };
+        self.complete(details, call.run(&self.group.context, caller, decided).await?).await
+    }
+
+    /// Adds what only the state database has: how a job ended, or the payloads of a claim.
+    pub(super) async fn complete(&self, details: Details, mut applied: Applied) -> Result<Applied, Status> {
+        if let Some(state) = operations::missing_state(&mut applied.reply)
+            && let Some(id) = details.job
+        {
+            *state = Some(self.group.find_existing(id).await?.0.state);
+        }
+        if let Some(jobs) = payloads::lacking(&mut applied.reply) {
+            payloads::add(&self.group, jobs).await?;
+        }
+        Ok(applied)
+    }
+
+    /// Returns the id of the session on the wire.
+    pub(super) async fn open_session(&self, caller: &Caller) -> Result<u64, Status> {
+        let mut proposal = Proposal::of(Op::OpenSession);
+        scope::confine(&mut proposal, &caller.principal)?;
+        let applied = within(&self.group.context, CHANGE_MAX, self.group.handle().request(proposal)).await?;
+        match Applied::of_jobs(applied).reply {
+            Reply::SessionOpened { session } => Ok(session.0 ^ self.group.session_mask()),
+            other => Err(operations::unexpected(&other)),
+        }
+    }
+
+    /// Reads a job, at once or when it has finished. The read is linearizable.
+    pub(super) async fn read_job(&self, request: wire::GetRequest, caller: &Caller) -> Result<wire::GetReply, Status> {
+        let id = JobId(request.id);
+        until_readable(&self.group.context, request.min_index).await?;
+        let (mut job, mut applied) = self.group.find_existing(id).await?;
+        if !caller.principal.may_use(&job.queue) {
+            return Err(no_job(id));
+        }
+        if !job.state.is_final() && request.wait_ms > 0 {
+            drop(job); // Its payload is not held during the wait.
+            self.group.waiters.wait(id, Duration::from_millis(request.wait_ms)).await;
+            self.group.must_lead()?;
+            (job, applied) = self.group.find_existing(id).await?;
+        }
+        let mut shown = job_to_wire(&job, true);
+        if !job.state.is_final() {
+            self.add_relatives(&mut shown, caller).await?;
+        }
+        Ok(wire::GetReply { job: Some(shown), applied })
+    }
+}

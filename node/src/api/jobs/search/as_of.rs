@@ -1,0 +1,43 @@
+//! The state in which jobs were counted. A bulk action that is given it affects no job that the count has not seen.
+
+use std::{collections::BTreeMap, fmt};
+
+use raftdeck_host::clock::wall_ms;
+use raftdeck_raft::GroupId;
+use raftdeck_shared::plain::shown;
+use tonic::Status;
+
+/// Callers hold it as text, such as `1798570000000.2-417.3-96`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AsOf {
+    /// The time from which ages count.
+    pub(crate) now_ms: u64,
+    /// For each group that was counted, the last entry that was applied when its count began.
+    pub(crate) applied: BTreeMap<GroupId, u64>,
+}
+
+impl AsOf {
+    /// An empty text stands for now, before any group was counted.
+    pub(crate) fn parse(text: &str) -> Result<AsOf, Status> {
+        if text.is_empty() {
+            return Ok(AsOf { now_ms: wall_ms(), applied: BTreeMap::new() });
+        }
+        let group_and_index = |part: &str| {
+            let (group, index) = part.split_once('-')?;
+            Some((GroupId(group.parse().ok()?), index.parse().ok()?))
+        };
+        let mut parts = text.split('.');
+        let now_ms = parts.next().and_then(|part| part.parse().ok());
+        match (now_ms, parts.map(group_and_index).collect()) {
+            (Some(now_ms), Some(applied)) => Ok(AsOf { now_ms, applied }),
+            _ => Err(Status::invalid_argument(format!("as_of is \"{}\", expected that of a count", shown(text)))),
+        }
+    }
+}
+
+impl fmt::Display for AsOf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.now_ms)?;
+        self.applied.iter().try_for_each(|(group, index)| write!(f, ".{}-{index}", group.0))
+    }
+}

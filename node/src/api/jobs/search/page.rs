@@ -1,0 +1,224 @@
+//! Answers `List` in one group: with a page of jobs, or with a part of their count.
+
+use std::{ops::ControlFlow, time::Instant};
+
+use prost::Message as _;
+use raftdeck_host::legacy;
+use raftdeck_jobs::{Job, JobId};
+use raftdeck_shared::{
+    client::PAGE_BYTES,
+    groups::group_of_job,
+    query::{error_line, error_pattern},
+    summary::Tally,
+    wire,
+};
+use tonic::Status;
+
+use super::{
+    AsOf, Collector, SLICE, Search,
+    position::{self, Position},
+    query_of,
+};
+use crate::{
+    access::Caller,
+    api::{
+        call::until_readable,
+        jobs::{
+            convert::{ERROR_CHARS, job_to_wire},
+            group::Group,
+        },
+    },
+};
+
+const LIST_DEFAULT: u32 = 50;
+const LIST_MAX: u32 = 1000;
+
+/// Maximum of the discarded jobs that are counted for each list.
+const DISCARDED_MAX: u32 = 100_000;
+
+pub(crate) async fn list(
+    group: &Group,
+    request: &wire::ListRequest,
+    caller: &Caller,
+) -> Result<wire::ListReply, Status> {
+    let query = query_of(request, &caller.principal)?;
+    let limit = limit_of(request)?;
+    let as_of = AsOf::parse(&request.as_of)?;
+    until_readable(&group.context, request.min_index).await?;
+    let has_other_groups = group.group_count() > 1;
+    let before = match (request.before_id, request.before_ms) {
+        (0, _) => JobId(u64::MAX),
+        (id, Some(submitted_at_ms @ 1..)) if has_other_groups && group_of_job(id) != group.id() => {
+            position::seek(group, Position { submitted_at_ms, id }).await?
+        }
+        (id, _) => JobId(id),
+    };
+    let search = Search { group, query: query.into(), now_ms: as_of.now_ms };
+    let mut reply = if request.summary {
+        count(&search, before, as_of).await?
+    } else {
+        let step = |before, rows| search.step(before, rows);
+        page(step, before, limit, Instant::now() + SLICE, legacy::takes_empty_page(request)).await?
+    };
+    reply.next_before_ms = Some(0);
+    if has_other_groups && reply.next_before > 0 && !request.summary {
+        match position::time_before(group, JobId(reply.next_before)).await? {
+            Some(time_ms) => reply.next_before_ms = Some(time_ms),
+            None => reply.next_before = 0,
+        }
+    }
+    reply.more = reply.next_before > 0;
+    reply.discarded = group.read_state_db(|conn, store| store.count_discarded(conn, DISCARDED_MAX)).await?;
+    Ok(reply)
+}
+
+pub(crate) fn limit_of(request: &wire::ListRequest) -> Result<usize, Status> {
+    match request.limit {
+        0 => Ok(LIST_DEFAULT as usize),
+        n @ ..=LIST_MAX => Ok(n as usize),
+        n => Err(Status::invalid_argument(format!("{n} jobs were asked for, the limit is {LIST_MAX}"))),
+    }
+}
+
+/// Cuts a page to its limit and to [`PAGE_BYTES`]. Returns its last job if others were removed.
+pub(crate) fn cut(jobs: &mut Vec<wire::Job>, limit: usize) -> Option<&wire::Job> {
+    let mut bytes = 0;
+    let fits = |job: &&wire::Job| {
+        bytes += job.encoded_len();
+        bytes <= PAGE_BYTES
+    };
+    let kept = jobs.iter().take(limit).take_while(fits).count().max(1);
+    let is_cut = jobs.len() > kept;
+    jobs.truncate(kept);
+    if is_cut { jobs.last() } else { None }
+}
+
+#[derive(Clone)]
+struct Rows {
+    jobs: Vec<wire::Job>,
+    wanted: usize,
+    bytes: usize,
+}
+
+impl Collector for Rows {
+    fn add(&mut self, job: &Job) -> ControlFlow<()> {
+        let row = job_to_wire(job, false);
+        self.bytes += row.encoded_len();
+        self.jobs.push(row);
+        let is_full = self.jobs.len() == self.wanted || self.bytes > PAGE_BYTES;
+        if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+}
+
+/// Takes steps until the page is full, or `until` has passed and the caller can continue after the page.
+async fn page<Next: Future<Output = Result<super::Step<Rows>, Status>>>(
+    step: impl Fn(JobId, Rows) -> Next,
+    mut before: JobId,
+    limit: usize,
+    until: Instant,
+    may_be_empty: bool,
+) -> Result<wire::ListReply, Status> {
+    let mut reply = wire::ListReply::default();
+    let mut first_index = None;
+    loop {
+        // One job more than the page has shows that there are others.
+        let step = step(before, Rows { jobs: Vec::new(), wanted: limit + 1 - reply.jobs.len(), bytes: 0 }).await?;
+        reply.applied = *first_index.get_or_insert(step.read.index);
+        reply.scanned += step.searched.jobs;
+        reply.jobs.extend(step.found.jobs);
+        if let Some(last) = cut(&mut reply.jobs, limit) {
+            return Ok(wire::ListReply { next_before: last.id, ..reply });
+        }
+        let Some(next) = step.searched.next else { return Ok(reply) };
+        if Instant::now() >= until && (may_be_empty || !reply.jobs.is_empty()) {
+            return Ok(wire::ListReply { next_before: next.0, ..reply });
+        }
+        before = next;
+    }
+}
+
+impl Collector for Tally {
+    fn add(&mut self, job: &Job) -> ControlFlow<()> {
+        let error = job.end.error.as_deref().unwrap_or_default();
+        self.add_group(wire::JobGroup {
+            state: job.state.number().into(),
+            handler: job.handler.to_string(),
+            error: error_line(error).chars().take(ERROR_CHARS).collect(),
+            pattern: error_pattern(error),
+            jobs: 1,
+            newest: job.id.0,
+        });
+        ControlFlow::Continue(())
+    }
+}
+
+/// Counts jobs for one slice of time.
+async fn count(search: &Search<'_>, before: JobId, mut as_of: AsOf) -> Result<wire::ListReply, Status> {
+    let until = Instant::now() + SLICE;
+    let mut reply = wire::ListReply::default();
+    let mut tally = Tally::default();
+    let mut next = Some(before);
+    while let Some(before) = next {
+        let step = search.step(before, Tally::default()).await?;
+        reply.applied = *as_of.applied.entry(search.group.id()).or_insert(step.read.index);
+        reply.scanned += step.searched.jobs;
+        tally.add_summary(step.found.into_summary());
+        next = step.searched.next;
+        if Instant::now() >= until {
+            break;
+        }
+    }
+    let summary = wire::JobSummary { as_of: as_of.to_string(), ..tally.into_summary() };
+    Ok(wire::ListReply { summary: Some(summary), next_before: next.map_or(0, |next| next.0), ..reply })
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_jobs::ReadAt;
+    use raftdeck_replica::storage::search::Searched;
+
+    use super::*;
+
+    /// A page of 100 jobs, of which 7 and 40 match. Each step looks at one job in a later state, and the time is up at once.
+    async fn late_page(before: u64, may_be_empty: bool) -> wire::ListReply {
+        let step = |before: JobId, mut found: Rows| {
+            let id = before.0 - 1;
+            found.jobs.extend(matches!(id, 7 | 40).then(|| wire::Job { id, ..Default::default() }));
+            let searched = Searched { next: (id > 1).then_some(JobId(id)), jobs: 1 };
+            std::future::ready(Ok(super::super::Step {
+                found,
+                searched,
+                read: ReadAt { index: 200 - id, finished: 0 },
+            }))
+        };
+        page(step, JobId(before), 50, Instant::now(), may_be_empty).await.unwrap()
+    }
+
+    fn ids_and_next(page: &wire::ListReply) -> (Vec<u64>, u64) {
+        (page.jobs.iter().map(|job| job.id).collect(), page.next_before)
+    }
+
+    #[tokio::test]
+    async fn paging_by_the_last_id_finds_every_job() {
+        assert_eq!(ids_and_next(&late_page(101, false).await), (vec![40], 40));
+        assert_eq!(ids_and_next(&late_page(40, false).await), (vec![7], 7));
+        assert_eq!(ids_and_next(&late_page(7, false).await), (vec![], 0));
+    }
+
+    #[tokio::test]
+    async fn a_list_names_the_index_of_its_first_step() {
+        assert_eq!(late_page(101, false).await.applied, 100);
+    }
+
+    #[tokio::test]
+    async fn a_caller_that_knows_next_before_gets_its_page_in_time() {
+        assert_eq!(ids_and_next(&late_page(101, true).await), (vec![], 100));
+    }
+
+    #[test]
+    fn a_page_is_cut_by_bytes() {
+        let mut jobs =
+            Vec::from_iter((0..1000).map(|id| wire::Job { id, error: "x".repeat(4096), ..Default::default() }));
+        assert_eq!(cut(&mut jobs, 1000).map(|last| last.id), Some(510));
+    }
+}

@@ -1,0 +1,187 @@
+//! Bulk actions: one request, which a node works off.
+
+use std::{fmt, str::FromStr, time::Duration};
+
+use raftdeck_types::JobState;
+use tonic::{Code, Response, Status, Streaming};
+
+use super::{
+    API_MESSAGE_BYTES_MAX, Channel, Client, ClientError,
+    attempts::{Deadline, Repeat, is_undecided},
+    describe,
+    lists::older_node,
+    routes::Route,
+};
+use crate::{
+    plain::shown,
+    query::Query,
+    wire::{BulkReply, BulkRequest, bulk_actions_client::BulkActionsClient},
+};
+
+/// What can be done to all jobs that match a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BulkAction {
+    Cancel,
+    Retry,
+    /// Deletes finished jobs.
+    Purge,
+    /// Cancels jobs without waiting for their workers.
+    Terminate,
+    Suspend,
+    Unsuspend,
+}
+
+/// Why a bulk action is not possible.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BulkError {
+    #[error("action is \"{0}\", expected cancel, retry, purge, terminate, suspend or unsuspend")]
+    UnknownAction(String),
+    #[error("the query is empty, expected at least one condition, such as queue:* for all queues")]
+    EmptyQuery,
+    #[error("{state} jobs cannot be {}, only {}", action.participle(), action.state_names())]
+    WrongState { action: BulkAction, state: JobState },
+}
+
+impl BulkAction {
+    /// The request for this action on the jobs that match a query.
+    #[must_use]
+    pub fn on(self, query: &Query) -> BulkRequest {
+        BulkRequest { action: self.to_string(), query: query.to_string(), ..BulkRequest::default() }
+    }
+
+    /// The jobs that this action takes for a query. If the query names no state, these are the discarded ones for a retry, and
+    /// otherwise all to which the action applies.
+    ///
+    /// # Errors
+    /// The query is empty, or names a state to which the action does not apply.
+    pub fn selection(self, query: Query) -> Result<Query, BulkError> {
+        if query.is_empty() {
+            return Err(BulkError::EmptyQuery);
+        }
+        if !query.names_states() {
+            let states = if self == BulkAction::Retry { vec![JobState::Discarded] } else { self.states() };
+            return Ok(Query::default().in_states(&states).and(query));
+        }
+        match query.states().into_iter().find(|state| !self.states().contains(state)) {
+            Some(state) => Err(BulkError::WrongState { action: self, state }),
+            None => Ok(query),
+        }
+    }
+
+    /// Such as `cancelled`.
+    #[must_use]
+    pub fn participle(self) -> &'static str {
+        match self {
+            BulkAction::Cancel => "cancelled",
+            BulkAction::Retry => "retried",
+            BulkAction::Purge => "purged",
+            BulkAction::Terminate => "terminated",
+            BulkAction::Suspend => "suspended",
+            BulkAction::Unsuspend => "unsuspended",
+        }
+    }
+
+    fn states(self) -> Vec<JobState> {
+        match self {
+            BulkAction::Suspend => vec![JobState::Scheduled, JobState::Available, JobState::Retryable],
+            BulkAction::Unsuspend => vec![JobState::Suspended],
+            BulkAction::Cancel | BulkAction::Terminate => {
+                JobState::ALL.into_iter().filter(|state| !state.is_final()).collect()
+            }
+            BulkAction::Retry => {
+                vec![JobState::Discarded, JobState::Cancelled, JobState::Retryable, JobState::Scheduled]
+            }
+            BulkAction::Purge => JobState::ALL.into_iter().filter(|state| state.is_final()).collect(),
+        }
+    }
+
+    fn state_names(self) -> String {
+        Vec::from_iter(self.states().into_iter().map(JobState::as_str)).join(", ")
+    }
+}
+
+impl fmt::Display for BulkAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            BulkAction::Cancel => "cancel",
+            BulkAction::Retry => "retry",
+            BulkAction::Purge => "purge",
+            BulkAction::Terminate => "terminate",
+            BulkAction::Suspend => "suspend",
+            BulkAction::Unsuspend => "unsuspend",
+        })
+    }
+}
+
+impl FromStr for BulkAction {
+    type Err = BulkError;
+
+    fn from_str(word: &str) -> Result<BulkAction, BulkError> {
+        use BulkAction::*;
+        let mut all = [Cancel, Retry, Purge, Terminate, Suspend, Unsuspend].into_iter();
+        all.find(|action| action.to_string() == word).ok_or_else(|| BulkError::UnknownAction(shown(word)))
+    }
+}
+
+impl Client {
+    /// Acts on the jobs that match a query, in all groups; [`BulkAction::on`] makes the request.
+    ///
+    /// `progress` gets the counts so far several times a second. `timeout` limits how long the node may be silent, not how long the
+    /// action takes. To drop the future stops the action.
+    ///
+    /// # Errors
+    /// After [`ClientError::Unknown`], a part may be done, and the request can be repeated.
+    pub async fn bulk(
+        &self,
+        request: BulkRequest,
+        timeout: Duration,
+        progress: impl FnMut(&BulkReply),
+    ) -> Result<BulkReply, ClientError> {
+        let begin = |mut service: BulkActionsClient<Channel>| {
+            let request = BulkRequest { progress: true, ..request.clone() };
+            async move { service.act(request).await }
+        };
+        self.follow_action(begin, timeout, progress).await
+    }
+
+    /// Begins an action on any node, and reads its replies until the last one.
+    pub(super) async fn follow_action<Begun: Future<Output = Result<Response<Streaming<BulkReply>>, Status>>>(
+        &self,
+        begin: impl Fn(BulkActionsClient<Channel>) -> Begun,
+        timeout: Duration,
+        mut progress: impl FnMut(&BulkReply),
+    ) -> Result<BulkReply, ClientError> {
+        let attempt = |route: Route, _| {
+            begin(BulkActionsClient::new(route.channel).max_decoding_message_size(API_MESSAGE_BYTES_MAX))
+        };
+        let begun = self.requester.attempt(Deadline::after(timeout), timeout, Repeat::Forbidden, attempt).await;
+        let mut replies = match begun.map_err(ClientError::from) {
+            Err(ClientError::Refused { code: Code::Unimplemented, .. }) => return Err(older_node()),
+            begun => begun?.into_inner(),
+        };
+        let mut done = 0;
+        loop {
+            let status = match tokio::time::timeout(timeout, replies.message()).await {
+                Ok(Ok(Some(reply))) if reply.finished => return Ok(reply),
+                Ok(Ok(Some(reply))) => {
+                    done = reply.done;
+                    progress(&reply);
+                    continue;
+                }
+                Ok(Err(status)) => status,
+                Ok(Ok(None)) | Err(_) => Status::unknown(format!("the node has fallen silent after {done} jobs")),
+            };
+            // The gate of a node ends the stream of a user whose rights change, wherever the action is.
+            let is_cut_off = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
+            return Err(if done > 0 || is_cut_off || is_undecided(&status) {
+                ClientError::Unknown(describe(&status))
+            } else if status.code() == Code::FailedPrecondition {
+                ClientError::NotDone(describe(&status))
+            } else {
+                ClientError::refused(&status)
+            });
+        }
+    }
+}

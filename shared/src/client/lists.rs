@@ -1,0 +1,159 @@
+//! Lists and counts jobs. The nodes evaluate the query in slices of time; the client only asks for one slice after the other.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use prost::Message as _;
+use tonic::Code;
+
+use super::{Client, ClientError, attempts::Deadline};
+use crate::{
+    query::{Query, QueryError},
+    states,
+    wire::{JobSummary, ListReply, ListRequest, forward_request::Method},
+};
+
+/// A page of jobs ends at about this size.
+pub const PAGE_BYTES: usize = 2 << 20;
+
+/// The number of jobs that [`Client::search`] returns if the request has no limit.
+const SEARCH_DEFAULT: usize = 50;
+
+impl ListRequest {
+    /// All its conditions as one query.
+    ///
+    /// # Errors
+    /// It has an unknown state, or its query is malformed.
+    pub fn conditions(&self) -> Result<Query, QueryError> {
+        let known =
+            |number: &i32| states::from_number(*number).ok_or_else(|| QueryError::UnknownState(number.to_string()));
+        let query = Query::default()
+            .in_states(&self.states.iter().map(known).collect::<Result<Vec<_>, _>>()?)
+            .in_queues([self.queue.as_str()])
+            .of_handler(&self.handler)
+            .of_batch(&self.batch)
+            .with_error(&self.error)
+            .older_than(Duration::from_millis(self.older_than_ms))
+            .newer_than(Duration::from_millis(self.newer_than_ms));
+        Ok(self.words.iter().fold(query, |query, word| query.with_word(word)).and(self.query.parse()?))
+    }
+}
+
+impl Client {
+    /// Lists jobs, newest first. A page may have fewer jobs than the limit: see `next_before` of the reply.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn list(&self, request: ListRequest, within: Duration) -> Result<ListReply, ClientError> {
+        let deadline = Deadline::after(within);
+        let reply = self.slice(&request, deadline).await?;
+        if !(request.summary && reply.more && reply.applied == 0) {
+            return Ok(reply);
+        }
+        // Callers take the summary of several groups for the whole.
+        Ok(ListReply { summary: Some(self.summarize(request, deadline.left()).await?), ..ListReply::default() })
+    }
+
+    /// Counts the matching jobs. After `within`, it finishes the current page and sets `incomplete`.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn summarize(&self, request: ListRequest, within: Duration) -> Result<JobSummary, ClientError> {
+        let deadline = Deadline::after(within);
+        let until_deadline =
+            |_: &ListReply| if deadline.left().is_zero() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
+        let request = ListRequest { summary: true, min_index: 0, ..request };
+        Ok(self.search(request, within, until_deadline).await?.summary.unwrap_or_default())
+    }
+
+    /// Searches until the page is full or no job is left. With `summary`, counts all matching jobs instead.
+    ///
+    /// During a long search, `progress` gets the reply so far several times a second, and may end the search. To drop the future
+    /// ends it too. `timeout` limits each request.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn search(
+        &self,
+        request: ListRequest,
+        timeout: Duration,
+        progress: impl FnMut(&ListReply) -> ControlFlow<()>,
+    ) -> Result<ListReply, ClientError> {
+        self.continue_search(request, None, timeout, progress).await
+    }
+
+    /// As [`Client::search`], from the reply `so_far` of the same search, which `progress` has ended.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn continue_search(
+        &self,
+        mut request: ListRequest,
+        so_far: Option<ListReply>,
+        timeout: Duration,
+        mut progress: impl FnMut(&ListReply) -> ControlFlow<()>,
+    ) -> Result<ListReply, ClientError> {
+        let limit = if request.limit == 0 { SEARCH_DEFAULT } else { request.limit as usize };
+        request.allow_empty = true;
+        request.before_ms.get_or_insert(0);
+        let mut reply = match so_far {
+            Some(so_far) => so_far,
+            None => self.slice(&request, Deadline::after(timeout)).await?,
+        };
+        while reply.more && reply.next_before > 0 {
+            if let Some(last) = reply.jobs.last()
+                && (reply.jobs.len() >= limit || reply.encoded_len() > PAGE_BYTES / 2)
+            {
+                // The id of a job is enough to name the next page.
+                reply.next_before = last.id;
+                reply.next_before_ms = Some(last.submitted_at_ms);
+                break;
+            }
+            if progress(&reply).is_break() {
+                break;
+            }
+            request.before_id = reply.next_before;
+            request.before_ms = Some(reply.next_before_ms.unwrap_or(0));
+            request.limit = (limit - reply.jobs.len()) as u32;
+            if let Some(summary) = &reply.summary {
+                request.as_of.clone_from(&summary.as_of);
+            }
+            append(&mut reply, self.slice(&request, Deadline::after(timeout)).await?);
+        }
+        if let Some(summary) = &mut reply.summary {
+            summary.incomplete = reply.more || !reply.unavailable_groups.is_empty();
+            summary.sort();
+        }
+        Ok(reply)
+    }
+
+    async fn slice(&self, request: &ListRequest, deadline: Deadline) -> Result<ListReply, ClientError> {
+        let reply = self.read_queue(&request.queue, |client| client.list_group(request.clone(), deadline)).await?;
+        if reply.next_before_ms.is_none() && !request.query.is_empty() {
+            return Err(older_node());
+        }
+        Ok(reply)
+    }
+
+    pub(super) async fn list_group(&self, request: ListRequest, deadline: Deadline) -> Result<ListReply, ClientError> {
+        self.read_as(Method::List, request, deadline, |mut c, r| async move { c.list(r).await }).await
+    }
+}
+
+pub(super) fn older_node() -> ClientError {
+    let message = "a node runs a release without queries and bulk actions; upgrade the nodes first".into();
+    ClientError::Refused { code: Code::Unimplemented, message }
+}
+
+fn append(reply: &mut ListReply, next: ListReply) {
+    reply.jobs.extend(next.jobs);
+    reply.scanned += next.scanned;
+    reply.more = next.more;
+    reply.next_before = next.next_before;
+    reply.next_before_ms = next.next_before_ms;
+    reply.unavailable_groups.extend(next.unavailable_groups);
+    reply.unavailable_groups.sort_unstable();
+    reply.unavailable_groups.dedup();
+    if let (Some(summary), Some(next)) = (&mut reply.summary, next.summary) {
+        summary.append(next);
+    }
+}

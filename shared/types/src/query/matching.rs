@@ -1,0 +1,168 @@
+//! Evaluates a query for one job.
+//!
+//! A payload may have to be read from disk. So the conditions that need it are evaluated apart from the others, and last.
+
+use super::{NameField, NumberField, Pattern, Query, Term, Test, TextField, error_pattern};
+use crate::JobState;
+
+/// What a query can see of a job, apart from its payload. A name or a text that the job does not have is empty.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct JobFields<'a> {
+    pub id: u64,
+    pub state: JobState,
+    pub queue: &'a str,
+    pub handler: &'a str,
+    pub batch: &'a str,
+    pub key: &'a str,
+    pub schedule: &'a str,
+    pub worker: &'a str,
+    pub error: &'a str,
+    pub priority: u64,
+    pub attempt: u64,
+    pub submitted_at_ms: u64,
+    pub run_at_ms: u64,
+    /// The start and the end of the last attempt.
+    pub started_at_ms: Option<u64>,
+    pub ended_at_ms: Option<u64>,
+    pub finished_at_ms: Option<u64>,
+}
+
+#[doc(hidden)]
+impl Query {
+    /// Whether a job with this state, queue and handler can match.
+    #[must_use]
+    pub fn may_match(&self, state: JobState, queue: &str, handler: &str) -> bool {
+        self.terms.iter().all(|term| match &term.test {
+            Test::State(states) => states.contains(&state) != term.is_negated,
+            Test::Name(NameField::Queue, patterns) => any_matches(patterns, queue) != term.is_negated,
+            Test::Name(NameField::Handler, patterns) => any_matches(patterns, handler) != term.is_negated,
+            _ => true,
+        })
+    }
+
+    /// Whether the job meets all conditions that do not look at its payload.
+    #[must_use]
+    pub fn matches_fields(&self, job: &JobFields<'_>, now_ms: u64) -> bool {
+        self.terms.iter().filter(|term| term.payload_text().is_none()).all(|term| term.holds(job, "", now_ms))
+    }
+
+    /// Whether the job meets all other conditions.
+    #[must_use]
+    pub fn matches_payload(&self, job: &JobFields<'_>, payload: &[u8]) -> bool {
+        let payload = folded(payload);
+        self.terms.iter().filter(|term| term.payload_text().is_some()).all(|term| term.holds(job, &payload, 0))
+    }
+
+    /// Whether any condition looks at the payload.
+    #[must_use]
+    pub fn reads_payload(&self) -> bool {
+        self.terms.iter().any(|term| term.payload_text().is_some())
+    }
+
+    /// Whether these bytes contain any text that the query looks for in payloads. If they do not, a payload among them counts as
+    /// an empty one.
+    #[must_use]
+    pub fn may_find_in(&self, bytes: &[u8]) -> bool {
+        self.terms.iter().filter_map(Term::payload_text).any(|text| contains(bytes, text))
+    }
+
+    /// Whether no job with an empty payload matches.
+    #[must_use]
+    pub fn needs_payload(&self) -> bool {
+        self.terms.iter().any(|term| matches!(term.test, Test::Text(TextField::Payload, _)) && !term.is_negated)
+    }
+}
+
+impl Term {
+    fn payload_text(&self) -> Option<&str> {
+        match &self.test {
+            Test::Text(TextField::Payload | TextField::RowOrPayload, text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// `payload` is [`folded`].
+    fn holds(&self, job: &JobFields<'_>, payload: &str, now_ms: u64) -> bool {
+        let holds = match &self.test {
+            Test::State(states) => states.contains(&job.state),
+            Test::Name(field, patterns) => match field {
+                NameField::Queue => any_matches(patterns, job.queue),
+                NameField::Handler => any_matches(patterns, job.handler),
+                NameField::Batch => any_matches(patterns, job.batch),
+                NameField::Key => any_matches(patterns, job.key),
+                NameField::Schedule => any_matches(patterns, job.schedule),
+                NameField::Cause => any_matches(patterns, &error_pattern(job.error)),
+            },
+            Test::Text(field, text) => match field {
+                TextField::Error => contains(job.error.as_bytes(), text),
+                TextField::Worker => contains(job.worker.as_bytes(), text),
+                TextField::Payload => payload.contains(text),
+                TextField::Row => contains(job.row().as_bytes(), text),
+                TextField::RowOrPayload => payload.contains(text) || contains(job.row().as_bytes(), text),
+            },
+            Test::Number(field, comparison, bound) => {
+                job.number(*field, now_ms).is_some_and(|number| comparison.holds(number.cmp(bound)))
+            }
+        };
+        holds != self.is_negated
+    }
+}
+
+impl JobFields<'_> {
+    fn row(&self) -> String {
+        [&self.id.to_string(), self.state.as_str(), self.queue, self.handler, self.worker, self.error].join(" ")
+    }
+
+    fn number(&self, field: NumberField, now_ms: u64) -> Option<u64> {
+        match field {
+            NumberField::Id => Some(self.id),
+            NumberField::Priority => Some(self.priority),
+            NumberField::Attempt => Some(self.attempt),
+            NumberField::Age => Some(now_ms.saturating_sub(self.submitted_at_ms)),
+            NumberField::Since => Some(now_ms.saturating_sub(self.finished_at_ms.unwrap_or(self.submitted_at_ms))),
+            NumberField::Ran => Some(self.ended_at_ms.unwrap_or(now_ms).saturating_sub(self.started_at_ms?)),
+            NumberField::Due => {
+                let waits_for_time = matches!(self.state, JobState::Scheduled | JobState::Retryable);
+                waits_for_time.then(|| self.run_at_ms.saturating_sub(now_ms))
+            }
+        }
+    }
+}
+
+/// A job without the name matches no pattern.
+fn any_matches(patterns: &[Pattern], name: &str) -> bool {
+    let matches = |pattern: &Pattern| match pattern {
+        Pattern::Exact(exact) => exact == name,
+        Pattern::Glob(glob) => matches_glob(glob, name).is_some(),
+    };
+    !name.is_empty() && patterns.iter().any(matches)
+}
+
+fn matches_glob(glob: &str, name: &str) -> Option<()> {
+    let mut parts = glob.split('*');
+    let mut rest = name.strip_prefix(parts.next()?)?.strip_suffix(parts.next_back()?)?;
+    for part in parts {
+        rest = rest.split_once(part)?.1;
+    }
+    Some(())
+}
+
+/// Bytes as text in lower case. No other character becomes an ASCII one, on which [`contains`] relies.
+pub(super) fn folded(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
+    let fold = |c: char| c.to_lowercase().next().filter(|lower| lower.is_ascii() == c.is_ascii()).unwrap_or(c);
+    text.chars().map(fold).collect()
+}
+
+/// Whether bytes contain a text that is [`folded`], in any case.
+fn contains(bytes: &[u8], text: &str) -> bool {
+    if text.is_ascii() {
+        memchr::memmem::find(&bytes.to_ascii_lowercase(), text.as_bytes()).is_some()
+    } else {
+        folded(bytes).contains(text)
+    }
+}

@@ -1,0 +1,248 @@
+//! The query that selects jobs for lists, counts and bulk actions. Nodes evaluate it; `docs/reference/queries.md` has its syntax.
+
+mod error_pattern;
+mod matching;
+mod syntax;
+#[cfg(test)]
+mod tests;
+
+use std::{cmp::Ordering, time::Duration};
+
+pub use self::{
+    error_pattern::{error_line, error_pattern},
+    matching::JobFields,
+    syntax::{QueryError, states_named},
+};
+use crate::{JobState, duration::millis};
+
+/// Conditions on jobs. A job matches if it meets all of them, so the default query matches every job.
+///
+/// A query is parsed from text such as `state:failed queue:mail age>1h !error:"rate limit"`, or built with the methods
+/// below. Its `Display` gives such text again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Query {
+    terms: Vec<Term>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Term {
+    is_negated: bool,
+    test: Test,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Test {
+    /// The job is in one of these states.
+    State(Vec<JobState>),
+    /// A name of the job matches one of these patterns.
+    Name(NameField, Vec<Pattern>),
+    /// A text of the job contains this one, which is in lower case and not empty.
+    Text(TextField, String),
+    Number(NumberField, Comparison, u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NameField {
+    Queue,
+    Handler,
+    Batch,
+    Key,
+    Schedule,
+    /// The [`error_pattern`] of its error.
+    Cause,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Pattern {
+    Exact(String),
+    /// Has at least one `*`, which stands for any characters.
+    Glob(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TextField {
+    Error,
+    Worker,
+    Payload,
+    /// The id, the state, the queue, the handler, the worker and the error.
+    Row,
+    RowOrPayload,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NumberField {
+    Id,
+    Priority,
+    Attempt,
+    /// The time since the submit. This and the following fields are in milliseconds.
+    Age,
+    /// The time since the job finished or, if it has not, since the submit.
+    Since,
+    /// The duration of the last attempt.
+    Ran,
+    /// The time until a scheduled or retryable job becomes available.
+    Due,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Comparison {
+    Less,
+    AtMost,
+    Equal,
+    AtLeast,
+    Greater,
+}
+
+impl Comparison {
+    fn holds(self, order: Ordering) -> bool {
+        match self {
+            Comparison::Less => order.is_lt(),
+            Comparison::AtMost => order.is_le(),
+            Comparison::Equal => order.is_eq(),
+            Comparison::AtLeast => order.is_ge(),
+            Comparison::Greater => order.is_gt(),
+        }
+    }
+}
+
+/// Each of these methods adds a condition. An empty list, an empty text or a duration of zero adds none.
+impl Query {
+    /// The job is in one of these states.
+    #[must_use]
+    pub fn in_states(self, states: &[JobState]) -> Query {
+        if states.is_empty() { self } else { self.with(Test::State(states.to_vec())) }
+    }
+
+    /// The job is in one of these queues.
+    #[must_use]
+    pub fn in_queues<'a>(self, queues: impl IntoIterator<Item = &'a str>) -> Query {
+        self.with_names(NameField::Queue, queues)
+    }
+
+    /// The job has this handler.
+    #[must_use]
+    pub fn of_handler(self, handler: &str) -> Query {
+        self.with_names(NameField::Handler, [handler])
+    }
+
+    /// The job belongs to this batch.
+    #[must_use]
+    pub fn of_batch(self, batch: &str) -> Query {
+        self.with_names(NameField::Batch, [batch])
+    }
+
+    /// The error of the job has this [`error_pattern`].
+    #[must_use]
+    pub fn with_cause(self, pattern: &str) -> Query {
+        self.with_names(NameField::Cause, [pattern])
+    }
+
+    /// The error of the job contains this text, in any case.
+    #[must_use]
+    pub fn with_error(self, text: &str) -> Query {
+        self.with_text(TextField::Error, text)
+    }
+
+    /// The payload of the job contains this text, in any case.
+    #[must_use]
+    pub fn with_payload(self, text: &str) -> Query {
+        self.with_text(TextField::Payload, text)
+    }
+
+    /// The id, the state, the queue, the handler, the worker or the error of the job contains this text, in any case.
+    #[must_use]
+    pub fn with_word(self, text: &str) -> Query {
+        self.with_text(TextField::Row, text)
+    }
+
+    /// The job finished longer ago than this. For an unfinished job, its submit counts.
+    #[must_use]
+    pub fn older_than(self, age: Duration) -> Query {
+        self.with_age(Comparison::Greater, age)
+    }
+
+    /// The opposite of [`Query::older_than`].
+    #[must_use]
+    pub fn newer_than(self, age: Duration) -> Query {
+        self.with_age(Comparison::AtMost, age)
+    }
+
+    /// The job also matches another query.
+    #[must_use]
+    pub fn and(mut self, other: Query) -> Query {
+        self.terms.extend(other.terms);
+        self
+    }
+
+    fn with_names<'a>(self, field: NameField, names: impl IntoIterator<Item = &'a str>) -> Query {
+        let names = names.into_iter().filter(|name| !name.is_empty());
+        let patterns: Vec<Pattern> = names.map(|name| Pattern::Exact(name.to_owned())).collect();
+        if patterns.is_empty() { self } else { self.with(Test::Name(field, patterns)) }
+    }
+
+    fn with_text(self, field: TextField, text: &str) -> Query {
+        if text.is_empty() { self } else { self.with(Test::Text(field, matching::folded(text.as_bytes()))) }
+    }
+
+    fn with_age(self, comparison: Comparison, age: Duration) -> Query {
+        if age.is_zero() { self } else { self.with(Test::Number(NumberField::Since, comparison, millis(age))) }
+    }
+
+    fn with(mut self, test: Test) -> Query {
+        self.terms.push(Term { is_negated: false, test });
+        self
+    }
+}
+
+impl Query {
+    /// Whether the query has no condition.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.terms.is_empty()
+    }
+
+    /// The states that a matching job can have.
+    #[must_use]
+    pub fn states(&self) -> Vec<JobState> {
+        let allows = |term: &Term, state: &JobState| match &term.test {
+            Test::State(states) => states.contains(state) != term.is_negated,
+            _ => true,
+        };
+        JobState::ALL.into_iter().filter(|state| self.terms.iter().all(|term| allows(term, state))).collect()
+    }
+
+    /// Whether a condition asks for certain states. One that excludes states does not.
+    #[must_use]
+    pub fn names_states(&self) -> bool {
+        self.terms.iter().any(|term| matches!(term.test, Test::State(_)) && !term.is_negated)
+    }
+
+    /// The queues that a condition names, so that no job of another queue matches. Empty if there is no such condition.
+    #[must_use]
+    pub fn queues(&self) -> Vec<String> {
+        let exact = |pattern: &Pattern| match pattern {
+            Pattern::Exact(name) => Some(name.clone()),
+            Pattern::Glob(_) => None,
+        };
+        let named = self.terms.iter().find_map(|term| match &term.test {
+            Test::Name(NameField::Queue, patterns) if !term.is_negated => patterns.iter().map(exact).collect(),
+            _ => None,
+        });
+        named.unwrap_or_default()
+    }
+
+    /// Whether an unfinished job matches either during its whole life or never, however it waits, runs and fails.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ignores_progress(&self) -> bool {
+        let states = self.states();
+        let has_all_unfinished = JobState::ALL.iter().all(|state| state.is_final() || states.contains(state));
+        let is_fixed = |term: &Term| match term.test {
+            Test::State(_) => true,
+            Test::Name(field, _) => field != NameField::Cause,
+            Test::Text(field, _) => field == TextField::Payload,
+            Test::Number(field, ..) => !matches!(field, NumberField::Attempt | NumberField::Ran | NumberField::Due),
+        };
+        has_all_unfinished && self.terms.iter().all(is_fixed)
+    }
+}

@@ -1,0 +1,271 @@
+//! Reads and writes the text of a query.
+
+use std::{
+    fmt::{self, Write as _},
+    str::FromStr,
+};
+
+use super::{Comparison, NameField, NumberField, Pattern, Query, Term, Test, TextField, matching::folded};
+use crate::{JobState, duration};
+
+/// Maximum length of a query, and maximum number of its conditions. Each condition is evaluated for each job.
+const BYTES_MAX: usize = 4096;
+const TERMS_MAX: usize = 32;
+
+/// An error quotes so many characters of the condition at fault.
+const QUOTED_CHARS: usize = 60;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Field {
+    State,
+    Name(NameField),
+    Text(TextField),
+    Number(NumberField),
+}
+
+const FIELDS: [(&str, Field); 18] = [
+    ("state", Field::State),
+    ("queue", Field::Name(NameField::Queue)),
+    ("handler", Field::Name(NameField::Handler)),
+    ("batch", Field::Name(NameField::Batch)),
+    ("key", Field::Name(NameField::Key)),
+    ("schedule", Field::Name(NameField::Schedule)),
+    ("cause", Field::Name(NameField::Cause)),
+    ("error", Field::Text(TextField::Error)),
+    ("worker", Field::Text(TextField::Worker)),
+    ("payload", Field::Text(TextField::Payload)),
+    ("row", Field::Text(TextField::Row)),
+    ("id", Field::Number(NumberField::Id)),
+    ("priority", Field::Number(NumberField::Priority)),
+    ("attempt", Field::Number(NumberField::Attempt)),
+    ("age", Field::Number(NumberField::Age)),
+    ("since", Field::Number(NumberField::Since)),
+    ("ran", Field::Number(NumberField::Ran)),
+    ("due", Field::Number(NumberField::Due)),
+];
+
+/// Further names of fields, from the columns of the console.
+const ALIASES: [(&str, Field); 2] =
+    [("prio", Field::Number(NumberField::Priority)), ("node", Field::Text(TextField::Worker))];
+
+/// A longer operator comes before one with which it begins.
+const OPERATORS: [(&str, Comparison); 6] = [
+    (":", Comparison::Equal),
+    ("=", Comparison::Equal),
+    ("<=", Comparison::AtMost),
+    (">=", Comparison::AtLeast),
+    ("<", Comparison::Less),
+    (">", Comparison::Greater),
+];
+
+/// The words that stand for states, beside their own names.
+const STATE_WORDS: [&str; 4] = ["waiting", "failed", "unfinished", "finished"];
+
+/// Why a text is not a query.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum QueryError {
+    #[error("the query has {0} bytes, the limit is {BYTES_MAX}")]
+    TooLong(usize),
+    #[error("the query has {0} conditions, the limit is {TERMS_MAX}")]
+    TooManyConditions(usize),
+    #[error("{0:?} is not a job state; the states are {states}, also {words}",
+        states = JobState::ALL.map(JobState::as_str).join(", "), words = STATE_WORDS.join(", "))]
+    UnknownState(String),
+    #[error("jobs have no field {0}: put text in quotes, or use {fields}", fields = FIELDS.map(|(name, _)| name).join(", "))]
+    UnknownField(String),
+    #[error("{condition} is not a filter: expected {expected}")]
+    Malformed { condition: String, expected: String },
+}
+
+/// The states that a word stands for: the name of one, `waiting`, `failed`, `unfinished` or `finished`. An unambiguous beginning of
+/// the word is enough.
+///
+/// # Errors
+/// There is no such word.
+pub fn states_named(word: &str) -> Result<Vec<JobState>, QueryError> {
+    let lower = word.to_ascii_lowercase();
+    let names = JobState::ALL.map(JobState::as_str).into_iter().chain(STATE_WORDS);
+    let [name] = Vec::from_iter(names.filter(|name| name.starts_with(&lower)))[..] else {
+        return Err(QueryError::UnknownState(excerpt(word)));
+    };
+    let is_meant = |state: &JobState| match name {
+        "waiting" => *state == JobState::Available,
+        "failed" => *state == JobState::Discarded,
+        "unfinished" => !state.is_final(),
+        "finished" => state.is_final(),
+        _ => state.as_str() == name,
+    };
+    Ok(JobState::ALL.into_iter().filter(is_meant).collect())
+}
+
+impl FromStr for Query {
+    type Err = QueryError;
+
+    fn from_str(text: &str) -> Result<Query, QueryError> {
+        if text.len() > BYTES_MAX {
+            return Err(QueryError::TooLong(text.len()));
+        }
+        let mut words = split_outside_quotes(text, char::is_whitespace);
+        words.retain(|word| !word.is_empty());
+        if words.len() > TERMS_MAX {
+            return Err(QueryError::TooManyConditions(words.len()));
+        }
+        Ok(Query { terms: words.into_iter().map(parse_term).collect::<Result<_, _>>()? })
+    }
+}
+
+impl Query {
+    /// The names of the fields that a query can test.
+    pub fn field_names() -> impl Iterator<Item = &'static str> {
+        FIELDS.into_iter().chain(ALIASES).map(|(name, _)| name)
+    }
+}
+
+fn parse_term(word: &str) -> Result<Term, QueryError> {
+    let malformed = |expected: &str| QueryError::Malformed { condition: excerpt(word), expected: expected.to_owned() };
+    let text_of = |value: &str| match unquote(value) {
+        Some(text) if text.is_empty() => Err(malformed("a value")),
+        Some(text) => Ok(text),
+        None => Err(malformed(r#"quotes around the whole value, and \" for one inside"#)),
+    };
+    if matches!(word, "AND" | "OR" | "NOT" | "|" | "||" | "&&") {
+        return Err(malformed("a space for and, a comma between values for or, and ! for not"));
+    }
+    if word.starts_with(['<', '>', '=', ':']) {
+        return Err(malformed("a field before it, without a space, such as age>10m"));
+    }
+    let mut is_negated = word.starts_with('!');
+    let body = word.strip_prefix('!').unwrap_or(word);
+    let (name, mut rest) = body.split_at(body.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(body.len()));
+    if !name.is_empty() && rest.starts_with("!=") {
+        is_negated = !is_negated;
+        rest = &rest[1..];
+    }
+    let operator =
+        OPERATORS.iter().find_map(|(operator, comparison)| Some((*comparison, rest.strip_prefix(operator)?)));
+    let Some((comparison, value)) = operator else {
+        let test = Test::Text(TextField::RowOrPayload, folded(text_of(body)?.as_bytes()));
+        return Ok(Term { is_negated, test });
+    };
+    let known = FIELDS.into_iter().chain(ALIASES).find(|(known, _)| known.eq_ignore_ascii_case(name));
+    let (name, field) = known.ok_or_else(|| QueryError::UnknownField(excerpt(name)))?;
+    let values = split_outside_quotes(value, |c| c == ',');
+    let test = match field {
+        Field::Number(field) if field.is_duration() => match duration::parse(value) {
+            Some(bound) if comparison != Comparison::Equal => Test::Number(field, comparison, duration::millis(bound)),
+            _ => return Err(malformed(&format!("< or > and a time with its unit, such as {name}>10s"))),
+        },
+        Field::Number(field) => {
+            let bound = value.parse().map_err(|_| malformed(&format!("{name}:6, {name}>6 or {name}<6")))?;
+            Test::Number(field, comparison, bound)
+        }
+        _ if comparison != Comparison::Equal => return Err(malformed(&format!("{name}:VALUE"))),
+        Field::State => {
+            let named = values.into_iter().map(|value| states_named(&text_of(value)?));
+            Test::State(named.collect::<Result<Vec<_>, _>>()?.concat())
+        }
+        Field::Name(field) => {
+            let pattern = |value: &str| {
+                let is_glob = value.contains('*') && !value.starts_with('"');
+                text_of(value).map(if is_glob { Pattern::Glob } else { Pattern::Exact })
+            };
+            Test::Name(field, values.into_iter().map(pattern).collect::<Result<_, _>>()?)
+        }
+        Field::Text(field) => Test::Text(field, folded(text_of(value)?.as_bytes())),
+    };
+    Ok(Term { is_negated, test })
+}
+
+fn split_outside_quotes(text: &str, is_separator: fn(char) -> bool) -> Vec<&str> {
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    let separates = |c: char| {
+        if c == '"' && !is_escaped {
+            is_quoted = !is_quoted;
+        }
+        is_escaped = is_quoted && c == '\\' && !is_escaped;
+        !is_quoted && is_separator(c)
+    };
+    text.split(separates).collect()
+}
+
+/// Returns `None` if a quote is not closed, or stands in the middle of the value. Other kinds of quotes are refused too, because
+/// the search for them would silently find nothing.
+fn unquote(value: &str) -> Option<String> {
+    let Some(quoted) = value.strip_prefix('"') else {
+        let is_plain = !value.contains('"') && !value.starts_with(['\'', '“', '„', '‘']);
+        return is_plain.then(|| value.to_owned());
+    };
+    let mut text = String::new();
+    let mut chars = quoted.chars().peekable();
+    loop {
+        match chars.next()? {
+            '"' => return chars.next().is_none().then_some(text),
+            '\\' => text.push(chars.next_if(|c| matches!(c, '"' | '\\')).unwrap_or('\\')),
+            c => text.push(c),
+        }
+    }
+}
+
+fn excerpt(text: &str) -> String {
+    text.chars().take(QUOTED_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+impl NumberField {
+    fn is_duration(self) -> bool {
+        matches!(self, NumberField::Age | NumberField::Since | NumberField::Ran | NumberField::Due)
+    }
+}
+
+impl fmt::Display for Query {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.terms.iter().map(Term::to_string)).join(" "))
+    }
+}
+
+impl fmt::Display for Term {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name_of = |field| FIELDS.iter().find(|(_, known)| *known == field).map_or("", |(name, _)| name);
+        if self.is_negated {
+            f.write_char('!')?;
+        }
+        match &self.test {
+            Test::State(states) => {
+                let is_named = |word: &&str| states_named(word).as_ref() == Ok(states);
+                match ["unfinished", "finished"].into_iter().find(is_named) {
+                    Some(word) => write!(f, "state:{word}"),
+                    None => write!(f, "state:{}", Vec::from_iter(states.iter().map(|state| state.as_str())).join(",")),
+                }
+            }
+            Test::Name(field, patterns) => {
+                let written = patterns.iter().map(|pattern| match pattern {
+                    Pattern::Exact(name) => quote(name),
+                    Pattern::Glob(glob) => glob.clone(),
+                });
+                write!(f, "{}:{}", name_of(Field::Name(*field)), Vec::from_iter(written).join(","))
+            }
+            Test::Text(TextField::RowOrPayload, text) => f.write_str(&quote(text)),
+            Test::Text(field, text) => write!(f, "{}:{}", name_of(Field::Text(*field)), quote(text)),
+            Test::Number(field, comparison, bound) => {
+                let operator = OPERATORS.iter().find(|(_, own)| own == comparison).map_or("", |(operator, _)| operator);
+                let bound = if field.is_duration() { with_unit(*bound) } else { bound.to_string() };
+                write!(f, "{}{operator}{bound}", name_of(Field::Number(*field)))
+            }
+        }
+    }
+}
+
+fn quote(text: &str) -> String {
+    if text.chars().all(|c| c.is_alphanumeric() || "._-@{}/".contains(c)) {
+        return text.to_owned();
+    }
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+/// Writes milliseconds in the largest unit that loses none.
+fn with_unit(ms: u64) -> String {
+    let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
+    let (unit, unit_ms) = units.into_iter().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms)).unwrap_or(("ms", 1));
+    format!("{}{unit}", ms / unit_ms)
+}
