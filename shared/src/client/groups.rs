@@ -148,6 +148,10 @@ impl Client {
                     |group| self.of(group).call_with(parts::part(request, group, count), deadline.left(), ATTEMPT_MAX);
                 parts::merge(request, count, groups.iter().zip(join_all(groups.iter().map(call)).await).collect())
             }
+            // The other leases are renewed. A caller must not take these for renewed too.
+            Ok(Outcome::Heartbeat(reply)) if reply.renewals.iter().any(|renewal| renewal.outcome.is_none()) => {
+                Err(ClientError::Unknown("the group of some leases does not answer".into()))
+            }
             outcome => outcome,
         }
     }

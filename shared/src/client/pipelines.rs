@@ -131,8 +131,9 @@ impl Client {
                         revived.refused.insert(JobId(id), reply.refused);
                         continue;
                     }
-                    // It was retried or deleted meanwhile.
-                    Some(Ok(_) | Err(ClientError::Refused { code: Code::NotFound, .. })) => continue,
+                    // It was retried meanwhile, perhaps by an attempt of this call whose reply was lost.
+                    Some(Ok(_)) => {}
+                    Some(Err(ClientError::Refused { code: Code::NotFound, .. })) => continue,
                     Some(Err(error)) => return Err(error),
                 }
                 level.extend(own_names.remove(&id).into_iter().flat_map(|(_, names)| names));

@@ -210,7 +210,7 @@ async fn a_group_that_is_down_is_named_and_a_bound_action_leaves_it_alone() {
     for group in 2..=4 {
         client.submit(routing::job("own", group), WITHIN).await.unwrap();
     }
-    kill_9([cluster.status(2).await.unwrap().pid]);
+    kill_9([cluster.status(1).await.unwrap().pid]);
     let request = ListRequest { query: "handler:own".into(), skip_unavailable: true, ..Default::default() };
     let page = client.search(request.clone(), WITHIN, |_| ControlFlow::Continue(())).await.unwrap();
     assert_eq!((page.jobs.len(), page.unavailable_groups.len()), (2, 1));
@@ -220,4 +220,35 @@ async fn a_group_that_is_down_is_named_and_a_bound_action_leaves_it_alone() {
     let bound = BulkRequest { as_of: summary.as_of, ..BulkAction::Cancel.on(&"handler:own".parse().unwrap()) };
     assert_eq!(client.bulk(bound, WITHIN, |_| ()).await.unwrap().done, 2);
     assert_eq!(count(&client, "state:waiting").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_may_delete_each_page_before_it_asks_for_the_next() {
+    let cluster = routing::start(1, 1);
+    let client = cluster.client(None);
+    for group in [2, 3, 4, 2, 3, 4] {
+        let job = client.submit(routing::job("own", group), WITHIN).await.unwrap();
+        client.cancel(JobId(job.id), WITHIN).await.unwrap();
+    }
+    let mut request = ListRequest { limit: 2, ..Default::default() };
+    for _ in 0..3 {
+        let page = client.list(request.clone(), WITHIN).await.unwrap();
+        cluster.run(&format!("purge {} {}", page.jobs[0].id, page.jobs[1].id));
+        request.before_id = page.next_before;
+    }
+    assert_eq!(count(&client, "").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancel_does_not_start_a_matching_child_in_another_group() {
+    let cluster = routing::start(1, 1);
+    let client = cluster.client(None);
+    for _ in 0..4 {
+        client.submit_bulk(vec![routing::job("own", 2); 1000], WITHIN).await.unwrap();
+    }
+    let parent = client.submit(routing::job("own", 2), WITHIN).await.unwrap().id;
+    let after = vec![raftdeck_shared::wire::After { job: parent, if_failed: "run".into(), ..Default::default() }];
+    client.submit(NewJob { after, ..routing::job("echo", 4) }, WITHIN).await.unwrap();
+    assert_eq!(cluster.call(&["cancel", "--state", "unfinished", "--json"]).json()["cancelled"], 4002);
+    assert_eq!(count(&client, "attempt>0").await, 0);
 }

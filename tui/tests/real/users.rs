@@ -81,17 +81,19 @@ async fn a_user_with_limited_queues_neither_sees_nor_changes_others() {
     for line in [
         "submit echo x",
         "submit echo x --key k",
-        "jobs",
+        "jobs --query queue:mail,payroll",
+        "cancel --queue payroll",
         "jobs --queue payroll",
         "pause payroll",
         "limit payroll --running 1",
     ] {
         assert_refused(&alice(line), "the user is limited to mail");
     }
+    assert_eq!(alice("cancel --query id:1 --json").json()["cancelled"], 0);
     for line in ["job 1", "cancel 1", "retry 1"] {
         assert_refused(&alice(line), "there is no job 1");
     }
-    for line in ["status", "queues", "jobs --queue mail", "job 2"] {
+    for line in ["status", "queues", "jobs", "jobs --query queue:*", "jobs --queue mail", "job 2"] {
         let output = alice(line);
         assert!(output.out.contains("mail") && !output.out.contains("payroll"), "{line}: {output:?}");
     }

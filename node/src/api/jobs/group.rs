@@ -91,7 +91,7 @@ impl Group {
         let store = self.state_db.store.clone();
         let read = self.handle().read_state(move |conn| read(conn, &store)).await;
         read.map_err(|error| match &error {
-            StorageError::CorruptRecord(record, _) => Status::data_loss(format!("{record}: {error}")),
+            StorageError::CorruptRecord(record, _) => Status::data_loss(format!("{error} ({record})")),
             _ => Status::data_loss(error.to_string()),
         })
     }

@@ -11,6 +11,8 @@ use raftdeck_raft::GroupId;
 use raftdeck_shared::{calls::CALLS_MAX, client::Client};
 use tokio::sync::Semaphore;
 
+use super::search::position::PageEnds;
+
 /// What the job services of all groups of a node share.
 #[derive(Debug)]
 pub(super) struct Peers {
@@ -23,13 +25,21 @@ pub(super) struct Peers {
     silent: Mutex<BTreeMap<GroupId, (Instant, Instant)>>,
     /// The schedules that this node is adding, see `schedule_names`.
     pub(super) naming: Mutex<Vec<(GroupId, Name)>>,
+    pub(super) page_ends: PageEnds,
 }
 
 impl Peers {
     pub(super) fn new(client: &Client, groups: usize) -> Peers {
         let (client, waiting) = (client.for_node(groups), client.for_node(groups));
         let waiting_on_stream = Semaphore::new(CALLS_MAX / 4);
-        Peers { client, waiting, waiting_on_stream, silent: Mutex::default(), naming: Mutex::default() }
+        Peers {
+            client,
+            waiting,
+            waiting_on_stream,
+            silent: Mutex::default(),
+            naming: Mutex::default(),
+            page_ends: PageEnds::default(),
+        }
     }
 
     fn silent(&self) -> MutexGuard<'_, BTreeMap<GroupId, (Instant, Instant)>> {

@@ -62,7 +62,8 @@ pub(crate) enum Inquiry {
         groups: Vec<u64>,
     },
     Receive(Parcel),
-    /// This and the next two are the steps of a bulk action.
+    /// This and the next three are the steps of a bulk action.
+    BulkStart,
     Select(Select),
     BulkStep(BulkStep),
     RetrySelected {
@@ -179,6 +180,7 @@ impl Leader {
                     encode(&self.group.propose_own(Op::Relay(Relay::Keep { event, groups })).await.map(drop)?, 8)
                 }
                 Inquiry::Receive(parcel) => encode(&outbox::receive(&self.forwarder.router, parcel).await?, 8),
+                Inquiry::BulkStart => encode(&steps::start(&self.group).await?, 32),
                 Inquiry::Select(select) => encode(&steps::select(&self.group, select, caller).await?, 64),
                 Inquiry::BulkStep(step) => encode(&steps::change(&self.group, step).await?, 16),
                 Inquiry::RetrySelected { selection, force } => {

@@ -85,6 +85,9 @@ impl FanOut {
                 break;
             }
         }
+        if let Some(last) = page.jobs.last() {
+            self.forwarder.peers.page_ends.remember(position(last));
+        }
         Ok(ListReply {
             more: next.is_some(),
             next_before: next.map_or(0, |next| next.id),
@@ -107,6 +110,9 @@ impl FanOut {
         }
         if submitted_at_ms > 0 || has_one_group {
             return Ok(Some(Position { submitted_at_ms, id }));
+        }
+        if let Some(known) = self.forwarder.peers.page_ends.find(id) {
+            return Ok(Some(known));
         }
         Ok(self.get(wire::GetRequest { id, ..Default::default() }, caller).await?.job.as_ref().map(position))
     }
@@ -161,8 +167,11 @@ impl FanOut {
                     summary.incomplete = true;
                 }
                 Some(part) => {
-                    as_of.applied.entry(group).or_insert(part.applied);
-                    summary.append(part.summary.unwrap_or_default());
+                    let counted = part.summary.unwrap_or_default();
+                    if !counted.as_of.is_empty() {
+                        as_of = AsOf::parse(&counted.as_of)?;
+                    }
+                    summary.append(counted);
                     reply.scanned += part.scanned;
                     if part.more {
                         before_id = part.next_before;

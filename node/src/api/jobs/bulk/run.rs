@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use raftdeck_jobs::{BulkChange, BulkStep, JobChange, JobId, Selection, limits::BULK_JOBS_MAX};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
@@ -20,7 +21,7 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-use super::steps::{Select, Selected, Stepped};
+use super::steps::{Select, Selected, Start, Stepped};
 use crate::{
     access::Caller,
     api::{
@@ -110,7 +111,7 @@ impl Run {
         match outcome {
             Ok(()) => {
                 self.reply.finished = true;
-                Ok(BulkReply { done, skipped, started_at_ms: self.as_of.now_ms, ..self.reply.clone() })
+                Ok(BulkReply { done, skipped, started_at_ms: self.as_of.now_ms.unwrap_or(0), ..self.reply.clone() })
             }
             Err(status) if self.has_begun => Err(Status::unknown(format!(
                 "{} stopped after at least {done} jobs: {}",
@@ -123,31 +124,51 @@ impl Run {
 
     async fn run_in_all_groups(&mut self) -> Result<(), Status> {
         let groups = GroupSet::of_queues(&self.query.queues(), self.forwarder.router.count());
+        let is_meant = |group: &GroupId| self.request.as_of.is_empty() || self.as_of.applied.contains_key(group);
+        let meant = Vec::from_iter(groups.iter().filter(is_meant));
+        let starts =
+            join_all(Vec::from_iter(meant.iter().map(|group| self.ask::<Start>(*group, &Inquiry::BulkStart)))).await;
         // A group that is down must not keep the action from the others.
         let mut outcome = Ok(());
-        for group in groups.iter() {
-            if self.request.as_of.is_empty() || self.as_of.applied.contains_key(&group) {
-                outcome = outcome.and(self.run_in(group).await);
+        let mut started = Vec::new();
+        for (group, start) in meant.into_iter().zip(starts) {
+            match start {
+                Ok(start) => started.push((group, start)),
+                Err(status) if status.code() == Code::Unimplemented => return Err(status),
+                Err(status) => outcome = Err(status),
             }
         }
-        outcome?;
+        // The end of a job may start a child in another group before the turn of that group. So blocked jobs end first.
+        if matches!(self.action, BulkAction::Cancel | BulkAction::Terminate) && started.len() > 1 {
+            for (group, start) in started.iter().filter(|(_, start)| start.has_blocked_jobs) {
+                let select = Select { only_blocked: true, ..self.first_select(*group, *start) };
+                outcome = outcome.and(self.run_in(*group, select).await);
+            }
+        }
+        for (group, start) in started {
+            let select = self.first_select(group, start);
+            outcome = outcome.and(self.run_in(group, select).await);
+        }
         if groups.only().is_none() {
             self.reply.index = 0;
         }
-        self.retry_held_back().await?;
+        outcome = outcome.and(self.retry_held_back().await);
+        // Also after an error, because a repeated request would no longer match their parents.
         if !self.retried.is_empty() {
             let revived = retry_dependents(&self.forwarder, &self.caller, &self.retried).await?;
             self.reply.dependents = revived.dependents;
             self.add_refusals(revived.refusals);
         }
-        Ok(())
+        outcome
     }
 
-    async fn run_in(&mut self, group: GroupId) -> Result<(), Status> {
-        let mut select = Select {
+    fn first_select(&mut self, group: GroupId, start: Start) -> Select {
+        Select {
+            started_at: start.applied,
+            only_blocked: false,
             action: self.request.action.clone(),
             query: self.request.query.clone(),
-            now_ms: self.as_of.now_ms,
+            now_ms: *self.as_of.now_ms.get_or_insert(start.now_ms),
             counted_at: self.as_of.applied.get(&group).copied(),
             before: JobId(u64::MAX),
             limit: if self.action == BulkAction::Retry {
@@ -155,7 +176,10 @@ impl Run {
             } else {
                 BULK_JOBS_MAX
             },
-        };
+        }
+    }
+
+    async fn run_in(&mut self, group: GroupId, mut select: Select) -> Result<(), Status> {
         loop {
             let Selected { selection, uncounted, next } = self.ask(group, &Inquiry::Select(select.clone())).await?;
             self.reply.index = selection.read.index;
@@ -164,7 +188,10 @@ impl Run {
             let Some(done) = self.act(group, selection).await? else { continue };
             self.counts.send_modify(|counts| {
                 counts.done += done;
-                counts.skipped += uncounted + selected - done;
+                // The pass over all jobs meets those again that are skipped here.
+                if !select.only_blocked {
+                    counts.skipped += uncounted + selected - done;
+                }
             });
             match next {
                 Some(next) => select.before = next,

@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
+use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{
     BulkChange, BulkStep, Cancel, CancelOutcome, ChangeJob, Delete, HistoryKind, Job, JobId, JobState, Op, Reply,
     Retry, RetryRefusal, Selection,
@@ -37,6 +38,25 @@ const SELECTION_BYTES: u64 = 2 << 20;
 /// The pause while the state database has enough to write.
 const PAUSE: Duration = Duration::from_millis(10);
 
+/// The state of a group before the first step in any group.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Start {
+    pub(super) now_ms: u64,
+    pub(super) applied: u64,
+    pub(super) has_blocked_jobs: bool,
+}
+
+pub(crate) async fn start(group: &Group) -> Result<Start, Status> {
+    until_readable(&group.context, 0).await?;
+    let now_ms = wall_ms();
+    let read = group.read_jobs(move |jobs, applied| Start {
+        now_ms,
+        applied,
+        has_blocked_jobs: jobs.total_counts().get(JobState::Blocked) > 0,
+    });
+    read.await
+}
+
 /// Asks for the next jobs of a bulk action.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Select {
@@ -46,6 +66,9 @@ pub(crate) struct Select {
     pub(super) now_ms: u64,
     /// The entry at which the jobs were counted, if the action is bound to a count.
     pub(super) counted_at: Option<u64>,
+    /// The entry of its [`Start`]. Jobs that were submitted or have finished later are not meant.
+    pub(super) started_at: u64,
+    pub(super) only_blocked: bool,
     pub(super) before: JobId,
     pub(super) limit: usize,
 }
@@ -75,6 +98,7 @@ pub(crate) struct Retried {
 struct Selector {
     limit: usize,
     counted_at: Option<u64>,
+    started_at: u64,
     ignores_progress: bool,
     jobs: Vec<JobId>,
     bytes: u64,
@@ -83,6 +107,10 @@ struct Selector {
 
 impl Collector for Selector {
     fn add(&mut self, job: &Job) -> ControlFlow<()> {
+        let has_ended_later = job.state.is_final() && !job.is_as_it_was(self.started_at, false);
+        if job.submit_index > self.started_at || has_ended_later {
+            return ControlFlow::Continue(());
+        }
         if self.counted_at.is_none_or(|index| job.is_as_it_was(index, self.ignores_progress)) {
             self.jobs.push(job.id);
             self.bytes += (job.head_bytes() + job.payload_bytes() + job.end.result.len()) as u64;
@@ -101,6 +129,7 @@ pub(crate) async fn select(group: &Group, select: Select, caller: &Caller) -> Re
     let query = query.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let query = scope::confine_query(query, &caller.principal)?;
     let ignores_progress = query.ignores_progress();
+    let query = if select.only_blocked { query.in_states(&[JobState::Blocked]) } else { query };
     until_readable(&group.context, 0).await?;
     let until = Instant::now() + SLICE;
     while !group.handle().query(|replica, _| replica.has_room_for_bulk_step()).await.map_err(|_| stopping())? {
@@ -110,8 +139,13 @@ pub(crate) async fn select(group: &Group, select: Select, caller: &Caller) -> Re
         sleep(PAUSE).await;
     }
     let search = Search { group, query: query.into(), now_ms: select.now_ms };
-    let empty =
-        Selector { limit: select.limit, counted_at: select.counted_at, ignores_progress, ..Selector::default() };
+    let empty = Selector {
+        limit: select.limit,
+        counted_at: select.counted_at,
+        started_at: select.started_at,
+        ignores_progress,
+        ..Selector::default()
+    };
     let step = search.step(select.before, empty).await?;
     let Selector { jobs, bytes, uncounted, .. } = step.found;
     Ok(Selected {

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use raftdeck_host::clock::wall_ms;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::plain::shown;
 use tonic::Status;
@@ -10,17 +9,17 @@ use tonic::Status;
 /// Callers hold it as text, such as `1798570000000.2-417.3-96`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AsOf {
-    /// The time from which ages count.
-    pub(crate) now_ms: u64,
+    /// The time from which ages count. The first leader that is asked sets it, because the clock of any other node may be wrong.
+    pub(crate) now_ms: Option<u64>,
     /// For each group that was counted, the last entry that was applied when its count began.
     pub(crate) applied: BTreeMap<GroupId, u64>,
 }
 
 impl AsOf {
-    /// An empty text stands for now, before any group was counted.
+    /// An empty text stands for a count that has not begun.
     pub(crate) fn parse(text: &str) -> Result<AsOf, Status> {
         if text.is_empty() {
-            return Ok(AsOf { now_ms: wall_ms(), applied: BTreeMap::new() });
+            return Ok(AsOf { now_ms: None, applied: BTreeMap::new() });
         }
         let group_and_index = |part: &str| {
             let (group, index) = part.split_once('-')?;
@@ -29,7 +28,7 @@ impl AsOf {
         let mut parts = text.split('.');
         let now_ms = parts.next().and_then(|part| part.parse().ok());
         match (now_ms, parts.map(group_and_index).collect()) {
-            (Some(now_ms), Some(applied)) => Ok(AsOf { now_ms, applied }),
+            (Some(now_ms), Some(applied)) => Ok(AsOf { now_ms: (now_ms > 0).then_some(now_ms), applied }),
             _ => Err(Status::invalid_argument(format!("as_of is \"{}\", expected that of a count", shown(text)))),
         }
     }
@@ -37,7 +36,7 @@ impl AsOf {
 
 impl fmt::Display for AsOf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.now_ms)?;
+        write!(f, "{}", self.now_ms.unwrap_or(0))?;
         self.applied.iter().try_for_each(|(group, index)| write!(f, ".{}-{index}", group.0))
     }
 }

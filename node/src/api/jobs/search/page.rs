@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, time::Instant};
 
 use prost::Message as _;
-use raftdeck_host::legacy;
+use raftdeck_host::{clock::wall_ms, legacy};
 use raftdeck_jobs::{Job, JobId};
 use raftdeck_shared::{
     client::PAGE_BYTES,
@@ -43,7 +43,7 @@ pub(crate) async fn list(
 ) -> Result<wire::ListReply, Status> {
     let query = query_of(request, &caller.principal)?;
     let limit = limit_of(request)?;
-    let as_of = AsOf::parse(&request.as_of)?;
+    let mut as_of = AsOf::parse(&request.as_of)?;
     until_readable(&group.context, request.min_index).await?;
     let has_other_groups = group.group_count() > 1;
     let before = match (request.before_id, request.before_ms) {
@@ -53,7 +53,7 @@ pub(crate) async fn list(
         }
         (id, _) => JobId(id),
     };
-    let search = Search { group, query: query.into(), now_ms: as_of.now_ms };
+    let search = Search { group, query: query.into(), now_ms: *as_of.now_ms.get_or_insert_with(wall_ms) };
     let mut reply = if request.summary {
         count(&search, before, as_of).await?
     } else {

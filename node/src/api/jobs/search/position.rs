@@ -1,6 +1,6 @@
-//! The order of jobs over several groups. It lets each group continue a page that has ended in another one, without any state.
+//! The order of jobs over several groups. It lets each group continue a page that has ended in another one.
 
-use std::convert::Infallible;
+use std::{collections::VecDeque, convert::Infallible, sync::Mutex};
 
 use raftdeck_jobs::{Job, JobId, Jobs};
 use raftdeck_replica::storage::search::newest_finished;
@@ -13,6 +13,24 @@ use crate::api::jobs::group::Group;
 pub(crate) struct Position {
     pub(crate) submitted_at_ms: u64,
     pub(crate) id: u64,
+}
+
+/// The last jobs of recent pages. A caller that names the next page only by such a job may have deleted it meanwhile.
+#[derive(Debug, Default)]
+pub(crate) struct PageEnds(Mutex<VecDeque<Position>>);
+
+impl PageEnds {
+    const KEPT: usize = 4096;
+
+    pub(crate) fn remember(&self, end: Position) {
+        let mut ends = self.0.lock().expect("no holder panics");
+        ends.push_front(end);
+        ends.truncate(Self::KEPT);
+    }
+
+    pub(crate) fn find(&self, id: u64) -> Option<Position> {
+        self.0.lock().expect("no holder panics").iter().find(|end| end.id == id).copied()
+    }
 }
 
 fn of(job: &Job) -> Position {

@@ -32,8 +32,8 @@ impl Execute for Cancel {
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         Ok(Preview {
             after: "cancelled, and not run again".into(),
-            note: "A running job ends when its worker learns of it; finished jobs stay as they are.".into(),
-            undo: "retry them (r)".into(),
+            note: "A running job ends when its worker learns of it; finished jobs stay as they are. Jobs that depend on them are cancelled too.".into(),
+            undo: "retry them (r), or retry --dependents".into(),
             ..self.jobs.preview(BulkAction::Cancel, cluster)?
         })
     }

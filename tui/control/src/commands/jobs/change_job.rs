@@ -89,7 +89,7 @@ impl Execute for Terminate {
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let (after, undo) = ("cancelled at once".into(), "retry them (r)".into());
-        let note = "A worker continues until its next heartbeat, and its result is refused.".into();
+        let note = "A worker continues until its next heartbeat, and its result is refused. Jobs that depend on them are cancelled too.".into();
         Ok(Preview { after, note, undo, ..self.jobs.preview(BulkAction::Terminate, cluster)? })
     }
 

@@ -68,7 +68,10 @@ impl Execute for Purge {
                 json["purged"] = reply.done.into();
                 Ok(Outcome::new(&json, text))
             }
-            (Err(ClientError::Refused { code: Code::Unimplemented | Code::DataLoss, .. }), Some(plain)) => {
+            (
+                Err(ClientError::Refused { code: Code::Unimplemented | Code::DataLoss, .. } | ClientError::Unknown(_)),
+                Some(plain),
+            ) => {
                 let reply = client.call(plain.clone(), CALL_WITHIN).await?;
                 Ok(Outcome::new(&to_json(&plain, reply.before_ms, reply.index), "purged all jobs that match".into()))
             }

@@ -42,8 +42,10 @@ impl Execute for Retry {
 
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let pace = if self.jobs.is_by_id() { String::new() } else { format!(", at most {} a second", self.rate) };
+        let dependents =
+            if self.dependents { "; so are the jobs that their failure has cancelled, in their turn" } else { "" };
         Ok(Preview {
-            after: format!("available now, with their ids and history{pace}"),
+            after: format!("available now, with their ids and history{pace}{dependents}"),
             note: "Running and completed jobs stay as they are. A finished job waits again for its parents; a blocked one no longer does.".into(),
             undo: "cancel (c)".into(),
             ..self.jobs.preview(BulkAction::Retry, cluster)?
