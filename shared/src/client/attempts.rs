@@ -160,7 +160,12 @@ impl Requester {
             if started.elapsed() >= patience {
                 attempts.patience.insert(Arc::clone(&address), patience.saturating_mul(2));
             }
+            let earlier = attempts.last.clone();
             let pause = attempts.failed(&address, &status)?;
+            // An attempt that the deadline has cut short says less than the one before it.
+            if deadline.left() < PAUSE / 2 && is_undecided(&status) && !earlier.is_empty() {
+                attempts.last = earlier;
+            }
             // An attempt that the deadline cuts short would turn a clear refusal into an unknown outcome.
             if attempts.full.is_some() && deadline.left() < pause + (4 * started.elapsed()).max(pause) {
                 return Err(Failed::Final(attempts.out_of_time()));

@@ -163,7 +163,9 @@ impl Client {
         };
         let mut done = 0;
         loop {
-            let status = match tokio::time::timeout(timeout, replies.message()).await {
+            let next = tokio::time::timeout(timeout, replies.message()).await;
+            let is_silent = matches!(next, Ok(Ok(None)) | Err(_));
+            let status = match next {
                 Ok(Ok(Some(reply))) if reply.finished => return Ok(reply),
                 Ok(Ok(Some(reply))) => {
                     done = reply.done;
@@ -171,12 +173,18 @@ impl Client {
                     continue;
                 }
                 Ok(Err(status)) => status,
-                Ok(Ok(None)) | Err(_) => Status::unknown(format!("the node has fallen silent after {done} jobs")),
+                Ok(Ok(None)) | Err(_) => Status::unknown("the node has fallen silent"),
             };
             // The gate of a node ends the stream of a user whose rights change, wherever the action is.
             let is_cut_off = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
             return Err(if done > 0 || is_cut_off || is_undecided(&status) {
-                ClientError::Unknown(describe(&status))
+                // A broken connection has a source. The errors of a node have the count already.
+                let count = if std::error::Error::source(&status).is_some() || is_silent {
+                    format!("stopped after at least {done} jobs: ")
+                } else {
+                    String::new()
+                };
+                ClientError::Unknown(format!("{count}{}; repeat the request for the rest", describe(&status)))
             } else if status.code() == Code::FailedPrecondition {
                 ClientError::NotDone(describe(&status))
             } else {

@@ -127,7 +127,8 @@ impl Client {
     }
 
     async fn slice(&self, request: &ListRequest, deadline: Deadline) -> Result<ListReply, ClientError> {
-        let reply = self.read_queue(&request.queue, |client| client.list_group(request.clone(), deadline)).await?;
+        let reply = self.read_queue(&request.queue, |client| client.list_group(request.clone(), deadline)).await;
+        let reply = reply.map_err(ClientError::before_sending)?;
         if reply.next_before_ms.is_none() && !request.query.is_empty() {
             return Err(older_node());
         }

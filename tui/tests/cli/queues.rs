@@ -45,6 +45,8 @@ async fn a_list_goes_through_all_pages_and_an_older_node_gets_no_query() {
     let older = "a node runs a release without queries and bulk actions; upgrade the nodes first";
     assert_eq!(call_at(&fake, &["jobs", "--payload", "x"]).await, error(1, older));
     assert_eq!(call_at(&fake, &["retry", "--handler", "mail"]).await, error(1, older));
+    let empty = "--error is empty, which would select all jobs; expected a text";
+    assert_eq!(call_at(&fake, &["purge", "--error", ""]).await, error(2, empty));
     let wrong = "completed jobs cannot be retried, only discarded, cancelled, retryable, scheduled";
     assert_eq!(call_at(&fake, &["retry", "--state", "completed"]).await, error(2, wrong));
 }

@@ -92,14 +92,16 @@ impl Jobs {
         let mut changed = Vec::new();
         let mut done = 0;
         for &id in &selection.jobs {
-            match self.live.get(&id) {
-                Some(job) if job.is_as_it_was(selection.read.index, selection.ignores_progress) => {}
+            let state = match self.live.get(&id) {
+                Some(job) if job.is_as_it_was(selection.read.index, selection.ignores_progress) => job.state,
                 _ => {
                     done += u64::from(self.was_changed(id, change, selection.read));
                     continue;
                 }
-            }
+            };
             match change {
+                // The usual case unpacks a cold job once less.
+                None if state != JobState::Running => changed.push(self.change(id, at, |job| job.cancel(at)).id),
                 None if self.cancel(id, at) == Ok(CancelOutcome::Requested) => {
                     events.push(JobEvent::CancelRequested { job: id });
                 }

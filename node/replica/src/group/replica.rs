@@ -573,7 +573,7 @@ impl<S: Founded> Replica<S> {
     /// Whether a bulk action may take its next step. It stays well below the size at which backpressure would hold the requests of others.
     #[must_use]
     pub fn has_room_for_bulk_step(&self) -> bool {
-        const WRITE_BYTES_MAX: u64 = 5 << 20;
+        const WRITE_BYTES_MAX: u64 = 6 << 20;
         self.machine.service().changed_bytes() <= WRITE_BYTES_MAX.min(self.retention.behind_bytes as u64 / 2)
     }
 

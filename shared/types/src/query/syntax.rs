@@ -9,7 +9,7 @@ use super::{Comparison, NameField, NumberField, Pattern, Query, Term, Test, Text
 use crate::{JobState, duration};
 
 /// Maximum length of a query, and maximum number of its conditions. Each condition is evaluated for each job.
-const BYTES_MAX: usize = 4096;
+const QUERY_BYTES_MAX: usize = 4096;
 const TERMS_MAX: usize = 32;
 
 /// An error quotes so many characters of the condition at fault.
@@ -65,7 +65,7 @@ const STATE_WORDS: [&str; 4] = ["waiting", "failed", "unfinished", "finished"];
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum QueryError {
-    #[error("the query has {0} bytes, the limit is {BYTES_MAX}")]
+    #[error("the query has {0} bytes, the limit is {QUERY_BYTES_MAX}")]
     TooLong(usize),
     #[error("the query has {0} conditions, the limit is {TERMS_MAX}")]
     TooManyConditions(usize),
@@ -103,7 +103,7 @@ impl FromStr for Query {
     type Err = QueryError;
 
     fn from_str(text: &str) -> Result<Query, QueryError> {
-        if text.len() > BYTES_MAX {
+        if text.len() > QUERY_BYTES_MAX {
             return Err(QueryError::TooLong(text.len()));
         }
         let mut words = split_outside_quotes(text, char::is_whitespace);
@@ -129,8 +129,15 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
         Some(text) => Ok(text),
         None => Err(malformed(r#"quotes around the whole value, and \" for one inside"#)),
     };
-    if matches!(word, "AND" | "OR" | "NOT" | "|" | "||" | "&&") {
-        return Err(malformed("a space for and, a comma between values for or, and ! for not"));
+    // Under a negation, a text that was meant as syntax would match every job.
+    let searched = |value: &str| {
+        if !value.starts_with('"') && value.contains([',', '*', '|', '(', ')']) {
+            return Err(malformed("one plain text, or quotes to search for , * | ( or ) themselves"));
+        }
+        Ok(folded(text_of(value)?.as_bytes()))
+    };
+    if matches!(&*word.to_ascii_lowercase(), "and" | "or" | "not" | "|" | "||" | "&" | "&&") {
+        return Err(malformed("a space for and, a comma between states or names for or, and ! for not"));
     }
     if word.starts_with(['<', '>', '=', ':']) {
         return Err(malformed("a field before it, without a space, such as age>10m"));
@@ -145,7 +152,11 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
     let operator =
         OPERATORS.iter().find_map(|(operator, comparison)| Some((*comparison, rest.strip_prefix(operator)?)));
     let Some((comparison, value)) = operator else {
-        let test = Test::Text(TextField::RowOrPayload, folded(text_of(body)?.as_bytes()));
+        let is_text = body.starts_with(|c: char| c == '"' || c.is_ascii_digit());
+        if !is_text && body.contains([':', '=', '<', '>', '!']) {
+            return Err(malformed("FIELD:VALUE or !FIELD:VALUE, without brackets, or text in quotes"));
+        }
+        let test = Test::Text(TextField::RowOrPayload, searched(body)?);
         return Ok(Term { is_negated, test });
     };
     let known = FIELDS.into_iter().chain(ALIASES).find(|(known, _)| known.eq_ignore_ascii_case(name));
@@ -167,12 +178,15 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
         }
         Field::Name(field) => {
             let pattern = |value: &str| {
+                if !value.starts_with('"') && value.contains(['|', '(', ')', '[', ';', '!']) {
+                    return Err(malformed("names with commas between them, or a name in quotes"));
+                }
                 let is_glob = value.contains('*') && !value.starts_with('"');
                 text_of(value).map(if is_glob { Pattern::Glob } else { Pattern::Exact })
             };
             Test::Name(field, values.into_iter().map(pattern).collect::<Result<_, _>>()?)
         }
-        Field::Text(field) => Test::Text(field, folded(text_of(value)?.as_bytes())),
+        Field::Text(field) => Test::Text(field, searched(value)?),
     };
     Ok(Term { is_negated, test })
 }
@@ -257,7 +271,7 @@ impl fmt::Display for Term {
 }
 
 fn quote(text: &str) -> String {
-    if text.chars().all(|c| c.is_alphanumeric() || "._-@{}/".contains(c)) {
+    if !matches!(text, "and" | "or" | "not") && text.chars().all(|c| c.is_alphanumeric() || "._-@{}/".contains(c)) {
         return text.to_owned();
     }
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))

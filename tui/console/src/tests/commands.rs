@@ -473,6 +473,8 @@ fn all_jobs_that_match_are_retried_by_one_command() {
     let mut discarded = jobs();
     discarded.jobs.retain(|job| job.state == state);
     console.list_jobs(discarded);
+    console.keys("a ");
+    assert!(toast(&console).ends_with("add !id:308 to the filter"), "{}", toast(&console));
     let effects = console.keys("mar");
     assert_eq!(acts(console.keys("y")), [], "the jobs are counted first");
     let [Effect::Run { command, .. }] = &console.bind_and_confirm(effects)[..] else { panic!("nothing runs") };

@@ -106,8 +106,11 @@ pub(crate) fn restart(model: &mut Model, list: &List) -> bool {
 /// Marks the row under the cursor, or removes its mark, and moves to the next.
 pub(crate) fn mark(model: &mut Model, list: &List) {
     let (Some(row), at) = (model.row(), model.listed(list).cursor) else { return };
+    if model.listing(list).is_all_marked {
+        let advice = format!("all matching jobs are marked; to leave this one out, add !id:{} to the filter", row.id);
+        return model.notify(crate::style::theme::Tone::Warn, advice);
+    }
     let listing = model.listing_mut(list);
-    listing.is_all_marked = false;
     if listing.marks.remove(&row.id).is_none() {
         listing.marks.insert(row.id.clone(), row);
     }

@@ -54,6 +54,9 @@ impl Selection {
     /// The query for an action. Refuses a filter for jobs to which the action does not apply.
     fn query(&self, action: BulkAction) -> Result<Query, Failure> {
         let mut query = self.filter.request().conditions().map_err(|error| Failure::Usage(error.to_string()))?;
+        if query.is_empty() && self.filter.error.is_some() {
+            return Err(Failure::Usage("--error is empty, which would select all jobs; expected a text".into()));
+        }
         // Options such as `--older-than 0s` exclude no job.
         if query.is_empty() {
             query = "queue:*".parse().expect("it is a query");
