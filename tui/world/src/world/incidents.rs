@@ -50,7 +50,7 @@ impl World {
             let lasts = |earlier: &&Disruption| earlier.until_ms.is_none_or(|until_ms| until_ms >= next.since_ms);
             match all.last_mut() {
                 Some(last) if next.since_ms - last[0].since_ms <= DETECTION_MS && last.iter().any(lasts) => {
-                    last.push(next)
+                    last.push(next);
                 }
                 _ => all.push(vec![next]),
             }
