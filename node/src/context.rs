@@ -50,6 +50,8 @@ pub struct NodeContext {
     pub latencies: Arc<Latencies>,
     pub audit: Arc<Audit>,
     pub problems: Arc<Problems>,
+    /// The busiest queues of the groups that this node leads, if there are several groups.
+    pub led_queues: Arc<Mutex<Vec<wire::QueueStatus>>>,
     /// For connections to other nodes.
     pub credentials: Credentials,
     /// The number of jobs that this node's executor runs.

@@ -123,7 +123,7 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         What::DiskSpace(disk) => format!("{node} is no longer low on disk space: {disk}"),
         What::PeerConnected(link) => format!("{node} connected to {}", name(link.peer)),
         What::PeerDisconnected(link) if link.error.is_empty() => {
-            format!("{node} disconnected from {}: no longer a member", name(link.peer))
+            format!("{node} closed its connection to {}", name(link.peer))
         }
         What::PeerDisconnected(link) => format!("{node} lost the connection to {}: {}", name(link.peer), link.error),
         What::MessageRefused(refused) => {

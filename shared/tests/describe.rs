@@ -263,10 +263,7 @@ fn examples() -> Vec<(What, &'static str)> {
             What::PeerDisconnected(PeerDisconnected { peer: 2, error: "connection refused".into() }),
             "n1 lost the connection to n2: connection refused",
         ),
-        (
-            What::PeerDisconnected(PeerDisconnected { peer: 2, error: String::new() }),
-            "n1 disconnected from n2: no longer a member",
-        ),
+        (What::PeerDisconnected(PeerDisconnected { peer: 2, error: String::new() }), "n1 closed its connection to n2"),
         (fault(fault_spec::Fault::Cut(CutFault { peer: 3 })), "fault on n1 → n3: link cut"),
         (fault(fault_spec::Fault::OneWayCut(OneWayCutFault { peer: 3 })), "fault on n1 → n3: link cut one way"),
         (

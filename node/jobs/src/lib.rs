@@ -97,6 +97,8 @@ pub use self::{
     schedule::{CatchUp, ClockChange, Cron, Extras, Fire, Overlap, Schedule, ScheduleState, Timing, Zone},
     state::{
         Jobs,
+        activity::{Activity, FailureSeries, Outcomes, ScheduleFailures, WorkerEvent},
+        backlog::{Backlog, LaneId},
         batches::Batch,
         block::Block,
         excerpt::Excerpt,

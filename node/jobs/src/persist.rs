@@ -168,6 +168,7 @@ impl Jobs {
     /// Deletes finished jobs, also those that only the state database has. They stay in the counts and in the state
     /// hash, and the answers to repeated calls do not change.
     pub fn delete_finished(&mut self, which: FinishedJobs, at: At) {
+        self.statistics.dismiss_all(&which, |id| self.live.contains_key(&id));
         // Jobs that finish from now on stay, whenever this is written.
         self.deleted.push(FinishedJobs { before_ms: which.before_ms.min(at.now_ms), ..which });
         self.note_deletion(at);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raftdeck_host::telemetry::refusals::RecentRefusals;
 use tokio::{io, net::TcpStream};
 
 use super::{
@@ -20,6 +21,8 @@ pub(crate) struct Gate {
     is_for_nodes: bool,
     /// Users of etcd may connect, too.
     is_for_etcd: bool,
+    /// Where the listener records the calls that it refuses at a limit.
+    pub(crate) refusals: Arc<RecentRefusals>,
 }
 
 impl Gate {

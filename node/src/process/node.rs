@@ -188,6 +188,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         free_space,
         latencies: Arc::default(),
         problems: Arc::default(),
+        led_queues: Arc::default(),
         is_stopping: Arc::default(),
         finishes_jobs: Arc::default(),
         credentials: credentials.clone(),
@@ -226,11 +227,13 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         tokio::spawn(tls.watch());
     }
     let metrics = Source { groups: groups.iter().map(|group| Arc::clone(&group.context)).collect(), tls: tls.clone() };
+    tokio::spawn(problems::watch(metrics.clone(), data.clone()));
     if let Some(listener) = metrics_listener {
         tokio::spawn(metrics::serve(listener, metrics.clone()));
     }
     let (stop_api, api_stops) = watch::channel(false);
-    let gate = Gate::for_clients(tls.clone(), &handles);
+    let mut gate = Gate::for_clients(tls.clone(), &handles);
+    gate.refusals = Arc::clone(&observer.counts.refusals);
     if let Some(listener) = etcd_listener {
         tokio::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate.for_etcd(), api_stops.clone()));
     }
@@ -248,7 +251,6 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     info!("{} is up: api {}, peer {}, pid {}", node.name, node.api, node.peer, std::process::id());
     info!("it listens on {bound}");
     info!("its memory budget is {} MB, with {} MB for jobs and keys", budget.bytes / MB, budget.state_bytes / MB);
-    tokio::spawn(problems::watch(Arc::clone(&context), data.clone()));
     if let Some(name) = loopback_name {
         tokio::spawn(problems::check_loopback_name(Arc::clone(&context), name));
     }

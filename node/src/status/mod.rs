@@ -67,6 +67,7 @@ impl NodeContext {
                 })
             });
             status.groups = try_join_all(looks).await?;
+            status.led_queues.clone_from(&self.led_queues.lock().expect("no holder panics"));
             status.zone = self.cluster.by_id(self.node).map(|node| node.zone.clone()).unwrap_or_default();
             if let Some(table) = &*self.table.borrow() {
                 add_table(&mut status, table);

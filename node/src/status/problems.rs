@@ -1,37 +1,84 @@
-//! Looks for problems of this node that an operator should mend, for its log and its status. Those of links are in `transport`.
+//! Measures this node once a second, and applies the rules of `raftdeck_diagnosis`. Failures to connect are found in `transport`.
 
 use std::{
+    cmp::Reverse,
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use futures_util::future::join_all;
-use raftdeck_raft::{NodeId, RoleKind};
-use raftdeck_shared::{
-    cluster::Address,
-    wire::{MB, ProblemCause},
+use raftdeck_diagnosis::{
+    Kind,
+    node::NodeSample,
+    replica::{FollowerSample, MemorySample, ReplicaHistory, ReplicaSample},
+    scan::Scan,
+    waiting::{Executors, Inspection},
 };
+use raftdeck_host::clock::wall_ms;
+use raftdeck_jobs::JobState;
+use raftdeck_raft::{NodeId, RoleKind};
+use raftdeck_replica::{
+    group::Replica,
+    status::{add_statistics, named_queues},
+};
+use raftdeck_shared::{
+    cluster::{Address, BUILT_IN_HANDLERS},
+    wire::{Latency, Problem, ProblemCause, QueueStatus},
+};
+use raftdeck_types::duration::millis;
 use tokio::{net::lookup_host, task::spawn_blocking, time::sleep};
 
+use super::metrics::Source;
 use crate::context::NodeContext;
 
-const LOOKED_FOR_EVERY: Duration = Duration::from_secs(2);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+const LED_QUEUES_MAX: usize = 20;
+const DAY_SECONDS: u64 = 86_400;
 
-/// From here on, a group is near its memory limit.
-const NEAR_PERCENT: u64 = 90;
+/// What is kept of a group from one round to the next.
+#[derive(Default)]
+struct GroupWatch {
+    history: ReplicaHistory,
+    scan: Scan,
+}
+
+#[derive(Default)]
+struct GroupReport {
+    problems: Vec<Problem>,
+    queues: Vec<QueueStatus>,
+}
 
 /// Ends with the node.
-pub(crate) async fn watch(context: Arc<NodeContext>, data: PathBuf) {
+pub(crate) async fn watch(source: Source, data: PathBuf) {
+    let context = &source.groups[0];
+    let mut watches: Vec<GroupWatch> = source.groups.iter().map(|_| GroupWatch::default()).collect();
     loop {
-        let folder = data.clone();
-        let Ok(set_aside) = spawn_blocking(move || set_aside(&folder)).await else { return };
-        context.problems.set(ProblemCause::SetAside, set_aside.map(|detail| (context.node, detail)));
-        context.problems.set(ProblemCause::Memory, near_memory_limit(&context).await);
-        context.problems.set(ProblemCause::Unspecified, storage_problem(&context));
-        sleep(LOOKED_FOR_EVERY).await;
+        let Some(sample) = node_sample(&source, data.clone()).await else { return };
+        let mut found = sample.problems();
+        let mut queues = Vec::new();
+        // The groups take turns, so that other work runs between them.
+        for (group, kept) in source.groups.iter().zip(&mut watches) {
+            let mut watch = std::mem::take(kept);
+            let own = Arc::clone(group);
+            let query = group.handle.query(move |replica, _| (watch.examine(&own, replica), watch));
+            let Ok((report, watch)) = query.await else { return };
+            *kept = watch;
+            found.extend(report.problems);
+            queues.extend(report.queues);
+        }
+        found.extend(context.observer.counts.refusals.problems());
+        for problem in found.iter_mut().filter(|problem| problem.node == 0) {
+            problem.node = context.node.0;
+        }
+        context.problems.update(found, &context.book);
+
+        queues.sort_by_key(|queue| Reverse(queue.count(JobState::Available) + queue.count(JobState::Running)));
+        queues.truncate(LED_QUEUES_MAX);
+        *context.led_queues.lock().expect("no holder panics") = queues;
+        sleep(SAMPLE_INTERVAL).await;
     }
 }
 
@@ -40,55 +87,116 @@ pub(crate) async fn check_loopback_name(context: Arc<NodeContext>, (name, bound)
     let found = join_all(context.book.known().into_iter().map(|other| lookup_host(other.peer))).await;
     if found.into_iter().flatten().flatten().any(|address| !address.ip().is_loopback()) {
         let detail = format!("{} resolves to loopback on its own machine, so it listens on {bound} only", name.host());
-        context.problems.set(ProblemCause::LoopbackName, Some((context.node, detail)));
+        context.problems.add_permanent(Kind::Cause(ProblemCause::LoopbackName).problem(context.node.0, detail));
     }
 }
 
-fn set_aside(data: &Path) -> Option<String> {
-    let files =
-        fs::read_dir(data).ok()?.flatten().filter(|file| file.file_name().to_string_lossy().contains(".damaged"));
-    let bytes = files
-        .filter_map(|file| Some(file.metadata().ok()?.len()))
-        .reduce(|sum, bytes| sum + bytes)
-        .filter(|bytes| *bytes > 0)?;
-    Some(format!("its data directory has {} MB in files *.damaged that it has set aside", bytes.div_ceil(MB)))
+pub(crate) fn executors(context: &NodeContext) -> Executors {
+    if context.cluster.executor.concurrency == 0 {
+        return Executors::default();
+    }
+    let own = context.cluster.handlers.iter().filter(|(_, handler)| !handler.external).map(|(name, _)| name.clone());
+    Executors {
+        names: context.book.members().into_iter().map(|member| member.name).collect(),
+        handlers: own.chain(BUILT_IN_HANDLERS.map(str::to_owned)).collect(),
+    }
 }
 
-/// The first replica with corruption, or that cannot be refilled.
-fn storage_problem(context: &NodeContext) -> Option<(NodeId, String)> {
-    (1..).zip(&*context.handles).find_map(|(group, handle)| {
-        let health = handle.replica_state().borrow().health;
-        let (node, detail) = if health.is_corrupt {
-            (
-                context.node,
-                "its state database is corrupt, and is refilled when the other nodes are a healthy majority".to_owned(),
-            )
-        } else if let Some(bytes) = health.lacks_room_for {
-            (context.node, format!("it is behind, and has no disk space for a snapshot of {} MB", bytes.div_ceil(MB)))
-        } else if health.corrupt_records > 0 {
-            (
-                context.node,
-                format!("corrupt records wait for a good copy from another node: {}", health.corrupt_records),
-            )
-        } else {
-            let follower = health.stuck_follower?;
-            let name = context.book.name_of(follower);
-            (follower, format!("{name} answers but does not catch up: its disk hangs, or is full or too slow"))
-        };
-        Some((node, in_group(context, group) + &detail))
+/// Returns `None` if the node is stopping.
+async fn node_sample(source: &Source, data: PathBuf) -> Option<NodeSample> {
+    let context = &source.groups[0];
+    let set_aside_bytes = spawn_blocking(move || set_aside_bytes(&data)).await.ok()?;
+    let clock_ahead_ms = context.handle.query(|replica, _| replica.clock_off_by_ms()).await.ok()?;
+    let median_ms = |latency: Option<Latency>| latency.map_or(0, |latency| latency.p50_us / 1000);
+    let round_trip = |peer: u64| (peer, median_ms(context.links.recent_round_trips(NodeId(peer))));
+    let validity = source.tls.as_ref().map(|tls| tls.expires().duration_since(SystemTime::now()).unwrap_or_default());
+    Some(NodeSample {
+        node: context.node.0,
+        disk_space: context.free_space.now(),
+        median_fsync_ms: median_ms(context.latencies.fsync.statistics()),
+        pending_fsync_ms: context.latencies.fsync.in_flight().map_or(0, millis),
+        median_commit_ms: median_ms(context.latencies.commit.statistics()),
+        median_round_trips_ms: context.book.known().iter().map(|peer| round_trip(peer.node)).collect(),
+        clock_ahead_ms,
+        certificate_days_left: validity.map(|left| left.as_secs() / DAY_SECONDS),
+        set_aside_bytes,
+        has_faults: !context.faults.active().is_empty(),
     })
 }
 
-fn in_group(context: &NodeContext, group: u64) -> String {
-    if context.handles.len() > 1 { format!("in group {group}, ") } else { String::new() }
+fn set_aside_bytes(data: &Path) -> u64 {
+    let files = fs::read_dir(data).into_iter().flatten().flatten();
+    let set_aside = files.filter(|file| file.file_name().to_string_lossy().contains(".damaged"));
+    set_aside.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
 }
 
-async fn near_memory_limit(context: &NodeContext) -> Option<(NodeId, String)> {
-    for (group, handle) in (1..).zip(&*context.handles).filter(|(_, handle)| handle.replica_state().borrow().leads) {
-        let used = handle.query(|replica, _| (replica.raft().role() == RoleKind::Leader).then(|| replica.memory_use()));
-        if let Some(used) = used.await.ok().flatten().filter(|used| used.reaches_percent(NEAR_PERCENT)) {
-            return Some((used.node, in_group(context, group) + &used.describe(context.book.name_of(used.node))));
+impl GroupWatch {
+    fn examine(&mut self, context: &NodeContext, replica: &Replica) -> GroupReport {
+        let leads = replica.raft().role() == RoleKind::Leader;
+        if !leads && !has_replica(context) {
+            return GroupReport::default();
         }
+        let has_groups = context.handles.len() > 1;
+        let mut problems = self.history.problems(&replica_sample(context, replica));
+        let mut queues = Vec::new();
+        if leads && replica.raft().in_touch() {
+            let jobs = &replica.machine().service().jobs;
+            problems.extend(self.scan.step(Inspection { jobs, executors: &executors(context), now_ms: wall_ms() }));
+            if has_groups {
+                let mut busiest = context.busiest.lock().expect("no holder panics");
+                queues = named_queues(jobs, busiest.look(jobs).iter().take(LED_QUEUES_MAX));
+                add_statistics(&mut queues, replica, wall_ms());
+            }
+        }
+        if has_groups {
+            problems.iter_mut().for_each(|problem| problem.group = context.group.0);
+        }
+        GroupReport { problems, queues }
     }
-    None
+}
+
+fn has_replica(context: &NodeContext) -> bool {
+    let table = context.table.borrow();
+    let row = table.as_ref().and_then(|table| table.groups().get(&context.group));
+    row.is_none_or(|row| row.replicas.contains(&context.node))
+}
+
+fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
+    let raft = replica.raft();
+    let health = context.handle.replica_state().borrow().health;
+    let mut sample = ReplicaSample {
+        node: context.node.0,
+        now_ms: wall_ms(),
+        term: raft.term().0,
+        commit: raft.commit().0,
+        is_out_of_touch: !raft.in_touch() && raft.membership().contains(context.node),
+        is_resyncing: raft.is_damaged(),
+        is_second_copy: raft.is_second_copy(),
+        is_corrupt: health.is_corrupt,
+        corrupt_records: health.corrupt_records,
+        lacks_room_for: health.lacks_room_for,
+        connection_failures: raft.membership().members().into_iter().map(|peer| context.links.failures(peer)).sum(),
+        ..ReplicaSample::default()
+    };
+    if raft.role() != RoleKind::Leader {
+        return sample;
+    }
+    for (node, view) in raft.followers() {
+        sample.followers.push(FollowerSample {
+            node: node.0,
+            matched: view.matched.0,
+            silent_ms: view.heard_ticks_ago.unwrap_or(0) * context.cluster.timing.tick_ms,
+            is_loading_snapshot: view.snapshot_offset.is_some() && health.stuck_follower != Some(node),
+            differs_at: replica.differing().get(&node).map(|index| index.0),
+        });
+    }
+    let used = replica.memory_use();
+    let group = if context.handles.len() > 1 { format!("in group {}, ", context.group.0) } else { String::new() };
+    sample.memory = Some(MemorySample {
+        node: used.node.0,
+        percent: used.bytes.saturating_mul(100) / used.limit.max(1),
+        description: group + &used.describe(context.book.name_of(used.node)),
+    });
+    sample.refuses_for_disk_of = replica.lacks_disk_space().map(|node| node.0);
+    sample
 }

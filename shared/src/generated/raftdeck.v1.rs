@@ -1970,6 +1970,9 @@ pub struct Job {
     /// the one of `waits_for` whose end cancelled it, if that is why it is cancelled
     #[prost(string, tag = "42")]
     pub cancelled_by: ::prost::alloc::string::String,
+    /// why it has not started, in words. Only from `Get`
+    #[prost(string, tag = "43")]
+    pub wait_reason: ::prost::alloc::string::String,
 }
 /// A job, a batch or an event that a job waits for.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -6910,7 +6913,7 @@ pub struct PeerConnected {
 pub struct PeerDisconnected {
     #[prost(uint64, tag = "1")]
     pub peer: u64,
-    /// empty: closed, as the peer is no longer a member
+    /// empty: this node closed it, because it stops or the peer is no longer a member
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
@@ -7513,7 +7516,7 @@ pub struct NodeStatus {
     /// of the selected group; absent from releases before 0.3.0
     #[prost(message, optional, tag = "92")]
     pub memory: ::core::option::Option<Memory>,
-    /// of this node, and of its connections to peers
+    /// of this node, of its connections to peers, and of the groups that it leads
     #[prost(message, repeated, tag = "93")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
     /// it was asked to stop, and its executor still needs the cluster
@@ -7550,6 +7553,9 @@ pub struct NodeStatus {
     pub dead: ::prost::alloc::vec::Vec<u64>,
     #[prost(string, tag = "83")]
     pub zone: ::prost::alloc::string::String,
+    /// the 20 busiest of the groups that this node leads, up to a second old
+    #[prost(message, repeated, tag = "84")]
+    pub led_queues: ::prost::alloc::vec::Vec<QueueStatus>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -7570,14 +7576,31 @@ pub struct Memory {
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Problem {
+    /// unspecified for a `kind` that release 0.3.0 did not have
     #[prost(enumeration = "ProblemCause", tag = "1")]
     pub cause: i32,
-    /// that it concerns
+    /// that it concerns; for a problem of jobs, the leader that has found it
     #[prost(uint64, tag = "2")]
     pub node: u64,
     /// what was seen, in words
     #[prost(string, tag = "3")]
     pub detail: ::prost::alloc::string::String,
+    /// a cause of docs/reference/problems.md; if empty, `cause` names it
+    #[prost(string, tag = "4")]
+    pub kind: ::prost::alloc::string::String,
+    /// unix time at which it began; 0: unknown
+    #[prost(uint64, tag = "5")]
+    pub since_ms: u64,
+    /// 0: it concerns the whole node, or there is only one group
+    #[prost(uint64, tag = "6")]
+    pub group: u64,
+    /// these three name its object, if that is no node
+    #[prost(string, tag = "7")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub handler: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub schedule: ::prost::alloc::string::String,
 }
 /// Of the last 5 to 10 seconds. What is under way counts as if it ended now. Absent if there was nothing to measure.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -8,7 +8,7 @@ use std::{fmt, fs, path::PathBuf, sync::Arc};
 use clap::Args;
 use raftdeck_control::{
     caller::{Buffer, Caller},
-    cluster::{Target, View, diagnosis::Finding},
+    cluster::{Target, View, diagnosis},
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
     text::{clock, day, now_ms},
@@ -56,7 +56,7 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
     fs::create_dir(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let view = View::gather(target).await;
     let findings = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
-    let found: String = findings.iter().map(|finding| format!("{finding}\n")).collect();
+    let found: String = findings.iter().map(|finding| finding.text(now) + "\n").collect();
     let builds = sqlite_builds(&view);
     let sqlite: String = builds.iter().map(|build| format!("{build}\n")).collect();
     let mut files = vec![("machine.txt", machine() + &sqlite), ("problems.txt", found.clone())];
@@ -78,7 +78,7 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
         fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
-    let problems = Vec::from_iter(findings.iter().map(Finding::to_json));
+    let problems = diagnosis::to_json(&findings);
     out.print(&json!({ "folder": folder, "files": names, "problems": problems, "sqlite": builds }), || {
         let (folder, names) = (folder.display(), names.join(", "));
         format!(

@@ -4,12 +4,16 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use raftdeck_control::{
-    cluster::{InGroup, Row, Target, View, diagnosis::Finding, groups::State},
+    cluster::{
+        InGroup, Row, Target, View,
+        diagnosis::{self, Finding},
+        groups::State,
+    },
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
-    text::{Table, count},
+    text::{Table, count, now_ms},
 };
-use raftdeck_shared::{describe, ids::NodeId, wire::DiskSpace};
+use raftdeck_shared::{describe, ids::NodeId};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -75,8 +79,6 @@ struct Report {
     queues: Vec<Value>,
     #[serde(skip)]
     other_queues: u64,
-    #[serde(skip)]
-    disk_spaces: Vec<(String, DiskSpace)>,
 }
 
 #[derive(Debug, Serialize)]
@@ -106,7 +108,7 @@ impl Execute for Status {
 }
 
 fn as_json<S: serde::Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(findings.iter().map(Finding::to_json))
+    serializer.collect_seq(diagnosis::to_json(findings))
 }
 
 /// Milliseconds with one digit behind the point.
@@ -146,7 +148,6 @@ fn report(view: &View) -> Report {
         problems: Vec::new(),
         faults: view.statuses().map(|status| status.faults.len()).sum(),
         queues: view.queues().iter().map(queues::to_json).collect(),
-        disk_spaces: view.statuses().filter_map(|s| Some((view.name_of(s.node), s.disk_space?))).collect(),
         other_queues: view.most_applied().map_or(0, |status| status.other_queue_count),
     }
 }
@@ -233,17 +234,8 @@ impl Report {
             words += &self.group_lines.concat();
             words += &self.node_lines.concat();
         }
-        for node in &self.nodes {
-            if let Some(ahead_ms) = node["clock_ahead_ms"].as_i64().filter(|ahead_ms| *ahead_ms != 0) {
-                let (side, name) = (if ahead_ms < 0 { "behind" } else { "ahead" }, node["id"].as_str().unwrap_or("?"));
-                words += &format!("\nthe clock of {name} is {} ms {side}: set it right", ahead_ms.unsigned_abs());
-            }
-        }
-        for (name, space) in self.disk_spaces.iter().filter(|(_, space)| space.is_low()) {
-            words += &format!("\n{name} is low on disk space: {space}");
-        }
         for finding in &self.problems {
-            words += &format!("\n{finding}");
+            words += &format!("\n{}", finding.text(now_ms()));
         }
         if self.faults > 0 {
             words += &format!("\n{} active: see `raftdeck faults`", count(self.faults, "fault"));
@@ -259,7 +251,7 @@ impl Report {
 }
 
 pub fn print(view: &View, out: &Out) -> Result<(), Failure> {
-    let report = report(view);
+    let report = Report { problems: view.findings(None), ..report(view) };
     out.print(&report, || report.text(out.columns))
 }
 

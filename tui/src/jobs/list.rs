@@ -125,6 +125,7 @@ fn whole(job: &wire::Job, applied: u64) -> Value {
         ("batch", &job.batch),
         ("schedule", &job.schedule),
         ("cancelled_by", &job.cancelled_by),
+        ("wait_reason", &job.wait_reason),
     ] {
         if !key.is_empty() {
             json[name] = key.as_str().into();
@@ -156,6 +157,9 @@ fn describe(job: &wire::Job) -> String {
     let mut words = format!("job {id} {state}: handler {handler}, queue {queue}, priority {priority}, {attempts}");
     let part = |bytes: &[u8], name: &str| excerpt(bytes, LABEL, &format!("raftdeck job {id} --{name}"));
     let mut add = |label: &str, text: String| words += &format!("\n{label:LABEL$}{text}");
+    if !job.wait_reason.is_empty() {
+        add("waiting", plain(&job.wait_reason));
+    }
     if let Some(at_ms) = job_due_ms(job) {
         add("runs at", Zone::Utc.whole(at_ms, now_ms()));
     }

@@ -22,6 +22,7 @@ pub struct Counts {
     corrupt_records: AtomicU64,
     repaired_records: AtomicU64,
     pub calls: super::calls::Calls,
+    pub refusals: std::sync::Arc<super::refusals::RecentRefusals>,
 }
 
 impl Counts {
@@ -50,6 +51,7 @@ impl Counts {
         fn stale<T>(leases: &[Result<T, LeaseRefusal>]) -> usize {
             leases.iter().filter(|lease| matches!(lease, Err(LeaseRefusal::StaleLease { .. }))).count()
         }
+        self.refusals.request_ended(outcome);
         let stale = match outcome {
             Ok(Answer::Applied(applied)) => match &applied.reply {
                 Reply::Jobs(Acked(leases) | Failed(leases) | Released(leases)) => stale(leases),

@@ -6,5 +6,6 @@ pub mod latency;
 pub mod observer;
 pub mod problems;
 pub mod recent_log;
+pub mod refusals;
 #[cfg(feature = "otel")]
 pub mod traces;

@@ -124,6 +124,10 @@ impl Lines {
         self.hide(queue, hidden_before, hidden);
     }
 
+    pub(crate) fn get(&self, scope: &Name) -> Option<&Line> {
+        self.lines.get(scope).map(|line| &**line)
+    }
+
     /// The available job that comes before this one in its line.
     pub(crate) fn before(&self, job: &Job) -> Option<JobId> {
         let line = self.lines.get(&job.line()?)?;

@@ -78,7 +78,7 @@ impl Ready {
 }
 
 /// Looks at the first job of each priority.
-fn oldest_ms(lane: &Lane) -> Option<u64> {
+pub(crate) fn oldest_ms(lane: &Lane) -> Option<u64> {
     let firsts = std::iter::successors(lane.first(), |first| lane.after(Place { turn: u64::MAX, ..*first }));
     firsts.map(|first| first.run_at_ms).min()
 }

@@ -41,6 +41,7 @@ impl JobOp for Delete {
         for job in &finished {
             if jobs.was_made(*job) {
                 jobs.withdraw(*job);
+                jobs.statistics.dismiss(*job);
             }
         }
         jobs.note_deletion(at);

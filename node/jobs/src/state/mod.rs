@@ -2,6 +2,8 @@
 //!
 //! Each other file here is one rule, such as uniqueness or fairness: its table, which [`Jobs`] holds, and the methods that keep it.
 
+pub(crate) mod activity;
+pub(crate) mod backlog;
 pub(crate) mod batches;
 pub(crate) mod block;
 pub(crate) mod dependencies;

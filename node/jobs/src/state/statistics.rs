@@ -6,10 +6,13 @@
 use std::collections::BTreeMap;
 
 use raftdeck_machine::At;
-use raftdeck_types::{JobState, Name, histogram::Histogram};
+use raftdeck_types::{JobId, JobState, Name, histogram::Histogram};
 
-use super::Jobs;
-use crate::job::Job;
+use super::{
+    Jobs,
+    activity::{Activity, Overall, ScheduleFailures, WorkerEvent},
+};
+use crate::job::{FinishedJobs, Job};
 
 /// The statistics are of the present minute and the one before.
 const MINUTE_MS: u64 = 60_000;
@@ -46,6 +49,7 @@ pub(crate) struct Statistics {
     count: usize,
     /// The minute in which flows that ended were last removed.
     swept: u64,
+    pub(super) overall: Overall,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -56,6 +60,7 @@ struct Flow {
     before: Minute,
     /// The attempts of all minutes before the present one that were completed, and those that failed.
     earlier: [u64; 2],
+    activity: Activity,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -98,20 +103,50 @@ impl Statistics {
     pub(crate) fn changed(&mut self, job: &Job, claimed_at_ms: Option<u64>, at: At) {
         match (claimed_at_ms, job.state) {
             (None, JobState::Running) => {
-                let wait_ms = at.now_ms.saturating_sub(job.run_at_ms);
-                self.flow(job, at).into_iter().for_each(|minute| minute.wait.add(wait_ms));
+                let Some(lease) = &job.lease else { return };
+                self.overall.started(&lease.worker, at.now_ms);
+                let Some((flow, _)) = self.flow(job, at) else { return };
+                flow.at(at.now_ms).wait.add(at.now_ms.saturating_sub(job.run_at_ms));
+                flow.activity.last_start = Some(WorkerEvent { worker: lease.worker.clone(), at_ms: at.now_ms });
             }
+            (None, JobState::Cancelled) => self.dismiss(job.id),
             (None, _) | (Some(_), JobState::Running | JobState::Available | JobState::Scheduled) => {}
             (Some(claimed_at_ms), state) => {
-                let Some(minute) = self.flow(job, at) else { return };
-                minute.run.add(at.now_ms.saturating_sub(claimed_at_ms));
+                self.overall.attempt_ended(job, at.now_ms);
+                let Some((flow, overall)) = self.flow(job, at) else { return };
+                let run_ms = at.now_ms.saturating_sub(claimed_at_ms);
+                match state {
+                    JobState::Completed => flow.activity.completed(run_ms),
+                    JobState::Cancelled => {}
+                    _ => flow.activity.failed(job, at.now_ms, overall),
+                }
+                let minute = flow.at(at.now_ms);
+                minute.run.add(run_ms);
                 if state == JobState::Completed { minute.completed += 1 } else { minute.failed += 1 }
             }
         }
     }
 
-    /// The present minute of a queue and handler; `None` if too many others are measured.
-    fn flow(&mut self, job: &Job, at: At) -> Option<&mut Minute> {
+    /// A job was cancelled or deleted, so its failure needs no more attention.
+    pub(crate) fn dismiss(&mut self, job: JobId) {
+        self.overall.failed_jobs.remove(&job);
+    }
+
+    /// As [`Statistics::dismiss`], for a set of finished jobs.
+    pub(crate) fn dismiss_all(&mut self, deleted: &FinishedJobs, is_live: impl Fn(JobId) -> bool) {
+        if deleted.state.is_some_and(|state| state != JobState::Discarded) {
+            return;
+        }
+        let queues = self.flows.iter().filter(|(queue, _)| deleted.queue.as_ref().is_none_or(|only| only == *queue));
+        for failures in queues.flat_map(|(_, flows)| flows.values()).filter_map(|flow| flow.activity.failures) {
+            if failures.last_ms < deleted.before_ms && !is_live(failures.last_job) {
+                self.overall.failed_jobs.remove(&failures.last_job);
+            }
+        }
+    }
+
+    /// The flow of a queue and handler; `None` if too many others are measured.
+    fn flow(&mut self, job: &Job, at: At) -> Option<(&mut Flow, &mut Overall)> {
         let is_known = self.flows.get(&job.queue).is_some_and(|handlers| handlers.contains_key(&job.handler));
         if !is_known {
             self.make_room(at.now_ms);
@@ -121,7 +156,8 @@ impl Statistics {
             self.count += 1;
             self.flows.entry(job.queue.clone()).or_default().insert(job.handler.clone(), Box::default());
         }
-        self.flows.get_mut(&job.queue)?.get_mut(&job.handler).map(|flow| flow.at(at.now_ms))
+        let flow = self.flows.get_mut(&job.queue)?.get_mut(&job.handler)?;
+        Some((flow, &mut self.overall))
     }
 
     /// Removes flows that have ended, if there are too many, at most once a minute.
@@ -132,7 +168,10 @@ impl Statistics {
         }
         self.swept = minute;
         self.flows.retain(|_, handlers| {
-            handlers.retain(|_, flow| !flow.has_ended(now_ms));
+            let ended = handlers.extract_if(.., |_, flow| flow.has_ended(now_ms));
+            for failures in ended.filter_map(|(_, flow)| flow.activity.failures) {
+                self.overall.failed_jobs.remove(&failures.last_job);
+            }
             !handlers.is_empty()
         });
         self.count = self.flows.values().map(BTreeMap::len).sum();
@@ -140,6 +179,26 @@ impl Statistics {
 }
 
 impl Jobs {
+    pub fn activity(&self, queue: &str, handler: &str) -> Option<&Activity> {
+        Some(&self.statistics.flows.get(queue)?.get(handler)?.activity)
+    }
+
+    /// Each queue and handler whose last failed job was neither cancelled nor deleted.
+    pub fn activities_with_failures(&self) -> impl Iterator<Item = (&str, &str, &Activity)> {
+        let all = self.statistics.flows.iter().flat_map(|(queue, flows)| {
+            flows.iter().map(move |(handler, flow)| (queue.as_str(), handler.as_str(), &flow.activity))
+        });
+        let failed_jobs = &self.statistics.overall.failed_jobs;
+        all.filter(move |(.., activity)| {
+            activity.failures.is_some_and(|failures| failed_jobs.contains(&failures.last_job))
+        })
+    }
+
+    /// By schedule. Some of these may have been removed since.
+    pub fn schedule_failures(&self) -> impl Iterator<Item = (&str, &ScheduleFailures)> {
+        self.statistics.overall.schedules.iter().map(|(name, failures)| (name.as_str(), failures))
+    }
+
     /// What happened to the jobs of a queue in this minute and the one before, by handler. At most `limit` handlers.
     pub fn statistics(&self, queue: &str, now_ms: u64, limit: usize) -> Vec<HandlerStatistics> {
         let mut found: BTreeMap<&str, HandlerStatistics> = BTreeMap::new();

@@ -119,6 +119,16 @@ impl Jobs {
         self.workers.table.iter().map(move |(name, worker)| (name.as_str(), worker, running(name)))
     }
 
+    /// Whether a worker, registered or not, runs a job or has started one since a time.
+    pub fn has_worked_since(&self, worker: &str, since_ms: u64) -> bool {
+        self.workers.running.contains_key(worker)
+            || self.statistics.overall.starts_ms.get(worker).is_some_and(|at_ms| *at_ms > since_ms)
+    }
+
+    pub fn is_worker_quiet(&self, worker: &str) -> bool {
+        self.workers.table.get(worker).is_some_and(|worker| worker.quiet)
+    }
+
     /// The handlers that workers have registered, by name.
     pub fn handlers(&self) -> impl Iterator<Item = &str> {
         self.workers.handlers.iter().map(|(name, _)| name.as_str())

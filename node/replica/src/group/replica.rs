@@ -203,6 +203,15 @@ impl<S: Founded> Replica<S> {
         (state + log >= limit).then(|| MemoryUse { bytes: self.machine.service().memory_bytes() + log, limit, node })
     }
 
+    /// A voter that is low on disk space, if this leader refuses new work because no majority has room.
+    #[must_use]
+    pub fn lacks_disk_space(&self) -> Option<NodeId> {
+        match self.disk_spaces.refusal(&self.raft, 100)? {
+            super::Refused::LowDisks(disks) => disks.first().map(|(node, _)| *node),
+            _ => None,
+        }
+    }
+
     /// A member that is known not to read entries of this format.
     #[must_use]
     pub fn older_member(&self, format: LogFormat) -> Option<NodeId> {

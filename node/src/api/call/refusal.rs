@@ -29,6 +29,9 @@ use crate::{context::NodeContext, handle::RequestError};
 
 /// The status of a request that has no reply.
 pub(crate) fn refused(context: &NodeContext, error: &RequestError) -> Status {
+    if matches!(error, RequestError::QueueFull) {
+        context.observer.counts.refusals.overloaded();
+    }
     let mut status = status(context, error);
     if context.handles.len() > 1 {
         let epoch = context.table.borrow().as_ref().and_then(|table| Some(table.groups().get(&context.group)?.epoch.0));

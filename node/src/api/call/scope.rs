@@ -65,6 +65,8 @@ pub(crate) fn confine_query(query: Query, principal: &Principal) -> Result<Query
 
 /// Removes the queues of other users from a status.
 pub(crate) fn confine_status(status: &mut wire::NodeStatus, principal: &Principal) {
+    status.problems.retain(|problem| problem.queue.is_empty() || principal.may_use(&problem.queue));
+    status.led_queues.retain(|queue| principal.may_use(&queue.name));
     if principal.queues().is_some() {
         status.queues.retain(|queue| principal.may_use(&queue.name));
         (status.other_queues, status.other_queue_count) = (None, 0);

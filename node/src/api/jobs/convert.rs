@@ -171,6 +171,7 @@ pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
             .map(|progress| Box::new(if whole { progress.into() } else { brief(progress) })),
         dependencies: Vec::new(),
         dependents: Vec::new(),
+        wait_reason: String::new(),
         schedule: schedule.map(ToString::to_string).unwrap_or_default(),
         scheduled_at_ms,
         cancelled_by: job.cancelled_by().map(|condition| condition.to_string()).unwrap_or_default(),

@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use raftdeck_diagnosis::waiting::Inspection;
+use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{JobId, Op, Reply};
 use raftdeck_replica::group::Applied;
 use raftdeck_shared::wire::{self, answer::Outcome, call};
@@ -94,6 +96,11 @@ impl Leader {
         let mut shown = job_to_wire(&job, true);
         if !job.state.is_final() {
             self.add_relatives(&mut shown, caller).await?;
+            let executors = crate::status::problems::executors(&self.group.context);
+            let reason = self.group.read_jobs(move |jobs, _| {
+                Inspection { jobs, executors: &executors, now_ms: wall_ms() }.wait_reason(&job)
+            });
+            shown.wait_reason = reason.await?.unwrap_or_default();
         }
         Ok(wire::GetReply { job: Some(shown), applied })
     }

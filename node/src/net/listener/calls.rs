@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use raftdeck_host::telemetry::refusals::RecentRefusals;
 use raftdeck_shared::{groups::GROUP_HEADER, ids::GroupId};
 use tonic::{
     Code, Status,
@@ -38,6 +39,7 @@ pub(super) struct Counted {
     pub(super) caller: Caller,
     /// See [`super::Services::reserved_for`].
     pub(super) reserved_for: &'static str,
+    pub(super) refusals: Arc<RecentRefusals>,
 }
 
 impl Service<Request<Body>> for Counted {
@@ -79,7 +81,13 @@ impl Counted {
     fn begin(&mut self, mut request: Request<Body>) -> <Self as Service<Request<Body>>>::Future {
         let entered = match self.caller.enter(&mut request) {
             Ok(entered) => entered,
-            Err(status) => return refuse(status),
+            Err(status) => {
+                if status.code() == Code::ResourceExhausted {
+                    // The user is not named, because all other users may read the status.
+                    self.refusals.limit_reached("a user has reached a quota");
+                }
+                return refuse(status);
+            }
         };
         let (header, groups) = (request.headers().get(GROUP_HEADER), self.routes.len());
         let group = header.map_or("1", |header| header.to_str().unwrap_or_default());
@@ -90,6 +98,7 @@ impl Counted {
         let call = match self.slot.begin_call(path.starts_with(self.reserved_for)) {
             Ok(call) => call,
             Err(busy) => {
+                self.refusals.limit_reached("the limit of connections is reached");
                 return refuse(Status::resource_exhausted(format!("{busy} connections have calls, the limit")));
             }
         };

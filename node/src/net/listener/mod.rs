@@ -114,7 +114,10 @@ async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop:
         let slot = caller.address.and_then(|address| slots.take(address.ip()));
         match slot {
             Some(slot) => drop(served.spawn(serve_one((stream, caller), slot, services.clone(), stop.clone()))),
-            None => debug!("a connection is refused: the others take all places"),
+            None => {
+                debug!("connection refused: the limit of connections is reached");
+                services.gate.refusals.limit_reached("the limit of connections is reached");
+            }
         }
         turns.share().await;
     }
@@ -142,9 +145,9 @@ async fn serve_one(
             _ = stop.wait_for(|stop| *stop) => {}
         }
     };
-    let Services { server, routes, reserved_for, gate: _, takes_http1 } = services;
+    let Services { server, routes, reserved_for, gate, takes_http1 } = services;
     let server = server.accept_http1(takes_http1);
-    let calls = Counted { routes, slot: Arc::clone(&slot), caller, reserved_for };
+    let calls = Counted { routes, slot: Arc::clone(&slot), caller, reserved_for, refusals: gate.refusals };
     let cuts = async {
         slot.lost().await;
         sleep(CLOSED_WITHIN).await;

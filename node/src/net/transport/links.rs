@@ -6,8 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raftdeck_diagnosis::Kind;
 use raftdeck_host::{
     address_book::AddressBook,
+    clock::wall_ms,
     faults::Faults,
     resources::free_space::FreeSpace,
     telemetry::{
@@ -25,6 +27,7 @@ use raftdeck_shared::{
         observation::What,
     },
 };
+use raftdeck_types::duration::millis;
 use tracing::{info, warn};
 
 /// Pause between two measurements of a round trip: by then, the answers to earlier heartbeats have come.
@@ -88,6 +91,10 @@ impl Links {
         self.links.lock().expect("no holder panics").entry(peer).or_default().round_trips.histogram()
     }
 
+    pub(crate) fn recent_round_trips(&self, peer: NodeId) -> Option<raftdeck_shared::wire::Latency> {
+        self.links.lock().expect("no holder panics").get(&peer)?.round_trips.statistics()
+    }
+
     pub(crate) fn failures(&self, peer: NodeId) -> u64 {
         self.links.lock().expect("no holder panics").get(&peer).map_or(0, |link| link.failures)
     }
@@ -138,7 +145,8 @@ impl Links {
             link.warned = Some((Instant::now(), why.cause));
             warn!("{} is unreachable for {} s, at {detail}; {}", address.name, failing.as_secs(), why.cause.remedy());
         }
-        link.problem = Some(Problem { cause: why.cause.into(), node: peer.0, detail });
+        let since_ms = link.problem.as_ref().map_or(wall_ms().saturating_sub(millis(failing)), |known| known.since_ms);
+        link.problem = Some(Problem { since_ms, ..Kind::Cause(why.cause).problem(peer.0, detail) });
     }
 
     pub(super) fn connected(&self, peer: NodeId, round_trip: Option<Duration>) {
@@ -146,7 +154,7 @@ impl Links {
         let too_far = round_trip.map(|time| time.as_millis()).filter(|ms| 2 * ms >= election_ms.into()).map(|ms| {
             let detail = format!("a round trip takes {ms} ms, and election_min_ms is {election_ms}");
             warn!("{peer} is too far: {detail}; {}", ProblemCause::TooFar.remedy());
-            Problem { cause: ProblemCause::TooFar.into(), node: peer.0, detail }
+            Problem { since_ms: wall_ms(), ..Kind::Cause(ProblemCause::TooFar).problem(peer.0, detail) }
         });
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
@@ -158,7 +166,7 @@ impl Links {
         }
     }
 
-    /// An empty error: the link was closed because the peer is no longer a member.
+    /// An empty error: the link was closed because this node stops, or the peer is no longer a member.
     pub(super) fn disconnected(&self, peer: NodeId, error: String) {
         if self.set(peer, false) {
             let why = if error.is_empty() { "this node has closed the link" } else { &error };

@@ -149,7 +149,7 @@ async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<Open, NotC
     }
 }
 
-/// Sends messages until the link breaks, and returns the error; empty if the peer is no longer a member.
+/// Sends messages until the link breaks, and returns the error; empty if this node has closed it.
 async fn send_until_broken(
     peer: NodeId,
     links: &Links,

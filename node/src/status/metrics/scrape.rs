@@ -2,7 +2,7 @@
 //!
 //! Names that etcd has, too, begin with `raftdeck_server`, `raftdeck_disk` or `raftdeck_network` and mean the same.
 
-use std::{fmt, time::UNIX_EPOCH};
+use std::{collections::BTreeMap, fmt, time::UNIX_EPOCH};
 
 use prometheus_client::{
     collector::Collector,
@@ -10,6 +10,7 @@ use prometheus_client::{
     metrics::MetricType,
     registry::Registry,
 };
+use raftdeck_diagnosis::{Kind, Severity};
 use raftdeck_host::{clock::wall_ms, telemetry::latency::Histogram};
 use raftdeck_jobs::{JobState, Name};
 use raftdeck_raft::NodeId;
@@ -127,6 +128,7 @@ impl Collector for Scrape {
         self.disk_and_network(&mut out)?;
         self.keys.iter().try_for_each(|(name, help, value)| out.gauge(name, help, *value))?;
         self.memory(&mut out)?;
+        self.problems(&mut out)?;
         self.groups(&mut out)?;
         self.jobs(&mut out)?;
         for (name, help, kind, value) in process::statistics() {
@@ -182,6 +184,19 @@ impl Scrape {
             out.gauge("raftdeck_server_voters_reached", "Members with a vote that the leader reaches", reached as f64)?;
         }
         Ok(())
+    }
+
+    /// Every cause has a line at all times, so that a query can tell no problem from no data.
+    fn problems(&self, out: &mut Out<'_>) -> fmt::Result {
+        let labels = |kind: Kind| (kind.name(), kind.severity());
+        let mut counts: BTreeMap<(String, Severity), f64> = Kind::of_nodes().map(|kind| (labels(kind), 0.0)).collect();
+        for problem in &self.status.problems {
+            *counts.entry(labels(Kind::of(problem))).or_default() += 1.0;
+        }
+        let lines = counts
+            .iter()
+            .map(|((cause, severity), count)| (vec![("cause", &**cause), ("severity", severity.name())], *count));
+        out.gauges("raftdeck_problems", "Problems that the node reports, by their cause", lines)
     }
 
     fn memory(&self, out: &mut Out<'_>) -> fmt::Result {

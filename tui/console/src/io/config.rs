@@ -153,7 +153,8 @@ fn parse(text: &str, name: &str) -> Config {
     }
     // The keys of lists give way, so that a file stays right when a list gets another action.
     let yields = |binding: &Binding| {
-        let is_of_list = matches!(binding.when, When::List(_) | When::Lists) || binding.name == "admin";
+        let is_of_list =
+            matches!(binding.when, When::List(_) | When::Lists) || matches!(binding.name, "admin" | "problems");
         is_of_list && known.iter().all(|(name, _)| name.get_ref() != binding.name)
     };
     for (action, keys) in &file.keys {

@@ -28,6 +28,8 @@ pub(crate) struct List {
     pub(crate) scope: Scope,
     /// Asks the cluster for its rows, once a second while it is shown.
     pub(crate) read: Option<Read>,
+    /// To read it, the nodes look at all jobs. It is therefore read as rarely as a count.
+    pub(crate) is_costly: bool,
     /// Its rows as far as they follow from what the console has: until the cluster has answered, and in the past.
     pub(crate) known: Option<fn(&Known<'_>) -> Table>,
     /// Asks for one row with more fields than the list has.
@@ -61,6 +63,7 @@ impl List {
         has_query: false,
         scope: Scope::Cluster,
         read: None,
+        is_costly: false,
         known: None,
         read_details: None,
         count: None,
@@ -117,6 +120,8 @@ pub(crate) enum Does {
     Form(&'static FormSpec),
     /// Opens a list with the filter for a row. If it has that filter, removes it.
     Show(&'static str, fn(&Row) -> Option<String>),
+    /// Opens the list in the argument `list`, with the `filter` and the cursor on the `row` that further arguments name.
+    Follow,
     /// Opens the page of the node in the argument `node`.
     Node,
     /// Shows the cluster at the time in the argument `at_ms`.
@@ -130,7 +135,7 @@ impl Does {
         match self {
             Does::Run(verb) | Does::Each(verb, _) | Does::Together(verb, _) | Does::One(verb, _) => Some(verb),
             Does::Form(spec) => Some(spec.verb()),
-            Does::Show(..) | Does::Node | Does::Moment | Does::Stop => None,
+            Does::Show(..) | Does::Follow | Does::Node | Does::Moment | Does::Stop => None,
         }
     }
 }

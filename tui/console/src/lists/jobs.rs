@@ -87,6 +87,12 @@ pub(crate) const LIST: List = List {
             Does::Together("purge", |rows| Call::on_all("purge", rows, "job")),
         ),
         on(&["P"], "hold", "suspend waiting jobs, or let them start", Does::Together("suspend", toggle_suspension)),
+        on(
+            &["X"],
+            "terminate",
+            "end jobs at once, without waiting for their workers",
+            Does::Together("terminate", |rows| Call::on_all("terminate", rows, "job")),
+        ),
     ],
     ..List::PLAIN
 };
@@ -98,7 +104,7 @@ const CAUSES_MAX: usize = 4;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Begins or continues a search, for a short time. Returns the reply so far, and whether the search is unfinished.
-async fn search(api: &Api, request: &Request, list: ListRequest) -> Result<(ListReply, bool), Failure> {
+pub(super) async fn search(api: &Api, request: &Request, list: ListRequest) -> Result<(ListReply, bool), Failure> {
     let begun = Instant::now();
     let mut is_unfinished = false;
     let until_time_is_up = |_: &ListReply| {
@@ -211,6 +217,7 @@ pub(crate) fn details(job: Job, now_ms: u64) -> Table {
 fn with_details(mut row: Row, job: &Job) -> Row {
     row.fields.retain(|(name, ..)| !matches!(*name, "age" | "due" | "worker, error"));
     row = row
+        .field("waiting", &*job.wait_reason)
         .field("runs at", job_due_ms(job).map(Value::Time))
         .field("waits for", job.waits_for.join(", "))
         .field("finished", job.finished_at_ms.map(Value::Time))

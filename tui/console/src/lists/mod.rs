@@ -13,6 +13,7 @@ pub(crate) mod backups;
 pub(crate) mod certificates;
 pub(crate) mod commands;
 pub(crate) mod entries;
+pub(crate) mod errors;
 pub(crate) mod faults;
 pub(crate) mod groups;
 pub(crate) mod incidents;
@@ -22,6 +23,7 @@ pub(crate) mod leases;
 pub(crate) mod limits;
 pub(crate) mod locks;
 pub(crate) mod nodes;
+pub(crate) mod problems;
 pub(crate) mod queues;
 pub(crate) mod schedules;
 pub(crate) mod tokens;
@@ -55,6 +57,8 @@ pub(crate) static ALL: &[&List] = &[
     &audit::LIST,
     &backups::LIST,
     &commands::LIST,
+    &problems::LIST,
+    &errors::LIST,
 ];
 
 pub(crate) fn named(name: &str) -> Option<&'static List> {

@@ -1,9 +1,7 @@
 //! The nodes as processes on machines. The cluster view has their part in Raft.
 
-use raftdeck_shared::{
-    describe,
-    wire::{MB, Problem},
-};
+use raftdeck_control::cluster::diagnosis::{Finding, Object};
+use raftdeck_shared::{describe, wire::MB};
 
 use super::{
     call::Call,
@@ -34,7 +32,10 @@ pub(crate) const LIST: List = List {
         ("faults", 1),
         ("problems", 3),
     ],
-    known: Some(|Known { world, .. }| world.nodes.iter().map(|node| row(world, node)).collect()),
+    known: Some(|Known { world, .. }| {
+        let findings = world.problems();
+        world.nodes.iter().map(|node| row_with(world, node, &findings)).collect()
+    }),
     open: Some(Does::Node),
     actions: &[
         on(
@@ -67,6 +68,10 @@ pub(crate) const LIST: List = List {
 };
 
 pub(crate) fn row(world: &World, node: &Node) -> Row {
+    row_with(world, node, &world.problems())
+}
+
+fn row_with(world: &World, node: &Node, findings: &[Finding]) -> Row {
     let row = Row::new(&node.name).name("node", &node.name).argument("copy", Some(&node.api));
     let Some(status) = node.live_status() else {
         let state = if world.gone(node) { "gone" } else { "no answer" };
@@ -84,7 +89,8 @@ pub(crate) fn row(world: &World, node: &Node) -> Row {
     let memory = status.memory.map(|of| format!("{} of {} MB{group}", of.used_bytes.div_ceil(MB), of.limit_bytes / MB));
     let faults = Vec::from_iter(status.faults.iter().map(|of| fault::name(&node.name, of, &|id| world.name(id))));
     let disk = status.disk_space.map(|space| format!("{} MB free", space.free_bytes / MB));
-    let problem = |problem: &Problem| format!("{}; {}", problem.detail, problem.cause().remedy());
+    let own = findings.iter().filter(|finding| finding.object == Object::Node(node.name.clone()));
+    let problems = Vec::from_iter(own.map(|finding| format!("{}; {}", finding.detail, finding.kind.remedy())));
     row.toned("state", state, tone)
         .field("api", &*node.api)
         .field("peer", &*node.peer)
@@ -102,7 +108,7 @@ pub(crate) fn row(world: &World, node: &Node) -> Row {
         )
         .field("running jobs", status.executing)
         .toned("faults", faults.join(", "), Tone::Warn)
-        .toned("problems", Vec::from_iter(status.problems.iter().map(problem)).join("\n"), Tone::Bad)
+        .toned("problems", problems.join("\n"), Tone::Bad)
         .argument("draining", is_draining.then_some(&node.name))
 }
 

@@ -137,7 +137,7 @@ fn row(name: &str, parts: &Parts, has_groups: bool, now_ms: u64) -> Row {
     }
     let head = "last 1 to 2 min    oldest  jobs/s  failed  wait p50     p99  run p50     p99".to_owned();
     let lines = Vec::from_iter([head].into_iter().chain(handlers().map(|figures| handler(figures, now_ms))));
-    row.toned("oldest", handlers().filter_map(|figures| figures.waiting_since_ms).min().map(Value::Age), Tone::Warn)
+    row.toned("oldest", handlers().filter_map(|figures| figures.waiting_since_ms).min().map(Value::Age), Tone::Plain)
         .field("jobs/s", handlers().map(|figures| figures.completed_per_s(now_ms)).sum::<f64>().round() as u64)
         .toned("paused", paused.map(|_| "paused"), Tone::Bad)
         .field("handlers", (lines.len() > 1).then(|| lines.join("\n")))

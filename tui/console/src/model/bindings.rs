@@ -311,6 +311,13 @@ const TABLE: &[Binding] = &[
         Action::Go(View::Admin),
         "nodes, groups, log entries, users, tokens, certificates, audit, backups",
     ),
+    row(
+        ANY,
+        "problems",
+        &["!"],
+        Action::List(&lists::problems::LIST),
+        "problems with their remedies, and failed jobs by error",
+    ),
     row(ANY, "group-up", &["<"], Action::Group(-1), "select the previous Raft group"),
     row(ANY, "group-down", &[">"], Action::Group(1), "select the next Raft group"),
     row(ANY, "pause", &["p"], Action::Pause, "pause and play; the cluster keeps running, a simulation stops")

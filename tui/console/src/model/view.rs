@@ -21,13 +21,15 @@ pub(crate) enum View {
     Placement,
     /// Nodes, groups, users and the other lists of an operator.
     Admin,
+    /// Problems and error groups.
+    Problems,
     /// One row of a list, with its details.
     Page,
 }
 
 impl View {
     /// The views that have a key, in the order of the keys.
-    pub(crate) const ALL: [View; 11] = [
+    pub(crate) const ALL: [View; 12] = [
         View::Cluster,
         View::Messages,
         View::Election,
@@ -39,6 +41,7 @@ impl View {
         View::Keys,
         View::Placement,
         View::Admin,
+        View::Problems,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -54,6 +57,7 @@ impl View {
             View::Keys => "keys",
             View::Placement => "placement",
             View::Admin => "admin",
+            View::Problems => "problems",
             View::Page => "page",
         }
     }

@@ -14,6 +14,7 @@ mod live;
 mod lost_messages;
 mod observations;
 mod playback;
+mod problems;
 mod screens;
 mod simulated;
 mod simulation;

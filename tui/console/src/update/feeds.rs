@@ -72,6 +72,7 @@ pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
 
 fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Option<Effect> {
     let every_ms = match part {
+        Part::Rows if list.is_costly => Some(COUNT_EVERY_MS),
         Part::Rows => list.read.map(|_| every_ms),
         Part::Count => list.count.map(|_| COUNT_EVERY_MS),
         Part::Details => list.read_details.map(|_| every_ms),

@@ -85,7 +85,7 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
         }
         View::Election => model.shown().elections().len(),
         View::Placement => model.browse.placement.text.lines().count(),
-        View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin => {
+        View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin | View::Problems => {
             return model.list().into_iter().for_each(|list| rows::step(model, list, by));
         }
     };

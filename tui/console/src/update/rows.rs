@@ -208,6 +208,14 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
             restart(model, to);
             show(model, to);
         }
+        Does::Follow => {
+            let to = lists::named(argument("list")?).ok_or_else(none)?;
+            model.filters.insert(to.name, Filter::new(argument("filter").unwrap_or_default(), &to.filter_fields())?);
+            model.unmark();
+            restart(model, to);
+            model.listing_mut(to).cursor = argument("row").ok().map(str::to_owned);
+            show(model, to);
+        }
         Does::Node => {
             model.cursor = model.live.called(argument("node")?).ok_or_else(none)?.0;
             navigation::go(model, View::Log);

@@ -148,9 +148,22 @@ impl<'a> Canvas<'a> {
         let mut block = self.block(title);
         if !state.is_empty() && left > 0 {
             let state = fit(state, width(state).min(left), false);
-            block = block.title(Line::from(self.skin.span(tone, format!(" {state} "))).right_aligned());
+            block = block.title(
+                Line::from(Span::styled(format!(" {state} "), Style::reset().patch(self.skin.style(tone))))
+                    .right_aligned(),
+            );
         }
         self.inside(block)
+    }
+
+    /// Turns the upper corners of the frame that fills this part into joints.
+    pub(super) fn join_to_frame_above(&mut self) {
+        if self.area.is_empty() {
+            return;
+        }
+        for (x, joint) in [self.area.left(), self.area.right() - 1].into_iter().zip(self.skin.glyphs.joints) {
+            self.buf[(x, self.area.y)].set_symbol(joint);
+        }
     }
 
     /// Draws an empty box in the middle, over what is there. Returns the part inside.
@@ -166,12 +179,14 @@ impl<'a> Canvas<'a> {
 
     fn block<'b>(&self, title: &str) -> Block<'b> {
         let (frame, name) = self.frames;
-        let title = self.skin.span(name, format!(" {title} "));
+        let title = Span::styled(format!(" {title} "), Style::reset().patch(self.skin.style(name)));
         Block::bordered().border_set(self.skin.glyphs.border).border_style(self.skin.style(frame)).title(title)
     }
 
     fn inside(&mut self, block: Block<'_>) -> Canvas<'_> {
         let inside = block.inner(self.area);
+        // The upper border may have been the lower one of another frame.
+        Clear.render(Rect { height: self.area.height.min(1), ..self.area }, self.buf);
         block.render(self.area, self.buf);
         self.part(inside)
     }

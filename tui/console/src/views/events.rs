@@ -21,10 +21,10 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let events = world.wanted(model.every, model.filter());
     let end = shown(&events, model.reading, |event| event.stamp);
     let filter = model.filter().map_or(String::new(), |f| format!("/{} ", f.text));
-    let form = if model.every { "every observation" } else { "story" };
+    let form = if model.every { "every observation" } else { "important" };
     let (tone, state) = match model.reading {
-        None => (Tone::Dim, format!("{filter}{form}, follows {}", skin.glyphs.live)),
-        Some(_) => (Tone::Warn, format!("{filter}{form}, held: +{} new (G)", events.len() - end)),
+        None => (Tone::Dim, format!("{filter}{form}, following {}", skin.glyphs.live)),
+        Some(_) => (Tone::You, format!("{filter}{form}, held: +{} new (G)", events.len() - end)),
     };
     let has_checks = canvas.height() >= CHECKS_FROM || !world.checks.broken.is_empty();
     let mut canvas = canvas.frame(&in_group(model, Pane::Events.title()), tone, &state);

@@ -46,6 +46,8 @@ pub(super) fn tabs(model: &Model, mut canvas: Canvas<'_>) {
     let open = if model.view == View::Page { model.list().map_or(View::Page, View::of) } else { model.view };
     let views =
         View::ALL.into_iter().filter(|view| *view != View::Placement || model.shown().has_groups() || *view == open);
+    // The pane of problems names the key of their view.
+    let views = views.filter(|view| *view != View::Problems || *view == open || canvas.area.width >= super::WIDTH_WIDE);
     let mut tabs = Vec::from_iter(views.map(|view| (view, model.keys.label(view.name()), view.name())));
     let total = |tabs: &[(View, String, &str)]| {
         tabs.iter().map(|(_, key, name)| width(key) + name.len() + 1 + usize::from(!name.is_empty())).sum::<usize>()
@@ -63,7 +65,7 @@ pub(super) fn tabs(model: &Model, mut canvas: Canvas<'_>) {
     for (view, key, name) in tabs {
         let start = line.width();
         line.push_span(model.skin.span(Tone::Key, format!(" {key}{}", if name.is_empty() { "" } else { " " })));
-        line.extend([model.skin.span(if view == open { Tone::Cursor } else { Tone::Dim }, name), Span::raw(gap)]);
+        line.extend([model.skin.span(if view == open { Tone::Cursor } else { Tone::Plain }, name), Span::raw(gap)]);
         canvas.hit(0, start..line.width(), Hit::Action(Action::Go(view)));
     }
     let script = &model.shown().script;
@@ -109,11 +111,10 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
         marked => format!(" {marked} marked "),
     };
     let room = canvas.width().saturating_sub(width(&marked));
-    let total = |keys: &[(String, &str)], gap: usize| -> usize {
-        keys.iter().map(|(label, word)| width(label) + word.len() + 1 + gap).sum()
-    };
-    let gap = if total(&keys, 2) <= room { 2 } else { 1 };
-    while keys.len() > 3 && total(&keys, gap) > room {
+    // A key has a space before its word, and two spaces separate it from the next key.
+    let total =
+        |keys: &[(String, &str)]| -> usize { keys.iter().map(|(label, word)| width(label) + word.len() + 3).sum() };
+    while keys.len() > 3 && total(&keys) > room + 1 {
         keys.remove(keys.len() - 4);
     }
     let mut line = Line::from(skin.span(Tone::You, marked));
@@ -121,11 +122,7 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
         if let Ok(key) = Key::parse(&label) {
             canvas.hit(0, line.width() + 1..line.width() + width(&label) + word.len() + 2, Hit::Key(key.event()));
         }
-        line.extend([
-            Span::raw(" "),
-            skin.span(Tone::Key, label),
-            Span::raw(format!(" {word}{}", " ".repeat(gap - 1))),
-        ]);
+        line.extend([Span::raw(" "), skin.span(Tone::Key, label), Span::raw(format!(" {word} "))]);
     }
     canvas.line(0, line);
 }

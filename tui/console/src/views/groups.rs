@@ -100,17 +100,21 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
     // Without a column for each node, a row names its replicas.
     let has_columns = cell > names;
     let name = |node: &&Node| {
-        skin.span(if is_lit(model, node) { Tone::Cursor } else { Tone::Dim }, fit(&node.name, cell, true))
+        skin.span(if is_lit(model, node) { Tone::Cursor } else { Tone::Title }, fit(&node.name, cell, true))
     };
     let head = if has_columns {
         nodes.iter().map(name).collect()
     } else {
-        vec![skin.span(Tone::Dim, fit(" replicas", room, false))]
+        vec![skin.span(Tone::Title, fit(" replicas", room, false))]
     };
     canvas.line(
         0,
-        [vec![skin.span(Tone::Dim, " group")], head, vec![skin.span(Tone::Dim, " term commit behind  jobs  state")]]
-            .concat(),
+        [
+            vec![skin.span(Tone::Title, " group")],
+            head,
+            vec![skin.span(Tone::Title, " term commit behind  jobs  state")],
+        ]
+        .concat(),
     );
     // The worst groups stay in view, and so does the selected one.
     let mut shown: Vec<&Group> = groups.iter().take(canvas.height().saturating_sub(1)).collect();

@@ -2,18 +2,21 @@
 //! lines. If they are too short, it first uses fewer words, and then leaves out parts by their weight.
 
 use raftdeck_control::{
-    cluster::quorum::{Share, is_frozen},
+    cluster::{
+        diagnosis::Finding,
+        quorum::{Share, is_frozen},
+    },
     text::{span_ms, values},
 };
 use raftdeck_types::JobState;
 use ratatui::layout::Rect;
 
 use super::{
-    SLOW_US,
     canvas::{Canvas, Line, Span},
     depth, groups,
 };
 use crate::{
+    lists::problems,
     model::{Model, Source},
     style::{
         text::{count, fit, span_us, width},
@@ -42,7 +45,7 @@ pub(super) fn height(model: &Model, screen: Rect) -> u16 {
     if screen.width >= WIDTH_ONE_LINE || screen.height < HEIGHT_TWO_LINES || model.lesson.is_some() { 1 } else { 2 }
 }
 
-pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+pub(super) fn draw(model: &Model, overview: &Overview, findings: Option<&[Finding]>, mut canvas: Canvas<'_>) {
     let (state, time) = state(model);
     let bar = model.skin.span(Tone::Dim, format!(" {} ", model.skin.glyphs.bar));
     let ends = match canvas.height() {
@@ -52,7 +55,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     };
     let lay_out = |brief: bool| {
         let (mut left, mut lines, mut fits) =
-            (parts(model, overview, brief).into_iter().enumerate().collect::<Vec<_>>(), Vec::new(), true);
+            (parts(model, overview, findings, brief).into_iter().enumerate().collect::<Vec<_>>(), Vec::new(), true);
         for (row, end) in ends.iter().enumerate() {
             let is_last = row + 1 == ends.len();
             let (mut line, mut rest): (Vec<_>, Vec<_>) =
@@ -77,7 +80,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     }
 }
 
-fn parts(model: &Model, overview: &Overview, brief: bool) -> Vec<Part> {
+fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief: bool) -> Vec<Part> {
     let world = model.shown();
     let part = |weight, tone, text: String| (weight, Line::from(model.skin.span(tone, text)));
     let title = match (&model.context, world.cluster_id.as_str()) {
@@ -102,6 +105,11 @@ fn parts(model: &Model, overview: &Overview, brief: bool) -> Vec<Part> {
         parts.push(part(1, Tone::Warn, format!("waiting for {first}{others}")));
         return parts;
     }
+    match findings {
+        None => {}
+        Some([]) => parts.push(part(2, Tone::Good, "no problems".into())),
+        Some(all) => parts.push(part(1, problems::tone(&all[0]), values::count(all.len(), "problem"))),
+    }
     let leader = overview.leader.and_then(|slot| world.node(slot));
     let best = leader.and_then(|node| node.id).or_else(|| overview.network.best_of(&overview.network.voters.all()));
     let Share { have, of } = best.map(|node| overview.network.share_of(node)).unwrap_or_default();
@@ -117,9 +125,11 @@ fn parts(model: &Model, overview: &Overview, brief: bool) -> Vec<Part> {
         }
     };
     leads.1.push_span(more);
+    // A cluster of one or two nodes never has a vote to spare.
+    let no_spare = if have < of { Tone::Warn } else { Tone::Plain };
     let quorum = match overview.network.has_quorum() {
-        true if !overview.network.has_spare_vote() && brief => part(2, Tone::Warn, format!("{have}/{of} no spare")),
-        true if !overview.network.has_spare_vote() => part(2, Tone::Warn, "quorum, no vote to spare".into()),
+        true if !overview.network.has_spare_vote() && brief => part(2, no_spare, format!("{have}/{of} no spare")),
+        true if !overview.network.has_spare_vote() => part(2, no_spare, "quorum, no vote to spare".into()),
         true if brief => part(2, Tone::Good, format!("{have}/{of} quorum OK")),
         true => part(2, Tone::Good, "quorum OK".into()),
         false => part(1, Tone::Bad, format!("quorum LOST ({have} of {of})")),
@@ -134,7 +144,9 @@ fn parts(model: &Model, overview: &Overview, brief: bool) -> Vec<Part> {
     let jobs = &overview.jobs;
     let (graph, _) = depth::graph(model, if brief { 8 } else { 20 }, 1);
     let waiting = Span::raw(format!("{} waiting ", count(jobs.count(JobState::Available))));
-    parts.push((0, Line::from(vec![waiting, model.skin.span(Tone::Warn, graph.concat())])));
+    // The first line of two is about health, and the second about work.
+    let weight = if findings.is_some() { SECOND } else { 0 };
+    parts.push((weight, Line::from(vec![waiting, model.skin.span(Tone::Focus, graph.concat())])));
     if !overview.network.voters.outgoing.is_empty() {
         parts.push(part(4, Tone::Warn, if brief { "members" } else { "members change" }.into()));
     }
@@ -142,16 +154,16 @@ fn parts(model: &Model, overview: &Overview, brief: bool) -> Vec<Part> {
     let faults = [(links, format!("{} cut", values::count(links, "link"))), (others, values::count(others, "fault"))];
     parts.extend(faults.into_iter().filter(|(count, _)| *count > 0).map(|(_, text)| part(4, Tone::Warn, text)));
     parts.push(part(6, Tone::Plain, format!("{} running", count(jobs.count(JobState::Running)))));
-    parts.push(part(EXTRA, Tone::Plain, format!("{} done", count(jobs.ended()))));
-    let discarded = jobs.count(JobState::Discarded);
-    parts.extend((discarded > 0).then(|| part(5, Tone::Warn, format!("{} discarded", count(discarded)))));
+    parts.push(part(EXTRA, Tone::Plain, format!("{} finished", count(jobs.ended()))));
     if let Some(throughput) = world.throughput.jobs_per_s(world.now.run_ms) {
         parts.push(part(6, Tone::Plain, format!("{}{}", count(throughput), if brief { "/s" } else { " job/s" })));
     }
     if let Some(latency) = leader.and_then(|node| node.last_status()?.commit_latency) {
         let (p50, p99) = (span_us(latency.p50_us), span_us(latency.p99_us));
         let text = if brief { format!("p99 {p99}") } else { format!("commit p50 {p50} p99 {p99}") };
-        parts.push(if latency.p99_us >= SLOW_US { part(4, Tone::Warn, text) } else { part(6, Tone::Plain, text) });
+        // One slow commit is no trouble, unless there is a problem or a lesson points at it.
+        let is_slow = latency.p99_us >= super::SLOW_US && findings.is_none_or(|all| !all.is_empty());
+        parts.push(if is_slow { part(4, Tone::Warn, text) } else { part(6, Tone::Plain, text) });
     }
     parts.extend(
         overview.groups.is_empty().then(|| part(EXTRA + 1, Tone::Plain, format!("commit {}", overview.commit))),

@@ -31,7 +31,23 @@ const COLUMN_MIN: usize = 14;
 /// The widths of the columns follow from so many rows around the cursor.
 const MEASURED_MAX: usize = 200;
 
+/// The width from which the row under the cursor has its details beside the lists.
+const WIDTH_DETAILS: u16 = 160;
+
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
+    let mut area = canvas.area;
+    if area.width >= WIDTH_DETAILS
+        && !model.zoom
+        && let Some(row) = model.row()
+    {
+        let width = area.width / 3;
+        area.width -= width;
+        super::page::beside(model, &row, canvas.part(Rect { x: area.right(), width, ..area }));
+    }
+    lists(model, canvas.part(area));
+}
+
+fn lists(model: &Model, mut canvas: Canvas<'_>) {
     let (shown, focus) = (model.lists_shown(), model.list());
     let mut top = if model.view == View::Queues { depth::draw(model, canvas.below(0)) } else { 0 };
     if model.view.lists().count() > shown.len() {
@@ -59,9 +75,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         part.drawn.hits.push((area, Hit::Action(Action::List(list))));
         one(model, list, listed, is_focused, part.below(0));
         if at > 0 {
-            let [left, right] = model.skin.glyphs.joints;
-            part.text_at(0, 0, Tone::Dim, left);
-            part.text_at(part.width() - 1, 0, Tone::Dim, right);
+            part.join_to_frame_above();
         }
         top += height;
     }
@@ -71,7 +85,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
 fn siblings(model: &Model, mut canvas: Canvas<'_>) -> usize {
     let mut line = Line::default();
     for list in model.view.lists().filter(|list| model.allows(Action::List(list))) {
-        let tone = if model.list() == Some(list) { Tone::Cursor } else { Tone::Dim };
+        let tone = if model.list() == Some(list) { Tone::Cursor } else { Tone::Plain };
         canvas.hit(0, line.width() + 1..line.width() + 1 + list.name.len(), Hit::Action(Action::List(list)));
         line.extend([Span::raw(" "), model.skin.span(tone, list.name)]);
     }
@@ -105,7 +119,8 @@ pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, S
     }
     let last_ms = feed.answer.as_ref().map(|(.., at_ms)| model.now.run_ms.saturating_sub(*at_ms));
     let age_ms = model.answer(list, part).map(|(_, age_ms)| age_ms).or(last_ms.filter(|_| part == Part::Rows));
-    let old = age_ms.filter(|age_ms| *age_ms > FRESH_MS).map(|age_ms| format!("{} old", span_ms(age_ms)));
+    let fresh_ms = if list.is_costly { 10 * FRESH_MS } else { FRESH_MS };
+    let old = age_ms.filter(|age_ms| *age_ms > fresh_ms).map(|age_ms| format!("{} old", span_ms(age_ms)));
     let is_long_search = list.has_query && model.filter().is_some() && (!feed.is_open || feed.so_far.is_some());
     match (old, &feed.error) {
         (Some(old), Some(why)) => Some((Tone::Bad, format!("{old}: {why}"))),
@@ -223,7 +238,7 @@ fn table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, 
     for Column { at, width, is_number } in columns.iter().filter(|_| has_head) {
         canvas.hit(0, head.width()..head.width() + width, Hit::Column(list, *at));
         head.push_span(skin.span(
-            if listing.sort == Some(*at) { Tone::Key } else { Tone::Dim },
+            if listing.sort == Some(*at) { Tone::Key } else { Tone::Title },
             fit(list.columns[*at].0, *width, *is_number) + gap,
         ));
     }

@@ -2,9 +2,12 @@
 //!
 //! `[7]` is committed, `(7)` is only stored, `!6!` differs from the leader's entry at that index, ` . ` is missing. The
 //! number is the term, and so is the colour. `...` stands for more of the same. An entry that no status has shown stays blank.
+//!
+//! While the logs agree, only the first entry of each term has its colour, and one row stands for all if there is little room.
 
 use std::collections::BTreeSet;
 
+use raftdeck_control::cluster::diagnosis::Kind;
 use raftdeck_shared::ids::Index;
 
 use super::{
@@ -41,14 +44,16 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
     let last = world.last_index();
     let (tone, state) = match model.log_held {
-        Some(held) => (Tone::Warn, format!("up to {held}, newest {last} (G)")),
+        Some(held) => (Tone::You, format!("up to {held}, newest {last} (G)")),
         None if canvas.width() < 100 => (Tone::Dim, "[7] committed (7) stored !6! conflict".into()),
         None => {
             let legend = "colour = term  [7] committed  (7) stored only  !6! conflicts with the leader";
             (Tone::Dim, format!("{legend}  {} missing", skin.glyphs.missing))
         }
     };
-    let mut canvas = canvas.frame(&in_group(model, Pane::Logs.title()), tone, &state);
+    let is_quiet = model.lesson.is_none() && agree(world, overview);
+    let title = if is_quiet { "Logs agree" } else { Pane::Logs.title() };
+    let mut canvas = canvas.frame(&in_group(model, title), tone, &state);
     let names = world.nodes.iter().map(|n| width(&n.name)).max().unwrap_or(2).clamp(2, 12);
     let terms = world.nodes.iter().filter_map(Node::last_status).map(|status| status.term);
     let digits = terms.max().unwrap_or_default().to_string().len();
@@ -76,11 +81,40 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         let mut line = Line::from(skin.span(tone, format!("{cursor}{} {mark}", fit(&node.name, names, false))));
         line.push_span(" ");
         if let Some(status) = node.last_status() {
-            let entries = columns.iter().map(|column| entry(model, node, status, leader, *column, digits));
+            let entries = columns.iter().map(|column| {
+                let entry = entry(model, node, status, leader, *column, digits);
+                if is_quiet { quieten(model, node, status, *column, entry) } else { entry }
+            });
             line.extend(entries.flat_map(|entry| [entry, Span::raw(" ")]));
         }
         line
     }));
+}
+
+/// Whether all replicas follow the leader, and differ only by what is in flight.
+pub(super) fn agree(world: &World, overview: &Overview) -> bool {
+    let Some(leader) = overview.leader.and_then(|slot| world.node(slot)?.last_status()) else { return false };
+    let follows = |status: &Status| {
+        let (term, _) = status.log_end();
+        status.leader == leader.node
+            && status.term == leader.term
+            && term == leader.log_end().0
+            && status.faults.is_empty()
+    };
+    let has_laggard =
+        leader.problems.iter().any(|problem| matches!(Kind::of(problem), Kind::FollowerBehind | Kind::Silent));
+    let mut replicas = world.nodes.iter().filter(|node| world.has_replica(node) && !world.removed(node));
+    !has_laggard && overview.sides.is_empty() && replicas.all(|node| node.live_status().is_some_and(follows))
+}
+
+fn quieten(model: &Model, node: &Node, status: &Status, column: Column, entry: Span<'static>) -> Span<'static> {
+    let (Column::Entry(index) | Column::Fold(index)) = column;
+    let before = node.log.term_at(Index(index.0.saturating_sub(1)));
+    if before.is_some() && before != node.log.term_at(index) {
+        return entry;
+    }
+    let is_in_flight = index.0 > status.commit && index.0 <= status.last;
+    model.skin.span(if is_in_flight { Tone::Plain } else { Tone::Dim }, entry.content)
 }
 
 /// Returns the newest entries, and the first of the newest term and the first that a node lacks or has of another term.

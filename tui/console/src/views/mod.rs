@@ -7,6 +7,7 @@ mod canvas;
 mod chart;
 mod commit;
 mod confirm;
+mod dashboard;
 mod depth;
 mod election;
 mod events;
@@ -26,6 +27,8 @@ mod nodes;
 mod page;
 mod palette;
 mod placement;
+mod problems;
+mod queues;
 mod timeline;
 mod votes;
 
@@ -41,7 +44,7 @@ use ratatui::{
 use self::canvas::Canvas;
 use crate::{
     model::{
-        COLUMNS_MIN, Dialog, Drawn, Hit, Model, ROWS_MIN, is_too_small,
+        COLUMNS_MIN, Dialog, Drawn, Hit, Model, ROWS_MIN, Source, is_too_small,
         view::{Pane, View},
     },
     style::theme::Tone,
@@ -84,11 +87,17 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
         return;
     }
     let [top, body, tabs, bottom] = rows(area, [Length(header::height(model, area)), FILL, Length(1), Length(1)]);
-    header::draw(model, &overview, canvas.part(top));
+    // Lessons and simulations are about Raft itself, and their faults are intended.
+    let is_teaching = model.lesson.is_some() || matches!(model.source, Source::Simulation(_));
+    let findings = (!is_teaching).then(|| model.shown().problems());
+    header::draw(model, &overview, findings.as_deref(), canvas.part(top));
     let body = lesson::draw(model, canvas.part(body));
-    match model.view {
-        View::Cluster => cluster(model, &overview, canvas.part(body)),
-        view => single(view, model, &overview, canvas.part(body)),
+    match (model.view, &findings) {
+        (View::Cluster, Some(findings)) if !model.zoom => {
+            dashboard::draw(model, &overview, findings, canvas.part(body))
+        }
+        (View::Cluster, _) => cluster(model, &overview, canvas.part(body)),
+        (view, _) => single(view, model, &overview, canvas.part(body)),
     }
     footer::tabs(model, canvas.part(tabs));
     footer::keys(model, canvas.part(bottom));
@@ -154,8 +163,7 @@ fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     canvas.text(2, Tone::Dim, "q quit");
 }
 
-/// Draws the cluster view in one of three layouts: narrow (one pane below the logs), wide (two side by side), and large
-/// (with the election between them). If a large screen is also high, there are the costs of faults and the last commit as well.
+/// Draws the cluster view of a lesson or a simulation, or one enlarged pane.
 fn cluster(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let area = canvas.area;
     if model.zoom || (model.focus == Pane::Groups && is_low(model, area.height)) {
@@ -192,20 +200,28 @@ fn cluster(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     pane(Pane::Nodes, model, overview, canvas.part(top));
     pane(Pane::Logs, model, overview, canvas.part(middle));
     timeline::draw(model, canvas.part(last));
+    lower_panes(model, overview, canvas.part(lower));
+}
+
+/// Draws the events: alone on a narrow screen, beside the links on a wide one, and with the election between them on a large one. If there
+/// are many rows, the costs of faults and the last commit are shown as well.
+fn lower_panes(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+    let area = canvas.area;
+    let count = u16::try_from(model.shown().nodes.len()).unwrap_or(u16::MAX / 4);
     if area.width < WIDTH_WIDE {
         let which = if model.focus == Pane::Links { Pane::Links } else { Pane::Events };
-        pane(which, model, overview, canvas.part(lower));
+        pane(which, model, overview, canvas);
         return;
     }
     let links = links::width(model).min(area.width / 2);
     let votes = if area.width >= WIDTH_LARGE { (area.width - links) * 2 / 5 } else { 0 };
-    let [left, middle, right] = Layout::horizontal([Length(links), Length(votes), FILL]).areas(lower);
+    let [left, middle, right] = Layout::horizontal([Length(links), Length(votes), FILL]).areas(area);
     pane(Pane::Events, model, overview, canvas.part(right));
     if votes == 0 {
         return pane(Pane::Links, model, overview, canvas.part(left));
     }
     // The last commit takes a row for each node, one for the acknowledgements and one for the commit.
-    let (links, commit) = match area.height >= HEIGHT_LARGE && lower.height >= 2 * count + 20 {
+    let (links, commit) = match area.height >= 2 * count + 20 {
         true => (Length(count + 5), count + 5),
         false => (FILL, 0),
     };
@@ -227,7 +243,9 @@ fn single(view: View, model: &Model, overview: &Overview, mut canvas: Canvas<'_>
     match view {
         View::Messages => messages::draw(model, overview, canvas),
         View::Election => election::draw(model, overview, canvas),
-        View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin => list::draw(model, canvas),
+        View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin | View::Problems => {
+            list::draw(model, canvas)
+        }
         View::Page => page::draw(model, canvas),
         View::Log => log_file::draw(model, canvas),
         View::Placement => placement::draw(model, canvas),

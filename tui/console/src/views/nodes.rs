@@ -1,7 +1,10 @@
 //! The nodes, one row each. A node that is gone keeps its last row, marked.
 
 use raftdeck_control::{
-    cluster::quorum::{Nodes, Share, is_frozen},
+    cluster::{
+        diagnosis::Kind,
+        quorum::{Nodes, Share, is_frozen},
+    },
     text::span_ms,
 };
 use raftdeck_shared::{ids::NodeId, wire::Role};
@@ -55,7 +58,6 @@ const fn number(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>
     Column { title, weight, width, is_number: true, cell }
 }
 
-const ELECTION: &str = "election";
 const FAULT: &str = "fault";
 const SIDE: &str = "side";
 
@@ -64,10 +66,10 @@ const FAULT_WIDE: usize = 18;
 
 /// The columns in the order of the screen. The last one gets the remaining width.
 const COLUMNS: [Column; 18] = [
-    text("node", 0, 4, |row| (row.node.name.clone(), Tone::Title)),
+    text("node", 0, 4, |row| plain(row.node.name.clone())),
     text("role", 0, 9, |row| row.role()),
     text(SIDE, 0, 4, |row| side(row.overview, row.node).map_or_else(none, |(name, tone)| (name.into(), tone))),
-    number("term", 0, 4, |row| row.reported(|s| (s.term.to_string(), Tone::Term(s.term)))),
+    number("term", 0, 4, |row| row.term()),
     text("voted", 10, 5, |row| row.voted()),
     number("last", 2, 4, |row| row.reported(|s| plain(s.last.to_string()))),
     number("commit", 1, 6, |row| row.reported(|s| plain(s.commit.to_string()))),
@@ -76,8 +78,8 @@ const COLUMNS: [Column; 18] = [
         row.progress().filter(|(matched, _)| *matched > 0).map_or_else(none, |(matched, _)| plain(matched.to_string()))
     }),
     number("lag", 3, 4, |row| row.lag()),
-    number("heard", 3, 5, |row| row.heard()),
-    text(ELECTION, 4, BAR, |row| row.election_bar()),
+    number("contact", 3, 7, |row| row.heard()),
+    text("election", 4, BAR, |row| row.election_bar()),
     number("", 7, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| span_ms(left)), Tone::Dim)),
     number("queue", 5, 5, |row| row.waiting()),
     number("run", 6, 3, |row| row.node.last_status().map_or_else(none, |s| plain(count(s.executing)))),
@@ -129,7 +131,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let columns = columns(&rows, canvas.width());
     let titles: String =
         columns.iter().map(|(column, wide)| fit(column.title, *wide, column.is_number) + " ").collect();
-    canvas.text(0, Tone::Dim, &format!("  {titles}"));
+    canvas.text(0, Tone::Title, &format!("  {titles}"));
     canvas.below(1).lines(rows.iter().map(|row| line(row, &columns)));
     rows.iter().enumerate().for_each(|(at, row)| canvas.hit(1 + at, 0..usize::MAX, Hit::Node(row.slot)));
 }
@@ -190,8 +192,7 @@ fn line(row: &Row<'_>, columns: &[(&Column, usize)]) -> Line<'static> {
         // The values of a node that does not report are old.
         let tone = if !row.node.live() && tone == Tone::Plain { Tone::Dim } else { tone };
         let cell = skin.span(tone, fit(&text, *wide, column.is_number));
-        // The election bar would not be visible under the cursor.
-        line.push_span(if column.title == ELECTION { cell } else { under_cursor(cell) });
+        line.push_span(under_cursor(cell));
         line.push_span(under_cursor(Span::raw(" ")));
     }
     line
@@ -302,6 +303,24 @@ impl Row<'_> {
             .map_or_else(none, |s| plain(count(of_groups(s).max(s.jobs().count(JobState::Available)))))
     }
 
+    /// Terms have their colours while they differ.
+    fn term(&self) -> Cell {
+        let world = self.model.shown();
+        let mut replicas = world.nodes.iter().filter(|node| world.has_replica(node)).filter_map(Node::live_status);
+        let is_agreed = self.model.lesson.is_none() && replicas.all(|status| status.term == self.overview.term.0);
+        self.reported(|status| (status.term.to_string(), if is_agreed { Tone::Plain } else { Tone::Term(status.term) }))
+    }
+
+    /// Whether a node reports this problem of this one. Short peaks of lag and latency are normal under load.
+    fn has_problem(&self, kind: Kind) -> bool {
+        let mut all = self.model.shown().nodes.iter().filter_map(Node::live_status).flat_map(|status| &status.problems);
+        all.any(|problem| Some(NodeId(problem.node)) == self.node.id && Kind::of(problem) == kind)
+    }
+
+    fn has_faults(&self) -> bool {
+        self.node.last_status().is_some_and(|status| !status.faults.is_empty())
+    }
+
     fn voted(&self) -> Cell {
         self.reported(|s| if s.voted_for == 0 { none() } else { plain(self.model.shown().name(NodeId(s.voted_for))) })
     }
@@ -328,7 +347,10 @@ impl Row<'_> {
         match self.progress().filter(|_| !self.is_gone()) {
             None => none(),
             Some((_, 0)) => plain("0".into()),
-            Some((_, lag)) => (count(lag), Tone::Warn),
+            Some((_, lag)) if !self.node.live() || self.has_faults() || self.has_problem(Kind::FollowerBehind) => {
+                (count(lag), Tone::Warn)
+            }
+            Some((_, lag)) => plain(count(lag)),
         }
     }
 
@@ -351,9 +373,9 @@ impl Row<'_> {
 
     fn election_bar(&self) -> Cell {
         let Some((left, timeout)) = self.until_election() else { return none() };
-        let eighths = (left.saturating_mul(8 * BAR as u64) / timeout) as usize;
+        let filled = (left.saturating_mul(BAR as u64).div_ceil(timeout) as usize).min(BAR);
         let glyphs = &self.model.skin.glyphs;
-        let bar = (0..BAR).map(|at| glyphs.eighths[eighths.saturating_sub(8 * at).min(8)]).collect();
+        let bar = glyphs.gauge.repeat(filled) + &glyphs.missing.repeat(BAR - filled);
         // The last quarter is a warning.
         (bar, if left < timeout / 4 { Tone::Warn } else { Tone::Dim })
     }
@@ -361,7 +383,9 @@ impl Row<'_> {
     fn fsync(&self) -> Cell {
         self.node.last_status().map_or_else(none, |status| match status.fsync_latency.filter(|_| self.node.live()) {
             None => none(),
-            Some(latency) if latency.p99_us >= SLOW_US => (span_us(latency.p99_us), Tone::Bad),
+            Some(latency) if latency.p99_us >= SLOW_US && (self.has_faults() || self.has_problem(Kind::SlowDisk)) => {
+                (span_us(latency.p99_us), Tone::Bad)
+            }
             Some(latency) => plain(span_us(latency.p99_us)),
         })
     }
@@ -421,11 +445,7 @@ impl Row<'_> {
             (Conn::Live, Some((status, _))) if status.disk_space.is_some_and(|space| space.is_low()) => {
                 ("low on disk space".into(), Tone::Bad)
             }
-            (Conn::Live, Some((status, _)))
-                if status.fsync_latency.is_some_and(|latency| latency.p99_us >= SLOW_US) =>
-            {
-                ("slow disk".into(), Tone::Warn)
-            }
+            (Conn::Live, _) if self.has_problem(Kind::SlowDisk) => ("slow disk".into(), Tone::Warn),
             (Conn::Live, Some((status, _))) if status.draining.contains(&status.node) => ("draining".into(), Tone::Dim),
             (Conn::Connecting | Conn::Live, _) => none(),
         }

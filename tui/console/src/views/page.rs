@@ -7,6 +7,7 @@ use super::{
     list::{title, trouble},
 };
 use crate::{
+    lists::row::Row,
     model::{Model, listing::Part},
     style::{
         text::{fit, fold},
@@ -67,8 +68,27 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let rows = lines().skip(top).flat_map(|(label, is_first, tone, line)| {
         fold(line, width.saturating_sub(indent(label))).into_iter().enumerate().map(move |(at, text)| {
             let shown = if is_first && at == 0 { format!(" {label}") } else { String::new() };
-            Line::from(vec![skin.span(Tone::Dim, fit(&shown, indent(label), false)), skin.span(tone, text)])
+            Line::from(vec![skin.span(Tone::Title, fit(&shown, indent(label), false)), skin.span(tone, text)])
         })
     });
     canvas.frame(&name, Tone::Dim, &(filter + &place)).lines(rows);
+}
+
+/// Draws the fields of a row beside its list, as far as they fit.
+pub(super) fn beside(model: &Model, row: &Row, canvas: Canvas<'_>) {
+    let skin = &model.skin;
+    let mut canvas = canvas.with_frames(Tone::Dim, Tone::Title);
+    let mut canvas = canvas.frame("Details", Tone::Dim, &format!("{} opens the page", model.keys.label("details")));
+    let room = canvas.width().saturating_sub(LABEL + 1);
+    let preview = model.list().map_or("", |list| list.preview);
+    let mut lines = Vec::new();
+    for (label, value, tone) in row.fields.iter().filter(|(label, ..)| *label != preview) {
+        let mut label = format!(" {label}");
+        let whole = value.whole(skin.zone, model.shown().now.unix_ms);
+        for text in whole.iter().flat_map(|line| fold(line, room)).take(canvas.height()) {
+            let label = fit(&std::mem::take(&mut label), LABEL + 1, false);
+            lines.push(Line::from(vec![skin.span(Tone::Title, label), skin.span(*tone, text.to_owned())]));
+        }
+    }
+    canvas.lines(lines);
 }

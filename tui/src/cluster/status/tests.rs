@@ -139,10 +139,14 @@ fn a_node_whose_process_has_ended_is_down_although_a_peer_has_not_noticed() {
 
 #[test]
 fn a_node_that_is_low_on_disk_space_is_named() {
-    let low = DiskSpace { free_bytes: 90_000_000, limit_bytes: 200_000_000 };
+    let low = raftdeck_shared::wire::DiskSpace { free_bytes: 90_000_000, limit_bytes: 200_000_000 };
     let leader = NodeStatus { disk_space: Some(low), ..status(1, Role::Leader, 4, 1) };
-    let words = super::report(&view([Some(leader), None, None])).text(None);
-    assert!(words.ends_with("\nn1 is low on disk space: 90 MB free, the limit is 200 MB"), "{words}");
+    let view = view([Some(leader), None, None]);
+    let words = super::Report { problems: view.findings(None), ..super::report(&view) }.text(None);
+    assert!(
+        words.contains("\nn1: low on disk space: 90 MB free, the limit is 200 MB\n  run `raftdeck purge`"),
+        "{words}"
+    );
 }
 
 #[test]

@@ -33,17 +33,18 @@ pub enum Theme {
 struct Palette {
     /// In the order of [`ROLES`].
     roles: [u8; ROLES.len()],
-    /// Backgrounds that differ for neighbouring terms, each with a foreground that is readable on it.
+    /// Backgrounds that differ for neighbouring terms, each with a foreground that is readable on it. None is yellow or red, which
+    /// mean trouble.
     terms: [(u8, u8); 6],
 }
 
-const DARK: Palette = Palette { roles: [8, 6, 2, 3, 1, 5], terms: [(6, 0), (3, 0), (4, 15), (2, 0), (5, 15), (7, 0)] };
+const DARK: Palette = Palette { roles: [8, 6, 2, 3, 1, 5], terms: [(6, 0), (4, 15), (5, 15), (2, 0), (8, 15), (7, 0)] };
 
 const LIGHT: Palette =
-    Palette { roles: [243, 25, 28, 130, 160, 90], terms: [(153, 0), (223, 0), (25, 15), (157, 0), (90, 15), (250, 0)] };
+    Palette { roles: [243, 25, 28, 130, 160, 90], terms: [(153, 0), (183, 0), (25, 15), (157, 0), (90, 15), (250, 0)] };
 
 const COLOUR_BLIND: Palette =
-    Palette { roles: [244, 74, 39, 220, 208, 175], terms: [(74, 0), (227, 0), (25, 15), (214, 0), (175, 0), (36, 0)] };
+    Palette { roles: [244, 74, 39, 220, 208, 175], terms: [(74, 0), (250, 0), (25, 15), (60, 15), (175, 0), (36, 0)] };
 
 /// The roles whose colours the config file can change.
 pub const ROLES: [&str; 6] = ["dim", "focus", "good", "warn", "bad", "you"];
@@ -102,8 +103,8 @@ pub struct Glyphs {
     pub here: &'static str,
     pub paused: &'static str,
     pub rises: [&'static str; 8],
-    /// From an empty to a full cell, by eighths.
-    pub eighths: [&'static str; 9],
+    /// A filled cell of a gauge. It is thin, so that the gauges of neighbouring rows stay apart.
+    pub gauge: &'static str,
     pub border: border::Set<'static>,
     /// The upper corners of a frame directly below another.
     pub joints: [&'static str; 2],
@@ -127,7 +128,7 @@ pub const UNICODE: Glyphs = Glyphs {
     here: "▲",
     paused: "‖",
     rises: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
-    eighths: ["░", "▏", "▎", "▍", "▌", "▋", "▊", "▉", "█"],
+    gauge: "━",
     border: border::PLAIN,
     joints: ["├", "┤"],
 };
@@ -150,7 +151,7 @@ pub const ASCII: Glyphs = Glyphs {
     here: "^",
     paused: "||",
     rises: [".", ".", ":", ":", "|", "|", "#", "#"],
-    eighths: [".", ".", ".", ".", "#", "#", "#", "#", "#"],
+    gauge: "=",
     joints: ["+", "+"],
     border: border::Set {
         top_left: "+",

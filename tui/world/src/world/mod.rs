@@ -19,6 +19,8 @@ pub mod order;
 pub mod outage;
 pub mod overview;
 pub mod placement;
+mod problems;
+pub mod queue_trend;
 pub mod status;
 pub mod throughput;
 pub mod timeline;
@@ -74,6 +76,7 @@ pub struct World {
     pub depth: Depth,
     pub timeline: Timeline,
     pub losses: Losses,
+    pub queue_trends: queue_trend::QueueTrends,
     pub outages: Outages,
     pub jobs: Option<Arc<ListReply>>,
     pub job: Option<Arc<Job>>,
@@ -202,6 +205,7 @@ impl World {
     /// Whether a value on the screen changes every second by itself, such as a countdown.
     pub fn changes_slowly(&self) -> bool {
         self.faults() != (0, 0)
+            || self.live_statuses().any(|status| !status.problems.is_empty())
             || self.live() < self.members()
             || self.depth.has_changed(self.now.run_ms)
             || self.throughput.jobs_per_s(self.now.run_ms) > Some(0)
@@ -352,6 +356,7 @@ impl World {
         }
         self.leadership();
         self.track_group_leaders();
+        self.sample_queue_trends();
     }
 
     fn disconnected(&mut self, slot: Slot, why: &str) {

@@ -53,6 +53,8 @@ impl Status {
         message.voters.truncate(LIST_MAX);
         message.peers.truncate(LIST_MAX);
         message.queues.truncate(LIST_MAX);
+        message.led_queues.truncate(LIST_MAX);
+        message.problems.truncate(LIST_MAX);
         message.faults.truncate(LIST_MAX);
         message.known.truncate(LIST_MAX);
         message.groups.truncate(GROUPS_MAX);
@@ -65,7 +67,7 @@ impl Status {
             let learners = learners.into_iter().take(LIST_MAX).collect();
             message.membership = Some(Membership { voters, outgoing, learners, ..Membership::default() });
         }
-        for queue in &mut message.queues {
+        for queue in message.queues.iter_mut().chain(&mut message.led_queues) {
             queue.name = clean(&queue.name);
             queue.handlers.truncate(LIST_MAX);
             queue.handlers.iter_mut().for_each(|figures| figures.handler = clean(&figures.handler));
@@ -123,6 +125,8 @@ impl Status {
             + size_of_val(&self.peers[..])
             + size_of_val(&self.queues[..])
             + figures
+            + 2 * size_of_val(&self.led_queues[..])
+            + 2 * size_of_val(&self.problems[..])
             + 3 * size_of_val(&self.groups[..])
             + 2 * size_of_val(&self.voters[..])
             + 400

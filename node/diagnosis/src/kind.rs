@@ -1,0 +1,406 @@
+//! The kinds of problems, each with its name, its severity and its remedy.
+
+use raftdeck_shared::wire::{Problem, ProblemCause};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Work goes on, but more slowly or with less redundancy.
+    Warning,
+    /// Work is refused or does not get done, or data is at risk.
+    Critical,
+}
+
+impl Severity {
+    pub fn name(self) -> &'static str {
+        match self {
+            Severity::Warning => "warning",
+            Severity::Critical => "critical",
+        }
+    }
+}
+
+/// Problems of equal severity are listed in this order. `docs/reference/problems.md` says when each one is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    NoQuorum,
+    NoLeader,
+    GroupLost,
+    /// One of the causes that have a number on the wire. That enum is closed, so all others go by name.
+    Cause(ProblemCause),
+    QuorumAtRisk,
+    Unreachable,
+    CutOff,
+    Silent,
+    SlowLink,
+    LowDisk,
+    SlowDisk,
+    SlowCommits,
+    FollowerBehind,
+    Corrupt,
+    Resyncing,
+    SecondCopy,
+    Diverged,
+    ClockSkew,
+    CertificateExpires,
+    FrequentElections,
+    UnknownOutcomes,
+    WritesRefused,
+    LimitReached,
+    Overloaded,
+    OlderRelease,
+    QueueFull,
+    NoWorker,
+    WorkerLost,
+    JobStuck,
+    HandlerFailing,
+    Paused,
+    Throttled,
+    Backlog,
+    ScheduleFailing,
+    FaultInjected,
+}
+
+struct Description {
+    kind: Kind,
+    name: &'static str,
+    severity: Severity,
+    hint: &'static str,
+    remedy: &'static str,
+}
+
+const DESCRIPTIONS: &[Description] = &[
+    Description {
+        kind: Kind::NoQuorum,
+        name: "no_quorum",
+        severity: Severity::Critical,
+        hint: "bring the nodes back",
+        remedy: "bring a majority of the nodes back; if they are gone for good, see `raftdeck recover --help`",
+    },
+    Description {
+        kind: Kind::NoLeader,
+        name: "no_leader",
+        severity: Severity::Critical,
+        hint: "check disks and links",
+        remedy: "look for slow disks and for links that work in one direction only",
+    },
+    Description {
+        kind: Kind::GroupLost,
+        name: "group_lost",
+        severity: Severity::Critical,
+        hint: "recover the group",
+        remedy: "see `raftdeck recover --help`",
+    },
+    Description {
+        kind: Kind::QuorumAtRisk,
+        name: "quorum_at_risk",
+        severity: Severity::Warning,
+        hint: "restart nothing else",
+        remedy: "restart nothing that runs; bring the other nodes back, or replace them",
+    },
+    Description {
+        kind: Kind::Unreachable,
+        name: "unreachable",
+        severity: Severity::Warning,
+        hint: "check node and address",
+        remedy: "check that the node runs, and the address and the certificate with which it is called",
+    },
+    Description {
+        kind: Kind::CutOff,
+        name: "cut_off",
+        severity: Severity::Warning,
+        hint: "check its network",
+        remedy: "check the network and the firewall between this node and the others",
+    },
+    Description {
+        kind: Kind::Silent,
+        name: "silent",
+        severity: Severity::Warning,
+        hint: "check process and network",
+        remedy: "check that its process is not stopped or swapping, and the network to it",
+    },
+    Description {
+        kind: Kind::SlowLink,
+        name: "slow_link",
+        severity: Severity::Warning,
+        hint: "check its network",
+        remedy: "check the link to this node, and its load",
+    },
+    Description {
+        kind: Kind::LowDisk,
+        name: "low_disk",
+        severity: Severity::Critical,
+        hint: "purge jobs or free space",
+        remedy: "run `raftdeck purge`, lower keep_finished, or enlarge the disk",
+    },
+    Description {
+        kind: Kind::SlowDisk,
+        name: "slow_disk",
+        severity: Severity::Warning,
+        hint: "check its disk",
+        remedy: "move other load off its disk, or replace the disk",
+    },
+    Description {
+        kind: Kind::SlowCommits,
+        name: "slow_commits",
+        severity: Severity::Warning,
+        hint: "check disks and links",
+        remedy: "check the disks, the links and the CPU load of the nodes",
+    },
+    Description {
+        kind: Kind::FollowerBehind,
+        name: "follower_behind",
+        severity: Severity::Warning,
+        hint: "check its disk",
+        remedy: "check whether its disk hangs, or is full or too slow",
+    },
+    Description {
+        kind: Kind::Corrupt,
+        name: "corrupt",
+        severity: Severity::Critical,
+        hint: "start all nodes, check disk",
+        remedy: "start the nodes that are down, so that they can send a good copy; then check the disk",
+    },
+    Description {
+        kind: Kind::Resyncing,
+        name: "resyncing",
+        severity: Severity::Warning,
+        hint: "stop no other node",
+        remedy: "stop no other node until it has caught up; then check its disk",
+    },
+    Description {
+        kind: Kind::SecondCopy,
+        name: "second_copy",
+        severity: Severity::Critical,
+        hint: "empty its directory",
+        remedy: "give the node an empty data directory",
+    },
+    Description {
+        kind: Kind::Diverged,
+        name: "diverged",
+        severity: Severity::Critical,
+        hint: "run raftdeck doctor",
+        remedy: "keep the output of `raftdeck doctor`, and check the memory and the disk of the node",
+    },
+    Description {
+        kind: Kind::ClockSkew,
+        name: "clock_skew",
+        severity: Severity::Warning,
+        hint: "set its clock",
+        remedy: "set its clock right; no restart is needed",
+    },
+    Description {
+        kind: Kind::CertificateExpires,
+        name: "certificate_expires",
+        severity: Severity::Warning,
+        hint: "renew it",
+        remedy: "run `raftdeck cert renew`, and copy the files to the node",
+    },
+    Description {
+        kind: Kind::FrequentElections,
+        name: "frequent_elections",
+        severity: Severity::Warning,
+        hint: "check disks and links",
+        remedy: "look for slow disks, slow links and too little CPU time",
+    },
+    Description {
+        kind: Kind::UnknownOutcomes,
+        name: "unknown_outcomes",
+        severity: Severity::Warning,
+        hint: "check disks and links",
+        remedy: "look for the reason of the elections: slow disks, slow links or too little CPU time",
+    },
+    Description {
+        kind: Kind::WritesRefused,
+        name: "writes_refused",
+        severity: Severity::Critical,
+        hint: "free disk or memory",
+        remedy: "free disk space or memory, whichever is named",
+    },
+    Description {
+        kind: Kind::LimitReached,
+        name: "limit_reached",
+        severity: Severity::Critical,
+        hint: "reduce the usage",
+        remedy: "stay below the limit that is named",
+    },
+    Description {
+        kind: Kind::Overloaded,
+        name: "overloaded",
+        severity: Severity::Warning,
+        hint: "send less, check disks",
+        remedy: "send fewer requests at a time, and check the disks",
+    },
+    Description {
+        kind: Kind::OlderRelease,
+        name: "older_release",
+        severity: Severity::Warning,
+        hint: "finish the upgrade",
+        remedy: "upgrade or start that node",
+    },
+    Description {
+        kind: Kind::QueueFull,
+        name: "queue_full",
+        severity: Severity::Critical,
+        hint: "add workers or raise limit",
+        remedy: "add workers, or raise the limit with `raftdeck limit QUEUE --waiting N`",
+    },
+    Description {
+        kind: Kind::NoWorker,
+        name: "no_worker",
+        severity: Severity::Critical,
+        hint: "start a worker",
+        remedy: "start a worker for this handler and queue; `raftdeck workers` lists those that have registered",
+    },
+    Description {
+        kind: Kind::WorkerLost,
+        name: "worker_lost",
+        severity: Severity::Warning,
+        hint: "restart the worker",
+        remedy: "restart the worker, and read its log; its jobs are retried",
+    },
+    Description {
+        kind: Kind::JobStuck,
+        name: "job_stuck",
+        severity: Severity::Warning,
+        hint: "terminate it",
+        remedy: "run `raftdeck terminate ID` and restart the worker; give such jobs a --timeout",
+    },
+    Description {
+        kind: Kind::HandlerFailing,
+        name: "handler_failing",
+        severity: Severity::Critical,
+        hint: "fix it, then retry",
+        remedy: "read the errors with `raftdeck jobs --summary`, fix the cause, then retry or purge the jobs",
+    },
+    Description {
+        kind: Kind::Paused,
+        name: "paused",
+        severity: Severity::Warning,
+        hint: "resume it",
+        remedy: "run `raftdeck resume QUEUE`",
+    },
+    Description {
+        kind: Kind::Throttled,
+        name: "throttled",
+        severity: Severity::Warning,
+        hint: "raise its limit",
+        remedy: "raise the limit with `raftdeck limit`, or submit fewer jobs",
+    },
+    Description {
+        kind: Kind::Backlog,
+        name: "backlog",
+        severity: Severity::Warning,
+        hint: "add workers",
+        remedy: "add workers, or raise their concurrency",
+    },
+    Description {
+        kind: Kind::ScheduleFailing,
+        name: "schedule_failing",
+        severity: Severity::Warning,
+        hint: "fix or pause it",
+        remedy: "read the error with `raftdeck job ID`; fix the cause, or pause the schedule",
+    },
+    Description {
+        kind: Kind::FaultInjected,
+        name: "fault_injected",
+        severity: Severity::Warning,
+        hint: "heal them",
+        remedy: "`raftdeck faults` lists them, and `raftdeck heal` ends them",
+    },
+];
+
+impl Kind {
+    /// A name that this release does not know reads as the unspecified cause.
+    pub fn of(problem: &Problem) -> Kind {
+        let known = DESCRIPTIONS.iter().find(|description| description.name == problem.kind);
+        known.map_or(Kind::Cause(problem.cause()), |description| description.kind)
+    }
+
+    /// The kinds that a node reports. The others follow from the statuses of several nodes.
+    pub fn of_nodes() -> impl Iterator<Item = Kind> {
+        const OF_CLUSTER: [Kind; 6] = [
+            Kind::NoQuorum,
+            Kind::NoLeader,
+            Kind::GroupLost,
+            Kind::QuorumAtRisk,
+            Kind::Unreachable,
+            Kind::Cause(ProblemCause::AwaitsFounder),
+        ];
+        let causes = (0..).map_while(|number: i32| ProblemCause::try_from(number).ok()).map(Kind::Cause);
+        causes.chain(DESCRIPTIONS.iter().map(|description| description.kind)).filter(|kind| !OF_CLUSTER.contains(kind))
+    }
+
+    /// Returns a problem of this kind that concerns a node.
+    pub fn problem(self, node: u64, detail: impl Into<String>) -> Problem {
+        Problem { cause: self.cause().into(), kind: self.name(), node, detail: detail.into(), ..Problem::default() }
+    }
+
+    /// The name in `--json` and in the metrics.
+    pub fn name(self) -> String {
+        self.description().map_or_else(|| self.cause().name(), |description| description.name.to_owned())
+    }
+
+    pub fn severity(self) -> Severity {
+        self.description().map_or(Severity::Warning, |description| description.severity)
+    }
+
+    pub fn remedy(self) -> &'static str {
+        self.description().map_or(self.cause().remedy(), |description| description.remedy)
+    }
+
+    /// The remedy in a few words.
+    pub fn hint(self) -> &'static str {
+        if let Some(description) = self.description() {
+            return description.hint;
+        }
+        match self.cause() {
+            ProblemCause::Unspecified => "read its log",
+            ProblemCause::UnknownName | ProblemCause::LoopbackName => "correct the name",
+            ProblemCause::ClosedPort | ProblemCause::AwaitsFounder => "start it",
+            ProblemCause::NoAnswer => "check host and firewall",
+            ProblemCause::Certificate => "check the certificates",
+            ProblemCause::TlsMismatch | ProblemCause::NotLoopback => "correct [tls]",
+            ProblemCause::OtherCluster => "correct the address",
+            ProblemCause::TooFar => "raise the timeouts",
+            ProblemCause::Memory => "delete data or add memory",
+            ProblemCause::SetAside => "inspect, then delete them",
+        }
+    }
+
+    /// Whether it says why no connection to a node can be made.
+    pub fn is_connection_failure(self) -> bool {
+        matches!(
+            self.cause(),
+            ProblemCause::UnknownName
+                | ProblemCause::ClosedPort
+                | ProblemCause::NoAnswer
+                | ProblemCause::Certificate
+                | ProblemCause::TlsMismatch
+                | ProblemCause::OtherCluster
+                | ProblemCause::NotLoopback
+        )
+    }
+
+    /// How long its rule must hold before it is reported.
+    pub(crate) fn delay_ms(self) -> u64 {
+        match self {
+            // One slow operation stays in the statistics of latencies for up to ten seconds.
+            Kind::SlowDisk | Kind::SlowLink | Kind::SlowCommits => 12_000,
+            Kind::FollowerBehind => 5_000,
+            // An election, and the workers' search for the new leader, take less.
+            Kind::CutOff | Kind::NoWorker | Kind::Throttled => 3_000,
+            _ => 0,
+        }
+    }
+
+    fn cause(self) -> ProblemCause {
+        match self {
+            Kind::Cause(cause) => cause,
+            _ => ProblemCause::Unspecified,
+        }
+    }
+
+    fn description(self) -> Option<&'static Description> {
+        DESCRIPTIONS.iter().find(|description| description.kind == self)
+    }
+}

@@ -1,0 +1,96 @@
+//! The rules about a node as a whole: its disk, its clock, its certificate and its links.
+
+use std::collections::BTreeMap;
+
+use raftdeck_shared::wire::{DiskSpace, MB, NodeStatus, Problem, ProblemCause};
+
+use crate::Kind;
+
+const SLOW_FSYNC_MS: u64 = 200;
+const HUNG_FSYNC_MS: u64 = 2_000;
+const SLOW_COMMIT_MS: u64 = 1_000;
+const SLOW_ROUND_TRIP_MS: u64 = 100;
+const CERTIFICATE_DAYS_MIN: u64 = 14;
+
+#[derive(Clone, Debug, Default)]
+pub struct NodeSample {
+    pub node: u64,
+    pub disk_space: DiskSpace,
+    pub median_fsync_ms: u64,
+    /// How long the write that is in flight has taken so far.
+    pub pending_fsync_ms: u64,
+    pub median_commit_ms: u64,
+    /// By peer.
+    pub median_round_trips_ms: BTreeMap<u64, u64>,
+    pub clock_ahead_ms: i64,
+    pub certificate_days_left: Option<u64>,
+    pub set_aside_bytes: u64,
+    pub has_faults: bool,
+}
+
+impl NodeSample {
+    /// Takes what a single status proves. Latencies are left out, because they count only when they last.
+    pub fn of_status(status: &NodeStatus) -> NodeSample {
+        NodeSample {
+            node: status.node,
+            disk_space: status.disk_space.unwrap_or_default(),
+            clock_ahead_ms: status.clock_ahead_ms,
+            has_faults: !status.faults.is_empty(),
+            ..NodeSample::default()
+        }
+    }
+
+    pub fn problems(&self) -> Vec<Problem> {
+        let rules = [low_disk, slow_disk, slow_commits, clock_skew, certificate_expires, set_aside, fault_injected];
+        rules.iter().filter_map(|rule| rule(self)).chain(slow_links(self)).collect()
+    }
+}
+
+fn low_disk(sample: &NodeSample) -> Option<Problem> {
+    let space = sample.disk_space;
+    space.is_low().then(|| Kind::LowDisk.problem(sample.node, format!("low on disk space: {space}")))
+}
+
+fn slow_disk(sample: &NodeSample) -> Option<Problem> {
+    if sample.pending_fsync_ms >= HUNG_FSYNC_MS {
+        return Some(Kind::SlowDisk.problem(sample.node, "disk hangs: an fsync does not return"));
+    }
+    let ms = sample.median_fsync_ms;
+    (ms >= SLOW_FSYNC_MS).then(|| Kind::SlowDisk.problem(sample.node, format!("disk is slow: fsync takes {ms} ms")))
+}
+
+fn slow_commits(sample: &NodeSample) -> Option<Problem> {
+    let ms = sample.median_commit_ms;
+    (ms >= SLOW_COMMIT_MS).then(|| Kind::SlowCommits.problem(sample.node, format!("commits take {ms} ms")))
+}
+
+fn slow_links(sample: &NodeSample) -> impl Iterator<Item = Problem> {
+    let slow = sample.median_round_trips_ms.iter().filter(|(_, ms)| **ms >= SLOW_ROUND_TRIP_MS);
+    slow.map(|(peer, ms)| Kind::SlowLink.problem(*peer, format!("link is slow: a round trip takes {ms} ms")))
+}
+
+fn clock_skew(sample: &NodeSample) -> Option<Problem> {
+    let side = if sample.clock_ahead_ms < 0 { "behind" } else { "ahead" };
+    let seconds = sample.clock_ahead_ms.unsigned_abs() as f64 / 1000.0;
+    (sample.clock_ahead_ms != 0)
+        .then(|| Kind::ClockSkew.problem(sample.node, format!("clock is {seconds:.0} s {side}")))
+}
+
+fn certificate_expires(sample: &NodeSample) -> Option<Problem> {
+    let detail = match sample.certificate_days_left? {
+        CERTIFICATE_DAYS_MIN.. => return None,
+        0 => "certificate has less than a day left, or has expired".to_owned(),
+        days => format!("certificate expires within {} days", days + 1),
+    };
+    Some(Kind::CertificateExpires.problem(sample.node, detail))
+}
+
+fn set_aside(sample: &NodeSample) -> Option<Problem> {
+    let mb = sample.set_aside_bytes.div_ceil(MB);
+    let detail = format!("its data directory has {mb} MB in files *.damaged that it has set aside");
+    (mb > 0).then(|| Kind::Cause(ProblemCause::SetAside).problem(sample.node, detail))
+}
+
+fn fault_injected(sample: &NodeSample) -> Option<Problem> {
+    sample.has_faults.then(|| Kind::FaultInjected.problem(sample.node, "injected faults are active"))
+}

@@ -1,0 +1,186 @@
+//! The rules about the replica of one group, and about the followers of a leader.
+
+use std::collections::VecDeque;
+
+use raftdeck_shared::wire::{MB, Problem, ProblemCause};
+
+use crate::Kind;
+
+const SILENT_MS: u64 = 3_000;
+
+/// A follower is behind if it lacks what was committed so long ago. A number of entries would depend on the load.
+const LAG_MS: u64 = 10_000;
+
+const MEMORY_PERCENT: u64 = 90;
+
+const ELECTIONS_MAX: usize = 4;
+const ELECTIONS_WINDOW_MS: u64 = 15 * 60_000;
+
+/// A group whose leader has lasted so long is stable again.
+const STABLE_MS: u64 = 120_000;
+
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaSample {
+    pub node: u64,
+    pub now_ms: u64,
+    pub term: u64,
+    pub commit: u64,
+    /// It hears no leader or, as the leader, no majority.
+    pub is_out_of_touch: bool,
+    pub is_resyncing: bool,
+    pub is_second_copy: bool,
+    pub is_corrupt: bool,
+    pub corrupt_records: usize,
+    /// The size of a snapshot that it needs, and has no disk space for.
+    pub lacks_room_for: Option<u64>,
+    /// Failed attempts of the node to connect to its peers. The number grows when one of them restarts.
+    pub connection_failures: u64,
+    /// Only a leader has the remaining fields.
+    pub followers: Vec<FollowerSample>,
+    pub memory: Option<MemorySample>,
+    /// A node that is low on disk space, if no majority has room.
+    pub refuses_for_disk_of: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct FollowerSample {
+    pub node: u64,
+    pub matched: u64,
+    pub silent_ms: u64,
+    /// It is receiving a snapshot, and makes progress.
+    pub is_loading_snapshot: bool,
+    pub differs_at: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct MemorySample {
+    /// The member with the smallest limit.
+    pub node: u64,
+    pub percent: u64,
+    pub description: String,
+}
+
+#[derive(Debug)]
+struct Commit {
+    at_ms: u64,
+    index: u64,
+}
+
+/// What the rules need of earlier samples of a replica.
+#[derive(Debug, Default)]
+pub struct ReplicaHistory {
+    commits: VecDeque<Commit>,
+    old_commit: u64,
+    elections_ms: VecDeque<u64>,
+    term: u64,
+    connection_failures: u64,
+}
+
+impl ReplicaHistory {
+    /// Adds a sample, and applies the rules to it.
+    pub fn problems(&mut self, sample: &ReplicaSample) -> Vec<Problem> {
+        self.add(sample);
+        let rules = [cut_off, lost_data, corrupt, no_room_for_snapshot, memory, writes_refused];
+        let mut problems: Vec<Problem> = rules.iter().filter_map(|rule| rule(sample)).collect();
+        problems.extend(self.frequent_elections(sample));
+        for follower in &sample.followers {
+            problems.extend(silent(sample, follower).or_else(|| self.behind(sample, follower)));
+            problems.extend(diverged(follower));
+        }
+        problems
+    }
+
+    fn add(&mut self, sample: &ReplicaSample) {
+        let now_ms = sample.now_ms;
+        self.commits.push_back(Commit { at_ms: now_ms, index: sample.commit });
+        while let Some(old) = self.commits.pop_front_if(|commit| now_ms.abs_diff(commit.at_ms) >= LAG_MS) {
+            self.old_commit = old.index;
+        }
+        if !sample.is_out_of_touch && sample.term != self.term {
+            if self.term > 0 {
+                self.elections_ms.push_back(now_ms);
+            }
+            self.term = sample.term;
+        }
+        // A rolling restart may move the leadership once for each node.
+        if sample.connection_failures != self.connection_failures {
+            self.connection_failures = sample.connection_failures;
+            self.elections_ms.clear();
+        }
+        self.elections_ms.retain(|at_ms| now_ms.abs_diff(*at_ms) < ELECTIONS_WINDOW_MS);
+    }
+
+    fn frequent_elections(&self, sample: &ReplicaSample) -> Option<Problem> {
+        let count = self.elections_ms.len();
+        if count <= ELECTIONS_MAX || sample.now_ms.abs_diff(*self.elections_ms.back()?) >= STABLE_MS {
+            return None;
+        }
+        let problem = Kind::FrequentElections.problem(sample.node, format!("the leader has changed {count} times"));
+        Some(Problem { since_ms: *self.elections_ms.front()?, ..problem })
+    }
+
+    fn behind(&self, sample: &ReplicaSample, follower: &FollowerSample) -> Option<Problem> {
+        if follower.matched >= self.old_commit || follower.is_loading_snapshot {
+            return None;
+        }
+        let lag = sample.commit.saturating_sub(follower.matched);
+        let problem =
+            Kind::FollowerBehind.problem(follower.node, format!("answers but does not catch up: {lag} behind"));
+        Some(Problem { since_ms: sample.now_ms.saturating_sub(LAG_MS), ..problem })
+    }
+}
+
+/// Before the first election, a missing leader is no fault of this node.
+fn cut_off(sample: &ReplicaSample) -> Option<Problem> {
+    let is_cut_off = sample.is_out_of_touch && sample.term > 0;
+    is_cut_off.then(|| Kind::CutOff.problem(sample.node, "cut off: no contact with a leader"))
+}
+
+fn lost_data(sample: &ReplicaSample) -> Option<Problem> {
+    if sample.is_second_copy {
+        return Some(Kind::SecondCopy.problem(sample.node, "halted: it has a second copy of its group"));
+    }
+    sample.is_resyncing.then(|| Kind::Resyncing.problem(sample.node, "has lost data, and is being resynced"))
+}
+
+fn corrupt(sample: &ReplicaSample) -> Option<Problem> {
+    if sample.is_corrupt {
+        return Some(Kind::Corrupt.problem(sample.node, "its state database is corrupt, and waits for a resync"));
+    }
+    let count = sample.corrupt_records;
+    (count > 0).then(|| Kind::Corrupt.problem(sample.node, format!("corrupt records wait for a good copy: {count}")))
+}
+
+fn no_room_for_snapshot(sample: &ReplicaSample) -> Option<Problem> {
+    let mb = sample.lacks_room_for?.div_ceil(MB);
+    Some(Kind::LowDisk.problem(sample.node, format!("no disk space for a snapshot of {mb} MB")))
+}
+
+fn memory(sample: &ReplicaSample) -> Option<Problem> {
+    let memory = sample.memory.as_ref()?;
+    (memory.percent >= MEMORY_PERCENT)
+        .then(|| Kind::Cause(ProblemCause::Memory).problem(memory.node, &memory.description))
+}
+
+fn writes_refused(sample: &ReplicaSample) -> Option<Problem> {
+    if let Some(node) = sample.refuses_for_disk_of {
+        return Some(Kind::WritesRefused.problem(node, "writes are refused: no majority has disk space"));
+    }
+    let memory = sample.memory.as_ref()?;
+    (memory.percent >= 100).then(|| out_of_memory(memory.node))
+}
+
+pub fn out_of_memory(node: u64) -> Problem {
+    Kind::WritesRefused.problem(node, "writes are refused: memory is full")
+}
+
+fn silent(sample: &ReplicaSample, follower: &FollowerSample) -> Option<Problem> {
+    let since_ms = sample.now_ms.saturating_sub(follower.silent_ms);
+    let problem = Kind::Silent.problem(follower.node, "does not answer the leader");
+    (follower.silent_ms >= SILENT_MS).then_some(Problem { since_ms, ..problem })
+}
+
+fn diverged(follower: &FollowerSample) -> Option<Problem> {
+    let index = follower.differs_at?;
+    Some(Kind::Diverged.problem(follower.node, format!("its state differs from the leader's as of entry {index}")))
+}

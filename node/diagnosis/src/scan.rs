@@ -1,0 +1,173 @@
+//! Takes the samples for [`crate::queues`] from the jobs of a group, with bounded work.
+//!
+//! The replica waits meanwhile. So each step examines again what it has found before, and then only the next part of the backlogs and
+//! of the running jobs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_jobs::{Backlog, HistoryKind, Job, JobId, JobState, LaneId};
+use raftdeck_shared::wire::Problem;
+
+use crate::{
+    queues::{self, BacklogSample, RunSample},
+    waiting::{IDLE_MS, Inspection, Obstacle},
+};
+
+/// The maximum of backlogs, and of running jobs, whose age one step reads.
+const VISITED_MAX: usize = 5_000;
+
+/// The maximum of old backlogs that one step examines. Each may take a pass over the registered workers.
+const EXAMINED_MAX: usize = 100;
+
+/// The maximum of problems of a group from each source: backlogs, running jobs, handlers and schedules.
+pub const REPORTED_MAX: usize = 25;
+
+#[derive(Debug, Default)]
+pub struct Scan {
+    last_lane: LaneId,
+    last_job: u64,
+    troubled: BTreeSet<LaneId>,
+    /// The least depth of each throttled backlog since it became old.
+    least_depths: BTreeMap<LaneId, u64>,
+    stuck: Vec<JobId>,
+}
+
+impl Scan {
+    pub fn step(&mut self, inspection: Inspection<'_>) -> Vec<Problem> {
+        let mut problems = self.backlogs(inspection);
+        problems.extend(self.runs(inspection));
+        problems.extend(handlers(inspection).take(REPORTED_MAX));
+        problems.extend(schedules(inspection).take(REPORTED_MAX));
+        problems
+    }
+
+    fn backlogs(&mut self, inspection: Inspection<'_>) -> Vec<Problem> {
+        let Inspection { jobs, now_ms, .. } = inspection;
+        let is_old = |backlog: &Backlog<'_>| now_ms.saturating_sub(backlog.oldest_ms) >= IDLE_MS;
+        self.least_depths.retain(|lane, _| jobs.backlog(lane).as_ref().is_some_and(is_old));
+
+        let known = std::mem::take(&mut self.troubled);
+        let mut old: Vec<Backlog<'_>> = known.iter().filter_map(|lane| jobs.backlog(lane)).filter(is_old).collect();
+        let after = std::mem::take(&mut self.last_lane);
+        for (visited, backlog) in (1..).zip(jobs.backlogs_after(&after)) {
+            if is_old(&backlog) && !known.contains(&backlog.lane()) {
+                old.push(backlog);
+            }
+            if visited >= VISITED_MAX || old.len() >= EXAMINED_MAX {
+                self.last_lane = backlog.lane();
+                break;
+            }
+        }
+
+        let mut problems = Vec::new();
+        for backlog in old {
+            let sample = self.sample(inspection, backlog);
+            let Some(problem) = queues::backlog(&sample, now_ms) else { continue };
+            // A pause and a limit concern all handlers of the queue.
+            let handler = if is_of_queue(&sample.obstacle) { "" } else { backlog.handler() };
+            problems.push(about(backlog.queue, handler, problem));
+            self.troubled.insert(backlog.lane());
+            if problems.len() == REPORTED_MAX {
+                break;
+            }
+        }
+        problems
+    }
+
+    fn sample(&mut self, inspection: Inspection<'_>, backlog: Backlog<'_>) -> BacklogSample {
+        let obstacle = inspection.obstacle(backlog.queue, backlog.handler(), &backlog.labels());
+        let mut waiting = backlog.jobs;
+        let mut is_growing = false;
+        if is_of_queue(&obstacle) {
+            waiting = inspection.jobs.queue_counts(backlog.queue).get(JobState::Available);
+            if let Some(least) = self.least_depths.get_mut(&backlog.lane()) {
+                // The margin is for a backlog that only wavers.
+                is_growing = waiting > *least + *least / 4;
+                *least = waiting.min(*least);
+            } else if self.least_depths.len() < VISITED_MAX {
+                self.least_depths.insert(backlog.lane(), waiting);
+            }
+        }
+        let last_start_ms = last_start_ms(inspection, backlog.queue, backlog.handler());
+        BacklogSample { obstacle, waiting, oldest_ms: backlog.oldest_ms, last_start_ms, is_growing }
+    }
+
+    fn runs(&mut self, inspection: Inspection<'_>) -> Vec<Problem> {
+        let next: Vec<JobId> = inspection.jobs.begun_after(JobId(self.last_job)).take(VISITED_MAX).collect();
+        self.last_job = next.get(VISITED_MAX - 1).map_or(0, |id| id.0);
+        let mut problems: Vec<Problem> = Vec::new();
+        for id in std::mem::take(&mut self.stuck).into_iter().chain(next) {
+            let Some(job) = inspection.jobs.running(id) else { continue };
+            let Some(sample) = run_sample(inspection, job) else { continue };
+            if problems.iter().any(|known| job.queue == known.queue && job.handler == known.handler) {
+                continue;
+            }
+            let Some(problem) = queues::stuck_job(&sample, inspection.now_ms) else { continue };
+            problems.push(about(&job.queue, &job.handler, problem));
+            self.stuck.push(id);
+            if problems.len() == REPORTED_MAX {
+                break;
+            }
+        }
+        problems
+    }
+}
+
+fn is_of_queue(obstacle: &Obstacle) -> bool {
+    matches!(obstacle, Obstacle::Paused | Obstacle::RunningLimit(_) | Obstacle::RateLimit(_))
+}
+
+fn about(queue: &str, handler: &str, problem: Problem) -> Problem {
+    Problem { queue: queue.to_owned(), handler: handler.to_owned(), ..problem }
+}
+
+fn last_start_ms(inspection: Inspection<'_>, queue: &str, handler: &str) -> u64 {
+    let start = inspection.jobs.activity(queue, handler).and_then(|activity| activity.last_start.as_ref());
+    start.map_or(0, |start| start.at_ms)
+}
+
+/// Returns `None` for a job that has only just started.
+fn run_sample(inspection: Inspection<'_>, job: &Job) -> Option<RunSample> {
+    let Inspection { jobs, now_ms, .. } = inspection;
+    let lease = job.lease.as_ref()?;
+    if now_ms.saturating_sub(lease.claimed_at_ms) < IDLE_MS {
+        return None;
+    }
+    let cancel = job.history.last().filter(|event| event.what == HistoryKind::CancelRequested);
+    let is_stalled = now_ms.saturating_sub(last_start_ms(inspection, &job.queue, &job.handler)) >= IDLE_MS;
+    let has_backlog = jobs.queue_counts(&job.queue).get(JobState::Available) > 0 && !jobs.is_paused(&job.queue);
+    Some(RunSample {
+        job: job.id,
+        worker: lease.worker.clone(),
+        started_ms: lease.claimed_at_ms,
+        cancelled_ms: cancel.map(|event| event.at_ms),
+        has_timeout: job.timeout_ms.is_some(),
+        longest_ms: jobs.activity(&job.queue, &job.handler).and_then(|activity| activity.longest_run_ms),
+        blocks_others: is_stalled && has_backlog,
+    })
+}
+
+fn handlers(Inspection { jobs, now_ms, .. }: Inspection<'_>) -> impl Iterator<Item = Problem> {
+    jobs.activities_with_failures().flat_map(move |(queue, handler, activity)| {
+        let counts = jobs.queue_counts(queue);
+        let has_retries = counts.get(JobState::Retryable) > 0;
+        // `raftdeck load` mixes a few jobs of the built-in handler `fail` into its work.
+        let is_intended =
+            handler == "fail" && !has_retries && counts.get(JobState::Completed) > 2 * counts.get(JobState::Discarded);
+        let failing = if is_intended { None } else { queues::failing_handler(handler, activity, has_retries, now_ms) };
+        let found = [failing, queues::lost_worker(activity, now_ms)];
+        found.into_iter().flatten().map(move |problem| about(queue, handler, problem))
+    })
+}
+
+fn schedules(Inspection { jobs, .. }: Inspection<'_>) -> impl Iterator<Item = Problem> {
+    jobs.schedule_failures().filter_map(move |(name, failures)| {
+        let (schedule, state) = jobs.schedule(name)?;
+        // A schedule without a last job was removed and added again.
+        if state.paused.is_some() || state.last_job.is_none() {
+            return None;
+        }
+        let problem = Problem { schedule: name.to_owned(), ..queues::failing_schedule(failures)? };
+        Some(about(&schedule.job.queue, &schedule.job.handler, problem))
+    })
+}

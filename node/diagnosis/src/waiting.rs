@@ -1,0 +1,137 @@
+//! Why jobs do not start. The page of a job and the rules about queues take their reasons from here.
+
+use std::{collections::BTreeSet, fmt};
+
+use raftdeck_jobs::{Job, JobState, Jobs, Name, Rate};
+
+/// A worker that has started a job within this time is busy, even if it has none at the moment.
+pub(crate) const IDLE_MS: u64 = 15_000;
+
+/// The workers inside the nodes. They need not register, so only the cluster file tells what they run.
+#[derive(Clone, Debug, Default)]
+pub struct Executors {
+    pub names: Vec<String>,
+    pub handlers: BTreeSet<String>,
+}
+
+/// What keeps the available jobs of a queue and a handler from starting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    Paused,
+    RunningLimit(u32),
+    RateLimit(Rate),
+    /// The handler with its labels, and a worker that has run it or has registered for it.
+    NoWorker {
+        wanted: String,
+        absent: Option<Name>,
+    },
+    QuietWorker(Name),
+    BusyWorkers,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Obstacle::Paused => write!(f, "the queue is paused"),
+            Obstacle::RunningLimit(limit) => write!(f, "throttled by the limit of {limit} running"),
+            Obstacle::RateLimit(rate) => {
+                write!(f, "throttled by the rate limit of {} in {} s", rate.jobs, rate.period_ms as f64 / 1000.0)
+            }
+            Obstacle::NoWorker { wanted, absent: None } => write!(f, "no worker for {wanted}"),
+            Obstacle::NoWorker { wanted, absent: Some(worker) } => {
+                write!(f, "no worker for {wanted}; {worker} takes none")
+            }
+            Obstacle::QuietWorker(worker) => write!(f, "no worker takes jobs: {worker} was set quiet"),
+            Obstacle::BusyWorkers => write!(f, "all workers are busy"),
+        }
+    }
+}
+
+/// The jobs of a group at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct Inspection<'a> {
+    pub jobs: &'a Jobs,
+    pub executors: &'a Executors,
+    pub now_ms: u64,
+}
+
+impl Inspection<'_> {
+    /// Says why a job has not started. Returns `None` if it runs or has finished.
+    pub fn wait_reason(&self, job: &Job) -> Option<String> {
+        Some(match job.state {
+            JobState::Running | JobState::Completed | JobState::Cancelled | JobState::Discarded => return None,
+            JobState::Scheduled => "its start time has not come".to_owned(),
+            JobState::Retryable => format!("attempt {} has failed, and the backoff has not ended", job.attempt),
+            JobState::Suspended => "it is suspended until `raftdeck unsuspend`".to_owned(),
+            JobState::Blocked => "a job, a batch or an event that it depends on is outstanding".to_owned(),
+            JobState::Available => self.held_by_key(job).unwrap_or_else(|| {
+                let labels: Vec<&str> = job.options.needs().map(Name::as_str).collect();
+                self.obstacle(&job.queue, &job.handler, &labels).to_string()
+            }),
+        })
+    }
+
+    fn held_by_key(&self, job: &Job) -> Option<String> {
+        let line = self.jobs.line_of(job)?;
+        if !line.waiting.contains(&job.id) || self.jobs.is_paused(&job.queue) {
+            return None;
+        }
+        Some(match line.running.first().or(line.failed.first()).or(line.open.first()) {
+            Some(ahead) => format!("job {ahead} has the same key, and is ahead of it"),
+            None => "throttled by the rate limit of its key".to_owned(),
+        })
+    }
+
+    pub(crate) fn obstacle(&self, queue: &str, handler: &str, labels: &[&str]) -> Obstacle {
+        if self.jobs.is_paused(queue) {
+            return Obstacle::Paused;
+        }
+        let last_start = self.jobs.activity(queue, handler).and_then(|activity| activity.last_start.as_ref());
+        let is_flowing = last_start.is_some_and(|start| self.now_ms.saturating_sub(start.at_ms) < IDLE_MS);
+        // A throttled queue has room for a moment after each job. One without workers has room all the time.
+        if self.jobs.is_at_limit(queue) || (is_flowing && self.jobs.withheld(queue) > 0) {
+            let limits = self.jobs.queue_limits(queue);
+            let running = self.jobs.queue_counts(queue).get(JobState::Running);
+            match (limits.running, limits.rate) {
+                (Some(limit), rate) if rate.is_none() || running >= limit.into() => {
+                    return Obstacle::RunningLimit(limit);
+                }
+                (_, Some(rate)) => return Obstacle::RateLimit(rate),
+                _ => {}
+            }
+        }
+        self.lack_of_workers(handler, labels, last_start.map(|start| start.worker.as_str()))
+    }
+
+    /// An idle worker would have claimed the jobs. So each worker that can run them is either busy or gone.
+    fn lack_of_workers(&self, handler: &str, labels: &[&str], last_worker: Option<&str>) -> Obstacle {
+        let mut unregistered = Vec::new();
+        if labels.is_empty() {
+            unregistered.extend(last_worker);
+            if self.executors.handlers.contains(handler) {
+                unregistered.extend(self.executors.names.iter().map(String::as_str));
+            }
+        }
+        let registered = self.jobs.workers().filter(|(_, worker, _)| {
+            worker.handlers.iter().any(|own| own == handler)
+                && labels.iter().all(|label| worker.labels.contains_key(*label))
+        });
+        let mut absent = None;
+        let mut quiet = None;
+        for name in unregistered.into_iter().chain(registered.map(|(name, ..)| name)) {
+            if self.jobs.is_worker_quiet(name) {
+                quiet.get_or_insert(name);
+            } else if self.jobs.has_worked_since(name, self.now_ms.saturating_sub(IDLE_MS)) {
+                return Obstacle::BusyWorkers;
+            } else {
+                absent.get_or_insert(name);
+            }
+        }
+        if let Some(name) = quiet {
+            return Obstacle::QuietWorker(name.into());
+        }
+        let wanted =
+            if labels.is_empty() { handler.to_owned() } else { format!("{handler} with {}", labels.join(", ")) };
+        Obstacle::NoWorker { wanted, absent: absent.map(Name::from) }
+    }
+}

@@ -1,0 +1,215 @@
+use raftdeck_diagnosis::{
+    Kind,
+    node::NodeSample,
+    replica::{FollowerSample, MemorySample, ReplicaHistory, ReplicaSample},
+};
+use raftdeck_shared::wire::{DiskSpace, ProblemCause};
+
+use super::kinds;
+
+fn of_node(sample: &NodeSample) -> Vec<Kind> {
+    kinds(&sample.problems())
+}
+
+fn of_replica(sample: &ReplicaSample) -> Vec<Kind> {
+    kinds(&ReplicaHistory::default().problems(sample))
+}
+
+#[test]
+fn low_disk() {
+    assert_eq!(
+        of_node(&NodeSample { disk_space: DiskSpace { free_bytes: 1, limit_bytes: 2 }, ..NodeSample::default() }),
+        [Kind::LowDisk]
+    );
+    assert_eq!(
+        of_node(&NodeSample { disk_space: DiskSpace { free_bytes: 2, limit_bytes: 2 }, ..NodeSample::default() }),
+        []
+    );
+}
+
+#[test]
+fn slow_disk() {
+    assert_eq!(of_node(&NodeSample { median_fsync_ms: 200, ..NodeSample::default() }), [Kind::SlowDisk]);
+    assert_eq!(of_node(&NodeSample { median_fsync_ms: 199, ..NodeSample::default() }), []);
+}
+
+#[test]
+fn hanging_disk() {
+    assert_eq!(of_node(&NodeSample { pending_fsync_ms: 2_000, ..NodeSample::default() }), [Kind::SlowDisk]);
+    assert_eq!(of_node(&NodeSample { pending_fsync_ms: 500, ..NodeSample::default() }), []);
+}
+
+#[test]
+fn slow_commits() {
+    assert_eq!(of_node(&NodeSample { median_commit_ms: 1_000, ..NodeSample::default() }), [Kind::SlowCommits]);
+    assert_eq!(of_node(&NodeSample { median_commit_ms: 999, ..NodeSample::default() }), []);
+}
+
+#[test]
+fn slow_link() {
+    assert_eq!(
+        of_node(&NodeSample { median_round_trips_ms: [(2, 100), (3, 99)].into(), ..NodeSample::default() }),
+        [Kind::SlowLink]
+    );
+}
+
+#[test]
+fn clock_skew() {
+    assert_eq!(of_node(&NodeSample { clock_ahead_ms: -3_000, ..NodeSample::default() }), [Kind::ClockSkew]);
+}
+
+#[test]
+fn expiring_certificate() {
+    assert_eq!(
+        of_node(&NodeSample { certificate_days_left: Some(13), ..NodeSample::default() }),
+        [Kind::CertificateExpires]
+    );
+    assert_eq!(of_node(&NodeSample { certificate_days_left: Some(14), ..NodeSample::default() }), []);
+}
+
+#[test]
+fn files_set_aside() {
+    assert_eq!(
+        of_node(&NodeSample { set_aside_bytes: 1, ..NodeSample::default() }),
+        [Kind::Cause(ProblemCause::SetAside)]
+    );
+}
+
+#[test]
+fn injected_fault() {
+    assert_eq!(of_node(&NodeSample { has_faults: true, ..NodeSample::default() }), [Kind::FaultInjected]);
+}
+
+#[test]
+fn cut_off_only_after_the_first_election() {
+    assert_eq!(
+        of_replica(&ReplicaSample { is_out_of_touch: true, term: 1, ..ReplicaSample::default() }),
+        [Kind::CutOff]
+    );
+    assert_eq!(of_replica(&ReplicaSample { is_out_of_touch: true, ..ReplicaSample::default() }), []);
+}
+
+#[test]
+fn resync() {
+    assert_eq!(of_replica(&ReplicaSample { is_resyncing: true, ..ReplicaSample::default() }), [Kind::Resyncing]);
+}
+
+#[test]
+fn second_copy() {
+    assert_eq!(
+        of_replica(&ReplicaSample { is_second_copy: true, is_resyncing: true, ..ReplicaSample::default() }),
+        [Kind::SecondCopy]
+    );
+}
+
+#[test]
+fn corrupt_database() {
+    assert_eq!(of_replica(&ReplicaSample { is_corrupt: true, ..ReplicaSample::default() }), [Kind::Corrupt]);
+}
+
+#[test]
+fn corrupt_record() {
+    assert_eq!(of_replica(&ReplicaSample { corrupt_records: 1, ..ReplicaSample::default() }), [Kind::Corrupt]);
+}
+
+#[test]
+fn no_room_for_a_snapshot() {
+    assert_eq!(of_replica(&ReplicaSample { lacks_room_for: Some(9), ..ReplicaSample::default() }), [Kind::LowDisk]);
+}
+
+#[test]
+fn almost_full_memory() {
+    assert_eq!(
+        of_replica(&ReplicaSample {
+            memory: Some(MemorySample { percent: 90, ..MemorySample::default() }),
+            ..ReplicaSample::default()
+        }),
+        [Kind::Cause(ProblemCause::Memory)]
+    );
+    assert_eq!(
+        of_replica(&ReplicaSample {
+            memory: Some(MemorySample { percent: 89, ..MemorySample::default() }),
+            ..ReplicaSample::default()
+        }),
+        []
+    );
+}
+
+#[test]
+fn full_memory() {
+    assert_eq!(
+        of_replica(&ReplicaSample {
+            memory: Some(MemorySample { percent: 100, ..MemorySample::default() }),
+            ..ReplicaSample::default()
+        }),
+        [Kind::Cause(ProblemCause::Memory), Kind::WritesRefused]
+    );
+}
+
+#[test]
+fn no_majority_with_disk_space() {
+    assert_eq!(
+        of_replica(&ReplicaSample { refuses_for_disk_of: Some(2), ..ReplicaSample::default() }),
+        [Kind::WritesRefused]
+    );
+}
+
+#[test]
+fn silent_follower() {
+    assert_eq!(
+        of_replica(&ReplicaSample {
+            followers: vec![FollowerSample { silent_ms: 3_000, ..FollowerSample::default() }],
+            ..ReplicaSample::default()
+        }),
+        [Kind::Silent]
+    );
+    assert_eq!(
+        of_replica(&ReplicaSample {
+            followers: vec![FollowerSample { silent_ms: 900, ..FollowerSample::default() }],
+            ..ReplicaSample::default()
+        }),
+        []
+    );
+}
+
+#[test]
+fn diverged_follower() {
+    assert_eq!(
+        of_replica(&ReplicaSample {
+            followers: vec![FollowerSample { differs_at: Some(7), ..FollowerSample::default() }],
+            ..ReplicaSample::default()
+        }),
+        [Kind::Diverged]
+    );
+}
+
+#[test]
+fn a_follower_is_behind_by_time_and_not_by_entries() {
+    let mut history = ReplicaHistory::default();
+    let mut at = |now_ms, commit, matched| {
+        let followers = vec![FollowerSample { matched, ..FollowerSample::default() }];
+        kinds(&history.problems(&ReplicaSample { now_ms, commit, followers, ..ReplicaSample::default() }))
+    };
+    assert_eq!(at(0, 50_000, 0), []);
+    assert_eq!(at(10_000, 90_000, 50_000), []);
+    assert_eq!(at(20_000, 90_000, 89_999), [Kind::FollowerBehind]);
+    assert_eq!(at(21_000, 90_000, 90_000), []);
+}
+
+#[test]
+fn elections_are_frequent_unless_nodes_restart() {
+    for (restarts, expected) in [(0, vec![Kind::FrequentElections]), (1, Vec::new())] {
+        let mut history = ReplicaHistory::default();
+        let sample = |term: u64| ReplicaSample {
+            term,
+            now_ms: 1_000 * term,
+            connection_failures: restarts * term,
+            ..ReplicaSample::default()
+        };
+        for term in 1..=5 {
+            assert_eq!(history.problems(&sample(term)), []);
+        }
+        assert_eq!(kinds(&history.problems(&sample(6))), expected);
+        assert_eq!(history.problems(&ReplicaSample { now_ms: 200_000, ..sample(6) }), []);
+    }
+}

@@ -1,0 +1,205 @@
+//! The rules about jobs, on the real state machine.
+
+use raftdeck_diagnosis::{
+    Kind,
+    queues::failing_schedule,
+    scan::{REPORTED_MAX, Scan},
+    waiting::{Executors, Inspection},
+};
+use raftdeck_jobs::{
+    Ack, Acks, Cancel, Claim, ClaimedJob, Command, Failure, Failures, JobId, Machine, NewJob, Op, PauseQueue, Purge,
+    QueueLimits, Rate, Reply, ScheduleFailures, SetLimits, Submit,
+};
+use raftdeck_shared::wire::Problem;
+
+use super::kinds;
+
+const START_MS: u64 = 1_000_000;
+const LEASE_MS: u64 = 3_600_000;
+
+struct Group {
+    machine: Machine,
+    now_ms: u64,
+    executors: Executors,
+    scan: Scan,
+}
+
+fn job() -> NewJob {
+    NewJob { queue: "mail".into(), handler: "send".into(), max_attempts: 1, ..NewJob::default() }
+}
+
+impl Group {
+    fn with_jobs(count: usize) -> Group {
+        let mut group =
+            Group { machine: Machine::new(), now_ms: START_MS, executors: Executors::default(), scan: Scan::default() };
+        group.submit(vec![job(); count]);
+        group
+    }
+
+    fn apply(&mut self, op: Op) -> Reply {
+        let command = Command::of(self.now_ms, op, None);
+        self.machine.apply(self.machine.applied() + 1, &command).answers.remove(0).reply
+    }
+
+    fn submit(&mut self, jobs: Vec<NewJob>) {
+        assert!(matches!(self.apply(Op::Submit(Submit { jobs })), Reply::Submitted(Ok(_))));
+    }
+
+    fn claim(&mut self) -> ClaimedJob {
+        let claim = Claim {
+            worker: "w1".into(),
+            queues: Vec::new(),
+            handlers: vec!["send".into()],
+            max_jobs: 1,
+            lease_ms: LEASE_MS,
+        };
+        let Reply::Claimed(mut jobs) = self.apply(Op::Claim(claim)) else { panic!("not the reply to a claim") };
+        jobs.remove(0)
+    }
+
+    fn complete(&mut self, count: usize) {
+        for _ in 0..count {
+            let ClaimedJob { id, token, .. } = self.claim();
+            self.apply(Op::Ack(Acks { acks: vec![Ack { job: id, token, result: Default::default() }] }));
+        }
+    }
+
+    fn fail(&mut self, count: usize) {
+        for _ in 0..count {
+            let ClaimedJob { id, token, .. } = self.claim();
+            let failure =
+                Failure { job: id, token, error: "secret".into(), retry_after_ms: None, non_retryable: false };
+            self.apply(Op::Fail(Failures { failures: vec![failure] }));
+        }
+    }
+
+    fn after(&mut self, seconds: u64) -> Vec<Problem> {
+        self.now_ms += 1_000 * seconds;
+        self.apply(Op::Tick);
+        self.scan.step(Inspection { jobs: self.machine.service(), executors: &self.executors, now_ms: self.now_ms })
+    }
+
+    fn reason(&self, id: u64) -> Option<String> {
+        let jobs = self.machine.service();
+        Inspection { jobs, executors: &self.executors, now_ms: self.now_ms }.wait_reason(&jobs.job(JobId(id)).unwrap())
+    }
+}
+
+#[test]
+fn a_missing_worker_is_dated_from_the_last_start() {
+    let mut group = Group::with_jobs(3);
+    assert_eq!(group.after(10), []);
+    group.complete(1);
+    assert_eq!(group.after(10), []);
+    let problems = group.after(600);
+    assert_eq!(kinds(&problems), [Kind::NoWorker]);
+    assert_eq!(problems[0].since_ms, START_MS + 10_000);
+    assert_eq!(group.reason(2).unwrap(), "no worker for send; w1 takes none");
+    group.complete(2);
+    assert_eq!(group.after(1), []);
+}
+
+#[test]
+fn a_delayed_job_waits_only_from_its_time_on() {
+    let mut group = Group::with_jobs(1);
+    group.complete(1);
+    group.submit(vec![NewJob { delay_ms: 900_000, ..job() }]);
+    assert_eq!(group.reason(2).unwrap(), "its start time has not come");
+    assert_eq!(group.after(901), []);
+}
+
+#[test]
+fn an_executor_that_is_busy_with_another_handler_is_not_missing() {
+    let mut group = Group::with_jobs(1);
+    group.executors = Executors { names: vec!["w1".into()], handlers: ["resize".into()].into() };
+    group.claim();
+    group.submit(vec![NewJob { queue: "images".into(), handler: "resize".into(), ..job() }]);
+    assert_eq!(group.after(60), []);
+    assert_eq!(group.reason(1), None);
+    assert_eq!(group.reason(2).unwrap(), "all workers are busy");
+    assert_eq!(kinds(&group.after(600)), [Kind::Backlog]);
+}
+
+#[test]
+fn a_pause_is_a_problem_while_jobs_wait() {
+    let mut group = Group::with_jobs(1);
+    group.apply(Op::PauseQueue(PauseQueue { queue: "mail".into(), paused: true }));
+    assert_eq!(kinds(&group.after(15)), [Kind::Paused]);
+    group.apply(Op::Cancel(Cancel { job: JobId(1) }));
+    assert_eq!(group.after(1), []);
+}
+
+#[test]
+fn a_limit_is_a_problem_when_its_backlog_grows() {
+    let mut group = Group::with_jobs(20);
+    let limits = QueueLimits { rate: Some(Rate { jobs: 10, period_ms: 60_000 }), ..QueueLimits::default() };
+    group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
+    group.complete(10);
+    assert_eq!(group.after(20), []);
+    group.submit(vec![job(); 10]);
+    assert_eq!(kinds(&group.after(1)), [Kind::Throttled]);
+}
+
+#[test]
+fn an_unusual_run_is_stuck_sooner_if_jobs_wait_behind_it() {
+    for (jobs, seconds) in [(3, 15), (2, 300)] {
+        let mut group = Group::with_jobs(jobs);
+        group.complete(1);
+        group.claim();
+        assert_eq!(group.after(seconds - 1), []);
+        assert_eq!(kinds(&group.after(1)), [Kind::JobStuck]);
+    }
+}
+
+#[test]
+fn a_long_first_run_is_stuck_only_if_it_ignores_a_cancel() {
+    let mut group = Group::with_jobs(1);
+    group.claim();
+    assert_eq!(group.after(1_000), []);
+    group.apply(Op::Cancel(Cancel { job: JobId(1) }));
+    assert_eq!(kinds(&group.after(15)), [Kind::JobStuck]);
+}
+
+#[test]
+fn a_worker_is_lost_when_its_lease_expires() {
+    let mut group = Group::with_jobs(1);
+    group.claim();
+    assert_eq!(group.after(LEASE_MS / 1_000)[0].detail, "worker w1 was lost: its lease expired");
+    assert_eq!(group.after(120), []);
+}
+
+#[test]
+fn a_handler_fails_until_it_succeeds_or_its_jobs_are_purged() {
+    let mut group = Group::with_jobs(20);
+    group.fail(4);
+    assert_eq!(group.after(1), []);
+    group.fail(16);
+    let problems = group.after(600);
+    assert_eq!(problems[0].detail, "send fails: 20 of the last 20 attempts");
+    assert_eq!(problems[0].since_ms, START_MS);
+    group.submit(vec![job(); 10]);
+    group.complete(5);
+    assert_eq!(group.after(1), []);
+    group.fail(5);
+    assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing]);
+    group.apply(Op::Purge(Purge { queue: None, state: None, older_than_ms: 0 }));
+    assert_eq!(group.after(1), []);
+}
+
+#[test]
+fn a_schedule_fails_with_a_discarded_job_or_three_attempts() {
+    let failures = ScheduleFailures { first_ms: 1, attempts: 2, has_discarded: false, last_job: JobId(1) };
+    assert!(failing_schedule(&failures).is_none());
+    assert!(failing_schedule(&ScheduleFailures { attempts: 3, ..failures }).is_some());
+    assert!(failing_schedule(&ScheduleFailures { has_discarded: true, ..failures }).is_some());
+}
+
+#[test]
+fn many_queues_are_scanned_in_parts_and_a_problem_stays_meanwhile() {
+    let mut group = Group::with_jobs(1);
+    group.now_ms += 20_000;
+    group.submit((0..12_000).map(|number| NewJob { queue: format!("a{number}").into(), ..job() }).collect());
+    let found: Vec<usize> = (0..5).map(|_| group.after(1).len()).collect();
+    assert_eq!(found, [0, 0, 1, 1, 1]);
+    assert_eq!(group.after(20).len(), REPORTED_MAX);
+}

@@ -1,0 +1,72 @@
+//! Records the requests that are refused for a reason that an operator can remove.
+
+use std::sync::Mutex;
+
+use raftdeck_diagnosis::{Kind, refusals::Refusals, replica::out_of_memory};
+use raftdeck_jobs::{Reply::Submitted, SubmitRefusal};
+use raftdeck_replica::{
+    group::{Refused, Reply},
+    scheduler::{Answer, Response},
+};
+use raftdeck_shared::wire::Problem;
+
+use crate::clock::wall_ms;
+
+#[derive(Debug, Default)]
+pub struct RecentRefusals(Mutex<Refusals>);
+
+impl RecentRefusals {
+    pub fn problems(&self) -> Vec<Problem> {
+        self.0.lock().expect("no holder panics").problems(wall_ms())
+    }
+
+    pub fn limit_reached(&self, why: &str) {
+        self.add(Kind::LimitReached.problem(0, format!("requests are refused: {why}")));
+    }
+
+    pub fn overloaded(&self) {
+        self.add(Kind::Overloaded.problem(0, "overloaded: requests are refused by backpressure"));
+    }
+
+    pub(super) fn request_ended(&self, outcome: &Response) {
+        match outcome {
+            Ok(Answer::Applied(applied)) => {
+                if let Reply::Jobs(Submitted(Err(SubmitRefusal::QueueFull { queue, limit, .. }))) = &applied.reply {
+                    let problem =
+                        Kind::QueueFull.problem(0, format!("submits are refused at the limit of {limit} waiting"));
+                    self.add(Problem { queue: queue.to_string(), ..problem });
+                }
+            }
+            Ok(_) => {}
+            Err(refused) => self.refused(refused),
+        }
+    }
+
+    fn refused(&self, refused: &Refused) {
+        match refused {
+            Refused::Overloaded { .. } => self.overloaded(),
+            Refused::Full(why) => self.limit_reached(why),
+            Refused::NoMemory(used) => self.add(out_of_memory(used.node.0)),
+            Refused::OlderRelease(node) => {
+                self.add(
+                    Kind::OlderRelease.problem(node.0, "requests are refused: it runs an older release, or is down"),
+                );
+            }
+            Refused::Superseded | Refused::Unknown => {
+                self.add(Kind::UnknownOutcomes.problem(0, "requests keep losing their leader before they commit"));
+            }
+            // The rules find these in the state of the replica, also while nobody sends requests.
+            Refused::LowDisks(_) | Refused::NoMajority | Refused::NotLeader { .. } => {}
+            // These pass by themselves, or are mistakes of the caller.
+            Refused::Transferring { .. }
+            | Refused::AskAgain(_)
+            | Refused::NotNow(_)
+            | Refused::Invalid(_)
+            | Refused::ForeignLease { .. } => {}
+        }
+    }
+
+    fn add(&self, problem: Problem) {
+        self.0.lock().expect("no holder panics").add(problem, wall_ms());
+    }
+}

@@ -1,0 +1,149 @@
+//! The last starts and failures of each handler, worker and schedule, from which problems are diagnosed.
+//!
+//! Like the statistics that hold them, they are no part of the state. Followers keep them too, so they outlast a failover.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_types::{JobId, JobState, Name};
+
+use crate::{
+    job::{HistoryKind, Job},
+    limits::{SCHEDULES_MAX, WORKERS_MAX},
+};
+
+const OUTCOMES_KEPT: u32 = 20;
+
+/// Of the jobs of one queue and handler.
+#[derive(Clone, Debug, Default)]
+pub struct Activity {
+    pub last_start: Option<WorkerEvent>,
+    /// The last lease that expired, unless a job has completed since.
+    pub last_loss: Option<WorkerEvent>,
+    /// Of the attempts that have completed.
+    pub longest_run_ms: Option<u64>,
+    pub outcomes: Outcomes,
+    pub failures: Option<FailureSeries>,
+}
+
+#[derive(Clone, Debug)]
+pub struct WorkerEvent {
+    pub worker: Name,
+    pub at_ms: u64,
+}
+
+/// The latest series of failed attempts.
+#[derive(Clone, Copy, Debug)]
+pub struct FailureSeries {
+    pub first_ms: u64,
+    pub last_ms: u64,
+    pub last_job: JobId,
+}
+
+/// The failed attempts of a schedule since its last completed job.
+#[derive(Clone, Copy, Debug)]
+pub struct ScheduleFailures {
+    pub first_ms: u64,
+    pub attempts: u64,
+    pub has_discarded: bool,
+    pub last_job: JobId,
+}
+
+/// How the last attempts have ended.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Outcomes {
+    /// A set bit is a failure, and the lowest bit is the newest attempt.
+    bits: u32,
+    attempts: u32,
+}
+
+impl Outcomes {
+    pub fn push(&mut self, has_failed: bool) {
+        self.bits = (self.bits << 1 | u32::from(has_failed)) % (1 << OUTCOMES_KEPT);
+        self.attempts = OUTCOMES_KEPT.min(self.attempts + 1);
+    }
+
+    pub fn attempts(self) -> u32 {
+        self.attempts
+    }
+
+    pub fn failed(self) -> u32 {
+        self.bits.count_ones()
+    }
+
+    pub fn successes_in_a_row(self) -> u32 {
+        self.bits.trailing_zeros().min(self.attempts)
+    }
+}
+
+/// What is kept across queues and handlers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Overall {
+    /// When each worker last started a job.
+    pub(super) starts_ms: BTreeMap<Name, u64>,
+    /// The last failed job of each [`Activity`], until an operator cancels or deletes it.
+    pub(super) failed_jobs: BTreeSet<JobId>,
+    pub(super) schedules: BTreeMap<Name, ScheduleFailures>,
+}
+
+impl Overall {
+    pub(super) fn started(&mut self, worker: &Name, now_ms: u64) {
+        if let Some(at_ms) = self.starts_ms.get_mut(worker) {
+            *at_ms = now_ms;
+            return;
+        }
+        // Names may be used only once. The workers that are alive enter again with their next job.
+        if self.starts_ms.len() >= 2 * WORKERS_MAX {
+            self.starts_ms.clear();
+        }
+        self.starts_ms.insert(worker.clone(), now_ms);
+    }
+
+    pub(super) fn attempt_ended(&mut self, job: &Job, now_ms: u64) {
+        let Some((name, _)) = job.options.scheduled() else { return };
+        match job.state {
+            JobState::Completed => _ = self.schedules.remove(name),
+            JobState::Retryable | JobState::Discarded => {
+                let first = ScheduleFailures { first_ms: now_ms, attempts: 0, has_discarded: false, last_job: job.id };
+                let failures = self.schedules.entry(name.clone()).or_insert(first);
+                failures.attempts += 1;
+                failures.has_discarded |= job.state == JobState::Discarded;
+                failures.last_job = job.id;
+                if self.schedules.len() > SCHEDULES_MAX {
+                    self.schedules.pop_first();
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Activity {
+    pub(super) fn completed(&mut self, run_ms: u64) {
+        self.outcomes.push(false);
+        self.last_loss = None;
+        self.longest_run_ms = self.longest_run_ms.max(Some(run_ms));
+    }
+
+    pub(super) fn failed(&mut self, job: &Job, now_ms: u64, overall: &mut Overall) {
+        let mut first_ms = now_ms;
+        if let Some(before) = self.failures {
+            if !overall.failed_jobs.remove(&before.last_job) {
+                // An operator has dealt with the failures before this one.
+                self.outcomes = Outcomes::default();
+            } else if 4 * self.outcomes.failed() > self.outcomes.attempts() || self.outcomes.successes_in_a_row() == 0 {
+                // Occasional failures are no series: it would seem to have begun long ago.
+                first_ms = before.first_ms;
+            }
+        }
+        self.failures = Some(FailureSeries { first_ms, last_ms: now_ms, last_job: job.id });
+        overall.failed_jobs.insert(job.id);
+
+        let claim = job.history.iter().rposition(|event| event.what == HistoryKind::Claimed).unwrap_or(0);
+        let attempt = &job.history[claim..];
+        if attempt.iter().any(|event| event.what == HistoryKind::LeaseExpired) {
+            self.last_loss = Some(WorkerEvent { worker: attempt[0].note.clone(), at_ms: now_ms });
+        } else {
+            self.outcomes.push(true);
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Reads the jobs that wait and those that run, in parts, for the diagnosis.
+
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use raftdeck_types::{JobId, JobState, Name};
+
+use super::Jobs;
+use crate::{
+    index::{
+        ordering::Line,
+        ready::{Lane, oldest_ms},
+    },
+    job::Job,
+};
+
+/// Names a lane of the claim order. The default comes before all lanes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LaneId {
+    route: Name,
+    queue: Name,
+}
+
+/// The available jobs of one lane: they have the same queue, handler and labels.
+#[derive(Clone, Copy, Debug)]
+pub struct Backlog<'a> {
+    route: &'a str,
+    pub queue: &'a str,
+    pub jobs: u64,
+    /// Since when the oldest could run.
+    pub oldest_ms: u64,
+}
+
+impl<'a> Backlog<'a> {
+    fn of(route: &'a str, queue: &'a str, lane: &Lane) -> Option<Backlog<'a>> {
+        Some(Backlog { route, queue, jobs: lane.len() as u64, oldest_ms: oldest_ms(lane)? })
+    }
+
+    pub fn lane(&self) -> LaneId {
+        LaneId { route: self.route.into(), queue: self.queue.into() }
+    }
+
+    pub fn handler(&self) -> &'a str {
+        self.route.split(' ').next().unwrap_or_default()
+    }
+
+    pub fn labels(&self) -> Vec<&'a str> {
+        self.route.split(' ').skip(1).collect()
+    }
+}
+
+impl Jobs {
+    pub fn backlog<'a>(&self, lane: &'a LaneId) -> Option<Backlog<'a>> {
+        Backlog::of(&lane.route, &lane.queue, self.ready.lanes.get(&lane.route)?.get(&lane.queue)?)
+    }
+
+    /// The backlogs of the lanes after this one. There may be millions.
+    pub fn backlogs_after<'a>(&'a self, after: &'a LaneId) -> impl Iterator<Item = Backlog<'a>> {
+        self.ready.lanes.range::<Name, _>((Included(&after.route), Unbounded)).flat_map(move |(route, lanes)| {
+            let start = if *route == after.route { Excluded(&after.queue) } else { Unbounded };
+            lanes.range::<Name, _>((start, Unbounded)).filter_map(move |(queue, lane)| Backlog::of(route, queue, lane))
+        })
+    }
+
+    /// The running and retryable jobs with a greater id.
+    pub fn begun_after(&self, id: JobId) -> impl Iterator<Item = JobId> {
+        self.begun.range((Excluded(id), Unbounded)).copied()
+    }
+
+    pub fn running(&self, id: JobId) -> Option<&Job> {
+        self.live.unpacked(id).filter(|job| job.state == JobState::Running)
+    }
+
+    /// Whether the limits of a queue let no job start now.
+    pub fn is_at_limit(&self, queue: &str) -> bool {
+        self.limited.is_full(queue)
+    }
+
+    /// The jobs that share the key of this one.
+    pub fn line_of(&self, job: &Job) -> Option<&Line> {
+        self.lines.get(&job.line()?)
+    }
+}

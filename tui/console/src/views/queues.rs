@@ -1,0 +1,95 @@
+//! The queues on the first screen: their depth with its trend, their throughput, and whether they have a problem.
+
+use raftdeck_control::{cluster::diagnosis::Finding, text::span_ms};
+use raftdeck_shared::wire::QueueStatus;
+use raftdeck_types::JobState;
+
+use super::canvas::{Canvas, Line, Span};
+use crate::{
+    lists::{self, problems::tone},
+    model::{Hit, Model},
+    style::{
+        text::{count, fit, width},
+        theme::Tone,
+    },
+};
+
+/// The cells of all columns but the name and the trend.
+const FIXED_CELLS: usize = 59;
+const NAME_CELLS_MIN: usize = 7;
+const TREND_CELLS_MAX: usize = 120;
+
+/// A job or two do not fill a graph.
+const SCALE_MIN: u64 = 7;
+
+struct Row<'a> {
+    queue: &'a QueueStatus,
+    problem: Option<&'a Finding>,
+}
+
+pub(super) fn draw(model: &Model, queues: &[QueueStatus], findings: &[Finding], mut canvas: Canvas<'_>) {
+    let problem = |queue: &QueueStatus| findings.iter().find(|finding| finding.queue == queue.name);
+    let mut rows: Vec<Row<'_>> = queues.iter().map(|queue| Row { queue, problem: problem(queue) }).collect();
+    // Problems and depth decide which queues are shown. Those go by name, so that they do not jump.
+    rows.sort_by_key(|row| row.problem.is_none());
+    rows.truncate(canvas.height().saturating_sub(3));
+    rows.sort_by_key(|row| (row.problem.is_none(), &row.queue.name));
+
+    let state =
+        if rows.len() < queues.len() { format!("{} shows all", model.keys.label("queues")) } else { String::new() };
+    let mut canvas = canvas.frame("Queues", Tone::Dim, &state);
+    let room = canvas.width().saturating_sub(FIXED_CELLS);
+    let names = rows.iter().map(|row| width(&row.queue.name)).max().unwrap_or(0).min(room * 2 / 3).max(NAME_CELLS_MIN);
+    let trend = room.saturating_sub(names).min(TREND_CELLS_MAX);
+    let head =
+        format!("  {:names$} waiting {} oldest running jobs/s failed  status", "queue", fit("trend", trend, false));
+    canvas.text(0, Tone::Title, &head);
+    for (at, row) in rows.iter().enumerate() {
+        canvas.line(1 + at, line(model, row, names, trend));
+        canvas.hit(1 + at, 0..usize::MAX, Hit::Row(&lists::queues::LIST, row.queue.name.clone()));
+    }
+}
+
+fn line(model: &Model, Row { queue, problem }: &Row<'_>, names: usize, trend: usize) -> Line<'static> {
+    let skin = &model.skin;
+    let now_ms = model.shown().now.unix_ms;
+    let number = |value: u64, cells| {
+        skin.span(if value == 0 { Tone::Dim } else { Tone::Plain }, fit(&count(value), cells, true))
+    };
+    let oldest = match queue.handlers.iter().filter_map(|figures| figures.waiting_since_ms).min() {
+        Some(since_ms) => Span::raw(fit(&span_ms(now_ms.saturating_sub(since_ms)), 7, true)),
+        None => skin.span(Tone::Dim, fit("-", 7, true)),
+    };
+    let rate: f64 = queue.handlers.iter().map(|figures| figures.completed_per_s(now_ms)).sum();
+    let rate = if rate > 0.0 && rate < 10.0 { Span::raw(format!("{rate:>7.1}")) } else { number(rate as u64, 7) };
+    let failed = queue.handlers.iter().fold(0, |sum: u64, figures| sum.saturating_add(figures.failed));
+    let status = match problem {
+        Some(finding) => skin.span(tone(finding), finding.kind.name().replace('_', " ")),
+        None if queue.paused => Span::raw("paused"),
+        // Only a leader examines queues.
+        None if crate::world::overview::leader(&model.shown().nodes).is_none() => skin.span(Tone::Dim, "-"),
+        None => skin.span(Tone::Good, "ok"),
+    };
+    Line::from(vec![
+        Span::raw(format!("  {}", fit(&queue.name, names, false))),
+        number(queue.count(JobState::Available), 8),
+        Span::raw(" "),
+        skin.span(problem.map_or(Tone::Focus, tone), sparkline(model, queue, trend)),
+        oldest,
+        number(queue.count(JobState::Running), 8),
+        rate,
+        number(failed, 7),
+        Span::raw("  "),
+        status,
+    ])
+}
+
+/// Draws the whole trend. If it has more values than there are cells, a cell shows the greatest of several.
+fn sparkline(model: &Model, queue: &QueueStatus, cells: usize) -> String {
+    let mut values = model.shown().queue_trend(&queue.name);
+    values.push(queue.count(JobState::Available));
+    let scale = values.iter().copied().fold(SCALE_MIN, u64::max);
+    let peaks = values.rchunks(values.len().div_ceil(cells.max(1))).rev().filter_map(|part| part.iter().max());
+    let rise = |value: &u64| model.skin.glyphs.rises[(u128::from(*value) * 7).div_ceil(scale.into()) as usize];
+    fit(&peaks.map(rise).collect::<String>(), cells, false)
+}

@@ -1,0 +1,79 @@
+//! Which problem follows from which, and the order in which they are listed.
+
+use std::cmp::Reverse;
+
+use raftdeck_diagnosis::Kind;
+use raftdeck_shared::wire::ProblemCause;
+
+use super::Finding;
+
+/// Puts each effect under its root cause, and the worst problems first.
+pub(super) fn arrange(all: Vec<Finding>) -> Vec<Finding> {
+    let is_repeated = |finding: &Finding| all.iter().any(|other| repeats(finding, other));
+    let repeated: Vec<bool> = all.iter().map(is_repeated).collect();
+    let mut all: Vec<Finding> =
+        all.into_iter().zip(repeated).filter(|(_, is_repeated)| !is_repeated).map(|(finding, _)| finding).collect();
+    all.sort_by_key(|finding| finding.kind);
+
+    let causes: Vec<Option<usize>> =
+        all.iter().map(|effect| all.iter().position(|cause| explains(cause, effect))).collect();
+    let roots: Vec<usize> = (0..all.len()).map(|at| root(&causes, at)).collect();
+    let mut arranged = Vec::new();
+    for (at, finding) in all.iter().enumerate() {
+        // A missing vote without a known cause is a node that is connecting.
+        if roots[at] != at || finding.kind == Kind::QuorumAtRisk {
+            continue;
+        }
+        let effects = (0..all.len()).filter(|other| *other != at && roots[*other] == at);
+        arranged.push(Finding { effects: effects.map(|other| all[other].clone()).collect(), ..finding.clone() });
+    }
+    arranged.sort_by_cached_key(|finding| (Reverse(finding.severity()), finding.kind, finding.object.clone()));
+    arranged
+}
+
+/// Problems that explain each other, such as those of two isolated nodes, are each their own root.
+fn root(causes: &[Option<usize>], start: usize) -> usize {
+    let mut chain = std::iter::successors(Some(start), |at| causes[*at]).take(causes.len());
+    chain.find(|at| causes[*at].is_none()).unwrap_or(start)
+}
+
+/// Whether a finding only says less precisely what another one says.
+fn repeats(finding: &Finding, other: &Finding) -> bool {
+    finding.object == other.object
+        && match finding.kind {
+            Kind::Unreachable => other.kind.is_connection_failure() || other.kind == Kind::Silent,
+            Kind::Silent => other.kind.is_connection_failure() || other.kind == Kind::CutOff,
+            _ => false,
+        }
+}
+
+fn explains(cause: &Finding, effect: &Finding) -> bool {
+    // To an isolated node, all others seem to be down.
+    if effect.kind.is_connection_failure() {
+        return cause.kind == Kind::CutOff && effect.seen_from == std::slice::from_ref(&cause.node);
+    }
+    let is_same_object = cause.object == effect.object;
+    let is_absent = cause.kind.is_connection_failure() || matches!(cause.kind, Kind::Unreachable | Kind::Silent);
+    let is_slow = matches!(cause.kind, Kind::SlowDisk | Kind::SlowLink | Kind::Cause(ProblemCause::TooFar));
+    let has_bad_disk = matches!(cause.kind, Kind::LowDisk | Kind::Corrupt | Kind::Resyncing | Kind::SecondCopy);
+    match effect.kind {
+        Kind::CutOff | Kind::OlderRelease => is_same_object && (is_absent || cause.kind == Kind::SecondCopy),
+        Kind::Silent => is_same_object && cause.kind == Kind::SlowDisk,
+        Kind::QuorumAtRisk => is_same_object && (is_absent || has_bad_disk || cause.kind == Kind::CutOff),
+        Kind::FollowerBehind => is_same_object && (is_absent || is_slow || has_bad_disk || cause.kind == Kind::CutOff),
+        Kind::WritesRefused => {
+            is_same_object && matches!(cause.kind, Kind::LowDisk | Kind::Cause(ProblemCause::Memory))
+        }
+        Kind::SlowCommits | Kind::Overloaded | Kind::FrequentElections | Kind::NoLeader => is_slow,
+        Kind::UnknownOutcomes => matches!(cause.kind, Kind::FrequentElections | Kind::NoQuorum),
+        Kind::WorkerLost => is_same_object && cause.kind == Kind::NoWorker && cause.handler == effect.handler,
+        Kind::Backlog | Kind::Throttled => is_same_object && cause.kind == Kind::JobStuck,
+        Kind::QueueFull => {
+            is_same_object && matches!(cause.kind, Kind::NoWorker | Kind::JobStuck | Kind::Paused | Kind::Throttled)
+        }
+        Kind::ScheduleFailing => {
+            cause.kind == Kind::HandlerFailing && cause.queue == effect.queue && cause.handler == effect.handler
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,93 @@
+//! The problems of a cluster, for `status`, `doctor` and the console: a pure function of the statuses of whichever nodes answer.
+//!
+//! The nodes report what they have measured (`raftdeck_diagnosis`). This merges their reports, adds what only several statuses show
+//! (`quorum`), and puts effects under their causes (`effects`).
+
+mod effects;
+mod finding;
+mod quorum;
+
+use raftdeck_diagnosis::node::NodeSample;
+pub use raftdeck_diagnosis::{Kind, Severity};
+use raftdeck_shared::{
+    plain::plain,
+    wire::{NodeStatus, Problem, ProblemCause},
+};
+
+pub use self::finding::{Finding, Object, to_json};
+use super::view::View;
+
+/// How this program appears among those that have seen a problem.
+const HERE: &str = "here";
+
+/// A node, as this program has met it.
+#[derive(Clone, Debug)]
+pub struct Witness<'a> {
+    pub id: Option<u64>,
+    pub name: String,
+    /// The error is why this program has no status of it.
+    pub status: Result<&'a NodeStatus, Problem>,
+}
+
+/// Returns the problems, the worst first.
+pub fn diagnose(nodes: &[Witness<'_>]) -> Vec<Finding> {
+    let name_of = |id: u64| {
+        let node = nodes.iter().find(|node| node.id == Some(id));
+        node.map_or_else(|| format!("n{id}"), |node| node.name.clone())
+    };
+    let mut findings = Vec::new();
+    for node in nodes {
+        match &node.status {
+            Err(problem) => merge(&mut findings, Finding::of(problem, node.name.clone(), HERE)),
+            Ok(status) => {
+                // Nodes of earlier releases do not apply these rules themselves.
+                let evident = NodeSample::of_status(status).problems();
+                for problem in status.problems.iter().chain(&evident) {
+                    merge(&mut findings, Finding::of(problem, name_of(problem.node), &node.name));
+                }
+            }
+        }
+    }
+    let statuses: Vec<&NodeStatus> = nodes.iter().filter_map(|node| node.status.as_ref().ok().copied()).collect();
+    quorum::add(&mut findings, &statuses, &name_of);
+    effects::arrange(findings)
+}
+
+/// Keeps one finding for each object and kind, however many nodes and groups have it.
+fn merge(findings: &mut Vec<Finding>, new: Finding) {
+    let is_same =
+        |known: &&mut Finding| known.kind == new.kind && known.object == new.object && known.handler == new.handler;
+    let Some(known) = findings.iter_mut().find(is_same) else { return findings.push(new) };
+    known.since_ms = known.since_ms.into_iter().chain(new.since_ms).min();
+    known.groups.extend(new.groups);
+    for witness in new.seen_from {
+        if !known.seen_from.contains(&witness) {
+            known.seen_from.push(witness);
+        }
+    }
+}
+
+impl View {
+    /// `cluster_id` is that of the cluster file, if there is one.
+    pub fn findings(&self, cluster_id: Option<&str>) -> Vec<Finding> {
+        let cluster_id = cluster_id.map(str::to_owned).or_else(|| self.cluster_id()).unwrap_or_default();
+        let mut nodes = Vec::new();
+        for row in &self.rows {
+            let api = &row.member.api;
+            let failure = self.unreached.iter().find(|(address, _)| address == api);
+            let status = match (&row.status, failure) {
+                (Some(status), _)
+                    if status.cluster_id != cluster_id || row.member.id.is_some_and(|id| id != status.node) =>
+                {
+                    let detail = plain(&format!("{api}: {} of cluster {} answers", status.name, status.cluster_id));
+                    Err(Kind::Cause(ProblemCause::OtherCluster).problem(0, detail))
+                }
+                (Some(status), _) => Ok(status),
+                (None, Some((_, why))) => Err(Kind::Cause(why.cause).problem(0, format!("{api}: {why}"))),
+                (None, None) => continue,
+            };
+            nodes.push(Witness { id: row.id(), name: row.name(), status });
+        }
+        diagnose(&nodes)
+    }
+}

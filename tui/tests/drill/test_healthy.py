@@ -1,0 +1,46 @@
+"""Healthy load with bursts, delayed jobs and a rolling restart raises no alarm, except for the node that restarts."""
+
+import os
+import re
+import subprocess
+import time
+
+from stage import PAUSE
+
+SECONDS = int(os.environ.get("DRILL_HEALTHY_SECONDS", "600"))
+BURST_INTERVAL = 30
+
+
+def problems(stage):
+    screen = stage.screen()
+    assert "Nodes" in screen
+    return re.findall(r"^│ [✗!] (.*)", screen, re.MULTILINE)
+
+
+def stay_calm(stage, seconds):
+    for _ in range(max(1, seconds // BURST_INTERVAL)):
+        stage.submit(1000, "echo", "burst")
+        stage.submit(200, "echo", "later", delay_ms=20_000)
+        stage.submit(100, "sleep", "slow", payload="2000")
+        stage.submit(100, "echo", "limited")
+        end = time.monotonic() + BURST_INTERVAL
+        while time.monotonic() < end:
+            assert problems(stage) == []
+            time.sleep(PAUSE)
+
+
+def test_no_false_alarm(stage):
+    stage.start()
+    stage.run("limit", "limited", "--rate", "5/1s")
+    stage.load(10)
+    stage.open_console()
+    stage.recovers()
+    stay_calm(stage, SECONDS // 2)
+    with subprocess.Popen(stage.command("restart", "--rolling")) as restart:
+        while restart.poll() is None:
+            for line in problems(stage):
+                assert re.match(r"n\d .*(unreachable|down):", line), line
+            time.sleep(PAUSE / 5)
+    assert restart.returncode == 0
+    stage.recovers()
+    stay_calm(stage, SECONDS // 2)

@@ -1,0 +1,160 @@
+"""Incidents of processes, networks, disks and memory. The console is opened after each has begun."""
+
+import os
+import signal
+import subprocess
+import time
+
+from local_cluster import until
+from stage import NODES, port
+
+
+def test_killed_leader(stage):
+    stage.start()
+    node = stage.leader()
+    stage.run("kill", "--hard", node)
+    stage.names(node, "down: connection refused")
+    stage.shows("one more failure loses the quorum")
+    stage.up()
+    stage.recovers()
+
+
+def test_lost_quorum(stage):
+    stage.start()
+    for pid in [stage.pid("n2"), stage.pid("n3")]:
+        os.kill(pid, signal.SIGKILL)
+    stage.names("cluster", r"\ds +no quorum")
+    stage.shows("(?s)n2 .*down: .*n3 .*down: ")
+    stage.up()
+    stage.recovers()
+
+
+def test_stopped_process(stage):
+    stage.start()
+    node = stage.follower()
+    pid = stage.pid(node)
+    os.kill(pid, signal.SIGSTOP)
+    stage.cleanup.callback(os.kill, pid, signal.SIGCONT)
+    stage.names(node, "(does not answer|unreachable)")
+    os.kill(pid, signal.SIGCONT)
+    stage.recovers()
+
+
+def test_firewall(stage):
+    stage.start()
+    node = stage.follower()
+    rule = ["INPUT", "-p", "tcp", "--dport", str(port(node, "peer")), "-j", "DROP"]
+    subprocess.run(["iptables", "-A", *rule], check=True)
+    try:
+        stage.names(node, "unreachable.*firewall")
+    finally:
+        subprocess.run(["iptables", "-D", *rule], check=True)
+    stage.recovers()
+
+
+def test_partition(stage):
+    stage.start()
+    node = stage.leader()
+    stage.run("cut", node)
+    stage.names(node, "cut off")
+    stage.run("heal")
+    stage.recovers()
+
+
+def test_wrong_clock(stage):
+    stage.start()
+    stage.run("clock", "n2", "--offset", "5m")
+    stage.names("n2", r"clock is \d+ s ahead")
+    stage.run("heal")
+    stage.recovers()
+
+
+def test_expiring_certificate(stage):
+    stage.start('[tls]\ncertificates = "certs"\n')
+    stage.run("cert", "node", "n2", "--days", "3")
+    stage.names("n2", "certificate expires")
+    stage.run("cert", "node", "n2")
+    stage.recovers()
+
+
+def test_slow_disk(stage):
+    stage.use_slow_disks()
+    stage.start()
+    stage.load()
+    node = stage.follower()
+    stage.delay_fsync(node, 400)
+    stage.names(node, "disk is slow")
+    stage.delay_fsync(node, 0)
+    stage.recovers()
+
+
+def test_hanging_disk(stage):
+    stage.use_slow_disks()
+    stage.start()
+    stage.load()
+    node = stage.follower()
+    stage.delay_fsync(node, 600_000)
+    stage.cleanup.callback(stage.delay_fsync, node, 0)
+    stage.names(node, "disk hangs")
+    stage.delay_fsync(node, 0)
+    stage.recovers()
+
+
+def test_one_low_disk(stage):
+    stage.use_small_disks()
+    stage.start()
+    ballast = stage.fill_disk("n2")
+    stage.names("n2", "low on disk space")
+    assert "refused" not in stage.screen()
+    ballast.unlink()
+    stage.recovers()
+
+
+def test_all_disks_low(stage):
+    stage.use_small_disks()
+    stage.start()
+    ballasts = [stage.fill_disk(node) for node in NODES]
+    stage.names("n1", "low on disk space")
+    stage.shows("writes are refused")
+    for ballast in ballasts:
+        ballast.unlink()
+    stage.recovers()
+
+
+def test_full_memory(stage):
+    stage.start("[memory]\nbudget_mb = 64\n")
+    until(lambda: stage.call("keys", "put", f"big/{time.time_ns()}{'k' * 120_000}", "v").returncode != 0, timeout=300)
+    stage.names(r"n\d", "memory")
+    stage.shows("writes are refused")
+    stage.run("down")
+    stage.start("[memory]\nbudget_mb = 512\n")
+    stage.recovers()
+
+
+def test_corrupt_on_all_nodes(stage):
+    stage.start()
+    job = stage.run("submit", "send_mail", "--delay", "1h", "marker" + os.urandom(1000).hex()).strip()
+    stage.run("down")
+    for file in stage.folder.glob("*/data/*state.db"):
+        file.write_bytes(file.read_bytes().replace(b"marker", b"larker"))
+    stage.up()
+    assert stage.call("job", job).returncode == 1
+    stage.names(r"n\d", "corrupt")
+    stage.run("terminate", job)
+    stage.run("purge", job)
+    stage.recovers()
+
+
+def test_damaged_log(stage):
+    stage.start()
+    stage.submit(10, "echo")
+    node = stage.follower()
+    stage.run("kill", "--hard", node)
+    data = stage.folder / node / "data"
+    for file in data.glob("log.db*"):
+        file.write_bytes(os.urandom(8192))
+    stage.up()
+    stage.names(node, "damaged files")
+    for file in data.glob("*.damaged*"):
+        file.unlink()
+    stage.recovers()
