@@ -122,7 +122,7 @@ const DESCRIPTIONS: &[Description] = &[
         kind: Kind::SlowLink,
         name: "slow_link",
         severity: Severity::Warning,
-        hint: "check its network",
+        hint: "check link and CPU",
         remedy: "check the link to this node, and its load",
     },
     Description {

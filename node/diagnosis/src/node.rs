@@ -66,7 +66,7 @@ fn slow_commits(sample: &NodeSample) -> Option<Problem> {
 
 fn slow_links(sample: &NodeSample) -> impl Iterator<Item = Problem> {
     let slow = sample.median_round_trips_ms.iter().filter(|(_, ms)| **ms >= SLOW_ROUND_TRIP_MS);
-    slow.map(|(peer, ms)| Kind::SlowLink.problem(*peer, format!("link is slow: a round trip takes {ms} ms")))
+    slow.map(|(peer, ms)| Kind::SlowLink.problem(*peer, format!("answers slowly: {ms} ms a round trip")))
 }
 
 fn clock_skew(sample: &NodeSample) -> Option<Problem> {

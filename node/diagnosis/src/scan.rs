@@ -151,9 +151,9 @@ fn handlers(Inspection { jobs, now_ms, .. }: Inspection<'_>) -> impl Iterator<It
     jobs.activities_with_failures().flat_map(move |(queue, handler, activity)| {
         let counts = jobs.queue_counts(queue);
         let has_retries = counts.get(JobState::Retryable) > 0;
+        let failed = counts.get(JobState::Discarded) + counts.get(JobState::Retryable);
         // `raftdeck load` mixes a few jobs of the built-in handler `fail` into its work.
-        let is_intended =
-            handler == "fail" && !has_retries && counts.get(JobState::Completed) > 2 * counts.get(JobState::Discarded);
+        let is_intended = handler == "fail" && counts.get(JobState::Completed) > 2 * failed;
         let failing = if is_intended { None } else { queues::failing_handler(handler, activity, has_retries, now_ms) };
         let found = [failing, queues::lost_worker(activity, now_ms)];
         found.into_iter().flatten().map(move |problem| about(queue, handler, problem))

@@ -182,10 +182,14 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         return sample;
     }
     for (node, view) in raft.followers() {
+        // Followers send each other nothing, so a new leader counts only from its election on.
+        let (_, last_message) = context.links.view(node);
+        let by_core = view.heard_ticks_ago.map(|ticks| Duration::from_millis(ticks * context.cluster.timing.tick_ms));
+        let silence = by_core.or(last_message).unwrap_or_default();
         sample.followers.push(FollowerSample {
             node: node.0,
             matched: view.matched.0,
-            silent_ms: view.heard_ticks_ago.unwrap_or(0) * context.cluster.timing.tick_ms,
+            silent_ms: millis(silence),
             is_loading_snapshot: view.snapshot_offset.is_some() && health.stuck_follower != Some(node),
             differs_at: replica.differing().get(&node).map(|index| index.0),
         });

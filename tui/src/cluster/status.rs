@@ -6,7 +6,7 @@ use clap::Args;
 use raftdeck_control::{
     cluster::{
         InGroup, Row, Target, View,
-        diagnosis::{self, Finding},
+        diagnosis::{self, Finding, Kind},
         groups::State,
     },
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
@@ -251,7 +251,10 @@ impl Report {
 }
 
 pub fn print(view: &View, out: &Out) -> Result<(), Failure> {
-    let report = Report { problems: view.findings(None), ..report(view) };
+    // Nodes that have just started may still be reported as unreachable.
+    let mut problems = view.findings(None);
+    problems.retain(|finding| matches!(finding.kind, Kind::LowDisk | Kind::ClockSkew));
+    let report = Report { problems, ..report(view) };
     out.print(&report, || report.text(out.columns))
 }
 

@@ -22,6 +22,7 @@ PAUSE = 0.5
 SETTINGS = """cluster_id = "drill"
 enable_faults = true
 [timing]
+heartbeat_ms = 200
 election_min_ms = 1000
 election_max_ms = 2000
 [disk]

@@ -6,8 +6,8 @@ use raftdeck_control::cluster::diagnosis::Finding;
 use ratatui::layout::{Constraint::Length, Rect};
 
 use super::{
-    FILL, WIDTH_WIDE, canvas::Canvas, groups, log_entries, lower_panes, pane, problems, queues, rows, timeline,
-    timeline_height,
+    FILL, HEIGHT_LARGE, WIDTH_WIDE, canvas::Canvas, groups, log_entries, lower_panes, pane, problems, queues, rows,
+    timeline, timeline_height,
 };
 use crate::{
     model::{Model, view::Pane},
@@ -41,7 +41,10 @@ impl Spare {
 }
 
 pub(super) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut canvas: Canvas<'_>) {
-    let [area, last] = rows(canvas.area, [FILL, Length(timeline_height(model, canvas.area.height))]);
+    // Problems take the rows of the timeline, unless the past is shown.
+    let is_crowded = !findings.is_empty() && model.playback.is_none() && canvas.area.height < HEIGHT_LARGE;
+    let timeline = if is_crowded { 0 } else { timeline_height(model, canvas.area.height) };
+    let [area, last] = rows(canvas.area, [FILL, Length(timeline)]);
     timeline::draw(model, canvas.part(last));
     let queues = model.shown().busiest_queues();
     let heights = heights(model, overview, findings, queues.len(), area);
@@ -99,6 +102,9 @@ fn heights(model: &Model, overview: &Overview, findings: &[Finding], queues: usi
     spare.grow(&mut heights.nodes, nodes.min(replicas + 2));
     if !log_entries::agree(world, overview) {
         spare.grow(&mut heights.logs, logs);
+    }
+    if is_wide && !overview.sides.is_empty() {
+        spare.grow(&mut heights.lower, links);
     }
     spare.grow(&mut heights.queues, queues.min(4));
     spare.grow(&mut heights.logs, 2);

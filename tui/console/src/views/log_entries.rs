@@ -3,7 +3,7 @@
 //! `[7]` is committed, `(7)` is only stored, `!6!` differs from the leader's entry at that index, ` . ` is missing. The
 //! number is the term, and so is the colour. `...` stands for more of the same. An entry that no status has shown stays blank.
 //!
-//! While the logs agree, only the first entry of each term has its colour, and one row stands for all if there is little room.
+//! Where the logs agree, only the first entry of each term has its colour. One row stands for all if there is little room.
 
 use std::collections::BTreeSet;
 
@@ -69,6 +69,12 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         canvas.text(0, Tone::Dim, &(" ".repeat(names + 4) + &ruler(&columns, digits + BRACKETS)));
     }
     let leader = overview.leader.and_then(|slot| world.node(slot));
+    let settled =
+        nodes.iter().filter_map(|(_, node)| node.live_status()).map(|status| status.commit).min().unwrap_or(0);
+    let is_settled = |(Column::Entry(index) | Column::Fold(index)): Column| {
+        let terms = BTreeSet::from_iter(nodes.iter().filter_map(|(_, node)| node.log.term_at(index)));
+        model.lesson.is_none() && index.0 <= settled && terms.len() == 1
+    };
     nodes
         .iter()
         .enumerate()
@@ -83,7 +89,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         if let Some(status) = node.last_status() {
             let entries = columns.iter().map(|column| {
                 let entry = entry(model, node, status, leader, *column, digits);
-                if is_quiet { quieten(model, node, status, *column, entry) } else { entry }
+                if is_quiet || is_settled(*column) { quieten(model, node, status, *column, entry) } else { entry }
             });
             line.extend(entries.flat_map(|entry| [entry, Span::raw(" ")]));
         }
@@ -109,6 +115,9 @@ pub(super) fn agree(world: &World, overview: &Overview) -> bool {
 
 fn quieten(model: &Model, node: &Node, status: &Status, column: Column, entry: Span<'static>) -> Span<'static> {
     let (Column::Entry(index) | Column::Fold(index)) = column;
+    if index.0 > status.last && !node.live() {
+        return model.skin.span(Tone::Warn, entry.content);
+    }
     let before = node.log.term_at(Index(index.0.saturating_sub(1)));
     if before.is_some() && before != node.log.term_at(index) {
         return entry;

@@ -16,11 +16,15 @@ use crate::{
 
 /// The cells of all columns but the name and the trend.
 const FIXED_CELLS: usize = 59;
+const STATUS_CELLS: usize = 17;
 const NAME_CELLS_MIN: usize = 7;
 const TREND_CELLS_MAX: usize = 120;
 
 /// A job or two do not fill a graph.
 const SCALE_MIN: u64 = 7;
+
+/// The highest bar leaves a gap to the graph above it.
+const RISE_MAX: u128 = 5;
 
 struct Row<'a> {
     queue: &'a QueueStatus,
@@ -41,8 +45,7 @@ pub(super) fn draw(model: &Model, queues: &[QueueStatus], findings: &[Finding], 
     let room = canvas.width().saturating_sub(FIXED_CELLS);
     let names = rows.iter().map(|row| width(&row.queue.name)).max().unwrap_or(0).min(room * 2 / 3).max(NAME_CELLS_MIN);
     let trend = room.saturating_sub(names).min(TREND_CELLS_MAX);
-    let head =
-        format!("  {:names$} waiting {} oldest running jobs/s failed  status", "queue", fit("trend", trend, false));
+    let head = format!("  {:names$} waiting oldest running jobs/s failed  {:STATUS_CELLS$}trend", "queue", "status");
     canvas.text(0, Tone::Title, &head);
     for (at, row) in rows.iter().enumerate() {
         canvas.line(1 + at, line(model, row, names, trend));
@@ -73,14 +76,13 @@ fn line(model: &Model, Row { queue, problem }: &Row<'_>, names: usize, trend: us
     Line::from(vec![
         Span::raw(format!("  {}", fit(&queue.name, names, false))),
         number(queue.count(JobState::Available), 8),
-        Span::raw(" "),
-        skin.span(problem.map_or(Tone::Focus, tone), sparkline(model, queue, trend)),
         oldest,
         number(queue.count(JobState::Running), 8),
         rate,
         number(failed, 7),
         Span::raw("  "),
-        status,
+        Span::styled(fit(&status.content, STATUS_CELLS, false), status.style),
+        skin.span(problem.map_or(Tone::Focus, tone), sparkline(model, queue, trend)),
     ])
 }
 
@@ -90,6 +92,6 @@ fn sparkline(model: &Model, queue: &QueueStatus, cells: usize) -> String {
     values.push(queue.count(JobState::Available));
     let scale = values.iter().copied().fold(SCALE_MIN, u64::max);
     let peaks = values.rchunks(values.len().div_ceil(cells.max(1))).rev().filter_map(|part| part.iter().max());
-    let rise = |value: &u64| model.skin.glyphs.rises[(u128::from(*value) * 7).div_ceil(scale.into()) as usize];
+    let rise = |value: &u64| model.skin.glyphs.rises[(u128::from(*value) * RISE_MAX).div_ceil(scale.into()) as usize];
     fit(&peaks.map(rise).collect::<String>(), cells, false)
 }

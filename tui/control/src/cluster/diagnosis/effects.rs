@@ -42,7 +42,7 @@ fn repeats(finding: &Finding, other: &Finding) -> bool {
     finding.object == other.object
         && match finding.kind {
             Kind::Unreachable => other.kind.is_connection_failure() || other.kind == Kind::Silent,
-            Kind::Silent => other.kind.is_connection_failure() || other.kind == Kind::CutOff,
+            Kind::Silent | Kind::FollowerBehind => other.kind.is_connection_failure() || other.kind == Kind::CutOff,
             _ => false,
         }
 }
@@ -60,7 +60,7 @@ fn explains(cause: &Finding, effect: &Finding) -> bool {
         Kind::CutOff | Kind::OlderRelease => is_same_object && (is_absent || cause.kind == Kind::SecondCopy),
         Kind::Silent => is_same_object && cause.kind == Kind::SlowDisk,
         Kind::QuorumAtRisk => is_same_object && (is_absent || has_bad_disk || cause.kind == Kind::CutOff),
-        Kind::FollowerBehind => is_same_object && (is_absent || is_slow || has_bad_disk || cause.kind == Kind::CutOff),
+        Kind::FollowerBehind => is_same_object && (is_absent || is_slow || has_bad_disk),
         Kind::WritesRefused => {
             is_same_object && matches!(cause.kind, Kind::LowDisk | Kind::Cause(ProblemCause::Memory))
         }

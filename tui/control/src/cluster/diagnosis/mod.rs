@@ -55,8 +55,11 @@ pub fn diagnose(nodes: &[Witness<'_>]) -> Vec<Finding> {
 
 /// Keeps one finding for each object and kind, however many nodes and groups have it.
 fn merge(findings: &mut Vec<Finding>, new: Finding) {
-    let is_same =
-        |known: &&mut Finding| known.kind == new.kind && known.object == new.object && known.handler == new.handler;
+    let is_same = |known: &&mut Finding| {
+        known.kind == new.kind
+            && known.object == new.object
+            && (known.handler == new.handler || known.detail == new.detail)
+    };
     let Some(known) = findings.iter_mut().find(is_same) else { return findings.push(new) };
     known.since_ms = known.since_ms.into_iter().chain(new.since_ms).min();
     known.groups.extend(new.groups);
