@@ -124,3 +124,8 @@ pub fn failing_schedule(failures: &ScheduleFailures) -> Option<Problem> {
         format!("the schedule fails, last in job {}", failures.last_job),
     ))
 }
+
+pub fn full_queue(waiting: u64, limit: u32) -> Option<Problem> {
+    let is_full = waiting >= u64::from(limit);
+    is_full.then(|| Kind::QueueFull.problem(0, format!("submits are refused at the limit of {limit} waiting")))
+}

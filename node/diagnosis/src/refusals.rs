@@ -12,34 +12,29 @@ const QUIET_MS: u64 = 15_000;
 /// A burst meets backpressure and a failover loses some outcomes. These are problems only if they go on for so long.
 const PERSISTENT_MS: u64 = 20_000;
 
-const FULL_QUEUES_MAX: usize = 50;
-
 #[derive(Debug)]
 struct Series {
     problem: Problem,
     last_ms: u64,
 }
 
-/// The recent refusals, by kind and queue.
+/// The recent refusals.
 #[derive(Debug, Default)]
-pub struct Refusals(BTreeMap<(Kind, String), Series>);
+pub struct Refusals(BTreeMap<Kind, Series>);
 
 impl Refusals {
     /// Records a refusal. A problem without a node concerns this one.
     pub fn add(&mut self, problem: Problem, now_ms: u64) {
-        let key = (Kind::of(&problem), problem.queue.clone());
-        if let Some(series) = self.0.get_mut(&key) {
-            series.last_ms = now_ms;
-        } else if problem.queue.is_empty() || self.0.len() < FULL_QUEUES_MAX {
-            self.0.insert(key, Series { problem: Problem { since_ms: now_ms, ..problem }, last_ms: now_ms });
-        }
+        let kind = Kind::of(&problem);
+        let since_ms = self.0.get(&kind).map_or(now_ms, |series| series.problem.since_ms);
+        self.0.insert(kind, Series { problem: Problem { since_ms, ..problem }, last_ms: now_ms });
     }
 
     /// Forgets the refusals that have ended, and returns the others.
     pub fn problems(&mut self, now_ms: u64) -> Vec<Problem> {
         self.0.retain(|_, series| now_ms.abs_diff(series.last_ms) < QUIET_MS);
         let mut problems = Vec::new();
-        for ((kind, _), series) in &self.0 {
+        for (kind, series) in &self.0 {
             let may_pass = matches!(kind, Kind::Overloaded | Kind::UnknownOutcomes);
             if !may_pass || series.last_ms.saturating_sub(series.problem.since_ms) >= PERSISTENT_MS {
                 problems.push(series.problem.clone());

@@ -19,7 +19,7 @@ const VISITED_MAX: usize = 5_000;
 /// The maximum of old backlogs that one step examines. Each may take a pass over the registered workers.
 const EXAMINED_MAX: usize = 100;
 
-/// The maximum of problems of a group from each source: backlogs, running jobs, handlers and schedules.
+/// The maximum of problems of a group from each source: backlogs, running jobs, handlers, limits and schedules.
 pub const REPORTED_MAX: usize = 25;
 
 #[derive(Debug, Default)]
@@ -37,6 +37,7 @@ impl Scan {
         let mut problems = self.backlogs(inspection);
         problems.extend(self.runs(inspection));
         problems.extend(handlers(inspection).take(REPORTED_MAX));
+        problems.extend(full_queues(inspection).take(REPORTED_MAX));
         problems.extend(schedules(inspection).take(REPORTED_MAX));
         problems
     }
@@ -169,5 +170,13 @@ fn schedules(Inspection { jobs, .. }: Inspection<'_>) -> impl Iterator<Item = Pr
         }
         let problem = Problem { schedule: name.to_owned(), ..queues::failing_schedule(failures)? };
         Some(about(&schedule.job.queue, &schedule.job.handler, problem))
+    })
+}
+
+fn full_queues(Inspection { jobs, .. }: Inspection<'_>) -> impl Iterator<Item = Problem> {
+    jobs.limited_queues().filter_map(move |(queue, limits)| {
+        let limit = limits.waiting?;
+        let counts = jobs.queue_counts(queue);
+        Some(about(queue, "", queues::full_queue(counts.live() - counts.get(JobState::Running), limit)?))
     })
 }

@@ -87,6 +87,9 @@ impl Publisher {
 
     pub(super) fn count(&self, response: &Response) {
         self.observer.counts.ended(response);
+        if let Err(refused) = response {
+            self.observer.counts.refusals.refused(refused, self.known.role == Some(RoleKind::Leader));
+        }
     }
 
     /// Passes on what group 1 knows about the whole cluster: users, placement and members.

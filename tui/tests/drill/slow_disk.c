@@ -1,5 +1,5 @@
-/* A slow disk that the node knows nothing of. With LD_PRELOAD, each fsync of a file below NODE/data waits for as many milliseconds as
-   the file NODE/fsync_ms says. */
+/* A slow disk that the node knows nothing of. With LD_PRELOAD, each fsync of a file waits for as many milliseconds as
+   the file fsync_ms beside it says. */
 #define _GNU_SOURCE
 #include <stdio.h>
 #include <string.h>
@@ -11,9 +11,9 @@ static long delay_ms(int fd) {
     char path[600] = {0};
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     if (readlink(link, path, 500) < 0) return 0;
-    char *data = strstr(path, "/data/");
-    if (!data) return 0;
-    strcpy(data, "/fsync_ms");
+    char *name = strrchr(path, '/');
+    if (!name) return 0;
+    strcpy(name, "/fsync_ms");
     FILE *file = fopen(path, "r");
     if (!file) return 0;
     long ms = 0;

@@ -134,8 +134,13 @@ def test_full_memory(stage):
 def test_corrupt_on_all_nodes(stage):
     stage.start()
     job = stage.run("submit", "send_mail", "--delay", "1h", "marker" + os.urandom(1000).hex()).strip()
+
+    def has_stored(node):
+        return any(b"marker" in file.read_bytes() for file in (stage.folder / node).glob("*state.db*"))
+
+    until(lambda: all(has_stored(node) for node in NODES))
     stage.run("down")
-    for file in stage.folder.glob("*/data/*state.db"):
+    for file in stage.folder.glob("*/*state.db*"):
         file.write_bytes(file.read_bytes().replace(b"marker", b"larker"))
     stage.up()
     assert stage.call("job", job).returncode == 1
@@ -150,7 +155,7 @@ def test_damaged_log(stage):
     stage.submit(10, "echo")
     node = stage.follower()
     stage.run("kill", "--hard", node)
-    data = stage.folder / node / "data"
+    data = stage.folder / node
     for file in data.glob("log.db*"):
         file.write_bytes(os.urandom(8192))
     stage.up()

@@ -203,3 +203,13 @@ fn many_queues_are_scanned_in_parts_and_a_problem_stays_meanwhile() {
     assert_eq!(found, [0, 0, 1, 1, 1]);
     assert_eq!(group.after(20).len(), REPORTED_MAX);
 }
+
+#[test]
+fn a_queue_is_full_at_its_limit_of_waiting_jobs() {
+    let mut group = Group::with_jobs(3);
+    let limits = QueueLimits { waiting: Some(3), ..QueueLimits::default() };
+    group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
+    assert_eq!(kinds(&group.after(1)), [Kind::QueueFull]);
+    group.claim();
+    assert_eq!(group.after(1), []);
+}

@@ -51,7 +51,6 @@ impl Counts {
         fn stale<T>(leases: &[Result<T, LeaseRefusal>]) -> usize {
             leases.iter().filter(|lease| matches!(lease, Err(LeaseRefusal::StaleLease { .. }))).count()
         }
-        self.refusals.request_ended(outcome);
         let stale = match outcome {
             Ok(Answer::Applied(applied)) => match &applied.reply {
                 Reply::Jobs(Acked(leases) | Failed(leases) | Released(leases)) => stale(leases),

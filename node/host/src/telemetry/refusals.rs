@@ -3,11 +3,7 @@
 use std::sync::Mutex;
 
 use raftdeck_diagnosis::{Kind, refusals::Refusals, replica::out_of_memory};
-use raftdeck_jobs::{Reply::Submitted, SubmitRefusal};
-use raftdeck_replica::{
-    group::{Refused, Reply},
-    scheduler::{Answer, Response},
-};
+use raftdeck_replica::group::Refused;
 use raftdeck_shared::wire::Problem;
 
 use crate::clock::wall_ms;
@@ -28,21 +24,7 @@ impl RecentRefusals {
         self.add(Kind::Overloaded.problem(0, "overloaded: requests are refused by backpressure"));
     }
 
-    pub(super) fn request_ended(&self, outcome: &Response) {
-        match outcome {
-            Ok(Answer::Applied(applied)) => {
-                if let Reply::Jobs(Submitted(Err(SubmitRefusal::QueueFull { queue, limit, .. }))) = &applied.reply {
-                    let problem =
-                        Kind::QueueFull.problem(0, format!("submits are refused at the limit of {limit} waiting"));
-                    self.add(Problem { queue: queue.to_string(), ..problem });
-                }
-            }
-            Ok(_) => {}
-            Err(refused) => self.refused(refused),
-        }
-    }
-
-    fn refused(&self, refused: &Refused) {
+    pub fn refused(&self, refused: &Refused, leads: bool) {
         match refused {
             Refused::Overloaded { .. } => self.overloaded(),
             Refused::Full(why) => self.limit_reached(why),
@@ -52,6 +34,8 @@ impl RecentRefusals {
                     Kind::OlderRelease.problem(node.0, "requests are refused: it runs an older release, or is down"),
                 );
             }
+            // A long poll ends like this when its client has sent it again.
+            Refused::Unknown if leads => {}
             Refused::Superseded | Refused::Unknown => {
                 self.add(Kind::UnknownOutcomes.problem(0, "requests keep losing their leader before they commit"));
             }

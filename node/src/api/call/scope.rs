@@ -1,5 +1,6 @@
 //! Confines a user to its own sessions, and to the queues that it may use.
 
+use raftdeck_diagnosis::Kind;
 use raftdeck_jobs::{NewJob, Op, limits::NAME_BYTES_MAX};
 use raftdeck_machine::SessionOwner;
 use raftdeck_shared::{operations::Queues, query::Query, wire};
@@ -66,6 +67,10 @@ pub(crate) fn confine_query(query: Query, principal: &Principal) -> Result<Query
 /// Removes the queues of other users from a status.
 pub(crate) fn confine_status(status: &mut wire::NodeStatus, principal: &Principal) {
     status.problems.retain(|problem| problem.queue.is_empty() || principal.may_use(&problem.queue));
+    if principal.queues().is_some() {
+        // The text of a refusal may name any queue.
+        status.problems.retain(|problem| Kind::of(problem) != Kind::LimitReached);
+    }
     status.led_queues.retain(|queue| principal.may_use(&queue.name));
     if principal.queues().is_some() {
         status.queues.retain(|queue| principal.may_use(&queue.name));

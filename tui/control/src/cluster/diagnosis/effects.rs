@@ -65,6 +65,7 @@ fn explains(cause: &Finding, effect: &Finding) -> bool {
             is_same_object && matches!(cause.kind, Kind::LowDisk | Kind::Cause(ProblemCause::Memory))
         }
         Kind::SlowCommits | Kind::Overloaded | Kind::FrequentElections | Kind::NoLeader => is_slow,
+        Kind::LimitReached => cause.kind == Kind::QueueFull && cause.node == effect.node,
         Kind::UnknownOutcomes => matches!(cause.kind, Kind::FrequentElections | Kind::NoQuorum),
         Kind::WorkerLost => is_same_object && cause.kind == Kind::NoWorker && cause.handler == effect.handler,
         Kind::Backlog | Kind::Throttled => is_same_object && cause.kind == Kind::JobStuck,
