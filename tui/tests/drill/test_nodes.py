@@ -1,7 +1,9 @@
 """Incidents of processes, networks, disks and memory. The console is opened after each has begun."""
 
+import contextlib
 import os
 import signal
+import sqlite3
 import subprocess
 import time
 
@@ -140,7 +142,10 @@ def test_corrupt_on_all_nodes(stage):
 
     until(lambda: all(has_stored(node) for node in NODES))
     stage.run("down")
-    for file in stage.folder.glob("*/*state.db*"):
+    for file in stage.folder.glob("*/*state.db"):
+        # SQLite would drop an altered write-ahead log, and the node would apply its entries again.
+        with contextlib.closing(sqlite3.connect(file)) as database:
+            database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         file.write_bytes(file.read_bytes().replace(b"marker", b"larker"))
     stage.up()
     assert stage.call("job", job).returncode == 1

@@ -599,7 +599,7 @@ fn a_jump_to_the_previous_election_skips_pre_votes() {
     assert_eq!(console.model.shown().now.run_ms, 100, "the heal before the pre-votes");
 }
 
-/// The header counts waiting jobs like the table of nodes, and shows discarded jobs on a narrow terminal, too.
+/// The header counts waiting jobs like the table of nodes. It does not warn of discarded jobs, which may have been purged.
 #[test]
 fn the_header_counts_jobs_like_the_table() {
     let mut console = TestConsole::healthy();
@@ -610,7 +610,7 @@ fn the_header_counts_jobs_like_the_table() {
     assert!(
         [60, 80, 120, 200]
             .iter()
-            .all(|width| header(*width).contains("17 waiting") && header(*width).contains("5 discarded")),
+            .all(|width| header(*width).contains("17 waiting") && !header(*width).contains("discarded")),
         "{}\n{}",
         header(120),
         header(80)

@@ -64,10 +64,11 @@ fn a_silent_node_is_not_shown_as_live() {
     );
     console.run_ms = 8_400;
     console.tell(Body::Tick);
-    assert!(row(&console, " n4 ").contains("4.2s ago"), "{}", row(&console, " n4 "));
+    assert!(row(&console, "! n4 ").contains("4.2s  unreachable"));
+    assert!(row(&console, "  n4  ").contains("4.2s ago"), "{}", row(&console, "  n4  "));
     // The paused display shows the same.
     console.keys("p");
-    assert!(row(&console, " n4 ").contains("silent ?"));
+    assert!(row(&console, "  n4  ").contains("silent ?"));
     console.keys("L");
     console.node(4, NodeMsg::Heard);
     assert!(

@@ -374,21 +374,28 @@ fn the_mono_theme_has_no_colours_and_shows_the_cursor() {
 }
 
 #[test]
-fn log_cells_have_the_colour_of_their_term() {
+fn log_cells_have_the_colour_of_their_term_where_the_logs_differ() {
     let model = split().model;
     let buffer = buffer(&model, 120, 40);
-    for y in 0..40 {
+    let screen = text(&model, 120, 40);
+    let title = screen.lines().position(|line| line.contains(" Logs ")).unwrap() as u16;
+    let mut coloured = 0;
+    let mut quiet = 0;
+    for y in title + 1..=title + 6 {
         for x in 1..118 {
-            let term = |cell: char| cell.to_digit(10).map(|t| model.skin.style(Tone::Term(t.into())).bg);
-            let left = buffer[(x - 1, y)].symbol();
-            let digit = buffer[(x, y)].symbol().chars().next().unwrap_or(' ');
-            let right = buffer[(x + 1, y)].symbol();
-            let entry = matches!((left, right), ("[", "]") | ("(", ")") | ("!", "!"));
-            if let (true, Some(back)) = (entry && (11..17).contains(&y), term(digit)) {
-                assert_eq!(buffer[(x, y)].style().bg, back, "at {x},{y}");
+            let Ok(term) = buffer[(x, y)].symbol().parse() else { continue };
+            let back = buffer[(x, y)].style().bg;
+            match (buffer[(x - 1, y)].symbol(), buffer[(x + 1, y)].symbol()) {
+                ("[", "]") if back == Some(Color::Reset) => quiet += 1,
+                ("[", "]") | ("(", ")") | ("!", "!") => {
+                    assert_eq!(back, model.skin.style(Tone::Term(term)).bg, "at {x},{y}");
+                    coloured += 1;
+                }
+                _ => {}
             }
         }
     }
+    assert!(coloured > 0 && quiet > 0, "{screen}");
 }
 
 #[test]
@@ -431,6 +438,9 @@ fn a_slow_disk_is_visible_in_every_size() {
     let mut console = TestConsole::healthy();
     let latency = |p99_us| Some(wire::Latency { p50_us: 900, p99_us });
     console.status(wire::NodeStatus { fsync_latency: latency(212_000), ..status(3) });
+    assert!(!text(&console.model, 80, 24).contains("slow disk"), "one slow write is no problem");
+    let problems = vec![raftdeck_control::cluster::diagnosis::Kind::SlowDisk.problem(3, "disk is slow")];
+    console.status(wire::NodeStatus { fsync_latency: latency(212_000), problems, ..status(3) });
     console.status(wire::NodeStatus { commit_latency: latency(14_000), fsync_latency: latency(900), ..status(2) });
     for (width, height) in [(80, 24), (120, 40), (200, 60)] {
         let screen = text(&console.model, width, height);

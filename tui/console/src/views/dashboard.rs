@@ -94,7 +94,8 @@ fn heights(model: &Model, overview: &Overview, findings: &[Finding], queues: usi
         Pane::Nodes => {}
         Pane::Groups => spare.grow(&mut heights.groups, groups),
         Pane::Logs => spare.grow(&mut heights.logs, logs),
-        Pane::Links | Pane::Events => spare.grow(&mut heights.lower, links),
+        Pane::Links => spare.grow(&mut heights.lower, links),
+        Pane::Events => spare.grow(&mut heights.lower, all / 4),
     }
     spare.grow(&mut heights.problems, problems.min(6));
     spare.grow(&mut heights.lower, if is_wide { 4 } else { 2 });

@@ -75,11 +75,13 @@ fn terms(model: &Model, slices: Slices<'_>) -> Vec<Span<'static>> {
     let cell = |slice: &Option<(Slice, u64)>| {
         let Some((slice, _)) = slice else { return Span::raw(" ") };
         let Some(term) = slice.term else { return model.skin.span(Tone::Bad, "?") };
+        // The first slice has a gap only because the console did not know the leader yet.
+        let has_gap = slice.gap && before.is_some();
         repeats = if before.replace(term) == Some(term) { repeats + 1 } else { 0 };
         // A term of several digits is written over as many cells, repeatedly.
         let text = if term.0 < 10 { term.0.to_string() } else { format!("{} ", term.0) };
         let digit = text.chars().nth(repeats % text.len()).map(String::from).unwrap_or_default();
-        model.skin.span(if slice.gap { Tone::Bad } else { Tone::Term(term.0) }, digit)
+        model.skin.span(if has_gap { Tone::Bad } else { Tone::Term(term.0) }, digit)
     };
     slices.iter().map(cell).collect()
 }
