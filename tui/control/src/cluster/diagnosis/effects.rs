@@ -25,7 +25,10 @@ pub(super) fn arrange(all: Vec<Finding>) -> Vec<Finding> {
             continue;
         }
         let effects = (0..all.len()).filter(|other| *other != at && roots[*other] == at);
-        arranged.push(Finding { effects: effects.map(|other| all[other].clone()).collect(), ..finding.clone() });
+        let effects: Vec<Finding> = effects.map(|other| all[other].clone()).collect();
+        // An effect may be noticed first: a node misses its leader before connections to it time out.
+        let since_ms = effects.iter().chain([finding]).filter_map(|finding| finding.since_ms).min();
+        arranged.push(Finding { effects, since_ms, ..finding.clone() });
     }
     arranged.sort_by_cached_key(|finding| (Reverse(finding.severity()), finding.kind, finding.object.clone()));
     arranged
