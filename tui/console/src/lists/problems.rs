@@ -47,11 +47,11 @@ fn row(finding: &Finding) -> Row {
         .field("effects", effects.join("\n"))
         .field("groups", groups.join(" "))
         .field("seen from", finding.seen_from.join(" "));
-    with_destination(row, finding)
+    with_destination(&row, finding)
 }
 
 /// Adds the arguments of [`Does::Follow`].
-fn with_destination(row: Row, finding: &Finding) -> Row {
+fn with_destination(row: &Row, finding: &Finding) -> Row {
     let to = |list: &str| row.clone().argument("list", Some(list));
     let jobs = |state: JobState| {
         let query = Query::default().in_states(&[state]).in_queues([&*finding.queue]).of_handler(&finding.handler);

@@ -94,7 +94,7 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
     let body = lesson::draw(model, canvas.part(body));
     match (model.view, &findings) {
         (View::Cluster, Some(findings)) if !model.zoom => {
-            dashboard::draw(model, &overview, findings, canvas.part(body))
+            dashboard::draw(model, &overview, findings, canvas.part(body));
         }
         (View::Cluster, _) => cluster(model, &overview, canvas.part(body)),
         (view, _) => single(view, model, &overview, canvas.part(body)),
@@ -244,7 +244,7 @@ fn single(view: View, model: &Model, overview: &Overview, mut canvas: Canvas<'_>
         View::Messages => messages::draw(model, overview, canvas),
         View::Election => election::draw(model, overview, canvas),
         View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin | View::Problems => {
-            list::draw(model, canvas)
+            list::draw(model, canvas);
         }
         View::Page => page::draw(model, canvas),
         View::Log => log_file::draw(model, canvas),
