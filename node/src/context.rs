@@ -26,6 +26,7 @@ use tokio::time::timeout;
 use crate::{
     access::audit_log::Audit,
     handle::{Handle, SharedTable},
+    journal::Journal,
     net::transport::Links,
 };
 
@@ -43,6 +44,7 @@ pub struct NodeContext {
     pub budget: Budget,
     pub retention_scope: RetentionScope,
     pub observer: Arc<Observer>,
+    pub journal: Arc<Journal>,
     pub book: Arc<AddressBook>,
     pub links: Arc<Links>,
     pub faults: Arc<Faults>,

@@ -4,6 +4,7 @@
 //! `raftdeck_executor`. From the bottom up; each part imports only those before it:
 //!
 //! - [`handle`]: how the rest of the process reaches a replica; [`access`]: who calls, and what it may do;
+//! - [`journal`]: the events and figures of the last day;
 //! - [`net`]: listeners, and the transport between nodes;
 //! - [`context`]: all of the above in one value; [`status`]: status, health and metrics;
 //! - [`runtime`]: the task that owns a replica; [`api`]: the services;
@@ -13,6 +14,7 @@ pub mod access;
 pub mod api;
 pub mod context;
 pub mod handle;
+pub mod journal;
 pub mod net;
 pub mod process;
 pub mod runtime;

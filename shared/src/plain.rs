@@ -7,7 +7,32 @@
 /// Returns the text as one line, without characters that control a terminal.
 #[must_use]
 pub fn plain(text: &str) -> String {
+    let uncoloured = without_colours(text.as_bytes());
+    let text = String::from_utf8_lossy(&uncoloured);
     text.chars().map(|c| if c.is_whitespace() { ' ' } else { c }).filter(|c| !hostile(*c)).collect()
+}
+
+/// Removes whole colour sequences (SGR), such as `ESC [31m`. The result is not yet safe to print.
+#[doc(hidden)]
+#[must_use]
+pub fn without_colours(mut bytes: &[u8]) -> Vec<u8> {
+    let mut kept = Vec::with_capacity(bytes.len());
+    while let Some((first, rest)) = bytes.split_first() {
+        if let Some(after) = after_colour(bytes) {
+            bytes = after;
+        } else {
+            kept.push(*first);
+            bytes = rest;
+        }
+    }
+    kept
+}
+
+/// Returns what follows the colour sequence at the start, if there is one.
+fn after_colour(bytes: &[u8]) -> Option<&[u8]> {
+    let parameters = bytes.strip_prefix(b"\x1b[")?;
+    let length = parameters.iter().take_while(|byte| matches!(byte, b'0'..=b'9' | b';' | b':')).count();
+    parameters[length..].strip_prefix(b"m")
 }
 
 /// Returns bytes as one line, with escapes for characters that control a terminal and for bytes that are not text. A

@@ -16,6 +16,7 @@ use crate::{
     keys::{self, lock},
     man,
     trials::{bench, chaos, demo, learn, scenario, sim},
+    version,
     with_console::WithConsole,
 };
 
@@ -160,5 +161,7 @@ static LATER: &[Verb] = &[
         "completions",
         "Print the script that completes command lines: `source <(raftdeck completions bash)`",
     ),
+    Verb::of::<WithConsole<console::Console>>("console", "Open the console, as `raftdeck` without a command does"),
+    Verb::of::<version::Version>("version", "Print the version of this program"),
     Verb::of::<man::Manual>("man", "Print the manual page: `raftdeck man | man -l -`"),
 ];

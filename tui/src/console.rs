@@ -1,4 +1,4 @@
-//! The console, live or as a recording: `raftdeck` without a command, `record`, `replay` and `bindings`.
+//! The console, live or as a recording: `console`, `record`, `replay` and `bindings`.
 
 use std::{
     fs::File,
@@ -23,6 +23,20 @@ use raftdeck_control::{
 use serde_json::{Value, json};
 
 use crate::{Out, with_console::WithConsole};
+
+#[derive(Debug, Args)]
+pub struct Console {}
+
+impl Execute for WithConsole<Console> {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const RUNS: Runs = Runs::InShellOnly("it opens a console of its own");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        raftdeck_console::run(&Target::find(&context.cluster_args)?, &self.console_args).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
 
 #[derive(Debug, Args)]
 pub struct Record {

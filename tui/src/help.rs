@@ -6,7 +6,7 @@ use crate::args::Cli;
 
 /// Each command is in one topic. One that is missing here is listed last.
 pub const TOPICS: [(&str, &[&str]); 9] = [
-    ("Cluster", &["demo", "up", "down", "init", "restart", "status", "logs", "watch", "doctor"]),
+    ("Cluster", &["demo", "console", "up", "down", "init", "restart", "status", "logs", "watch", "doctor"]),
     (
         "Jobs and queues",
         &[
@@ -36,7 +36,7 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
     ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "heal", "chaos"]),
     ("Data", &["backup", "restore", "recover", "snapshot"]),
     ("Learning, load and simulation", &["learn", "scenario", "sim", "placement", "record", "replay", "load", "bench"]),
-    ("This program", &["bindings", "completions", "man"]),
+    ("This program", &["bindings", "completions", "man", "version"]),
 ];
 
 const OTHER: &str = "Other commands";

@@ -14,6 +14,7 @@ pub mod jobs;
 pub mod keys;
 pub mod man;
 pub mod trials;
+pub mod version;
 pub mod with_console;
 
 use std::process::ExitCode;

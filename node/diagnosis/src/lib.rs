@@ -15,5 +15,5 @@ pub mod waiting;
 
 pub use self::{
     kind::{Kind, Severity},
-    tracker::Tracker,
+    tracker::{Identity, Tracker},
 };

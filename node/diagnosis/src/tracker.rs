@@ -8,13 +8,26 @@ use crate::Kind;
 
 /// What makes two problems the same, whatever their texts say.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Identity {
+pub struct Identity {
     kind: Kind,
     node: u64,
     group: u64,
     queue: String,
     handler: String,
     schedule: String,
+}
+
+impl Identity {
+    pub fn of(problem: &Problem) -> Identity {
+        Identity {
+            kind: Kind::of(problem),
+            node: problem.node,
+            group: problem.group,
+            queue: problem.queue.clone(),
+            handler: problem.handler.clone(),
+            schedule: problem.schedule.clone(),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -34,8 +47,7 @@ impl Tracker {
         let mut begun = Vec::new();
         for mut problem in found {
             let kind = Kind::of(&problem);
-            let Problem { node, group, queue, handler, schedule, .. } = problem.clone();
-            let identity = Identity { kind, node, group, queue, handler, schedule };
+            let identity = Identity::of(&problem);
             if self.0.contains_key(&identity) {
                 continue;
             }

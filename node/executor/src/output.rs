@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn the_last_line_is_plain_text() {
-        assert_eq!(tail(99, b"one\n\x1b[31mtwo\x07 \n\n \n").last_line().unwrap(), "[31mtwo");
+        assert_eq!(tail(99, b"one\n\x1b[31mtwo\x07 \n\n \n").last_line().unwrap(), "two");
         assert_eq!(tail(99, b" \n").last_line(), None);
     }
 }

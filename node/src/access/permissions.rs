@@ -33,6 +33,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
 
         "/raftdeck.v1.Admin/Status" | "/raftdeck.v1.Admin/Members" => &Role::ALL,
         "/raftdeck.v1.Admin/Observe"
+        | "/raftdeck.v1.Journal/ReadJournal"
         | "/raftdeck.v1.Admin/Audit"
         | "/raftdeck.v1.Admin/LogRange"
         | "/raftdeck.v1.Admin/ProcessLog"

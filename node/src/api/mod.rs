@@ -1,6 +1,6 @@
 //! The api listener: for clients, workers and the console.
 //!
-//! Each service is a folder or a file: `jobs`, `etcd` for keys, `admin`, `groups` and `users`. `call` is the path that all their
+//! Each service is a folder or a file: `jobs`, `etcd` for keys, `admin`, `journal`, `groups` and `users`. `call` is the path that all their
 //! calls take.
 //!
 //! Nothing is decided here: requests are checked against the limits and handed to the replica, and its replies are
@@ -11,6 +11,7 @@ mod call;
 pub(crate) mod etcd;
 mod groups;
 mod jobs;
+mod journal;
 mod state_db;
 mod users;
 
@@ -20,7 +21,7 @@ use raftdeck_shared::{
     client::{API_MESSAGE_BYTES_MAX, Client, FORWARD_BYTES_MAX},
     wire::{
         DESCRIPTORS, access_server::AccessServer, admin_server::AdminServer, bulk_actions_server::BulkActionsServer,
-        groups_server::GroupsServer, jobs_server::JobsServer,
+        groups_server::GroupsServer, jobs_server::JobsServer, journal_server::JournalServer,
     },
 };
 use tokio::{net::TcpListener, sync::watch};
@@ -76,6 +77,7 @@ pub(crate) async fn serve(
             .add_service(jobs)
             .add_service(bulk.clone())
             .add_service(admin)
+            .add_service(JournalServer::new(journal::JournalService(Arc::clone(first))))
             .add_service(AccessServer::new(users::AccessService(Arc::clone(first))))
             .add_service(GroupsServer::new(placement).max_decoding_message_size(FORWARD_BYTES_MAX))
             .prepare()

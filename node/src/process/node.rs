@@ -20,6 +20,7 @@ use futures_util::future::{BoxFuture, join_all, select_all};
 use raftdeck_executor;
 use raftdeck_host::{
     address_book::AddressBook,
+    clock::wall_ms,
     faults::Faults,
     resources::{
         free_space::{self, FreeSpace},
@@ -50,12 +51,13 @@ use crate::{
     api::{self, GroupParts, StateDb, etcd},
     context::NodeContext,
     handle::{self, Handle, Inbox, SharedTable},
+    journal::{Journal, gaps::Gaps, listener::EventListener},
     net::{
         ports::{BindError, Ports},
         transport::{self, Links, Me, Outbox, Receiver, UnknownStreams},
     },
     runtime::{
-        controller, disk::Disk, driver::Driver, log_writer::LogWriter, publisher::Publisher, setup::Setup,
+        controller, disk::Disk, driver::Driver, log_writer::LogWriter, publisher::Publisher, sampler, setup::Setup,
         state_thread::StateThread,
     },
     status::{
@@ -147,8 +149,10 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         let source = StorageError::Io { file: "audit log", source };
         NodeError::Storage { data: data.clone(), source }
     })?;
-    let observer = Arc::new(Observer::new(node.id));
     let book = Arc::new(AddressBook::of(&cluster));
+    let journal = Journal::open(data.clone(), wall_ms());
+    let listener = EventListener { journal: Arc::clone(&journal), book: Arc::clone(&book) };
+    let observer = Arc::new(Observer::new(node.id).with_listener(listener));
     let faults = Arc::new(Faults::new(cluster.enable_faults, node.id, Arc::clone(&book), Arc::clone(&observer)));
     let free_space = Arc::new(FreeSpace::new(&data, cluster.disk, Arc::clone(&faults), Arc::clone(&observer)));
     let links =
@@ -182,6 +186,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         budget,
         retention_scope: retention_scope::of_data(&cluster.jobs, &directory, &opened.groups),
         observer: Arc::clone(&observer),
+        journal,
         book: Arc::clone(&book),
         links: Arc::clone(&links),
         faults: Arc::clone(&faults),
@@ -218,6 +223,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     if groups.len() > 1 {
         tokio::spawn(controller::run(Arc::clone(&context)));
     }
+    tokio::spawn(sampler::run(groups.iter().map(|group| Arc::clone(&group.context)).collect()));
     let boot_id = observer.boot_id().to_owned();
     let unknown = UnknownStreams::default();
     let report = service_manager::report(handle.replica_state(), Arc::clone(&book));
@@ -335,7 +341,10 @@ fn assemble_groups(
         let OpenedGroup { state, mut state_store, found: Found { hard, start, entries, .. }, machine } = opened;
         let (end, applied) = (start.index.0 + entries.len() as u64, Index(machine.applied()));
         span(group, count).in_scope(|| {
-            info!("log begins after {}, ends at {end}, {}, state as of {}", start.index, hard.term, applied.0);
+            info!(
+                "log loaded: term {}, snapshot index {}, last index {end}, applied index {}",
+                hard.term.0, start.index, applied.0
+            );
         });
         let bootstrap = match count {
             1 if !joins => Membership::of(cluster.founders().map(|node| node.id)),
@@ -359,7 +368,8 @@ fn assemble_groups(
             store: disk.state_store.clone(),
             files: Arc::new(GroupFiles { files: Arc::clone(&directory), group }),
         };
-        let publisher = Publisher::new(Arc::clone(&setup), Arc::clone(&context.observer), Arc::clone(latencies));
+        let gaps = Gaps::new(Arc::clone(&context.journal), cluster.timing);
+        let publisher = Publisher::new(Arc::clone(&setup), Arc::clone(&context.observer), Arc::clone(latencies), gaps);
         let driver =
             Driver::new(scheduler, inbox, disk, outbox.clone(), publisher, Arc::clone(faults), Arc::clone(&setup));
         let handle = context.handles[group.position()].clone();

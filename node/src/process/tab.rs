@@ -18,17 +18,12 @@ use std::{
 
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
-    describe::{self, describe, kind},
-    job_events,
+    describe, job_events,
     plain::plain,
-    wire::{
-        self, FaultSpec, NodeStatus, Observation, Role, Topic, fault_spec::Fault, jobs_changed::Event,
-        observation::What,
-    },
+    wire::{self, FaultSpec, NodeStatus, Observation, Role, fault_spec::Fault, jobs_changed::Event, observation::What},
 };
 use time::{OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
 use tokio::{runtime::Handle, time::timeout};
-use tracing::info;
 
 use crate::context::NodeContext;
 
@@ -187,12 +182,6 @@ fn look(context: &Weak<NodeContext>, runtime: &Handle) {
         let observations = context.observer.page(next, PAGE_MAX).observations;
         next = observations.last().map_or(next, |last| last.seq + 1);
         let name = |node: NodeId| context.book.name_of(node);
-        // These go through the log, so that they are part of its file.
-        for observation in observations.iter().filter(|observation| is_news(observation)) {
-            let group = if status.groups.is_empty() { 0 } else { observation.group };
-            let group = if group == 0 { String::new() } else { format!("g{group}: ") };
-            info!("{group}{}", describe(observation, &name).unwrap_or_default());
-        }
         let (title, state, colour) = describe_state(&status, &name);
         let started = started_jobs(&observations, &status.name);
         let is_new = |shown: &Shown| shown.state != shown.paint(colour, &state) || shown.title != title;
@@ -204,16 +193,6 @@ fn look(context: &Weak<NodeContext>, runtime: &Handle) {
             });
         }
         thread::sleep(LOOK_EVERY);
-    }
-}
-
-/// A node that is cut off asks for pre-votes twice a second, which only its state shows.
-fn is_news(observation: &Observation) -> bool {
-    match &observation.what {
-        Some(What::RoleChanged(new)) => new.role() != Role::PreCandidate,
-        Some(What::VoteCast(vote)) => !vote.pre,
-        Some(What::LeaderFound(_)) => true,
-        what => what.as_ref().is_some_and(|what| matches!(kind(what).1, Topic::Membership | Topic::Faults)),
     }
 }
 
@@ -236,7 +215,8 @@ fn describe_state(status: &NodeStatus, name: &dyn Fn(NodeId) -> String) -> (Stri
         return (format!("{own} frozen"), format!(" {own} frozen in T{term} "), "7;31");
     }
     let (star, colour) = match status.role() {
-        _ if !status.faults.is_empty() && status.role() != Role::Leader => ("", "7;31"),
+        // Both sides of a cut have faults, but only one of them has no leader.
+        _ if !status.faults.is_empty() && status.leader == 0 => ("", "7;31"),
         Role::Leader => ("★ ", "7;32"),
         _ if status.leader == 0 => ("", "7;33"),
         _ => ("", "7"),

@@ -5,6 +5,7 @@ pub mod disk;
 pub mod driver;
 pub(crate) mod log_writer;
 pub(crate) mod publisher;
+pub(crate) mod sampler;
 pub(crate) mod setup;
 pub(crate) mod state_thread;
 pub(crate) mod ticks;

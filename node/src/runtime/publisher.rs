@@ -19,6 +19,7 @@ use tracing::{error, info, warn};
 use super::setup::Setup;
 use crate::{
     handle::{Inbox, ReplicaState},
+    journal::gaps::Gaps,
     net::transport::Outbox,
 };
 
@@ -28,6 +29,7 @@ pub(crate) struct Publisher {
     observer: Arc<Observer>,
     latencies: Arc<Latencies>,
     commits: Commits,
+    gaps: Gaps,
     known: Known,
 }
 
@@ -35,7 +37,6 @@ pub(crate) struct Publisher {
 #[derive(Debug, Default)]
 struct Known {
     applied: u64,
-    role: Option<RoleKind>,
     off_by_ms: i64,
     users_digest: u64,
     /// Index and term of the membership that the outbox has.
@@ -44,8 +45,8 @@ struct Known {
 }
 
 impl Publisher {
-    pub(crate) fn new(setup: Arc<Setup>, observer: Arc<Observer>, latencies: Arc<Latencies>) -> Publisher {
-        Publisher { setup, observer, latencies, commits: Commits::default(), known: Known::default() }
+    pub(crate) fn new(setup: Arc<Setup>, observer: Arc<Observer>, latencies: Arc<Latencies>, gaps: Gaps) -> Publisher {
+        Publisher { setup, observer, latencies, commits: Commits::default(), gaps, known: Known::default() }
     }
 
     pub(super) fn publish(&mut self, scheduler: &Scheduler, events: Vec<Event>, inbox: &Inbox, outbox: &Outbox) {
@@ -63,6 +64,7 @@ impl Publisher {
         self.log_changes(replica);
 
         let raft = replica.raft();
+        self.gaps.follow(replica.group(), raft);
         let leads = raft.role() == RoleKind::Leader;
         self.commits.follow(leads, raft.log().last().0, raft.commit(), &self.latencies.commit);
         let state = ReplicaState {
@@ -114,9 +116,6 @@ impl Publisher {
 
     fn log_changes(&mut self, replica: &Replica) {
         let raft = replica.raft();
-        if self.known.role.replace(raft.role()).unwrap_or(RoleKind::Follower) != raft.role() {
-            info!("{} in {}, log ends at {}", raft.role().as_str(), raft.term(), raft.log().last().0);
-        }
         if raft.is_second_copy() && !std::mem::replace(&mut self.known.is_second_copy, true) {
             error!(
                 "this replica is a second copy of its group: it keeps its data and halts; give this node an empty directory"

@@ -22,5 +22,6 @@ pub mod out;
 pub mod progress;
 pub mod scenario;
 pub mod signals;
+pub mod terminal_input;
 pub mod text;
 pub mod verbs;

@@ -53,13 +53,6 @@ const OPEN_MIN: usize = 16;
 /// The client for the nodes that a cluster has at the time.
 pub type Clients = watch::Receiver<Arc<Client>>;
 
-/// Submits jobs until the result is dropped, and does not look at them again.
-pub fn submit(client: Arc<Client>, rate: u32) -> JoinSet<()> {
-    let mut submitting = JoinSet::new();
-    submitting.spawn(submit_steadily(watch::channel(client).1, rate, None, None));
-    submitting
-}
-
 /// Jobs that are submitted and followed.
 #[derive(Debug)]
 pub struct Load {
@@ -125,7 +118,7 @@ impl Load {
     fn begin(clients: Clients, rate: u32, queues: Option<Vec<String>>) -> Load {
         let (sender, news) = mpsc::unbounded_channel();
         let mut submitting = JoinSet::new();
-        submitting.spawn(submit_steadily(clients, rate, queues, Some(sender)));
+        submitting.spawn(submit_steadily(clients, rate, queues, sender));
         Load { submitting, news, open: BTreeSet::new(), totals: Totals::default(), children: 0, violations: Vec::new() }
     }
 
@@ -197,12 +190,7 @@ impl Load {
 }
 
 /// A submit that waits for a leader does not delay the next one.
-async fn submit_steadily(
-    clients: Clients,
-    rate: u32,
-    queues: Option<Vec<String>>,
-    news: Option<mpsc::UnboundedSender<News>>,
-) {
+async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>>, news: mpsc::UnboundedSender<News>) {
     let mut interval = interval(Duration::from_secs(1) / rate.max(1));
     let slots = queues.as_ref().map_or(Semaphore::MAX_PERMITS, |_| (OPEN_SECONDS * rate as usize).max(OPEN_MIN));
     let (slots, queues) = (Arc::new(Semaphore::new(slots)), queues.unwrap_or_default());
@@ -233,14 +221,14 @@ async fn submit_steadily(
 
 struct Submitter {
     clients: Clients,
-    news: Option<mpsc::UnboundedSender<News>>,
+    news: mpsc::UnboundedSender<News>,
     /// The highest id that each group has acknowledged.
     newest: Mutex<BTreeMap<GroupId, u64>>,
 }
 
 impl Submitter {
     fn tell(&self, news: News) {
-        let _ = self.news.as_ref().map(|sender| sender.send(news)); // The reader may have gone.
+        let _ = self.news.send(news); // The reader may have gone.
     }
 
     async fn run(&self, job: NewJob, meant: JobState, parent: Option<&Submitted>) {
@@ -277,7 +265,7 @@ impl Submitter {
     /// Polls a job until it has finished, or until no one reads the news.
     async fn follow(&self, submitted: &Submitted, meant: JobState, mut parent: Option<&Submitted>) {
         let (id, mut pause) = (submitted.id, LOOK_MIN);
-        while self.news.as_ref().is_some_and(|news| !news.is_closed()) {
+        while !self.news.is_closed() {
             sleep(pause).await;
             pause = (2 * pause).min(LOOK_MAX);
             let Ok(job) = self.read(submitted).await else { continue };

@@ -156,8 +156,7 @@ mod tests {
         let mut tails = [Tail::new("n1", one), Tail::new("n2", two)];
         let merged = merge(read_all(&mut tails).unwrap());
         let texts: Vec<&str> = merged.iter().map(|line| line.line.as_str()).collect();
-        let expected =
-            ["2026-01-01T00:00:01Z a", "  more of a", "2026-01-01T00:00:02Z b[31m", "2026-01-01T00:00:03Z c"];
+        let expected = ["2026-01-01T00:00:01Z a", "  more of a", "2026-01-01T00:00:02Z b", "2026-01-01T00:00:03Z c"];
         assert_eq!(texts, expected);
     }
 

@@ -6,7 +6,7 @@
 //! Several groups are copied one after the other, each as of its own index.
 //!
 //! A backup takes what there is. A group without a quorum is copied from the replica with the newest log, and a group without
-//! a replica is left out. If that log has no sound replica, corrupt jobs are left out. The file records all this, so that
+//! a replica is left out. If that log has no healthy replica, corrupt jobs are left out. The file records all this, so that
 //! `restore` reports it, too. Such a copy never replaces a file, which may be the last complete backup.
 
 use std::{
@@ -194,7 +194,7 @@ async fn copy_all(target: &Target, file: &mut File) -> Result<(), Failure> {
         }
         has_copy |= is_copied;
     }
-    if has_copy { Ok(()) } else { Err("no node that answers has sound data to copy".into()) }
+    if has_copy { Ok(()) } else { Err("no node that answers has intact data to copy".into()) }
 }
 
 /// A node to copy from, and what to ask it for.

@@ -18,7 +18,7 @@ pub struct Put {
     /// Name of the key
     key: String,
     /// Its new value
-    #[arg(allow_negative_numbers = true)]
+    #[arg(allow_hyphen_values = true)]
     value: String,
     /// Write only if this is the revision of its last change; 0: only if it does not exist
     #[arg(long, value_name = "N", conflicts_with = "command", value_parser = clap::value_parser!(i64).range(0..))]

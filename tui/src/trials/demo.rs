@@ -27,7 +27,7 @@ use raftdeck_control::{
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, faults::kill::kill},
     failure::Failure,
     launch::{new_file, ports},
-    load::{self, Load},
+    load::Load,
     signals::Signals,
     text::count,
 };
@@ -43,6 +43,8 @@ const SECONDS_DEFAULT: u64 = 20;
 
 /// A new leader is elected within this time, also at classroom speed.
 const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(30);
+
+const HINT: &str = "Try this: K kills the leader, 3 shows the election, 4 the jobs, ? all keys";
 
 /// Jobs per second.
 const RATE: u32 = 5;
@@ -92,8 +94,9 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
     if !io::stdout().is_terminal() || out.json {
         return signals.or("demo", narrate(&target, args, out)).await;
     }
+    let _shop = super::shop::start(Arc::new(target.client()?), RATE, LEASE_MS);
     let _showcase = signals.or("demo", super::showcase::start(&target)).await?;
-    let _submitting = load::submit(Arc::new(target.client()?), RATE);
+    let console_args = &ConsoleArgs { hint: Some(HINT), ..console_args.clone() };
     // The console ends by the same signals, and restores the terminal first.
     let length = args.seconds.map_or(Duration::MAX, Duration::from_secs);
     Ok(tokio::time::timeout(length, raftdeck_console::run(&target, console_args)).await.unwrap_or(Ok(()))?)

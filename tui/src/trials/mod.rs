@@ -6,6 +6,7 @@ pub mod demo;
 pub mod handout;
 pub mod learn;
 pub mod scenario;
+mod shop;
 mod showcase;
 pub mod sim;
 mod simulation;

@@ -4,7 +4,10 @@
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::{
+        CALL_WITHIN, Target,
+        poll::{self, Seen},
+    },
     failure::Failure,
 };
 use raftdeck_shared::{
@@ -30,23 +33,27 @@ const LOCK_HELD_FOR: Duration = Duration::from_secs(8);
 /// Runs until the result is dropped.
 pub(super) async fn start(target: &Target) -> Result<JoinSet<()>, Failure> {
     let (client, keys) = (Arc::new(target.client()?), target.keys()?);
+    let mut tasks = JoinSet::new();
+    let options = Options { queues: vec![QUEUE.into()], lease_ms: 4_000, ..Options::default() };
+    let worker = Worker::new("encoder-1", Arc::clone(&client), options)
+        .handle("encode_video", encode)
+        .handle("publish_video", publish);
+    tasks.spawn(async { drop(worker.run(std::future::pending::<()>()).await) });
+    wait_for_handlers(&client, &["build_report", "encode_video"]).await?;
+
     let job = NewJob {
-        handler: "echo".into(),
+        handler: "build_report".into(),
         queue: "reports".into(),
         payload: r#"{"report":"sales"}"#.into(),
         ..NewJob::default()
     };
     let schedule =
-        Schedule { name: "report".into(), cron: "*/10 * * * * *".into(), job: Some(job), ..Schedule::default() };
+        Schedule { name: "sales-report".into(), cron: "*/10 * * * * *".into(), job: Some(job), ..Schedule::default() };
     client.call(SetScheduleRequest { schedule: Some(schedule), ..Default::default() }, CALL_WITHIN).await?;
     let limits = QueueLimits { queue: QUEUE.into(), running: Some(RUNNING_MAX), ..QueueLimits::default() };
     client.call(SetLimitsRequest { limits: Some(limits), session: None }, CALL_WITHIN).await?;
-    keys.put("config/greeting", "hello").await?;
+    keys.put("config/checkout/currency", "EUR").await?;
 
-    let mut tasks = JoinSet::new();
-    let options = Options { queues: vec![QUEUE.into()], lease_ms: 4_000, ..Options::default() };
-    let worker = Worker::new("renderer", Arc::clone(&client), options).handle("render", render);
-    tasks.spawn(async { drop(worker.run(std::future::pending::<()>()).await) });
     tasks.spawn(submit_pipelines(client));
     for name in ["host-a", "host-b"] {
         tasks.spawn(take_turns(keys.clone(), name));
@@ -54,7 +61,24 @@ pub(super) async fn start(target: &Target) -> Result<JoinSet<()>, Failure> {
     Ok(tasks)
 }
 
-async fn render(job: Job) -> Outcome {
+/// The cluster refuses a job until a worker has registered its handler.
+async fn wait_for_handlers(client: &Client, handlers: &[&str]) -> Result<(), Failure> {
+    poll::until(CALL_WITHIN, async || -> Result<_, Failure> {
+        let workers = client.workers(CALL_WITHIN).await?.workers;
+        let known = Vec::from_iter(workers.iter().flat_map(|worker| &worker.handlers).map(String::as_str));
+        Ok(match handlers.iter().find(|handler| !known.contains(handler)) {
+            Some(handler) => Seen::NotYet(format!("demo: no worker has registered {handler}")),
+            None => Seen::Done(()),
+        })
+    })
+    .await
+}
+
+async fn publish(job: Job) -> Outcome {
+    Ok(format!(r#"{{"url":"https://cdn.example.com/videos/{}.webm"}}"#, job.id).into())
+}
+
+async fn encode(job: Job) -> Outcome {
     for frame in 1..=FRAMES {
         sleep(FRAME).await;
         job.progress(frame, FRAMES);
@@ -71,10 +95,12 @@ async fn submit_pipelines(client: Arc<Client>) {
         ..NewJob::default()
     };
     loop {
-        let parts = (1..=PARTS).map(|part| job("render", format!(r#"{{"part":{part},"of":{PARTS}}}"#))).collect();
+        let parts = (1..=PARTS).map(|part| job("encode_video", format!(r#"{{"part":{part},"of":{PARTS}}}"#))).collect();
         if let Ok(parts) = client.submit_bulk(parts, CALL_WITHIN).await {
             let after = parts.iter().map(|part| After { job: part.id, ..After::default() }).collect();
-            let _ = client.submit(NewJob { after, ..job("echo", "publish".into()) }, CALL_WITHIN).await;
+            let _ = client
+                .submit(NewJob { after, ..job("publish_video", r#"{"channel":"products"}"#.into()) }, CALL_WITHIN)
+                .await;
         }
         sleep(PIPELINE_EVERY).await;
     }

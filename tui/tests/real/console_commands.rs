@@ -136,3 +136,35 @@ fn commands_share_the_process_but_not_the_terminal() {
     terminal.keys(&["Escape"]);
     shows(&terminal, "k = seen; stopped");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_editor_gets_the_keys_and_its_lines_become_the_payload() {
+    let cluster = Cluster::start(1, "");
+    let Some(terminal) = Terminal::open("editor", (120, 40)) else { return };
+    let editor = cluster.path("editor");
+    std::fs::write(&editor, "echo editing; cat > \"$1\"").unwrap();
+    terminal.run(&format!("export VISUAL='sh {}'; {}", editor.display(), console(&cluster, "")));
+    terminal.until("the console", |screen| screen.contains("LIVE"));
+    terminal.keys(&["s", "echo", "Tab", "C-o"]);
+    terminal.until("the editor", |screen| screen.contains("editing"));
+    terminal.keys(&["a:", "Enter", "  b: 1", "Enter", "C-d"]);
+    terminal.until("the form", |screen| screen.contains(r"a:\n  b: 1"));
+    terminal.keys(&["Enter"]);
+    cluster.until("job 1 --payload", "a:\n  b: 1").await;
+
+    cluster.run("keys put options --if-revision 0 -Xmx2g");
+    assert!(cluster.run("keys get options").contains("-Xmx2g"));
+}
+
+#[test]
+fn the_demo_opens_with_a_hint_and_the_jobs_of_a_shop() {
+    let Some(terminal) = Terminal::open("demo", (120, 40)) else { return };
+    terminal.run(&format!("XDG_CONFIG_HOME=/nowhere {} demo --nodes 1; echo ended $?", env!("CARGO_BIN_EXE_raftdeck")));
+    terminal.until("the hint", |screen| screen.contains("Try this"));
+    terminal.keys(&["4"]);
+    terminal.until("a sent mail", |screen| {
+        screen.lines().any(|line| line.contains("send_mail") && line.contains("completed"))
+    });
+    terminal.keys(&["q"]);
+    terminal.until("the end", |screen| screen.contains("ended 0"));
+}

@@ -200,6 +200,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     run("sim --seed 1 --seconds 1");
     run("placement --zones 3");
     run("placement --nodes 3");
+    run("version");
     run("learn");
     run("scenario");
     add("watch", &seen.join("\n"));

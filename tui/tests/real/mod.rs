@@ -25,6 +25,7 @@ mod founding;
 mod groups;
 mod handlers;
 mod http;
+mod journal;
 pub(crate) mod json;
 mod key_client;
 mod large_keys;

@@ -33,6 +33,9 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
     cluster.run("restart n1");
     terminal.until("the next term", |_| windows().contains("n1 ★ T3"));
     terminal.until("both lives", |screen| screen.contains("leader of T2") && screen.contains("leader of T3"));
+    let log = cluster.run("logs -n 500");
+    assert_eq!(log.matches("leader of T3").count(), 1, "{log}");
+    assert!(log.find("election for T3").unwrap() < log.find("leader of T3").unwrap(), "{log}");
     assert!(!cluster.log_of(0).contains('\x1b'), "the file is plain");
 }
 

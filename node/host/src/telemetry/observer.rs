@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck_raft::{GroupId, NodeId, Observation, Observed};
+use raftdeck_raft::{Cause, GroupId, NodeId, Observation, Observed, RoleKind};
 use raftdeck_replica::{codec::observation::to_wire, group::Event};
 use raftdeck_shared::{
     describe::describe,
@@ -61,6 +61,39 @@ enum Kept {
     Process(Box<What>),
 }
 
+impl Kept {
+    /// Whether it is worth keeping for a day. Entries and jobs are too many, and so are the pre-votes of a node that is cut off.
+    fn is_notable(&self) -> bool {
+        match self {
+            // The audit log has the requests of operators.
+            Kept::Process(what) => !matches!(**what, What::Operator(_) | What::MessageRefused(_)),
+            Kept::Replica(_, _, Event::Applied { .. }) => false,
+            Kept::Replica(_, _, Event::Corrupt { .. } | Event::Repaired { .. }) => true,
+            Kept::Replica(_, _, Event::Core(observed, _)) => match &observed.what {
+                Observation::Became { role: RoleKind::PreCandidate, .. }
+                | Observation::Became { cause: Cause::CampaignLost, .. } => false,
+                Observation::VoteCast { pre, .. } => !pre,
+                Observation::Became { .. }
+                | Observation::LeaderFound { .. }
+                | Observation::Truncated { .. }
+                | Observation::StateDiffers { .. }
+                | Observation::MembershipChanged { .. }
+                | Observation::TransferStarted { .. }
+                | Observation::TransferEnded { .. }
+                | Observation::SnapshotInstalled { .. }
+                | Observation::Damaged { .. }
+                | Observation::Refilled { .. } => true,
+                _ => false,
+            },
+        }
+    }
+}
+
+/// Gets each notable observation, such as an election or a lost link, on the thread that made it.
+pub trait Listener: std::fmt::Debug + Send + Sync {
+    fn notable(&self, observation: wire::Observation);
+}
+
 impl Ring {
     fn now(&mut self, wall_ms: u64) -> Moment {
         self.clock = if wall_ms > self.clock.at_ms {
@@ -81,6 +114,7 @@ pub struct Observer {
     newest: watch::Sender<u64>,
     /// The last warning in the node's own log.
     warned: Mutex<Option<(Instant, String)>>,
+    listener: Option<Box<dyn Listener>>,
     pub counts: Counts,
 }
 
@@ -99,7 +133,12 @@ impl Observer {
         let ring = Ring { next_seq: 1, ..Ring::default() };
         let boot_id = uuid::Uuid::new_v4().simple().to_string();
         let (newest, warned, counts) = (watch::Sender::new(0), Mutex::default(), Counts::default());
-        Observer { node, boot_id, ring: Mutex::new(ring), newest, warned, counts }
+        Observer { node, boot_id, ring: Mutex::new(ring), newest, warned, listener: None, counts }
+    }
+
+    #[must_use]
+    pub fn with_listener(self, listener: impl Listener + 'static) -> Observer {
+        Observer { listener: Some(Box::new(listener)), ..self }
     }
 
     /// Identifies this run of the process.
@@ -170,9 +209,13 @@ impl Observer {
 
     fn keep(&self, observations: impl Iterator<Item = Kept>) {
         let wall_ms = wall_ms();
+        let mut notable = Vec::new();
         let mut ring = self.ring.lock().expect("no holder panics");
         for observation in observations {
             let at = ring.now(wall_ms);
+            if observation.is_notable() {
+                notable.push(self.message(ring.next_seq, at, observation.clone()));
+            }
             ring.next_seq += 1;
             if ring.kept.len() == RING_MAX {
                 ring.kept.pop_front();
@@ -182,6 +225,10 @@ impl Observer {
         // Under the lock: or of two that record at once, the later might be published before the earlier.
         let newest = ring.next_seq - 1;
         self.newest.send_if_modified(|known| std::mem::replace(known, newest) != newest);
+        drop(ring);
+        if let Some(listener) = &self.listener {
+            notable.into_iter().for_each(|observation| listener.notable(observation));
+        }
     }
 
     /// From `seq` on, at most `max` of them.

@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::bail;
 use crossterm::event::{self, Event, KeyCode, KeyEvent, MouseButton, MouseEventKind};
-use raftdeck_control::signals::Signals;
+use raftdeck_control::{signals::Signals, terminal_input};
 use ratatui::{buffer::Buffer, layout::Rect};
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -20,17 +20,19 @@ use tokio::{
 };
 
 use super::{
+    editor,
     rpc::Rpc,
     screenshot,
     settings::{self, ConsoleArgs},
     streams::{self, Clock, EventSender},
-    terminal::Screen,
+    terminal::{self, Screen},
 };
 use crate::{
     history::{recording::Writer, simulation::Stretch},
     model::{
         Drawn, FRAME, Model, NEWS_EVERY,
         msg::{Body, Effect, Msg},
+        view::View,
     },
     style::text::clean,
     update::{playback, update},
@@ -50,10 +52,22 @@ pub(crate) const KEYS_MAX: usize = 256;
 /// Lines per notch of the mouse wheel.
 const WHEEL: isize = 3;
 
+/// Another reader of the terminal, such as an editor, waits at most this long for its turn.
+const INPUT_TURN: Duration = Duration::from_millis(250);
+
+fn next_event() -> io::Result<Event> {
+    loop {
+        let _input = terminal_input::lock();
+        if event::poll(INPUT_TURN)? {
+            return event::read();
+        }
+    }
+}
+
 /// Reads the terminal on its own thread, because a read cannot be interrupted. The thread ends with the process, or when the
 /// terminal is closed: then `_gone` is dropped.
 pub(crate) fn read_keys(queue: &mpsc::Sender<Msg>, clock: Clock, _gone: oneshot::Sender<()>) {
-    while let Ok(event) = event::read() {
+    while let Ok(event) = next_event() {
         let body = match event {
             Event::Key(key) => Body::Key(key),
             Event::Paste(text) => Body::Paste(text),
@@ -93,6 +107,12 @@ async fn next(stretches: &mut Option<mpsc::Receiver<Stretch>>) -> Option<Stretch
 /// Returns true if a message will change the screen. A status that repeats the one before changes nothing: the screen is as of
 /// the time in its header.
 pub(crate) fn changes_screen(model: &Model, body: &Body) -> bool {
+    // One more sample moves only the graphs, so an idle cluster causes no frames in other views.
+    if let Body::Journal(page) = body
+        && matches!(&page.records[..], [record] if record.figures.is_some())
+    {
+        return model.view == View::Queues;
+    }
     let Body::Node(slot, news) = body else { return true };
     // While the past is shown, messages change only the present.
     if model.playback.is_some() {
@@ -219,7 +239,7 @@ impl EventLoop {
 
     /// Goes on to the cluster of a context. Returns false, and says why, if this one stays.
     async fn switch(&mut self, name: &str) -> bool {
-        let console_args = ConsoleArgs { context: Some(name.to_owned()), ..self.console_args.clone() };
+        let console_args = ConsoleArgs { context: Some(name.to_owned()), hint: None, ..self.console_args.clone() };
         let (sender, inbox) = streams::sender();
         let sender = EventSender { clock: self.sender.clock, ..sender };
         let target = match self.model.pending.values().next() {
@@ -279,6 +299,7 @@ impl EventLoop {
     async fn execute(&mut self, effect: Effect) -> io::Result<()> {
         match effect {
             Effect::Suspend => self.suspend().await?,
+            Effect::Edit(text) => self.edit(text).await?,
             Effect::Repaint => self.screen.repaint()?,
             Effect::Mouse(on) => self.screen.mouse(on)?,
             Effect::Copy(text) => {
@@ -319,7 +340,11 @@ impl EventLoop {
     }
 
     fn notice(&mut self, outcome: io::Result<String>) {
-        let msg = self.msg(Body::Notice(outcome.map_err(|e| clean(&e.to_string()))));
+        self.tell(Body::Notice(outcome.map_err(|e| clean(&e.to_string()))));
+    }
+
+    fn tell(&mut self, body: Body) {
+        let msg = self.msg(body);
         for effect in update(&mut self.model, msg) {
             self.rpc.iter().for_each(|rpc| rpc.start(effect.clone()));
         }
@@ -332,6 +357,18 @@ impl EventLoop {
             self.model.recording = None;
             self.notice(Err(io::Error::other(format!("the recording ends here: {e}"))));
         }
+    }
+
+    /// Gives the terminal to the editor until that has ended.
+    async fn edit(&mut self, text: String) -> io::Result<()> {
+        terminal::leave();
+        let edited = tokio::task::spawn_blocking(move || editor::edit(&text)).await?;
+        self.screen.resume()?;
+        self.tell(match edited {
+            Ok(text) => Body::Edited(text),
+            Err(error) => Body::Notice(Err(clean(&format!("{error:#}; the field is unchanged")))),
+        });
+        Ok(())
     }
 
     /// Suspends the process until the shell resumes it. Without job control, returns at once.

@@ -4,9 +4,11 @@
 //! simulation. `headless` is a console without a terminal; `screenshot` and `svg` write its screen to files.
 
 pub(crate) mod config;
+mod editor;
 pub(crate) mod event_loop;
 mod frame;
 pub mod headless;
+mod journal;
 mod key_summaries;
 pub(crate) mod lesson;
 pub(crate) mod rpc;

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use raftdeck_control::{
     caller::Caller,
     cluster::Target,
@@ -15,7 +15,7 @@ use raftdeck_shared::{cluster::NodeEntry, ids::NodeId, wire::ProcessLogRequest};
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
 
 use super::{
-    key_summaries,
+    journal, key_summaries,
     runner::Runner,
     streams::{self, EventSender},
 };
@@ -76,7 +76,10 @@ impl Rpc {
     pub(crate) fn reach(&self, slot: Slot, address: &str) {
         let Ok(channel) = self.api.target.credentials.channel(address) else { return };
         let keys = key_summaries::poll(slot, channel.clone(), self.keys_every.subscribe(), self.sender.clone());
-        let watch = tokio::spawn(join(streams::watch(slot, channel, self.sender.clone()), keys)).abort_handle();
+        let connected = Arc::default();
+        let journal = journal::follow(channel.clone(), self.sender.clone(), Arc::clone(&connected));
+        let stream = streams::watch_and_notify(slot, channel, self.sender.clone(), connected);
+        let watch = tokio::spawn(join3(stream, keys, journal)).abort_handle();
         let mut connections = self.connections.lock().expect("no holder panics");
         match connections.get_mut(slot.0) {
             Some(before) => std::mem::replace(before, watch).abort(),
@@ -98,6 +101,7 @@ impl Rpc {
             | Effect::Suspend
             | Effect::Repaint
             | Effect::Dump
+            | Effect::Edit(_)
             | Effect::Copy(_)
             | Effect::Mouse(_)
             | Effect::Context(_)

@@ -11,13 +11,16 @@ use raftdeck_shared::{cluster::BUILT_IN_HANDLERS, ids::NodeId};
 
 use super::config::{self, Config};
 use crate::{
-    model::Model,
+    model::{Model, Toast},
     style::{
         text::clean,
-        theme::{Glyphs, Skin, Theme},
+        theme::{Glyphs, Skin, Theme, Tone},
     },
     world::fact::{Fact, Time},
 };
+
+/// A hint stays this long after the start, unless another message replaces it.
+const HINT_MS: u64 = 30_000;
 
 /// The options of the command line for the console. They win over the config file.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -41,6 +44,9 @@ pub struct ConsoleArgs {
     /// The commands that the console offers.
     #[arg(skip)]
     pub verbs: Verbs,
+    /// A message that the console shows at its start.
+    #[arg(skip)]
+    pub hint: Option<&'static str>,
 }
 
 /// Returns the options for the cluster that `--context` names, and why it is read-only, if it is.
@@ -98,6 +104,11 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
         *first += "; the console is read-only until the file is right";
     }
     (model.context, model.contexts) = (console_args.context.as_deref().map(clean), contexts.into_keys().collect());
+    if let Some(hint) = console_args.hint
+        && !model.read_only
+    {
+        model.toast = Some(Toast { tone: Tone::Title, text: hint.into(), until_run_ms: HINT_MS });
+    }
     model.verbs = console_args.verbs.clone();
     (model.mouse, model.keys, model.notices) = (mouse, keys, mistakes.iter().map(|text| clean(text)).collect());
     model

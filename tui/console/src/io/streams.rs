@@ -144,9 +144,22 @@ impl EventSender {
 
 /// Watches one node until the console ends.
 pub async fn watch(slot: Slot, channel: Channel, sender: EventSender) {
+    watch_and_notify(slot, channel, sender, Arc::default()).await;
+}
+
+/// As [`watch`], and notifies `connected` after the first status of each stream.
+pub(super) async fn watch_and_notify(slot: Slot, channel: Channel, sender: EventSender, connected: Arc<Notify>) {
     let mut group = sender.group.subscribe();
-    let mut watch =
-        Watch { slot, sender, boot_id: String::new(), from_seq: None, earlier_upto: 0, failures: 0, lost: 0 };
+    let mut watch = Watch {
+        slot,
+        sender,
+        connected,
+        boot_id: String::new(),
+        from_seq: None,
+        earlier_upto: 0,
+        failures: 0,
+        lost: 0,
+    };
     while watch.send(NodeMsg::Connecting).await {
         let why = loop {
             tokio::select! {
@@ -172,6 +185,7 @@ pub async fn watch(slot: Slot, channel: Channel, sender: EventSender) {
 struct Watch {
     slot: Slot,
     sender: EventSender,
+    connected: Arc<Notify>,
     /// The process that the last stream was of, and the next observation of it.
     boot_id: String,
     from_seq: Option<u64>,
@@ -250,6 +264,7 @@ impl Watch {
                     self.boot_id.clone_from(&raw.boot_id);
                 }
                 self.send(NodeMsg::Snapshot(Arc::new(Status::from_wire(raw)))).await;
+                self.connected.notify_one();
             }
             Event::Status(raw) => {
                 let status = Arc::new(Status::from_wire(raw));

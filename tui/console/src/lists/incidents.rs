@@ -11,17 +11,25 @@ pub(crate) const LIST: List = List {
     name: "incidents",
     about: "the measured effect of each fault",
     view: "faults",
-    columns: &[("at", 0), ("no leader", 0), ("stalled", 0), ("recovered", 2), ("refused", 3), ("over", 1), ("what", 0)],
+    columns: &[
+        ("at", 0),
+        ("no leader", 0),
+        ("stalled", 0),
+        ("recovered", 2),
+        ("refused", 3),
+        ("duration", 1),
+        ("what", 0),
+    ],
     known: Some(known),
-    empty: "no faults since this console started",
+    empty: "no incidents on record",
     open: Some(Does::Moment),
     ..List::PLAIN
 };
 
-const LEGEND: &str = "stalled: longest wait for a commit   refused: submits here   -: no commits";
+const LEGEND: &str = "stalled: longest wait for a commit   refused: your submits   -: not measured";
 
 fn known(Known { world, .. }: &Known<'_>) -> Table {
-    let table: Table = world.outages.newest().map(row).collect();
+    let table: Table = world.incidents().iter().map(row).collect();
     let legend = (!table.rows.is_empty()).then(|| LEGEND.into());
     table.noting(Tone::Dim, legend)
 }
@@ -37,7 +45,7 @@ fn row(incident: &Incident) -> Row {
         .field("stalled", time(incident.stall_ms, "-"))
         .field("recovered", time(incident.recovered_ms, "-"))
         .field("refused", incident.refused)
-        .field("over", time(incident.over_ms, "not yet"))
+        .field("duration", time(incident.over_ms, "ongoing"))
         .toned("what", format!("{overlaps}{}", incident.name()), Tone::Title)
         .argument("at_ms", Some(incident.at_ms))
 }

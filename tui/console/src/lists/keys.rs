@@ -94,8 +94,8 @@ fn row(key: &KeyRow) -> Row {
     let value = key.whole_value.as_deref();
     let refusal = match value.map(str::from_utf8) {
         _ if key.lease != 0 => Some("it has a lease, which a new value would take off"),
-        Some(Ok(text)) if !text.contains(char::is_control) => None,
-        _ => Some("its value is long, has several lines, or is no text; `:keys put` replaces it"),
+        Some(Ok(text)) if !text.contains('\0') => None,
+        _ => Some("its value is too long or is binary; `:keys put` replaces it"),
     };
     Row::new(&BASE64.encode(name))
         .field("key", if key.whole_key.is_empty() { key.key.clone() } else { escaped(name) })

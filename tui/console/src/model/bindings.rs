@@ -50,6 +50,8 @@ pub(crate) enum Action {
     Open,
     Details,
     Zoom,
+    /// Show the next time range in the graphs.
+    Range,
     Filter,
     NextFound,
     PreviousFound,
@@ -207,7 +209,9 @@ impl When {
 pub(crate) static ALL: LazyLock<Vec<Binding>> = LazyLock::new(|| {
     let actions = lists::ALL.iter().flat_map(|list| {
         list.actions.iter().map(|action| {
-            let word = action.name.split('-').next().unwrap_or_default();
+            // `H` is in the same footer, and heals all faults.
+            let word =
+                if action.name == "heal-one" { "heal this" } else { action.name.split('-').next().unwrap_or_default() };
             row(When::List(list), action.name, action.key, Action::OnRows(action.does), action.help).footer(word)
         })
     });
@@ -277,6 +281,14 @@ const TABLE: &[Binding] = &[
         "filter: words, !words, node:n2 kind:vote term>6 state:running; in a log: search",
     )
     .footer("filter"),
+    row(
+        When::List(&lists::queues::LIST),
+        "range",
+        &["w"],
+        Action::Range,
+        "next time range of the graphs: 1m, 10m, 1h, 6h, 24h",
+    )
+    .footer("range"),
     row(LOG, "next", &["n"], Action::NextFound, "next match").footer("next"),
     row(LOG, "previous", &["N"], Action::PreviousFound, "previous match"),
     row(LOG, "next-node", &["tab"], Action::NextNode, "log of the next node").footer("node"),

@@ -47,7 +47,8 @@ pub(crate) struct Entry {
     pub(crate) is_default: bool,
     is_required: bool,
     takes_minus: bool,
-    keeps_spaces: bool,
+    /// It is a payload or a value: it keeps its spaces and lines, and can be opened in an editor.
+    pub(crate) is_verbatim: bool,
 }
 
 impl Entry {
@@ -63,7 +64,7 @@ impl Entry {
             Word::Others => ("e.g. n3,n4", others().join(","), "node"),
         };
         let (label, hint, text, kind) = (label.to_owned(), hint.to_owned(), Field::new(&first), kind.to_owned());
-        let (is_payload, keeps_spaces) = (word == Word::Payload, matches!(word, Word::Value | Word::Payload));
+        let (is_payload, is_verbatim) = (word == Word::Payload, matches!(word, Word::Value | Word::Payload));
         Entry {
             label,
             hint,
@@ -71,7 +72,7 @@ impl Entry {
             kind,
             is_required: !is_payload,
             takes_minus: is_payload,
-            keeps_spaces,
+            is_verbatim,
             ..Entry::default()
         }
     }
@@ -92,7 +93,7 @@ impl Entry {
             hint: if is_flag { help } else { format!("{example}: {help}") },
             text: Field::new(&first.map(|first| first.to_string_lossy()).unwrap_or_default()),
             kind: option.get_value_names().unwrap_or_default().concat().to_lowercase(),
-            keeps_spaces: false,
+            is_verbatim: false,
             option: format!("--{}", option.get_long().unwrap_or_default()),
             is_flag,
             is_default: first.is_some(),
@@ -102,7 +103,7 @@ impl Entry {
     }
 
     pub(crate) fn value(&self) -> String {
-        if self.keeps_spaces { self.text.text() } else { self.text.text().trim().to_owned() }
+        if self.is_verbatim { self.text.text() } else { self.text.text().trim().to_owned() }
     }
 
     /// Returns the text with its last name completed, if the cursor is at its end.
@@ -149,7 +150,7 @@ impl Form {
         let mut entries: Vec<Entry> = words.chain(options.map(Entry::option)).collect();
         for (at, entry) in entries.iter_mut().enumerate() {
             if let Some(text) = given(&entry.label.replace(' ', "-")) {
-                entry.takes_minus |= at + 1 == spec.words.len() && !entry.keeps_spaces;
+                entry.takes_minus |= at + 1 == spec.words.len() && !entry.is_verbatim;
                 (entry.text, entry.is_default) = (Field::new(&text), false);
             }
         }
@@ -183,15 +184,17 @@ impl Form {
 
     /// Parses the command line.
     pub(crate) fn command(&self, verbs: &Verbs) -> Result<Command, String> {
+        let parser = parser(verbs, self.spec);
         // A text that begins with a minus would be parsed as an option.
         let is_dashed = |entry: &&Entry| {
-            let is_number = entry.keeps_spaces && entry.value().parse::<f64>().is_ok();
-            entry.value().starts_with('-') && !entry.takes_minus && !is_number
+            let is_allowed = parser
+                .get_positionals()
+                .any(|word| word.get_id() == entry.label.as_str() && word.is_allow_hyphen_values_set());
+            entry.value().starts_with('-') && !entry.takes_minus && !is_allowed
         };
         if let Some(entry) = self.entries.iter().find(is_dashed) {
             return Err(format!("{}: {:?} must not begin with -", entry.label, entry.value()));
         }
-        let parser = parser(verbs, self.spec);
         for group in parser.get_groups().filter(|group| group.is_required_set()) {
             let options = parser.get_arguments().filter(|option| group.get_args().any(|id| id == option.get_id()));
             let labels: Vec<String> = options.map(label).collect();

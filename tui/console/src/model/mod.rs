@@ -10,6 +10,7 @@ pub(crate) mod lesson;
 pub(crate) mod listing;
 pub(crate) mod messages;
 pub mod msg;
+pub(crate) mod range;
 pub(crate) mod text_field;
 pub(crate) mod view;
 
@@ -34,6 +35,7 @@ use self::{
     lesson::Progress,
     listing::{Listing, Page},
     msg::ActId,
+    range::Range,
     text_field::Field,
     view::{Pane, View},
 };
@@ -231,6 +233,7 @@ pub(crate) struct Model {
     /// The nodes that the next command is for.
     pub(crate) marked: BTreeSet<Slot>,
     pub(crate) order: Order,
+    pub(crate) range: Range,
     pub(crate) browse: Browse,
     /// The newest index in the logs pane; none follows the log.
     pub(crate) log_held: Option<Index>,

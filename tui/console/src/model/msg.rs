@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crossterm::event::KeyEvent;
 use raftdeck_control::commands::Command;
-use raftdeck_shared::ids::NodeId;
+use raftdeck_shared::{ids::NodeId, wire::JournalPage};
 
 use super::{
     lesson::{News, Order},
@@ -36,6 +36,8 @@ pub struct Msg {
 pub enum Body {
     Key(KeyEvent),
     Paste(String),
+    /// The editor has ended with this text.
+    Edited(String),
     /// Lines that the mouse wheel scrolls, up if negative.
     Wheel(isize),
     /// The left button was pressed in this column and row.
@@ -43,6 +45,7 @@ pub enum Body {
     /// The terminal has this many columns and rows.
     Resize(u16, u16),
     Node(Slot, NodeMsg),
+    Journal(Arc<JournalPage>),
     /// A command has printed these lines.
     Output(ActId, Vec<u8>),
     /// A command says how far it is.
@@ -73,6 +76,8 @@ pub(crate) enum Effect {
     /// Give the terminal back and stop the process, as Ctrl-Z does elsewhere.
     Suspend,
     Repaint,
+    /// Open this text in the editor. Answered with [`Body::Edited`].
+    Edit(String),
     /// Write the screen to files.
     Dump,
     /// Copy a text to the clipboard.

@@ -40,8 +40,13 @@ impl Field {
 
     /// Inserts text without its control characters, unless the field would become too long.
     pub(crate) fn insert(&mut self, text: &str) {
+        self.insert_verbatim(&plain(text));
+    }
+
+    /// Inserts text as it is, unless the field would become too long.
+    pub(crate) fn insert_verbatim(&mut self, text: &str) {
         let (before, after) = self.halves();
-        let before = before + &plain(text);
+        let before = before + text;
         if before.len() + after.len() <= BYTES_MAX {
             self.0 = Input::new(format!("{before}{after}")).with_cursor(before.chars().count());
         }

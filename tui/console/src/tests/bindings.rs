@@ -98,10 +98,10 @@ fn restart_explains_why_it_is_refused() {
     let mut console = TestConsole::healthy();
     assert_eq!(console.keys("H"), [run(1, "heal")]);
     assert_eq!(console.keys("r"), []);
-    assert!(toast(&console).contains("do not run in a folder of this machine"));
+    assert!(toast(&console).contains("not a local cluster"));
     console.model.is_local = true;
     assert_eq!(console.keys("r"), []);
-    assert_eq!(toast(&console), "n1 is running; kill n1 first");
+    assert_eq!(toast(&console), "n1 is already running; `restart --rolling` restarts running nodes");
     console.lose(1);
     assert_eq!(console.keys("r"), [run(2, "restart n1")]);
 }

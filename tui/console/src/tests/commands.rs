@@ -279,7 +279,7 @@ fn a_command_that_would_be_refused_opens_no_dialog() {
         ("transfer n2", "n2 is already the leader"),
         ("timeout n1 n2", "n2 is the leader, which has no election timeout"),
         ("heal n5:3", "n5 is not reachable at "),
-        ("add n6", "the nodes do not run in a folder of this machine"),
+        ("add n6", "this is not a local cluster"),
         ("add n3 --peer h:1 --api h:2", "n3 is already a member"),
         ("add a/b --peer h:1 --api h:2", "invalid value 'a/b' for '<NODE>': node name \"a/b\""),
         ("transfer n3 --connect h:1", "unexpected argument '--connect' found"),

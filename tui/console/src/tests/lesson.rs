@@ -101,7 +101,7 @@ fn a_guess_is_compared_with_the_answer() {
         console.tell(Body::Lesson(News::Part(part)));
     }
     console.keys("a ");
-    assert!(text(&console.model, 80, 24).contains("Not a), but b). Nobody else can lead."));
+    assert!(text(&console.model, 80, 24).contains("You chose a); the answer is b). Nobody else can lead."));
 }
 
 #[test]

@@ -140,8 +140,9 @@ fn a_key_is_edited_only_if_nothing_of_it_would_be_lost() {
     let keys = vec![
         key("a b", Some(" x"), 0),
         key("long", None, 0),
-        key("lines", Some("1\n2"), 0),
+        key("binary", Some("1\0"), 0),
         key("leased", Some("x"), 7),
+        key("lines", Some("-a\nb"), 0),
     ];
     console.answer(
         &lists::keys::LIST,
@@ -159,6 +160,9 @@ fn a_key_is_edited_only_if_nothing_of_it_would_be_lost() {
             toast(&console)
         );
     }
+    console.keys("je!");
+    let asked = console.press(KeyCode::Enter);
+    assert_eq!(console.bind_and_confirm(asked), [run(4, "keys put lines '-a\nb!' --if-revision 0")]);
 }
 
 #[test]

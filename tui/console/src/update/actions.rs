@@ -107,6 +107,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         }
         Action::NextPane => model.focus = model.focus.turned(1, model.shown().has_groups()),
         Action::PreviousPane => model.focus = model.focus.turned(-1, model.shown().has_groups()),
+        Action::Range => model.range = model.range.next(),
         Action::Zoom => model.zoom = !model.zoom,
         Action::Sort | Action::Reverse if model.view != View::Cluster => {
             return Err("this view has nothing to sort".into());

@@ -264,7 +264,7 @@ pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String>
     let Some(node) = model.live.nodes.get(model.cursor) else { return Ok(Vec::new()) };
     let name = node.name.clone();
     if !model.is_local {
-        return Err("the nodes do not run in a folder of this machine: they have no tabs here".into());
+        return Err("this is not a local cluster: its nodes have no tabs here".into());
     }
     if close && node.live() {
         return Err(format!("{name} is running; kill it first"));

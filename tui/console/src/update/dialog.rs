@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crossterm::event::{KeyCode, KeyEvent};
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_control::commands::Preview;
 
 use super::{commands, copy, navigation, palette};
@@ -46,10 +46,23 @@ pub(crate) fn paste(model: &mut Model, text: &str) {
     if text.len() > BYTES_MAX {
         return model.notify(Tone::Warn, format!("the pasted text has {} bytes, the limit is {BYTES_MAX}", text.len()));
     }
-    if text.trim_end().contains('\n') && model.dialog.is_some() {
+    // Terminals send the line breaks of a paste as carriage returns.
+    let whole = text.replace("\r\n", "\n").replace('\r', "\n");
+    let text = whole.trim_end_matches('\n');
+    let has_lines = text.contains('\n');
+    if let Some(Dialog::Form(form)) = &mut model.dialog
+        && form.entries[form.at].is_verbatim
+    {
+        let field = &mut form.entries[form.at].text;
+        let bytes = field.text().len() + whole.len();
+        if bytes > BYTES_MAX {
+            return model.notify(Tone::Warn, format!("the field would have {bytes} bytes, the limit is {BYTES_MAX}"));
+        }
+        return field.insert_verbatim(if has_lines { &whole } else { text });
+    }
+    if has_lines && model.dialog.is_some() {
         model.notify(Tone::Warn, "the pasted lines were joined by spaces");
     }
-    let text = text.trim_end_matches(['\r', '\n']);
     match &mut model.dialog {
         Some(Dialog::Confirm(confirm)) if confirm.binding.is_some() => {}
         Some(Dialog::Confirm(confirm)) => confirm.typed.insert(text),
@@ -61,6 +74,12 @@ pub(crate) fn paste(model: &mut Model, text: &str) {
             filtered(model, &typed);
         }
         Some(Dialog::Form(_)) | None => {}
+    }
+}
+
+pub(crate) fn edited(model: &mut Model, text: &str) {
+    if let Some(Dialog::Form(form)) = &mut model.dialog {
+        form.entries[form.at].text = Field::new(text);
     }
 }
 
@@ -160,6 +179,11 @@ fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Effect> {
                 Ok(effects) => return effects,
                 Err(why) => form.wrong = why,
             }
+        }
+        (KeyCode::Char('o'), _) if key.modifiers == KeyModifiers::CONTROL && entry.is_verbatim => {
+            let text = entry.value();
+            model.dialog = Some(Dialog::Form(form));
+            return vec![Effect::Edit(text)];
         }
         (KeyCode::Tab, Some(completed)) if !entry.value().is_empty() => entry.text = Field::new(&completed),
         (KeyCode::Tab | KeyCode::Down, _) => form.at = (form.at + 1) % count,

@@ -96,6 +96,10 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
         // A larger terminal counts once a frame is drawn on it.
         Body::Resize(columns, rows) => model.is_cramped |= is_too_small(columns, rows),
         Body::Table(list, part, query, answer) => feeds::take(model, list, part, query, answer),
+        Body::Edited(text) => dialog::edited(model, &text),
+        // A lesson shows only what its text speaks of.
+        Body::Journal(_) if model.lesson.is_some() => {}
+        Body::Journal(page) => model.add_fact(Fact::Journal(page)),
         Body::Keys(slot, read) => model.add_fact(Fact::Keys(slot, read)),
         Body::Log(slot, read) => navigation::read(model, slot, read),
         Body::Lesson(news) => lesson::take(model, news),

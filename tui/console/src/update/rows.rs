@@ -221,8 +221,11 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
             navigation::go(model, View::Log);
         }
         Does::Moment => {
-            let (at_ms, (_, end)) =
+            let (at_ms, (start, end)) =
                 argument("at_ms")?.parse::<u64>().ok().zip(model.history.span()).ok_or_else(none)?;
+            if at_ms < start.unix_ms {
+                return Err("this incident is older than the console's replay; Events (1) has its history".into());
+            }
             playback::to(model, end.run_ms.saturating_sub(end.unix_ms.saturating_sub(at_ms)));
             navigation::go(model, View::Cluster);
         }

@@ -2,6 +2,7 @@
 //!
 //! Nothing is drawn outside of the part: a line that is too long is cut, and a row that does not exist is left out.
 
+use raftdeck_shared::plain::escaped;
 pub(super) use ratatui::text::{Line, Span};
 use ratatui::{
     buffer::Buffer,
@@ -208,6 +209,8 @@ pub(super) fn labelled(label: Span<'static>, text: &Span<'_>, room: usize) -> Ve
 /// Returns the text of a field that is being edited, with its cursor. A text of more than `room` cells is cut at its beginning.
 pub(super) fn edited(skin: &Skin, field: &Field, room: usize) -> [Span<'static>; 3] {
     let (before, after) = field.halves();
+    let before = escaped(before.as_bytes());
+    let after = escaped(after.as_bytes());
     let mut used = 0;
     let is_too_far = |(_, c): &(usize, char)| {
         used += width(c.encode_utf8(&mut [0; 4]));

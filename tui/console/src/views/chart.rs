@@ -178,7 +178,7 @@ impl<'a> Chart<'a> {
             What::Job(event) => (clean(&job_events::describe(event).unwrap_or_default()), Tone::Dim),
             What::DiskDamaged(damage) if damage.record.is_some() => ("corrupt record".into(), Tone::Bad),
             What::DiskRepaired(repair) if repair.record.is_some() => ("record repaired".into(), Tone::Good),
-            What::DiskDamaged(_) => ("damaged".into(), Tone::Bad),
+            What::DiskDamaged(_) => ("corrupt".into(), Tone::Bad),
             _ => (kind(what).0.into(), Tone::Dim),
         }
     }

@@ -1,41 +1,115 @@
-//! The number of waiting jobs in the whole cluster as a graph, a second to a cell.
+//! Graphs of the whole cluster: waiting jobs, throughput and commit latency.
 
-use raftdeck_control::text::span_ms;
-use ratatui::layout::Rect;
+use ratatui::layout::{Constraint, Layout, Rect};
 
 use super::canvas::Canvas;
-use crate::{model::Model, style::theme::Tone};
+use crate::{
+    model::Model,
+    style::{
+        text::{count, span_us},
+        theme::Tone,
+    },
+    world::figures::{MINUTE_MS, Metric},
+};
 
-/// The least height of a view that has room for the large graph.
+/// The least height of a view that has room for the large graphs, and the least width of each.
 const HEIGHT_MIN: usize = 16;
+const WIDTH_MIN: usize = 38;
 
 /// A job or two do not fill a graph.
 const SCALE_MIN: u64 = 7;
 
-/// Returns the rows of a graph, the upper one first, and its greatest number.
-pub(super) fn graph(model: &Model, cells: usize, rows: usize) -> (Vec<String>, u64) {
-    let (world, rises) = (model.shown(), &model.skin.glyphs.rises);
-    let values = world.depth.until(world.now.run_ms, cells);
-    let most = values.clone().flatten().max().unwrap_or_default();
-    // No job is the lowest line, so that any job is above it.
-    let eighths =
-        |value: u64| 1 + (u128::from(value) * (8 * rows as u128 - 1)).div_ceil(most.max(SCALE_MIN).into()) as usize;
-    let cell = |value: Option<u64>, row: usize| {
-        value.map_or(0, eighths).checked_sub(8 * row + 1).map_or(" ", |rise| rises[rise.min(7)])
-    };
-    ((0..rows).rev().map(|row| values.clone().map(|value| cell(value, row)).collect()).collect(), most)
+/// The width of the labels of the vertical axis, and the least distance of those of the time axis.
+const LABEL: usize = 6;
+const TICK_MIN: usize = 15;
+
+struct Graph {
+    title: &'static str,
+    metric: Metric<'static>,
+    /// The top of the scale is a round multiple of this.
+    unit: u64,
+    label: fn(u64) -> String,
 }
 
-/// Draws the large graph, and returns the rows that it takes.
+const GRAPHS: [Graph; 3] = [
+    Graph { title: "Waiting jobs", metric: Metric::Depth, unit: 10, label: count },
+    Graph { title: "Finished jobs/s", metric: Metric::FinishedPerMinute, unit: 60, label: |value| count(value / 60) },
+    Graph { title: "Commit p99", metric: Metric::CommitP99Us, unit: 1000, label: span_us },
+];
+
+/// Returns the rows of a graph of the waiting jobs, a second to a cell, and its greatest number.
+pub(super) fn graph(model: &Model, cells: usize, rows: usize) -> (Vec<String>, u64) {
+    let world = model.shown();
+    let values = Vec::from_iter(world.depth.until(world.now.run_ms, cells));
+    let peak = values.iter().flatten().copied().max().unwrap_or_default();
+    (bars(model, &values, peak.max(SCALE_MIN), rows), peak)
+}
+
+/// Returns the rows of a bar chart, the upper one first.
+fn bars(model: &Model, values: &[Option<u64>], top: u64, rows: usize) -> Vec<String> {
+    // Zero is the lowest line, so that it differs from both a small value and none.
+    let eighths = |value: u64| 1 + (u128::from(value) * (8 * rows as u128 - 1)).div_ceil(top.into()) as usize;
+    let cell = |value: Option<u64>, row: usize| {
+        value.map_or(0, eighths).checked_sub(8 * row + 1).map_or(" ", |rise| model.skin.glyphs.rises[rise.min(7)])
+    };
+    (0..rows).rev().map(|row| values.iter().map(|value| cell(*value, row)).collect()).collect()
+}
+
+/// Draws the large graphs side by side, and returns the rows that they take.
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
     if canvas.height() < HEIGHT_MIN {
         return 0;
     }
-    let (height, cells) = (canvas.height() / 8, canvas.width().saturating_sub(2));
-    let (rows, most) = graph(model, cells, height);
-    let state = format!("up to {most} in the last {}", span_ms(cells as u64 * 1000));
-    let mut part = canvas.part(Rect { height: height as u16 + 2, ..canvas.area }).with_frames(Tone::Dim, Tone::Title);
-    part.frame("Waiting jobs", Tone::Dim, &state)
-        .lines(rows.into_iter().map(|row| model.skin.span(Tone::Warn, row).into()));
-    height + 2
+    let rows = canvas.height() / 5;
+    let area = Rect { height: rows as u16 + 3, ..canvas.area };
+    // Without a journal, as in a recording, only the waiting jobs are known.
+    let known = if model.shown().figures.is_empty() { 1 } else { GRAPHS.len() };
+    let shown = (canvas.width() / WIDTH_MIN).clamp(1, known);
+    let parts = Layout::horizontal(vec![Constraint::Fill(1); shown]).split(area);
+    for (graph, part) in GRAPHS.iter().zip(parts.iter()) {
+        draw_one(model, graph, rows, canvas.part(*part).with_frames(Tone::Dim, Tone::Title));
+    }
+    area.height.into()
+}
+
+fn draw_one(model: &Model, graph: &Graph, rows: usize, mut canvas: Canvas<'_>) {
+    let skin = &model.skin;
+    let key = model.keys.label("range");
+    let hint = if key.is_empty() { String::new() } else { format!(" ({key})") };
+    let mut canvas = canvas.frame(graph.title, Tone::Dim, &format!("last {}{hint}", model.range.name));
+    let cells = canvas.width().saturating_sub(LABEL + 1);
+    let values = model.shown().series(graph.metric, model.range.ms, cells);
+    let top = round_up(values.iter().flatten().copied().max().unwrap_or_default(), graph.unit);
+    for (row, bars) in bars(model, &values, top, rows).into_iter().enumerate() {
+        let label = match row {
+            0 => (graph.label)(top),
+            _ if row == rows - 1 => "0".to_owned(),
+            _ => String::new(),
+        };
+        let axis = skin.span(Tone::Dim, skin.glyphs.bar);
+        canvas.line(row, vec![skin.span(Tone::Plain, format!("{label:>LABEL$}")), axis, skin.span(Tone::Focus, bars)]);
+    }
+    time_axis(model, cells, canvas.below(rows));
+}
+
+/// Centres each time below its cell. The last one ends at the edge.
+fn time_axis(model: &Model, cells: usize, mut canvas: Canvas<'_>) {
+    let ticks = (cells / TICK_MIN).max(1);
+    for tick in 0..=ticks {
+        let ago_ms = model.range.ms * (ticks - tick) as u64 / ticks as u64;
+        let Some(at_ms) = model.shown().now.unix_ms.checked_sub(ago_ms) else { continue };
+        let mut time = model.skin.zone.clock(at_ms);
+        if model.range.ms > MINUTE_MS {
+            time.truncate("HH:MM".len());
+        }
+        let column = (LABEL + 1 + cells * tick / ticks).saturating_sub(time.len() / 2);
+        canvas.text_at(column.min(canvas.width().saturating_sub(time.len())), 0, Tone::Plain, &time);
+    }
+}
+
+/// Returns the least of 1, 2, 5, 10, 20 and so on units that is not below a value.
+fn round_up(value: u64, unit: u64) -> u64 {
+    let decades = std::iter::successors(Some(unit), |decade| decade.checked_mul(10));
+    let mut steps = decades.flat_map(|decade| [1, 2, 5].map(|factor| decade.saturating_mul(factor)));
+    steps.find(|step| *step >= value).unwrap_or(u64::MAX)
 }

@@ -37,11 +37,14 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let width = canvas.width();
     let Some(election) = elections.get(at) else {
         let hint = match overview.leader.and_then(|slot| world.node(slot)) {
-            Some(leader) => format!("{} is the leader; no election since this console started", leader.name),
+            Some(leader) => format!("{} is the leader; no election on record", leader.name),
             None if world.live() == 0 => "no node answers yet, retrying".into(),
-            None => "no election since this console started".into(),
+            None => "no election on record".into(),
         };
-        let hints = [&hint, "to start one, kill the leader: press 1, then K"];
+        let mut hints = vec![hint.as_str()];
+        if model.is_local && !model.read_only {
+            hints.push("to start one, kill the leader: press 1, then K");
+        }
         canvas.lines(hints.into_iter().flat_map(|hint| labelled(" ".into(), &skin.span(Tone::Dim, hint), width - 1)));
         return;
     };
@@ -67,7 +70,7 @@ fn title(model: &Model, overview: &Overview, election: &Election, is_newest: boo
     };
     let mut first = Line::from(vec![
         skin.span(Tone::Title, format!(" {what} {}", election.term)),
-        skin.span(Tone::Dim, format!("  {}", model.skin.zone.stamp(election.at_ms))),
+        skin.span(Tone::Dim, format!("  {}", super::events::time_of(model, election.at_ms))),
     ]);
     if let Some((leader, _)) = election.won {
         let votes = election.granted(leader).len();

@@ -10,7 +10,7 @@ use crate::{
         text::{count, fit},
         theme::Tone,
     },
-    world::events::shown,
+    world::{events::shown, figures::DAY_MS},
 };
 
 /// The least height at which the checks are shown while no law is broken.
@@ -21,9 +21,9 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let events = world.wanted(model.every, model.filter());
     let end = shown(&events, model.reading, |event| event.stamp);
     let filter = model.filter().map_or(String::new(), |f| format!("/{} ", f.text));
-    let form = if model.every { "every observation" } else { "important" };
+    let form = if model.every { "all events" } else { "key events" };
     let (tone, state) = match model.reading {
-        None => (Tone::Dim, format!("{filter}{form}, following {}", skin.glyphs.live)),
+        None => (Tone::Dim, format!("{filter}{form}, follow {}", skin.glyphs.live)),
         Some(_) => (Tone::You, format!("{filter}{form}, held: +{} new (G)", events.len() - end)),
     };
     let has_checks = canvas.height() >= CHECKS_FROM || !world.checks.broken.is_empty();
@@ -53,12 +53,19 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         if lines.len() >= rows {
             break;
         }
-        let stamp = skin.span(Tone::Dim, format!("{:<13}", model.skin.zone.stamp(event.stamp.at_ms)));
+        let stamp = skin.span(Tone::Dim, format!("{:<12} ", time_of(model, event.stamp.at_ms)));
         lines.extend(labelled(stamp, &skin.span(event.tone, &event.text), width).into_iter().rev());
     }
     lines.truncate(rows);
     canvas.lines(lines.into_iter().rev());
     canvas.below(rows).lines(checks);
+}
+
+/// The journals reach back several days, so an old event needs its date.
+pub(super) fn time_of(model: &Model, at_ms: u64) -> String {
+    let zone = model.skin.zone;
+    let now_ms = model.shown().now.unix_ms;
+    if now_ms.saturating_sub(at_ms) < DAY_MS / 2 { zone.stamp(at_ms) } else { zone.brief(at_ms, now_ms) }
 }
 
 /// Returns what is checked, and how much was compared. A check that has compared nothing yet is not shown as good.

@@ -14,13 +14,13 @@ pub(super) fn brief(model: &Model, mut canvas: Canvas<'_>) {
     let active = lists::faults::known(&lists::source::Known { world, outputs: &[] }).rows;
     let active = active.iter().filter_map(|row| Some(skin.span(Tone::Plain, row.get("fault")?.0.brief(skin.zone, 0))));
     let mut lines: Vec<Line<'_>> = active.flat_map(|fault| labelled(mark(), &fault, width)).collect();
-    for incident in world.outages.newest().take(canvas.height()) {
-        let at = skin.span(Tone::Dim, format!(" {} ", skin.zone.clock(incident.at_ms)));
+    for incident in world.incidents().iter().take(canvas.height()) {
+        let at = skin.span(Tone::Dim, format!(" {} ", skin.zone.brief(incident.at_ms, world.now.unix_ms)));
         lines.extend(labelled(at, &skin.span(Tone::Title, incident.name()), width));
         let times = [
             ("no leader for", Some(incident.leaderless_ms).filter(|ms| *ms > 0)),
             ("no commit for", incident.stall_ms),
-            ("over after", incident.over_ms),
+            ("duration", incident.over_ms),
         ];
         let times = times.into_iter().filter_map(|(what, ms)| Some(format!("{what} {}", span_ms(ms?))));
         let cost = times.collect::<Vec<_>>().join(", ");
@@ -28,7 +28,7 @@ pub(super) fn brief(model: &Model, mut canvas: Canvas<'_>) {
         lines.extend(labelled(" ".repeat(10).into(), &skin.span(tone, cost), width));
     }
     if lines.is_empty() {
-        canvas.text(0, Tone::Dim, " no faults since this console started");
+        canvas.text(0, Tone::Dim, " no incidents on record");
     }
     canvas.lines(lines);
 }

@@ -30,7 +30,11 @@ pub(super) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
     };
     let note = labelled(Span::raw(""), &model.skin.span(tone, note), width);
     canvas.below(2 + count).lines(note.into_iter().take(2));
-    let keys = if form.entries[form.at].is_flag { "space set or clear   " } else { "" };
+    let keys = match &form.entries[form.at] {
+        entry if entry.is_flag => "space set or clear   ",
+        entry if entry.is_verbatim => "ctrl-o $EDITOR   ",
+        _ => "",
+    };
     canvas.text(4 + count, Tone::Dim, &format!("{keys}enter continue   tab next field   esc cancel"));
 }
 
@@ -44,7 +48,7 @@ fn field(model: &Model, form: &Form, at: usize, room: usize) -> Line<'static> {
     }
     let used = before.width() + cursor.width() + after.width();
     let aside = match is_current.then(|| entry.completion(&model.names(&entry.kind))).flatten() {
-        Some(whole) => clean(&format!("  {whole} (right: take)")),
+        Some(whole) => clean(&format!("  {whole} (right arrow completes)")),
         _ if entry.value().is_empty() => format!(" {}", entry.hint),
         _ => String::new(),
     };

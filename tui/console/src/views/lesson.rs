@@ -73,7 +73,7 @@ fn lines(model: &Model, lesson: &Progress, room: usize) -> Vec<Line<'static>> {
         Text::Answer(right, why, guess) => {
             let (tone, verdict) = match guess {
                 Some(guess) if guess == right => (Tone::Good, format!("{right}) is right. ")),
-                Some(guess) => (Tone::Warn, format!("Not {guess}), but {right}). ")),
+                Some(guess) => (Tone::Warn, format!("You chose {guess}); the answer is {right}). ")),
                 None => (Tone::Title, format!("{right}) is right. ")),
             };
             labelled_first(skin.span(tone, verdict), why, room, |part| skin.span(Tone::Plain, part))

@@ -1,4 +1,4 @@
-//! The links: a row for each node, a column for each peer, as the row's node reports them; and below them the votes of the
+//! The links: a row for each node, a column for each peer, for the messages that the row's node receives; and below them the votes of the
 //! newest election.
 
 use raftdeck_control::text::span_ms;
@@ -16,7 +16,7 @@ use crate::{
         text::{fit, width as cells},
         theme::Tone,
     },
-    world::{node::Node, overview::Overview, status::SLOW_MS},
+    world::{fault, node::Node, overview::Overview, status::SLOW_MS},
 };
 
 /// Cells of a column with its space.
@@ -86,7 +86,15 @@ fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String
         return if overview.up(id) { ("?".into(), Tone::Dim) } else { down };
     };
     let leader = overview.leader.and_then(|slot| world.node(slot)?.id);
-    match (status.link(), status.heard_ms) {
+    // A node reports the state of its outgoing links, so the sender knows whether messages reach this row.
+    let incoming = match peer.live_status().and_then(|sender| sender.peer(id)) {
+        _ if node.last_status().is_some_and(|own| own.faults.iter().any(|f| fault::cut(f) == Some(other))) => {
+            LinkState::Cut
+        }
+        Some(outgoing) => outgoing.link(),
+        None => status.link(),
+    };
+    match (incoming, status.heard_ms) {
         (LinkState::Cut, _) => (glyphs.cut.into(), Tone::Bad),
         (LinkState::Down, _) => down,
         (LinkState::Up | LinkState::Unspecified, Some(ms)) if ms <= SLOW_MS => (ms.to_string(), Tone::Plain),
@@ -108,7 +116,7 @@ fn newest_votes(model: &Model, voters: &[&Node], widths: (usize, usize), width: 
     let elections = world.elections();
     let Some(election) = elections.first() else { return Vec::new() };
     let title = format!(" {} {}", if election.pre { "Pre-votes" } else { "Votes" }, election.term);
-    let when = format!(", {}: row asks column", model.skin.zone.stamp(election.at_ms));
+    let when = format!(", {}: row asks column", super::events::time_of(model, election.at_ms));
     let mut lines = vec![vec![skin.span(Tone::Title, title), skin.span(Tone::Dim, when)].into()];
     lines.extend(election.candidates.keys().map(|of| votes::row(model, (election, *of), voters, widths).into()));
     lines.extend(votes::refusals(model, election, width));

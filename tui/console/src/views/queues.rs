@@ -12,6 +12,7 @@ use crate::{
         text::{count, fit, width},
         theme::Tone,
     },
+    world::figures::{HOUR_MS, MINUTE_MS, Metric},
 };
 
 /// The cells of all columns but the name and the trend.
@@ -45,15 +46,16 @@ pub(super) fn draw(model: &Model, queues: &[QueueStatus], findings: &[Finding], 
     let room = canvas.width().saturating_sub(FIXED_CELLS);
     let names = rows.iter().map(|row| width(&row.queue.name)).max().unwrap_or(0).min(room * 2 / 3).max(NAME_CELLS_MIN);
     let trend = room.saturating_sub(names).min(TREND_CELLS_MAX);
-    let head = format!("  {:names$} waiting oldest running jobs/s failed  {:STATUS_CELLS$}trend", "queue", "status");
+    let (range_ms, title) = trend_range(model);
+    let head = format!("  {:names$} waiting oldest running jobs/s failed  {:STATUS_CELLS$}{title}", "queue", "status");
     canvas.text(0, Tone::Title, &head);
     for (at, row) in rows.iter().enumerate() {
-        canvas.line(1 + at, line(model, row, names, trend));
+        canvas.line(1 + at, line(model, row, names, trend, range_ms));
         canvas.hit(1 + at, 0..usize::MAX, Hit::Row(&lists::queues::LIST, row.queue.name.clone()));
     }
 }
 
-fn line(model: &Model, Row { queue, problem }: &Row<'_>, names: usize, trend: usize) -> Line<'static> {
+fn line(model: &Model, Row { queue, problem }: &Row<'_>, names: usize, trend: usize, range_ms: u64) -> Line<'static> {
     let skin = &model.skin;
     let now_ms = model.shown().now.unix_ms;
     let number = |value: u64, cells| {
@@ -82,16 +84,24 @@ fn line(model: &Model, Row { queue, problem }: &Row<'_>, names: usize, trend: us
         number(failed, 7),
         Span::raw("  "),
         Span::styled(fit(&status.content, STATUS_CELLS, false), status.style),
-        skin.span(problem.map_or(Tone::Focus, tone), sparkline(model, queue, trend)),
+        skin.span(problem.map_or(Tone::Focus, tone), sparkline(model, queue, trend, range_ms)),
     ])
 }
 
-/// Draws the whole trend. If it has more values than there are cells, a cell shows the greatest of several.
-fn sparkline(model: &Model, queue: &QueueStatus, cells: usize) -> String {
-    let mut values = model.shown().queue_trend(&queue.name);
-    values.push(queue.count(JobState::Available));
-    let scale = values.iter().copied().fold(SCALE_MIN, u64::max);
-    let peaks = values.rchunks(values.len().div_ceil(cells.max(1))).rev().filter_map(|part| part.iter().max());
-    let rise = |value: &u64| model.skin.glyphs.rises[(u128::from(*value) * RISE_MAX).div_ceil(scale.into()) as usize];
-    fit(&peaks.map(rise).collect::<String>(), cells, false)
+/// Returns the range of the trends and its title. It is an hour, or less while the figures would fill little of that.
+fn trend_range(model: &Model) -> (u64, &'static str) {
+    let world = model.shown();
+    let known_ms = world.figures.oldest_ms().map_or(0, |oldest_ms| world.now.unix_ms.saturating_sub(oldest_ms));
+    let shorter = [(MINUTE_MS, "last 1m"), (10 * MINUTE_MS, "last 10m")];
+    shorter.into_iter().find(|(range_ms, _)| known_ms <= 2 * range_ms).unwrap_or((HOUR_MS, "last 1h"))
+}
+
+/// Draws the greatest depth in each part of the range. The last cell is the present.
+fn sparkline(model: &Model, queue: &QueueStatus, cells: usize, range_ms: u64) -> String {
+    let mut values = model.shown().series(Metric::QueueDepth(&queue.name), range_ms, cells.saturating_sub(1));
+    values.push(Some(queue.count(JobState::Available)));
+    let scale = values.iter().flatten().copied().fold(SCALE_MIN, u64::max);
+    let rise = |value: u64| model.skin.glyphs.rises[(u128::from(value) * RISE_MAX).div_ceil(scale.into()) as usize];
+    let graph: String = values.into_iter().map(|value| value.map_or(" ", rise)).collect();
+    fit(&graph, cells, false)
 }

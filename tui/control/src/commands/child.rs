@@ -25,6 +25,7 @@ impl Drop for Terminate {
 pub async fn run(target: &Target, words: &[String]) -> Result<(), Failure> {
     let mut command = Command::new(own_program().map_err(|error| format!("cannot find this program: {error}"))?);
     command.args(&target.flags).args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.env(crate::terminal_input::TAKEN_VARIABLE, "1");
     if target.ignores_environment {
         command.env_remove("RAFTDECK_TOKEN").env_remove("RAFTDECK_CERT").env_remove("RAFTDECK_CA");
     }

@@ -1,7 +1,7 @@
 //! Nodes in tabs and panes of a terminal, by the table in [`terminals`](super::terminals).
 //!
-//! A shell in the tab writes its pid to a file and then becomes the node. Where a terminal would close the tab when the node
-//! ends, another shell around it shows the exit status and waits for enter.
+//! A shell in the tab writes its pid to a file and then becomes the node. Another shell around it shows the exit status, and
+//! waits for enter where the terminal would close the tab.
 //!
 //! Law: a node is never ended by closing its tab. Tabs are closed when their nodes have ended.
 
@@ -15,6 +15,7 @@ use std::{
 };
 
 use super::terminals::{Address, Commands, KINDS, Kind};
+use crate::terminal_input;
 
 /// The shell in a new tab writes its pid within this time.
 const STARTED_WITHIN: Duration = Duration::from_secs(5);
@@ -24,10 +25,15 @@ const POLL_EVERY: Duration = Duration::from_millis(10);
 /// Writes the pid to the first argument and becomes the rest.
 const START: &str = "echo $$ > \"$0.new\" && mv \"$0.new\" \"$0\" && exec \"$@\"";
 
-/// Runs a command, says in the title that it has ended, and waits for enter. An interrupt is for the command.
-const KEEP: &str = "trap : INT; \"$@\"; \
-    printf '\\r\\033[K%s ended with status %s; enter closes this\\n\\033]2;%s down\\007' \"$0\" \"$?\" \"$0\"; \
-    [ -z \"$TMUX\" ] || printf '\\033k%s down\\033\\\\' \"$0\"; read -r _";
+/// Runs a command, and says in the title that it has ended: a killed leader cannot remove its own star. An interrupt is for the
+/// command.
+const WATCH: &str = "trap : INT; \"$@\"; status=$?; \
+    printf '\\r\\033[K%s ended with status %s\\033]2;%s down\\007' \"$0\" \"$status\" \"$0\"; \
+    [ -z \"$TMUX\" ] || printf '\\033k%s down\\033\\\\' \"$0\"";
+
+/// One of these follows [`WATCH`]. The first keeps a tab open that its terminal would close.
+const KEEP: &str = "echo '; enter closes this'; read -r _";
+const EXIT: &str = "echo; exit $status";
 
 const NEW_ID: &str = "<ID>";
 
@@ -185,7 +191,8 @@ impl Terminal {
     /// Returns the node's command with the shells around it.
     fn wrapped(&self, run: &Run) -> Vec<String> {
         let sh = |script: &str, name: &str| ["sh", "-c", script, name].map(str::to_owned);
-        let mut words = if self.kind.keeps_ended { Vec::new() } else { sh(KEEP, &run.name).to_vec() };
+        let end = if self.kind.keeps_ended { EXIT } else { KEEP };
+        let mut words = sh(&format!("{WATCH}; {end}"), &run.name).to_vec();
         words.extend(sh(START, &run.pid_file.display().to_string()));
         words.extend(run.command.iter().cloned());
         words
@@ -203,6 +210,12 @@ impl Terminal {
         {
             command.env(variable, &self.address);
         }
+        // Without a socket, kitty replies through the terminal, where the console would take the reply for keys.
+        let reads_terminal = program == "kitty" && self.address.is_empty();
+        if reads_terminal && std::env::var_os(terminal_input::TAKEN_VARIABLE).is_some() {
+            return Err("kitty has no socket: set listen_on in kitty.conf, or run this command in a shell".into());
+        }
+        let _input = reads_terminal.then(terminal_input::lock);
         let output = command.output().map_err(|e| match e.kind() {
             std::io::ErrorKind::NotFound => format!("{program} is not installed"),
             _ => format!("cannot run {program}: {e}"),
@@ -323,7 +336,7 @@ mod tests {
         let command = ["node".to_owned(), "--node".to_owned(), "n1".to_owned()];
         let run = Run { name: "n1".into(), dir: "/d {id}".into(), command: command.into(), pid_file: "/pid".into() };
         let start = format!("sh -c {START} /pid node --node n1");
-        let keep = format!("sh -c {KEEP} n1 {start}");
+        let keep = format!("sh -c {WATCH}; {KEEP} n1 {start}");
         for (name, open, focus, close) in [
             (
                 "tmux",
@@ -339,7 +352,9 @@ mod tests {
             ),
             (
                 "kitty",
-                format!("kitty @ launch --type=tab --cwd /d {{id}} --keep-focus --hold {start}"),
+                format!(
+                    "kitty @ launch --type=tab --cwd /d {{id}} --keep-focus --hold sh -c {WATCH}; {EXIT} n1 {start}"
+                ),
                 "kitty @ focus-window --match id:7",
                 "kitty @ close-window --match id:7",
             ),

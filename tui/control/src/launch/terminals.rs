@@ -99,7 +99,8 @@ pub const KINDS: [Kind; 4] = [
         tab: TMUX,
         pane: Commands {
             open: &[
-                "split-window -h -d -P -F #{pane_id} -c {dir} -- {command}",
+                // With -f, the new pane is the last one, so the nodes are in order.
+                "split-window -f -h -d -P -F #{pane_id} -c {dir} -- {command}",
                 "select-pane -t {id} -T {name}",
                 "select-layout -t {id} tiled",
             ],
@@ -145,7 +146,7 @@ pub const KINDS: [Kind; 4] = [
         tab: OWN_TMUX,
         pane: Commands {
             open: &[
-                "split-window -h -t raftdeck: -d -P -F #{pane_id} -c {dir} -- {command}",
+                "split-window -f -h -t raftdeck: -d -P -F #{pane_id} -c {dir} -- {command}",
                 "select-pane -t {id} -T {name}",
                 "select-layout -t {id} tiled",
             ],

@@ -6,7 +6,7 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use raftdeck_shared::plain::escaped;
+use raftdeck_shared::plain::{escaped, without_colours};
 use serde_json::Value;
 
 const LINES_MAX: usize = 10;
@@ -25,7 +25,7 @@ pub fn excerpt(bytes: &[u8], indent: usize, all: &str) -> String {
     if let Some((at, _)) = bytes[..end].iter().enumerate().filter(|(_, byte)| **byte == b'\n').nth(LINES_MAX - 1) {
         end = at + 1;
     }
-    let shown = &bytes[..end];
+    let shown = &without_colours(&bytes[..end])[..];
     let mut lines: Vec<String> =
         shown.strip_suffix(b"\n").unwrap_or(shown).split(|byte| *byte == b'\n').map(escaped).collect();
     if end < bytes.len() {
@@ -61,6 +61,7 @@ mod tests {
     fn a_long_payload_is_cut_and_the_omitted_bytes_are_counted() {
         assert_eq!(excerpt(b"", 2, "x"), "");
         assert_eq!(excerpt(b"one\ntwo\n", 2, "x"), "one\n  two");
+        assert_eq!(excerpt(b"\x1b[1;32mok\x1b[m \x1b[2J", 0, "x"), r"ok \u{1b}[2J");
         let ten = "l\n".repeat(10);
         assert_eq!(excerpt(ten.as_bytes(), 0, "x").lines().count(), 10);
         let eleven = excerpt((ten + "é").as_bytes(), 0, "x");

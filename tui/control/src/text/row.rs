@@ -2,7 +2,7 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
-use raftdeck_shared::plain::{escaped, plain};
+use raftdeck_shared::plain::{escaped, plain, without_colours};
 
 use super::{
     cells::{CHARS_MAX, clean, natural},
@@ -142,7 +142,7 @@ impl Value {
 /// Splits bytes into lines that are safe to draw. A long line becomes several.
 pub fn lines(bytes: &[u8]) -> Vec<String> {
     let mut all = Vec::new();
-    for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+    for line in without_colours(bytes).split_inclusive(|byte| *byte == b'\n') {
         let line = line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n")).unwrap_or(line);
         let parts = Vec::from_iter(line.split(|byte| *byte == b'\t').map(escaped));
         let characters = Vec::from_iter(parts.join("    ").chars());

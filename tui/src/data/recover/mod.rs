@@ -141,7 +141,7 @@ async fn check_silent(folder: &Folder, survivor: &NodeEntry) -> Result<(), Failu
     let answers = join_all(others.iter().map(|node| ready::identify(folder, node))).await;
     match others.iter().zip(answers).find(|(_, answer)| matches!(answer, Answer::Node(_))) {
         Some((node, _)) => {
-            let how = "stop it first; if most nodes can run, the cluster needs no recovery";
+            let how = "stop it first; if a majority can run, the cluster needs no recovery";
             Err(format!("{} still runs: {how}", node.name).into())
         }
         None => Ok(()),

@@ -333,6 +333,10 @@ fn weight(fact: &Fact) -> usize {
             Fact::Node(_, NodeMsg::Snapshot(status) | NodeMsg::Status(status)) => status.weight(),
             // With its counts of references, its boot id and a short list.
             Fact::Node(_, NodeMsg::Observed(o) | NodeMsg::Earlier(o)) => size_of_val(&**o) + 96,
+            Fact::Journal(page) => {
+                let groups = page.records.iter().flat_map(|record| &record.figures).flat_map(|sample| &sample.groups);
+                size_of_val(&page.records[..]) + groups.map(|group| 64 * (1 + group.queues.len())).sum::<usize>()
+            }
             Fact::Jobs(page) => 400 * page.jobs.len(),
             Fact::Job(job) => 1_000 + 120 * job.history.len(),
             Fact::Keys(_, Some(Ok(of))) => {

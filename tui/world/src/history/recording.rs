@@ -96,6 +96,9 @@ impl Writer {
 
     pub fn follow(&mut self, history: &History) -> io::Result<()> {
         for record in history.since(self.arrivals) {
+            if matches!(record.fact, Fact::Journal(_)) {
+                continue;
+            }
             self.written += 1;
             self.line(record)?;
         }

@@ -31,6 +31,14 @@ impl Depth {
         })
     }
 
+    /// The greatest number between two times of the run; none before it was known.
+    pub(super) fn peak(&self, from_ms: u64, until_ms: u64) -> Option<u64> {
+        let first = self.0.partition_point(|(at, ..)| *at < from_ms / 1000);
+        let before = self.0.range(..first).next_back().map(|(.., last)| *last);
+        let inside = self.0.range(first..).take_while(|(at, ..)| *at <= until_ms / 1000);
+        inside.map(|(_, most, _)| *most).max().max(before)
+    }
+
     /// Whether a graph of it still moves.
     pub fn has_changed(&self, run_ms: u64) -> bool {
         self.0.len() > 1 && self.0.back().is_some_and(|(at, ..)| at.saturating_add(KEPT_S) > run_ms / 1000)

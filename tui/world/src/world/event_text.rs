@@ -74,6 +74,14 @@ impl Event {
         }
     }
 
+    pub(super) fn is_same(&self, other: &Event) -> bool {
+        match (&*self.source, &*other.source) {
+            (Source::Console(a), Source::Console(b)) => a == b,
+            (Source::Node(a, _), Source::Node(b, _)) => a == b,
+            _ => false,
+        }
+    }
+
     /// Whether there may be hundreds of its kind in a second.
     pub fn is_frequent(&self) -> bool {
         let topic = self.observation().and_then(|o| Some(kind(o.what.as_ref()?).1));
@@ -190,6 +198,7 @@ pub fn weigh(o: &Observation, by_leader: bool) -> (Tone, Weight) {
         // The nodes also report the fault, unless it ends their process.
         What::Operator(asked) if sets_faults(asked) => (Tone::Plain, Weight::Detail),
         What::DiskRepaired(_) | What::SnapshotInstalled(_) => (Tone::Good, Weight::Headline),
+        What::NodeStarted(_) => (Tone::Plain, Weight::Headline),
         What::DiskDamaged(_) => (Tone::Bad, Weight::Headline),
         What::Discarded(_) | What::TransferStarted(_) | What::TransferEnded(_) => (Tone::Warn, Weight::Headline),
         What::PeerConnected(_) | What::FaultEnded(_) => (Tone::Good, Weight::Echo),
@@ -233,6 +242,6 @@ mod tests {
     fn control_characters_from_nodes_are_removed() {
         let error = "star\u{200b}ted\u{1b}[31m".into();
         let event = event(What::PeerDisconnected(wire::PeerDisconnected { peer: 3, error }), false);
-        assert_eq!(event.text(&|id| format!("{id}\u{1b}")), "n2 lost the connection to n3: started[31m");
+        assert_eq!(event.text(&|id| format!("{id}\u{1b}")), "n2 lost the connection to n3: started");
     }
 }

@@ -63,11 +63,15 @@ impl Events {
         self.rare.is_empty() && self.frequent.is_empty()
     }
 
+    /// Adds an event, unless it is there already: both the stream of a node and its journal may bring it.
     pub fn insert(&mut self, stamp: Stamp, event: Event) {
         self.clock = self.clock.max(stamp);
         let kept = if event.is_frequent() { &mut self.frequent } else { &mut self.rare };
-        let later = kept.iter().rev().take_while(|(at, _)| *at > stamp).count();
-        kept.insert(kept.len() - later, (stamp, event));
+        let place = kept.partition_point(|(at, _)| *at <= stamp);
+        if kept.range(..place).rev().take_while(|(at, _)| *at == stamp).any(|(_, known)| known.is_same(&event)) {
+            return;
+        }
+        kept.insert(place, (stamp, event));
         if self.rare.len() > KEPT_MAX {
             self.rare.pop_front();
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
-    wire::{Job, KeysSummary, ListReply, Observation},
+    wire::{Job, JournalPage, KeysSummary, ListReply, Observation},
 };
 use serde::{Deserialize, Serialize};
 
@@ -77,6 +77,9 @@ pub enum Fact {
     },
     /// The simulator found a broken law.
     Broken(String),
+    /// A part of a node's journal. It is no part of a recording, which has only what happened meanwhile.
+    #[serde(skip)]
+    Journal(Arc<JournalPage>),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -29,7 +29,22 @@ pub struct GroupLeaders {
     lost_run_ms: Option<u64>,
 }
 
+impl GroupLeaders {
+    /// Whether each group that has lost its leader has one again.
+    pub(super) fn is_complete(&self) -> bool {
+        self.lost_run_ms.is_none()
+    }
+}
+
 impl World {
+    pub(super) fn has_leader(&self, group: GroupId) -> bool {
+        if self.has_groups() {
+            self.group_leaders.known.contains_key(&group)
+        } else {
+            overview::leader(&self.nodes).is_some()
+        }
+    }
+
     pub fn group(&self) -> GroupId {
         self.selected.unwrap_or(GroupId::FIRST)
     }
@@ -128,6 +143,7 @@ impl World {
         let broken = std::mem::take(&mut self.checks).broken;
         self.checks.broken = broken;
         self.events.forget_group();
+        self.list_journal();
         self.outages.forget_group();
         for node in &mut self.nodes {
             (node.log, node.keys) = Default::default();

@@ -1,16 +1,21 @@
 //! The cluster as the console knows it, at one moment. It follows from facts (`fact`): what the nodes have reported, and what the
 //! operator did. Each other file derives one thing from them, such as the overview, the elections or the events.
 
+mod busiest_queues;
 pub mod checks;
 pub mod depth;
+mod disruption;
 pub mod event_text;
 pub mod events;
 pub mod fact;
 pub mod fault;
+pub mod figures;
 pub mod filter;
 pub mod groups;
 pub mod hidden;
+mod incidents;
 pub mod jobs;
+pub mod journal;
 pub mod leadership;
 pub mod log_tail;
 pub mod lost;
@@ -20,7 +25,6 @@ pub mod outage;
 pub mod overview;
 pub mod placement;
 mod problems;
-pub mod queue_trend;
 pub mod status;
 pub mod throughput;
 pub mod timeline;
@@ -33,7 +37,7 @@ use raftdeck_control::text::span_ms;
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
     ids::{GroupId, Index, NodeId, Term},
-    wire::{Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
+    wire::{Fault, Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
 };
 use raftdeck_types::JobState;
 
@@ -43,8 +47,10 @@ use self::{
     event_text::Event,
     events::{Events, Line, Stamp},
     fact::{Fact, NodeMsg, Slot, Time},
+    figures::Figures,
     filter::Filter,
     groups::GroupLeaders,
+    journal::Journal,
     leadership::{Change, Leadership},
     lost::{Losses, on_the_way},
     node::{Conn, Node},
@@ -76,8 +82,9 @@ pub struct World {
     pub depth: Depth,
     pub timeline: Timeline,
     pub losses: Losses,
-    pub queue_trends: queue_trend::QueueTrends,
     pub outages: Outages,
+    pub journal: Arc<Journal>,
+    pub figures: Figures,
     pub jobs: Option<Arc<ListReply>>,
     pub job: Option<Arc<Job>>,
     /// The current line of the scenario.
@@ -253,6 +260,7 @@ impl World {
                 }
             }
             Fact::Group(group) => self.select(*group),
+            Fact::Journal(page) => self.add_journal(page),
             Fact::Jobs(page) => self.jobs = Some(Arc::clone(page)),
             Fact::Job(job) => self.job = Some(Arc::clone(job)),
             Fact::Keys(slot, read) => {
@@ -354,9 +362,8 @@ impl World {
                 }
             }
         }
-        self.leadership();
         self.track_group_leaders();
-        self.sample_queue_trends();
+        self.leadership();
     }
 
     fn disconnected(&mut self, slot: Slot, why: &str) {
@@ -429,8 +436,13 @@ impl World {
         if o.new_role() == Some(Role::Leader) {
             self.checks.leader(Term(o.term), NodeId(o.node), &self.name(NodeId(o.node)));
         }
-        if self.events.since(Stamp::of(o)).next() != Some(o) {
-            self.events.insert(Stamp::of(o), Event::of(o, false));
+        self.events.insert(Stamp::of(o), Event::of(o, false));
+    }
+
+    fn cause_of(&self, node: NodeId, started: &Fault) -> Cause {
+        match fault::cut(started) {
+            Some(peer) => Cause::Cut(self.name(node), self.name(peer)),
+            None => Cause::Other(fault::name(&self.name(node), started, &|peer| self.name(peer))),
         }
     }
 
@@ -466,10 +478,7 @@ impl World {
             Some(What::Appended(new)) if by_leader => self.outages.appended(o.at_ms, term, new.last),
             Some(What::Committed(new)) if by_leader => self.outages.committed(o.at_ms, term, new.index),
             Some(What::FaultStarted(started)) => {
-                let cause = match fault::cut(started) {
-                    Some(peer) => Cause::Cut(self.name(id), self.name(peer)),
-                    None => Cause::Other(fault::name(&self.name(id), started, &|peer| self.name(peer))),
-                };
+                let cause = self.cause_of(id, started);
                 self.outages.fault(o.at_ms, cause);
             }
             _ => {}
@@ -527,7 +536,11 @@ impl World {
         if let Some(latency) = leader.and_then(|leader| leader.commit_latency) {
             self.timeline.latency(now.run_ms, latency.p99_us);
         }
-        if leader.is_some() && self.live() >= self.members() && self.faults() == (0, 0) {
+        if leader.is_some()
+            && self.group_leaders.is_complete()
+            && self.live() >= self.members()
+            && self.faults() == (0, 0)
+        {
             self.outages.end(now.unix_ms);
         }
         let statuses = self.nodes.iter().filter_map(Node::live_status);

@@ -44,6 +44,22 @@ pub struct Incident {
 }
 
 impl Incident {
+    pub(super) fn at(at_ms: u64) -> Incident {
+        Incident { at_ms, ..Incident::default() }
+    }
+
+    pub(super) fn caused_by(&mut self, cause: Cause) {
+        match cause {
+            Cause::Lost(node) => self.add(format!("{node} lost")),
+            _ if self.is_commanded => {}
+            Cause::Other(what) => self.add(what),
+            Cause::Cut(a, b) => {
+                self.cuts.entry(a.clone()).or_default().insert(b.clone());
+                self.cuts.entry(b).or_default().insert(a);
+            }
+        }
+    }
+
     /// Its causes. Nodes that were cut from the same peers are one side.
     pub fn name(&self) -> String {
         let (mut causes, mut cuts) = (Vec::new(), self.cuts.clone());
@@ -98,16 +114,7 @@ impl Outages {
     }
 
     pub fn fault(&mut self, at_ms: u64, cause: Cause) {
-        let incident = self.at(at_ms);
-        match cause {
-            Cause::Lost(node) => incident.add(format!("{node} lost")),
-            _ if incident.is_commanded => {}
-            Cause::Other(what) => incident.add(what),
-            Cause::Cut(a, b) => {
-                incident.cuts.entry(a.clone()).or_default().insert(b.clone());
-                incident.cuts.entry(b).or_default().insert(a);
-            }
-        }
+        self.at(at_ms).caused_by(cause);
     }
 
     /// The incident to which a cause of this time belongs.
@@ -168,6 +175,7 @@ impl Outages {
         for open in self.open() {
             (open.leaderless_ms, open.stall_ms) =
                 (open.leaderless_ms.max(without_ms), open.stall_ms.max(Some(without_ms)));
+            open.recovered_ms = open.recovered_ms.map(|ms| ms.max(without_ms));
         }
     }
 

@@ -152,8 +152,7 @@ impl Execute for Add {
     }
 }
 
-const NOT_LOCAL: &str =
-    "the nodes do not run in a folder of this machine: start the new node there, and name its --peer and --api";
+const NOT_LOCAL: &str = "this is not a local cluster: start the new node on its host, and name its --peer and --api";
 
 impl Add {
     /// Checks the node that answers at `--api`.

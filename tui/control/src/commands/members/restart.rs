@@ -55,7 +55,7 @@ impl Execute for Restart {
     /// The console restarts a single node only if that is down: a running one would be stopped without a question.
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         if !cluster.is_local {
-            return Err("the nodes do not run in a folder of this machine: restart them there".into());
+            return Err("this is not a local cluster: restart its nodes on their hosts".into());
         }
         let Some(name) = &self.node else {
             return Ok(Preview {
@@ -68,7 +68,9 @@ impl Execute for Restart {
         };
         let node = cluster.node(name)?;
         match node.takes_faults {
-            Some(_) => Err(format!("{0} is running; kill {0} first", node.name).into()),
+            Some(_) => {
+                Err(format!("{} is already running; `restart --rolling` restarts running nodes", node.name).into())
+            }
             None => Ok(Preview::default()),
         }
     }

@@ -1,0 +1,23 @@
+//! The service that reads this node's journal.
+
+use std::sync::Arc;
+
+use raftdeck_shared::wire::{JournalPage, JournalRequest, journal_server::Journal};
+use tonic::{Request, Response, Status};
+
+use crate::context::NodeContext;
+
+#[derive(Debug)]
+pub(super) struct JournalService(pub(super) Arc<NodeContext>);
+
+#[tonic::async_trait]
+impl Journal for JournalService {
+    async fn read_journal(&self, request: Request<JournalRequest>) -> Result<Response<JournalPage>, Status> {
+        let context = &self.0;
+        let request = request.into_inner();
+        let boot_id = context.observer.boot_id();
+        let after = if request.boot_id == boot_id { request.after } else { 0 };
+        let page = context.journal.page(after, boot_id);
+        Ok(Response::new(JournalPage { cluster_id: context.cluster.cluster_id.clone(), node: context.node.0, ..page }))
+    }
+}

@@ -1,0 +1,115 @@
+//! The file `journal` in the data directory. Each record is a marker, its length, its CRC-32 and a `JournalRecord`.
+//!
+//! The file is never synced, so that it does not compete with the Raft log. It is rewritten from memory at each start, after an
+//! error, and when more than half of it has expired.
+
+use std::{
+    fs::{self, File},
+    io::{self, BufWriter, Read as _, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::PathBuf,
+};
+
+use bytes::Bytes;
+use prost::Message as _;
+use raftdeck_shared::wire::JournalRecord;
+
+pub(super) const NAME: &str = "journal";
+const NEW_NAME: &str = "journal.new";
+
+/// A reader finds the next record after a corrupt one by this. It is not valid UTF-8, so no text contains it.
+const MARKER: &[u8] = b"\xffRJ1";
+
+/// No file that a node has written is larger.
+const READ_BYTES_MAX: u64 = 40 << 20;
+
+/// A smaller file is not worth a rewrite.
+const REWRITE_BYTES_MIN: usize = 256 << 10;
+
+#[derive(Debug)]
+pub(super) struct JournalFile {
+    folder: PathBuf,
+    /// This is `None` unless all writes since the last rewrite have succeeded.
+    open: Option<File>,
+    bytes: usize,
+}
+
+impl JournalFile {
+    pub(super) fn new(folder: PathBuf) -> JournalFile {
+        JournalFile { folder, open: None, bytes: 0 }
+    }
+
+    pub(super) fn read(&self) -> io::Result<Vec<u8>> {
+        let file = match File::open(self.folder.join(NAME)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            file => file?,
+        };
+        let mut bytes = Vec::new();
+        file.take(READ_BYTES_MAX).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    pub(super) fn needs_rewrite(&self, live_bytes: usize) -> bool {
+        self.open.is_none() || self.bytes > REWRITE_BYTES_MIN.max(2 * live_bytes)
+    }
+
+    pub(super) fn rewrite(&mut self, records: &[Bytes]) -> io::Result<()> {
+        let new = self.folder.join(NEW_NAME);
+        self.open = None;
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        let replaced = write(&file, records).and_then(|bytes| fs::rename(&new, self.folder.join(NAME)).map(|()| bytes));
+        if replaced.is_err() {
+            // A full disk needs the space back.
+            let _ = fs::remove_file(&new);
+        }
+        self.bytes = replaced?;
+        self.open = Some(file);
+        Ok(())
+    }
+
+    pub(super) fn append(&mut self, records: &[Bytes]) -> io::Result<()> {
+        let file = self.open.take().ok_or(io::ErrorKind::NotFound)?;
+        self.bytes += write(&file, records)?;
+        self.open = Some(file);
+        Ok(())
+    }
+}
+
+/// Returns the number of bytes written.
+fn write(file: &File, records: &[Bytes]) -> io::Result<usize> {
+    let mut out = BufWriter::new(file);
+    let mut bytes = 0;
+    for record in records {
+        let length = (record.len() as u32).to_le_bytes();
+        let checksum = crc32fast::hash(record).to_le_bytes();
+        for part in [MARKER, &length[..], &checksum[..], &record[..]] {
+            out.write_all(part)?;
+            bytes += part.len();
+        }
+    }
+    out.flush()?;
+    Ok(bytes)
+}
+
+/// Returns the intact records of a file, and skips all other bytes.
+pub(super) fn decode(mut bytes: &[u8]) -> impl Iterator<Item = JournalRecord> {
+    std::iter::from_fn(move || {
+        loop {
+            if let Some((record, rest)) = first_record(bytes) {
+                bytes = rest;
+                return Some(record);
+            }
+            bytes = bytes.get(1..)?;
+        }
+    })
+}
+
+fn first_record(bytes: &[u8]) -> Option<(JournalRecord, &[u8])> {
+    let (length, rest) = bytes.strip_prefix(MARKER)?.split_first_chunk()?;
+    let (checksum, rest) = rest.split_first_chunk()?;
+    let (encoded, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    if crc32fast::hash(encoded) != u32::from_le_bytes(*checksum) {
+        return None;
+    }
+    Some((JournalRecord::decode(encoded).ok()?, rest))
+}

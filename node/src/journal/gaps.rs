@@ -1,0 +1,77 @@
+//! Records the times in which a replica has no leader.
+
+use std::sync::Arc;
+
+use raftdeck_host::clock::wall_ms;
+use raftdeck_raft::{GroupId, Raft, RoleKind, Term};
+use raftdeck_shared::{
+    cluster::Timing,
+    wire::{JournalRecord, LeaderGap},
+};
+
+use super::Journal;
+
+#[derive(Clone, Copy, Debug)]
+enum Contact {
+    Starting,
+    InTouch {
+        term: Term,
+        leads: bool,
+    },
+    Lost(LeaderGap),
+    /// The replica is new, or no member of its group.
+    NotExpected,
+}
+
+#[derive(Debug)]
+pub(crate) struct Gaps {
+    journal: Arc<Journal>,
+    timing: Timing,
+    contact: Contact,
+}
+
+impl Gaps {
+    pub(crate) fn new(journal: Arc<Journal>, timing: Timing) -> Gaps {
+        Gaps { journal, timing, contact: Contact::Starting }
+    }
+
+    /// Takes the state of the replica after a step.
+    pub(crate) fn follow(&mut self, group: GroupId, raft: &Raft) {
+        if raft.in_touch() {
+            if let Contact::Lost(gap) = self.contact {
+                self.record(LeaderGap { until_ms: Some(wall_ms()), term_after: raft.term().0, ..gap });
+            }
+            self.contact = Contact::InTouch { term: raft.term(), leads: raft.role() == RoleKind::Leader };
+            return;
+        }
+        let mut gap = LeaderGap { group: group.0, ..LeaderGap::default() };
+        match self.contact {
+            Contact::Lost(_) | Contact::NotExpected => return,
+            Contact::Starting => {
+                gap.since_ms = self.journal.started_ms;
+                gap.term_before = raft.term().0;
+            }
+            Contact::InTouch { term, leads } => {
+                // A leader notices the loss of its majority after the longest election timeout.
+                let silent_ms = if leads && term == raft.term() {
+                    self.timing.election_max_ms
+                } else {
+                    raft.leaderless_ticks() * self.timing.tick_ms
+                };
+                gap.since_ms = wall_ms().saturating_sub(silent_ms);
+                gap.term_before = term.0;
+                gap.led = leads;
+            }
+        }
+        if gap.term_before > 0 && raft.membership().members().contains(&raft.id()) {
+            self.record(gap);
+            self.contact = Contact::Lost(gap);
+        } else {
+            self.contact = Contact::NotExpected;
+        }
+    }
+
+    fn record(&self, gap: LeaderGap) {
+        self.journal.add(&JournalRecord { at_ms: wall_ms(), gap: Some(gap), ..JournalRecord::default() });
+    }
+}

@@ -1,0 +1,32 @@
+//! Passes notable observations to the journal and to the log of the process, at the moment at which they are made.
+
+use std::sync::Arc;
+
+use raftdeck_host::{address_book::AddressBook, telemetry::observer::Listener};
+use raftdeck_shared::{
+    describe::describe,
+    wire::{JournalRecord, Observation, observation::What},
+};
+use tracing::info;
+
+use super::Journal;
+
+#[derive(Debug)]
+pub(crate) struct EventListener {
+    pub(crate) journal: Arc<Journal>,
+    pub(crate) book: Arc<AddressBook>,
+}
+
+impl Listener for EventListener {
+    fn notable(&self, mut observation: Observation) {
+        // Other events, such as faults and lost links, are logged with more detail where they happen.
+        if let Some(What::RoleChanged(_) | What::VoteCast(_) | What::LeaderFound(_) | What::MembershipChanged(_)) =
+            observation.what
+        {
+            info!("{}", describe(&observation, &|node| self.book.name_of(node)).unwrap_or_default());
+        }
+        observation.boot_id.clear();
+        let at_ms = observation.at_ms;
+        self.journal.add(&JournalRecord { at_ms, observation: Some(observation), ..JournalRecord::default() });
+    }
+}

@@ -1,0 +1,121 @@
+//! The journal: what this node has seen in the last day, for a console that is opened afterwards.
+//!
+//! Records are added to memory (`records`), and readers get them from there. Only a thread of its own touches the `file`. So a disk
+//! that is full, hangs or is corrupt costs at most the history from before a restart.
+
+mod file;
+pub(crate) mod gaps;
+pub(crate) mod listener;
+mod records;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    path::PathBuf,
+    sync::{
+        Arc, Mutex, MutexGuard, Weak,
+        mpsc::{Receiver, SyncSender, sync_channel},
+    },
+    thread,
+    time::Duration,
+};
+
+use prost::Message as _;
+use raftdeck_shared::wire::{Downtime, JournalPage, JournalRecord, JournalRequest};
+use tracing::warn;
+
+use self::{file::JournalFile, records::Records};
+
+/// The interval of figures. It divides a minute.
+pub(crate) const SAMPLE_MS: u64 = 5_000;
+
+const PAGE_BYTES: usize = 512 << 10;
+
+/// The pause after a failed write.
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub struct Journal {
+    /// Unix time at which this process started.
+    started_ms: u64,
+    records: Mutex<Records>,
+    wake_writer: SyncSender<()>,
+}
+
+impl Journal {
+    /// Continues the journal of a data directory. The earlier records appear when they have been read.
+    pub(crate) fn open(folder: PathBuf, started_ms: u64) -> Arc<Journal> {
+        let (wake_writer, woken) = sync_channel(1);
+        let journal = Arc::new(Journal { started_ms, records: Mutex::default(), wake_writer });
+        let weak = Arc::downgrade(&journal);
+        let writer = move || persist(&weak, JournalFile::new(folder), &woken);
+        if let Err(error) = thread::Builder::new().name("journal".into()).spawn(writer) {
+            warn!("the journal is kept in memory only: {error}");
+        }
+        journal
+    }
+
+    pub(crate) fn add(&self, record: &JournalRecord) {
+        self.records().add(record);
+        let _ = self.wake_writer.try_send(()); // The writer may have been woken already.
+    }
+
+    /// Returns the records that follow a position.
+    pub(crate) fn page(&self, after: u64, boot_id: &str) -> JournalPage {
+        let batch = self.records().after(after, PAGE_BYTES);
+        JournalPage {
+            records: batch.encoded.into_iter().filter_map(|bytes| JournalRecord::decode(bytes).ok()).collect(),
+            next: Some(JournalRequest { boot_id: boot_id.to_owned(), after: batch.last }),
+            more: batch.has_more,
+            ..JournalPage::default()
+        }
+    }
+
+    /// Adds the records of earlier runs, and the time between the last of them and this run.
+    fn restore(&self, stored: impl Iterator<Item = JournalRecord>) {
+        let mut earlier = Records::default();
+        let mut last_ms = None;
+        // A record from the future was made with a wrong clock, and would outlast all others.
+        for record in stored.filter(|record| record.at_ms <= self.started_ms) {
+            last_ms = last_ms.max(Some(record.at_ms));
+            earlier.add(&record);
+        }
+        self.records().prepend(earlier);
+        if let Some(since_ms) = last_ms {
+            let downtime = Downtime { since_ms, until_ms: self.started_ms };
+            self.add(&JournalRecord { at_ms: self.started_ms, downtime: Some(downtime), ..Default::default() });
+        }
+    }
+
+    fn records(&self) -> MutexGuard<'_, Records> {
+        self.records.lock().expect("no holder panics")
+    }
+}
+
+/// Loads the file, and then keeps it up to date until the journal is dropped. No lock is held during I/O.
+fn persist(journal: &Weak<Journal>, mut file: JournalFile, woken: &Receiver<()>) {
+    match (file.read(), journal.upgrade()) {
+        (Ok(stored), Some(journal)) => journal.restore(file::decode(&stored)),
+        (Ok(_), None) => return,
+        (Err(error), _) => warn!("the journal cannot be read, and starts empty: {error}"),
+    }
+    let mut written = 0;
+    let mut is_failing = false;
+    while woken.recv().is_ok()
+        && let Some(journal) = journal.upgrade()
+    {
+        let records = journal.records();
+        let rewrites = file.needs_rewrite(records.bytes());
+        let batch = records.after(if rewrites { 0 } else { written }, usize::MAX);
+        drop(records);
+        let outcome = if rewrites { file.rewrite(&batch.encoded) } else { file.append(&batch.encoded) };
+        written = batch.last;
+        if let Err(error) = &outcome {
+            if !is_failing {
+                warn!("the journal cannot be written, and is kept in memory meanwhile: {error}");
+            }
+            thread::sleep(RETRY_AFTER);
+        }
+        is_failing = outcome.is_err();
+    }
+}

@@ -1,0 +1,144 @@
+//! The records of the journal in memory. Each class of them has its own bounds, so that a flood of one evicts no other.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use prost::Message as _;
+use raftdeck_shared::wire::JournalRecord;
+
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// What a record takes beside its encoding. This is more than its header in the file.
+const OVERHEAD_BYTES: usize = 64;
+
+#[derive(Clone, Copy, Debug)]
+enum Class {
+    Events,
+    Problems,
+    /// The first sample of each minute.
+    MinuteFigures,
+    OtherFigures,
+}
+
+impl Class {
+    fn bytes_max(self) -> usize {
+        match self {
+            Class::Events => 1 << 20,
+            Class::Problems => 256 << 10,
+            Class::MinuteFigures => 9 << 20,
+            Class::OtherFigures => 2 << 20,
+        }
+    }
+
+    fn kept_ms(self) -> u64 {
+        match self {
+            Class::Events | Class::Problems => 7 * DAY_MS,
+            Class::MinuteFigures => DAY_MS,
+            Class::OtherFigures => HOUR_MS,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Stored {
+    position: u64,
+    at_ms: u64,
+    encoded: Bytes,
+}
+
+impl Stored {
+    fn bytes(&self) -> usize {
+        self.encoded.len() + OVERHEAD_BYTES
+    }
+}
+
+#[derive(Debug, Default)]
+struct Ring {
+    records: VecDeque<Stored>,
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    /// One for each [`Class`].
+    rings: [Ring; 4],
+    /// The position of the newest record. Positions only count within one run of the process.
+    last: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Batch {
+    pub(super) encoded: Vec<Bytes>,
+    /// The position after which the next batch begins.
+    pub(super) last: u64,
+    pub(super) has_more: bool,
+}
+
+impl Records {
+    pub(super) fn add(&mut self, record: &JournalRecord) {
+        self.last += 1;
+        let class = self.class_of(record);
+        let ring = &mut self.rings[class as usize];
+        let stored = Stored { position: self.last, at_ms: record.at_ms, encoded: record.encode_to_vec().into() };
+        ring.bytes += stored.bytes();
+        ring.records.push_back(stored);
+        while let Some(oldest) = ring.records.front()
+            && (ring.bytes > class.bytes_max() || record.at_ms.saturating_sub(oldest.at_ms) > class.kept_ms())
+        {
+            ring.bytes -= oldest.bytes();
+            ring.records.pop_front();
+        }
+    }
+
+    fn class_of(&self, record: &JournalRecord) -> Class {
+        let last_minute = self.rings[Class::MinuteFigures as usize].records.back().map(|last| last.at_ms / MINUTE_MS);
+        if record.problem.is_some() {
+            Class::Problems
+        } else if record.figures.is_none() {
+            Class::Events
+        } else if last_minute == Some(record.at_ms / MINUTE_MS) {
+            Class::OtherFigures
+        } else {
+            Class::MinuteFigures
+        }
+    }
+
+    /// Puts older records before these. All get new positions, so that a reader who has begun gets the older ones too.
+    pub(super) fn prepend(&mut self, mut earlier: Records) {
+        for stored in earlier.rings.iter_mut().flat_map(|ring| &mut ring.records) {
+            stored.position += self.last;
+        }
+        earlier.last += self.last;
+        let later = std::mem::replace(self, earlier).after(0, usize::MAX);
+        for record in later.encoded.into_iter().filter_map(|bytes| JournalRecord::decode(bytes).ok()) {
+            self.add(&record);
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.rings.iter().map(|ring| ring.bytes).sum()
+    }
+
+    /// Returns the records after a position, in order. The last one may exceed `bytes_max`.
+    pub(super) fn after(&self, position: u64, bytes_max: usize) -> Batch {
+        let mut newer = Vec::new();
+        for Ring { records, .. } in &self.rings {
+            newer.extend(records.range(records.partition_point(|stored| stored.position <= position)..));
+        }
+        newer.sort_by_key(|stored| stored.position);
+        let mut batch = Batch { encoded: Vec::new(), last: position, has_more: false };
+        let mut bytes = 0;
+        for stored in newer {
+            if bytes >= bytes_max {
+                batch.has_more = true;
+                break;
+            }
+            bytes += stored.bytes();
+            batch.last = stored.position;
+            batch.encoded.push(stored.encoded.clone());
+        }
+        batch
+    }
+}

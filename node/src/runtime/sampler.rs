@@ -1,0 +1,118 @@
+//! Adds the figures of the replicas and the changes of this node's problems to the journal.
+
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
+
+use raftdeck_diagnosis::Identity;
+use raftdeck_host::clock::wall_ms;
+use raftdeck_jobs::JobState;
+use raftdeck_replica::{group::Replica, status::BusiestQueues};
+use raftdeck_shared::wire::{Figures, GroupFigures, JournalRecord, Problem, ProblemChange, QueueFigures};
+use tokio::time::sleep;
+
+use crate::{context::NodeContext, handle::RequestError, journal::SAMPLE_MS};
+
+/// The maximum number of queues in a sample, of all groups together.
+const SAMPLED_QUEUES_MAX: usize = 20;
+
+/// Takes the context of each group, and ends with the node.
+pub(crate) async fn run(groups: Vec<Arc<NodeContext>>) -> Result<(), RequestError> {
+    let node = &groups[0];
+    let mut problems = Vec::new();
+    loop {
+        // All nodes sample at the same times, so that a reader can add up the groups of different nodes.
+        let now_ms = wall_ms();
+        let at_ms = (now_ms + 1).next_multiple_of(SAMPLE_MS);
+        sleep(Duration::from_millis(at_ms - now_ms)).await;
+        let figures = sample(&groups).await?;
+        node.journal.add(&JournalRecord { at_ms, figures: Some(figures), ..JournalRecord::default() });
+        let current = node.status().await?.problems;
+        for change in problem_changes(&problems, &current) {
+            node.journal.add(&JournalRecord { at_ms, problem: Some(change), ..JournalRecord::default() });
+        }
+        problems = current;
+    }
+}
+
+/// Returns the problems that have ended, and those that have begun. A problem stays the same when only its text changes.
+fn problem_changes(before: &[Problem], now: &[Problem]) -> Vec<ProblemChange> {
+    let mut changes = Vec::new();
+    for (these, others, ended) in [(before, now, true), (now, before, false)] {
+        let others: BTreeSet<Identity> = others.iter().map(Identity::of).collect();
+        let changed = these.iter().filter(|problem| !others.contains(&Identity::of(problem)));
+        changes.extend(changed.map(|problem| ProblemChange { problem: Some(problem.clone()), ended }));
+    }
+    changes
+}
+
+async fn sample(contexts: &[Arc<NodeContext>]) -> Result<Figures, RequestError> {
+    let mut groups = Vec::new();
+    for context in contexts {
+        let busiest = Arc::clone(&context.busiest);
+        let query = move |replica: &Replica, _| group_figures(replica, &mut busiest.lock().expect("no holder panics"));
+        groups.extend(context.handle.query(query).await?);
+    }
+    keep_deepest_queues(&mut groups);
+    let commit_p99_us = contexts[0].latencies.commit.statistics().map(|latency| latency.p99_us);
+    Ok(Figures { groups, commit_p99_us })
+}
+
+/// Returns nothing for a group of which this node is no member.
+fn group_figures(replica: &Replica, busiest: &mut BusiestQueues) -> Option<GroupFigures> {
+    if !replica.raft().membership().members().contains(&replica.raft().id()) {
+        return None;
+    }
+    let jobs = &replica.machine().service().jobs;
+    let queues = busiest.look(jobs).iter().map(|name| QueueFigures {
+        name: name.as_str().to_owned(),
+        available: jobs.queue_counts(name).get(JobState::Available),
+    });
+    let final_states = JobState::ALL.into_iter().filter(|state| state.is_final());
+    Some(GroupFigures {
+        group: replica.group().0,
+        applied: replica.machine().applied(),
+        available: jobs.total_counts().get(JobState::Available),
+        finished: final_states.map(|state| jobs.total_counts().get(state)).sum(),
+        queues: queues.filter(|queue| queue.available > 0).collect(),
+    })
+}
+
+fn keep_deepest_queues(groups: &mut [GroupFigures]) {
+    let mut queues = Vec::new();
+    for (place, group) in groups.iter_mut().enumerate() {
+        queues.extend(group.queues.drain(..).map(|queue| (place, queue)));
+    }
+    queues.sort_by_key(|(_, queue)| Reverse(queue.available));
+    for (place, queue) in queues.into_iter().take(SAMPLED_QUEUES_MAX) {
+        groups[place].queues.push(queue);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sample_has_the_deepest_queues_of_all_groups() {
+        let mut groups = [0..100, 0..5, 200..205].map(|depths| GroupFigures {
+            queues: depths.map(|available| QueueFigures { available, ..Default::default() }).collect(),
+            ..Default::default()
+        });
+        keep_deepest_queues(&mut groups);
+        assert_eq!(groups.map(|group| group.queues.len()), [15, 0, 5]);
+    }
+
+    #[test]
+    fn the_same_problem_of_another_queue_is_a_change() {
+        let problem = |queue: &str| Problem { queue: queue.into(), ..Default::default() };
+        let changes = problem_changes(&[problem("mail")], &[problem("mail"), problem("images")]);
+        assert_eq!(changes, [ProblemChange { problem: Some(problem("images")), ended: false }]);
+    }
+
+    #[test]
+    fn a_new_text_is_no_change_of_a_problem() {
+        let problem = |node, detail: &str| Problem { node, detail: detail.into(), ..Default::default() };
+        let changes = problem_changes(&[problem(1, "a"), problem(2, "b")], &[problem(2, "c"), problem(3, "d")]);
+        let changes = Vec::from_iter(changes.into_iter().map(|change| (change.problem.unwrap().node, change.ended)));
+        assert_eq!(changes, [(1, true), (3, false)]);
+    }
+}

@@ -1,0 +1,21 @@
+//! `version`: prints what `--version` prints.
+
+use clap::Args;
+use raftdeck_control::{
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
+    failure::Failure,
+};
+use serde_json::json;
+
+#[derive(Debug, Args)]
+pub struct Version {}
+
+impl Execute for Version {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
+        let text = format!("raftdeck {}", raftdeck_shared::version::with_commit());
+        Ok(Outcome::new(&json!({ "version": env!("CARGO_PKG_VERSION") }), text))
+    }
+}

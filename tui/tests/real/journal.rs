@@ -1,0 +1,26 @@
+//! A console in a real terminal that is opened after the fact.
+
+use raftdeck_test_support::cluster::Cluster;
+
+use super::terminal::Terminal;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_console_shows_a_failover_from_before_the_restart_of_all_nodes() {
+    let cluster = Cluster::with_options("--nodes 3 --enable-faults");
+    let old = cluster.wait_for_leader().await;
+    cluster.run(&format!("kill {}", old.name));
+    let new = cluster.leader_until("a new leader", |leader| leader.term > old.term).await;
+    cluster.run(&format!("restart {}", old.name));
+    cluster.run("down");
+    cluster.up();
+    let Some(terminal) = Terminal::open("journal", (160, 50)) else { return };
+    let program = env!("CARGO_BIN_EXE_raftdeck");
+    terminal.run(&format!("XDG_CONFIG_HOME=/nowhere {program} console --connect {}", cluster.file.nodes[0].api));
+    terminal.until("the console", |screen| screen.contains("LIVE"));
+    terminal.keys(&["/", "becomes leader", "Enter"]);
+    terminal.until("the election", |screen| screen.contains(&format!("{} becomes leader of T{}", new.name, new.term)));
+    terminal.keys(&["7"]);
+    terminal.until("the incident", |screen| screen.contains(&format!("{} lost", old.name)));
+    terminal.keys(&["5", "w"]);
+    terminal.until("the graphs", |screen| screen.contains("Finished jobs/s") && screen.contains("last 1h"));
+}

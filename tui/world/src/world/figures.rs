@@ -1,0 +1,158 @@
+//! The figures of the last day, merged from the journals of all nodes.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use raftdeck_shared::wire;
+
+use super::World;
+use crate::style::text::clean;
+
+pub const MINUTE_MS: u64 = 60_000;
+pub const HOUR_MS: u64 = 60 * MINUTE_MS;
+pub const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// A sample stands for the time until the next one is overdue. Nodes keep one a minute, and more of the last hour.
+const VALID_MS: u64 = MINUTE_MS + 10_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Metric<'a> {
+    /// The available jobs of the cluster.
+    Depth,
+    /// A queue counts as empty while it is not among the 20 deepest of a node.
+    QueueDepth(&'a str),
+    FinishedPerMinute,
+    CommitP99Us,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Counts {
+    applied: u64,
+    available: u64,
+    finished: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Queue {
+    group: u64,
+    available: u64,
+}
+
+/// The whole cluster at one time. Each group is as its most advanced replica has it.
+#[derive(Clone, Debug, Default)]
+struct Sample {
+    groups: BTreeMap<u64, Counts>,
+    queues: BTreeMap<String, Queue>,
+    commit_p99_us: Option<u64>,
+}
+
+/// The samples by unix time. Copies of a world share them.
+#[derive(Clone, Debug, Default)]
+pub struct Figures(BTreeMap<u64, Arc<Sample>>);
+
+impl Figures {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the unix time of the oldest sample.
+    pub fn oldest_ms(&self) -> Option<u64> {
+        self.0.keys().next().copied()
+    }
+
+    pub(super) fn add(&mut self, at_ms: u64, figures: &wire::Figures) {
+        let sample = Arc::make_mut(self.0.entry(at_ms).or_default());
+        sample.commit_p99_us = sample.commit_p99_us.max(figures.commit_p99_us);
+        for new in &figures.groups {
+            match sample.groups.get(&new.group) {
+                Some(known) if known.applied >= new.applied => continue,
+                Some(_) => sample.queues.retain(|_, queue| queue.group != new.group),
+                None => {}
+            }
+            let counts = Counts { applied: new.applied, available: new.available, finished: new.finished };
+            sample.groups.insert(new.group, counts);
+            for queue in &new.queues {
+                sample.queues.insert(clean(&queue.name), Queue { group: new.group, available: queue.available });
+            }
+        }
+    }
+
+    /// Keeps a day, and beyond the last hour one sample of each minute.
+    pub(super) fn expire(&mut self, now_ms: u64) {
+        let mut minute = None;
+        self.0.retain(|at_ms, _| {
+            let is_first = minute.replace(at_ms / MINUTE_MS) != Some(at_ms / MINUTE_MS);
+            now_ms.abs_diff(*at_ms) <= if is_first { DAY_MS } else { HOUR_MS }
+        });
+    }
+
+    fn value(&self, metric: Metric<'_>, at_ms: u64, sample: &Sample) -> Option<u64> {
+        match metric {
+            Metric::Depth => Some(sample.groups.values().map(|group| group.available).fold(0, u64::saturating_add)),
+            Metric::QueueDepth(name) => Some(sample.queues.get(name).map_or(0, |queue| queue.available)),
+            Metric::CommitP99Us => sample.commit_p99_us,
+            Metric::FinishedPerMinute => {
+                let (before_ms, before) = self.0.range(..at_ms).next_back()?;
+                let finished = sample
+                    .groups
+                    .iter()
+                    .filter_map(|(id, now)| Some(now.finished.saturating_sub(before.groups.get(id)?.finished)));
+                Some(finished.fold(0, u64::saturating_add).saturating_mul(MINUTE_MS) / (at_ms - before_ms))
+            }
+        }
+    }
+
+    /// Returns the maximum in an interval, or else the value that was still valid at its start.
+    fn peak(&self, metric: Metric<'_>, from_ms: u64, until_ms: u64) -> Option<u64> {
+        let value = |(at_ms, sample): (&u64, &Arc<Sample>)| self.value(metric, *at_ms, sample);
+        let before = || self.0.range(from_ms.saturating_sub(VALID_MS)..from_ms).next_back().and_then(value);
+        self.0.range(from_ms..until_ms).filter_map(value).max().or_else(before)
+    }
+}
+
+impl World {
+    /// Divides the last `range_ms` into cells, and returns the maximum of each, oldest first. `None` stands for no data.
+    pub fn series(&self, metric: Metric<'_>, range_ms: u64, cells: usize) -> Vec<Option<u64>> {
+        let ago_ms = |cell: usize| range_ms * (cells - cell) as u64 / cells as u64;
+        let start_ms = |cell| self.now.unix_ms.saturating_sub(ago_ms(cell));
+        let value = |cell| {
+            // What the console has seen itself is finer, and is also there without a journal.
+            if metric == Metric::Depth
+                && let Some(end_ms) = self.now.run_ms.checked_sub(ago_ms(cell + 1))
+                && let Some(seen) = self.depth.peak(self.now.run_ms.saturating_sub(ago_ms(cell)), end_ms)
+            {
+                let samples = self.figures.0.range(start_ms(cell)..start_ms(cell + 1));
+                let sampled = samples.filter_map(|(at_ms, sample)| self.figures.value(metric, *at_ms, sample));
+                return Some(sampled.fold(seen, u64::max));
+            }
+            self.figures.peak(metric, start_ms(cell), start_ms(cell + 1))
+        };
+        (0..cells).map(value).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn add(world: &mut World, minute: u64, group: u64, applied: u64, available: u64) {
+        let queues = vec![wire::QueueFigures { name: format!("q{group}"), available }];
+        let groups = vec![wire::GroupFigures { group, applied, available, finished: applied, queues }];
+        world.figures.add(minute * MINUTE_MS, &wire::Figures { groups, commit_p99_us: None });
+    }
+
+    #[test]
+    fn groups_are_added_up_and_a_lagging_replica_does_not_count() {
+        let mut world = World::default();
+        world.now.unix_ms = HOUR_MS;
+        add(&mut world, 30, 1, 100, 5);
+        add(&mut world, 50, 1, 110, 99);
+        add(&mut world, 50, 1, 300, 7);
+        add(&mut world, 50, 1, 120, 88);
+        add(&mut world, 50, 2, 9_000, 1);
+        assert_eq!(world.series(Metric::Depth, HOUR_MS, 3), [None, Some(5), Some(8)]);
+        assert_eq!(world.series(Metric::QueueDepth("q1"), HOUR_MS, 3), [None, Some(5), Some(7)]);
+        assert_eq!(world.series(Metric::FinishedPerMinute, HOUR_MS, 3), [None, None, Some(10)]);
+        world.figures.expire(DAY_MS + HOUR_MS);
+        assert!(world.figures.is_empty());
+    }
+}
