@@ -255,3 +255,15 @@ fn jobs_with_corrupt_payloads_do_not_keep_the_others_from_being_saved() {
     assert_eq!(exported.corrupt_jobs, [1, 2, 3, 4].map(JobId));
     assert_eq!(exported.machine.service().jobs.live_count(), 6);
 }
+
+/// The periodic check of the files must not end the process before it can start over.
+#[test]
+fn a_node_that_gives_up_its_data_does_not_take_its_files_for_replaced() {
+    let home = Home::new();
+    let directory = Directory::open(&home.data()).unwrap();
+    let _opened = open_groups(&directory, 1, &identity(1)).unwrap();
+    directory.know().unwrap();
+    let reason = raftdeck_replica::storage::give_up(&directory, Index(7));
+    assert!(matches!(reason, StorageError::Diverged(Index(7))), "{reason}");
+    directory.check().unwrap();
+}

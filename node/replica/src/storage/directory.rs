@@ -288,6 +288,8 @@ impl Files for Directory {
             None if to == STATE => *known = self.inodes().ok(),
             // There is no state database until the next one is in place.
             Some(_) if from == STATE => *known = None,
+            // The node has given up its data, and must end for that reason, so that it starts over.
+            Some(_) if from == MARK => *known = None,
             Some(_) | None => {}
         }
         self.sync_names()
