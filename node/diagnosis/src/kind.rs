@@ -55,6 +55,7 @@ pub enum Kind {
     HandlerFailing,
     Paused,
     Throttled,
+    HeldByKeys,
     Backlog,
     ScheduleFailing,
     FaultInjected,
@@ -186,7 +187,7 @@ const DESCRIPTIONS: &[Description] = &[
         name: "clock_skew",
         severity: Severity::Warning,
         hint: "set its clock",
-        remedy: "set its clock right; no restart is needed",
+        remedy: "synchronize its clock with NTP; no restart is needed",
     },
     Description {
         kind: Kind::CertificateExpires,
@@ -214,14 +215,14 @@ const DESCRIPTIONS: &[Description] = &[
         name: "writes_refused",
         severity: Severity::Critical,
         hint: "free disk or memory",
-        remedy: "free disk space or memory, whichever is named",
+        remedy: "cancel or purge jobs, delete keys, or add disk space or memory",
     },
     Description {
         kind: Kind::LimitReached,
         name: "limit_reached",
         severity: Severity::Critical,
         hint: "reduce the usage",
-        remedy: "stay below the limit that is named",
+        remedy: "reduce the usage, or raise the limit if it is a setting",
     },
     Description {
         kind: Kind::Overloaded,
@@ -262,8 +263,8 @@ const DESCRIPTIONS: &[Description] = &[
         kind: Kind::JobStuck,
         name: "job_stuck",
         severity: Severity::Warning,
-        hint: "terminate it",
-        remedy: "run `raftdeck terminate ID` and restart the worker; give such jobs a --timeout",
+        hint: "check, then terminate",
+        remedy: "check the worker; if it hangs, run `raftdeck terminate ID` and restart it. Give long jobs a --timeout",
     },
     Description {
         kind: Kind::HandlerFailing,
@@ -285,6 +286,13 @@ const DESCRIPTIONS: &[Description] = &[
         severity: Severity::Warning,
         hint: "raise its limit",
         remedy: "raise the limit with `raftdeck limit`, or submit fewer jobs",
+    },
+    Description {
+        kind: Kind::HeldByKeys,
+        name: "held_by_keys",
+        severity: Severity::Warning,
+        hint: "check the jobs ahead",
+        remedy: "`raftdeck limits` names the jobs that are ahead; fix or cancel them, or raise the limit for each key",
     },
     Description {
         kind: Kind::Backlog,

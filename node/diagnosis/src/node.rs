@@ -22,6 +22,7 @@ pub struct NodeSample {
     pub median_commit_ms: u64,
     /// By peer.
     pub median_round_trips_ms: BTreeMap<u64, u64>,
+    pub election_timeout_ms: u64,
     pub clock_ahead_ms: i64,
     pub certificate_days_left: Option<u64>,
     pub set_aside_bytes: u64,
@@ -65,8 +66,10 @@ fn slow_commits(sample: &NodeSample) -> Option<Problem> {
 }
 
 fn slow_links(sample: &NodeSample) -> impl Iterator<Item = Problem> {
-    let slow = sample.median_round_trips_ms.iter().filter(|(_, ms)| **ms >= SLOW_ROUND_TRIP_MS);
-    slow.map(|(peer, ms)| Kind::SlowLink.problem(*peer, format!("answers slowly: {ms} ms a round trip")))
+    // A cluster across regions has raised its timeouts for the latency that it expects.
+    let limit_ms = SLOW_ROUND_TRIP_MS.max(sample.election_timeout_ms / 10);
+    let slow = sample.median_round_trips_ms.iter().filter(move |(_, ms)| **ms >= limit_ms);
+    slow.map(|(peer, ms)| Kind::SlowLink.problem(*peer, format!("high latency: a round trip takes {ms} ms")))
 }
 
 fn clock_skew(sample: &NodeSample) -> Option<Problem> {

@@ -24,6 +24,9 @@ const SUCCESSES_MIN: u32 = 5;
 /// How long a failure counts if no job waits for a retry.
 const FAILURE_COUNTS_MS: u64 = 3_600_000;
 const LOSS_COUNTS_MS: u64 = 120_000;
+
+/// How long a lost worker counts if others carry on.
+const COVERED_LOSS_COUNTS_MS: u64 = 20_000;
 const SCHEDULE_FAILURES_MIN: u64 = 3;
 
 /// The available jobs of one queue and handler, of which the oldest has waited for some time.
@@ -59,7 +62,9 @@ pub fn backlog(sample: &BacklogSample, now_ms: u64) -> Option<Problem> {
     let detail = format!("{} ({} waiting)", sample.obstacle, sample.waiting);
     match &sample.obstacle {
         Obstacle::Paused => Some(since(stalled_ms, Kind::Paused, detail)),
-        Obstacle::NoWorker { .. } | Obstacle::QuietWorker(_) => Some(since(stalled_ms, Kind::NoWorker, detail)),
+        Obstacle::NoWorker { .. } | Obstacle::QuietWorker(_) | Obstacle::OtherQueues(_) => {
+            Some(since(stalled_ms, Kind::NoWorker, detail))
+        }
         Obstacle::RunningLimit(_) => {
             (is_old || sample.is_growing).then(|| since(sample.oldest_ms, Kind::Throttled, detail))
         }
@@ -70,6 +75,13 @@ pub fn backlog(sample: &BacklogSample, now_ms: u64) -> Option<Problem> {
         }
         Obstacle::BusyWorkers => is_old.then(|| since(sample.oldest_ms, Kind::Backlog, detail)),
     }
+}
+
+/// `since_ms` is the time from which many jobs of a queue have waited behind their keys.
+pub fn held_by_keys(waiting: u64, since_ms: u64, is_growing: bool, now_ms: u64) -> Option<Problem> {
+    let is_old = now_ms.saturating_sub(since_ms) >= LONG_WAIT_MS;
+    (is_old || is_growing)
+        .then(|| since(since_ms, Kind::HeldByKeys, format!("{waiting} jobs wait behind their ordering keys")))
 }
 
 pub fn stuck_job(sample: &RunSample, now_ms: u64) -> Option<Problem> {
@@ -109,7 +121,8 @@ pub fn failing_handler(handler: &str, activity: &Activity, has_retries: bool, no
 
 pub fn lost_worker(activity: &Activity, now_ms: u64) -> Option<Problem> {
     let loss = activity.last_loss.as_ref()?;
-    let is_recent = now_ms.saturating_sub(loss.at_ms) < LOSS_COUNTS_MS;
+    let counts_ms = if activity.has_completed_since_loss { COVERED_LOSS_COUNTS_MS } else { LOSS_COUNTS_MS };
+    let is_recent = now_ms.saturating_sub(loss.at_ms) < counts_ms;
     is_recent
         .then(|| since(loss.at_ms, Kind::WorkerLost, format!("worker {} was lost: its lease expired", loss.worker)))
 }

@@ -11,7 +11,8 @@ const SILENT_MS: u64 = 3_000;
 /// A follower is behind if it lacks what was committed so long ago. A number of entries would depend on the load.
 const LAG_MS: u64 = 10_000;
 
-const MEMORY_PERCENT: u64 = 90;
+/// The threshold of the alert rule.
+const MEMORY_PERCENT: u64 = 80;
 
 const ELECTIONS_MAX: usize = 4;
 const ELECTIONS_WINDOW_MS: u64 = 15 * 60_000;
@@ -33,13 +34,15 @@ pub struct ReplicaSample {
     pub corrupt_records: usize,
     /// The size of a snapshot that it needs, and has no disk space for.
     pub lacks_room_for: Option<u64>,
-    /// Failed attempts of the node to connect to its peers. The number grows when one of them restarts.
+    /// Failed attempts to connect to the peers that are connected now. The number changes when one of them restarts.
     pub connection_failures: u64,
     /// Only a leader has the remaining fields.
     pub followers: Vec<FollowerSample>,
     pub memory: Option<MemorySample>,
     /// A node that is low on disk space, if no majority has room.
     pub refuses_for_disk_of: Option<u64>,
+    /// Why no key can be added.
+    pub full_store: Option<String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -80,7 +83,7 @@ impl ReplicaHistory {
     /// Adds a sample, and applies the rules to it.
     pub fn problems(&mut self, sample: &ReplicaSample) -> Vec<Problem> {
         self.add(sample);
-        let rules = [cut_off, lost_data, corrupt, no_room_for_snapshot, memory, writes_refused];
+        let rules = [cut_off, lost_data, corrupt, no_room_for_snapshot, memory, writes_refused, full_store];
         let mut problems: Vec<Problem> = rules.iter().filter_map(|rule| rule(sample)).collect();
         problems.extend(self.frequent_elections(sample));
         for follower in &sample.followers {
@@ -124,8 +127,7 @@ impl ReplicaHistory {
             return None;
         }
         let lag = sample.commit.saturating_sub(follower.matched);
-        let problem =
-            Kind::FollowerBehind.problem(follower.node, format!("answers but does not catch up: {lag} behind"));
+        let problem = Kind::FollowerBehind.problem(follower.node, format!("does not catch up: {lag} entries behind"));
         Some(Problem { since_ms: sample.now_ms.saturating_sub(LAG_MS), ..problem })
     }
 }
@@ -168,6 +170,11 @@ fn writes_refused(sample: &ReplicaSample) -> Option<Problem> {
     }
     let memory = sample.memory.as_ref()?;
     (memory.percent >= 100).then(|| out_of_memory(memory.node))
+}
+
+fn full_store(sample: &ReplicaSample) -> Option<Problem> {
+    let why = sample.full_store.as_ref()?;
+    Some(Kind::LimitReached.problem(sample.node, format!("puts are refused: {why}")))
 }
 
 pub fn out_of_memory(node: u64) -> Problem {

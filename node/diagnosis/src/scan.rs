@@ -5,21 +5,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_jobs::{Backlog, HistoryKind, Job, JobId, JobState, LaneId};
+use raftdeck_jobs::{Backlog, HistoryKind, Job, JobId, JobState, LaneId, Name};
 use raftdeck_shared::wire::Problem;
 
 use crate::{
     queues::{self, BacklogSample, RunSample},
-    waiting::{IDLE_MS, Inspection, Obstacle},
+    waiting::{Demand, IDLE_MS, Inspection, Obstacle},
 };
 
 /// The maximum of backlogs, and of running jobs, whose age one step reads.
 const VISITED_MAX: usize = 5_000;
 
-/// The maximum of old backlogs that one step examines. Each may take a pass over the registered workers.
+/// The maximum of old backlogs that one step examines, beside those that it has reported.
 const EXAMINED_MAX: usize = 100;
 
-/// The maximum of problems of a group from each source: backlogs, running jobs, handlers, limits and schedules.
+/// Each examined backlog may take a pass over the registered workers. With many of them, a step examines fewer backlogs.
+const WORKER_VISITS_MAX: usize = 20_000;
+
+/// Fewer jobs behind the keys of a queue are normal.
+const HELD_JOBS_MIN: u64 = 20;
+
+/// The maximum of problems of a group with one cause, so that warnings cannot crowd out what is critical.
 pub const REPORTED_MAX: usize = 25;
 
 #[derive(Debug, Default)]
@@ -30,13 +36,41 @@ pub struct Scan {
     /// The least depth of each throttled backlog since it became old.
     least_depths: BTreeMap<LaneId, u64>,
     stuck: Vec<JobId>,
+    held: BTreeMap<Name, Held>,
+}
+
+/// The jobs of a queue that wait behind their keys.
+#[derive(Clone, Copy, Debug)]
+struct Held {
+    since_ms: u64,
+    /// Their least number since they have waited for some time.
+    least: u64,
+}
+
+/// The margin is for a backlog that only wavers.
+fn has_grown(waiting: u64, least: u64) -> bool {
+    waiting > least + least / 4
+}
+
+/// Adds a problem, unless it is known or there are enough with its cause.
+fn report(problems: &mut Vec<Problem>, problem: Problem) -> bool {
+    let mut alike = problems.iter().filter(|known| known.kind == problem.kind);
+    let is_wanted = alike.clone().count() < REPORTED_MAX
+        && !alike.any(|known| known.queue == problem.queue && known.handler == problem.handler);
+    if is_wanted {
+        problems.push(problem);
+    }
+    is_wanted
 }
 
 impl Scan {
     pub fn step(&mut self, inspection: Inspection<'_>) -> Vec<Problem> {
         let mut problems = self.backlogs(inspection);
         problems.extend(self.runs(inspection));
-        problems.extend(handlers(inspection).take(REPORTED_MAX));
+        problems.extend(self.keys(inspection));
+        for problem in handlers(inspection) {
+            report(&mut problems, problem);
+        }
         problems.extend(full_queues(inspection).take(REPORTED_MAX));
         problems.extend(schedules(inspection).take(REPORTED_MAX));
         problems
@@ -49,12 +83,13 @@ impl Scan {
 
         let known = std::mem::take(&mut self.troubled);
         let mut old: Vec<Backlog<'_>> = known.iter().filter_map(|lane| jobs.backlog(lane)).filter(is_old).collect();
+        let examined_max = old.len() + (WORKER_VISITS_MAX / jobs.workers().size_hint().0.max(1)).clamp(1, EXAMINED_MAX);
         let after = std::mem::take(&mut self.last_lane);
         for (visited, backlog) in (1..).zip(jobs.backlogs_after(&after)) {
             if is_old(&backlog) && !known.contains(&backlog.lane()) {
                 old.push(backlog);
             }
-            if visited >= VISITED_MAX || old.len() >= EXAMINED_MAX {
+            if visited >= VISITED_MAX || old.len() >= examined_max {
                 self.last_lane = backlog.lane();
                 break;
             }
@@ -66,24 +101,42 @@ impl Scan {
             let Some(problem) = queues::backlog(&sample, now_ms) else { continue };
             // A pause and a limit concern all handlers of the queue.
             let handler = if is_of_queue(&sample.obstacle) { "" } else { backlog.handler() };
-            problems.push(about(backlog.queue, handler, problem));
-            self.troubled.insert(backlog.lane());
-            if problems.len() == REPORTED_MAX {
-                break;
+            if report(&mut problems, about(backlog.queue, handler, problem)) {
+                self.troubled.insert(backlog.lane());
             }
         }
         problems
     }
 
+    /// These jobs are in no lane, so they are no part of any backlog.
+    fn keys(&mut self, Inspection { jobs, now_ms, .. }: Inspection<'_>) -> Vec<Problem> {
+        let before = std::mem::take(&mut self.held);
+        let mut problems = Vec::new();
+        for (queue, waiting) in jobs.held_by_keys().take(VISITED_MAX).filter(|(_, waiting)| *waiting >= HELD_JOBS_MIN) {
+            let mut held = before.get(queue).copied().unwrap_or(Held { since_ms: now_ms, least: waiting });
+            if waiting < held.least || now_ms.saturating_sub(held.since_ms) < IDLE_MS {
+                held.least = waiting;
+            }
+            if let Some(problem) = queues::held_by_keys(waiting, held.since_ms, has_grown(waiting, held.least), now_ms)
+            {
+                report(&mut problems, about(queue, "", problem));
+            }
+            self.held.insert(queue.clone(), held);
+        }
+        problems
+    }
+
     fn sample(&mut self, inspection: Inspection<'_>, backlog: Backlog<'_>) -> BacklogSample {
-        let obstacle = inspection.obstacle(backlog.queue, backlog.handler(), &backlog.labels());
+        let labels = backlog.labels();
+        let demand =
+            Demand { queue: backlog.queue, handler: backlog.handler(), labels: &labels, priority: backlog.priority };
+        let obstacle = inspection.obstacle(demand, backlog.oldest_ms);
         let mut waiting = backlog.jobs;
         let mut is_growing = false;
         if is_of_queue(&obstacle) {
             waiting = inspection.jobs.queue_counts(backlog.queue).get(JobState::Available);
             if let Some(least) = self.least_depths.get_mut(&backlog.lane()) {
-                // The margin is for a backlog that only wavers.
-                is_growing = waiting > *least + *least / 4;
+                is_growing = has_grown(waiting, *least);
                 *least = waiting.min(*least);
             } else if self.least_depths.len() < VISITED_MAX {
                 self.least_depths.insert(backlog.lane(), waiting);
@@ -151,7 +204,8 @@ fn run_sample(inspection: Inspection<'_>, job: &Job) -> Option<RunSample> {
 fn handlers(Inspection { jobs, now_ms, .. }: Inspection<'_>) -> impl Iterator<Item = Problem> {
     jobs.activities_with_failures().flat_map(move |(queue, handler, activity)| {
         let counts = jobs.queue_counts(queue);
-        let has_retries = counts.get(JobState::Retryable) > 0;
+        let last_failed = activity.failures.and_then(|failures| jobs.job(failures.last_job));
+        let has_retries = last_failed.is_some_and(|job| job.state == JobState::Retryable);
         let failed = counts.get(JobState::Discarded) + counts.get(JobState::Retryable);
         // `raftdeck load` mixes a few jobs of the built-in handler `fail` into its work.
         let is_intended = handler == "fail" && counts.get(JobState::Completed) > 2 * failed;

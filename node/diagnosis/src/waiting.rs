@@ -2,10 +2,22 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use raftdeck_jobs::{Job, JobState, Jobs, Name, Rate};
+use raftdeck_jobs::{Job, JobId, JobState, Jobs, Name, Rate};
 
 /// A worker that has started a job within this time is busy, even if it has none at the moment.
 pub(crate) const IDLE_MS: u64 = 15_000;
+
+/// The maximum of running and retryable jobs among which one of a backlog's own is looked for.
+const RUNS_SEARCHED_MAX: usize = 200;
+
+/// What a worker must serve to get a job.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Demand<'a> {
+    pub(crate) queue: &'a str,
+    pub(crate) handler: &'a str,
+    pub(crate) labels: &'a [&'a str],
+    pub(crate) priority: u8,
+}
 
 /// The workers inside the nodes. They need not register, so only the cluster file tells what they run.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +38,8 @@ pub enum Obstacle {
         absent: Option<Name>,
     },
     QuietWorker(Name),
+    /// A worker of the handler, which serves other queues.
+    OtherQueues(Name),
     BusyWorkers,
 }
 
@@ -39,9 +53,10 @@ impl fmt::Display for Obstacle {
             }
             Obstacle::NoWorker { wanted, absent: None } => write!(f, "no worker for {wanted}"),
             Obstacle::NoWorker { wanted, absent: Some(worker) } => {
-                write!(f, "no worker for {wanted}; {worker} takes none")
+                write!(f, "no worker for {wanted}; {worker} is not claiming")
             }
             Obstacle::QuietWorker(worker) => write!(f, "no worker takes jobs: {worker} was set quiet"),
+            Obstacle::OtherQueues(worker) => write!(f, "no worker for this queue; {worker} serves others"),
             Obstacle::BusyWorkers => write!(f, "all workers are busy"),
         }
     }
@@ -66,7 +81,9 @@ impl Inspection<'_> {
             JobState::Blocked => "a job, a batch or an event that it depends on is outstanding".to_owned(),
             JobState::Available => self.held_by_key(job).unwrap_or_else(|| {
                 let labels: Vec<&str> = job.options.needs().map(Name::as_str).collect();
-                self.obstacle(&job.queue, &job.handler, &labels).to_string()
+                let demand =
+                    Demand { queue: &job.queue, handler: &job.handler, labels: &labels, priority: job.priority };
+                self.obstacle(demand, job.run_at_ms).to_string()
             }),
         })
     }
@@ -82,7 +99,8 @@ impl Inspection<'_> {
         })
     }
 
-    pub(crate) fn obstacle(&self, queue: &str, handler: &str, labels: &[&str]) -> Obstacle {
+    pub(crate) fn obstacle(&self, demand: Demand<'_>, waits_since_ms: u64) -> Obstacle {
+        let Demand { queue, handler, .. } = demand;
         if self.jobs.is_paused(queue) {
             return Obstacle::Paused;
         }
@@ -100,11 +118,32 @@ impl Inspection<'_> {
                 _ => {}
             }
         }
-        self.lack_of_workers(handler, labels, last_start.map(|start| start.worker.as_str()))
+        let is_stalled = !is_flowing && self.now_ms.saturating_sub(waits_since_ms) >= IDLE_MS;
+        match self.lack_of_workers(demand, last_start.map(|start| start.worker.as_str())) {
+            Obstacle::OtherQueues(_) if !is_stalled => Obstacle::BusyWorkers,
+            Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) if self.runs_one(demand) => Obstacle::BusyWorkers,
+            obstacle => obstacle,
+        }
     }
 
-    /// An idle worker would have claimed the jobs. So each worker that can run them is either busy or gone.
-    fn lack_of_workers(&self, handler: &str, labels: &[&str], last_worker: Option<&str>) -> Obstacle {
+    /// Whether such a job runs. After a restart, nothing else tells of a worker that has not registered.
+    fn runs_one(&self, Demand { queue, handler, labels, .. }: Demand<'_>) -> bool {
+        if self.jobs.queue_counts(queue).get(JobState::Running) == 0 {
+            return false;
+        }
+        let mut running =
+            self.jobs.begun_after(JobId(0)).take(RUNS_SEARCHED_MAX).filter_map(|id| self.jobs.running(id));
+        running.any(|job| {
+            job.queue == queue
+                && job.handler == handler
+                && job.options.needs().map(Name::as_str).eq(labels.iter().copied())
+        })
+    }
+
+    /// An idle worker would have claimed the jobs. So each worker that can run them is busy, gone, or serves other queues.
+    fn lack_of_workers(&self, demand: Demand<'_>, last_worker: Option<&str>) -> Obstacle {
+        let Demand { handler, labels, priority, .. } = demand;
+        let lately_ms = self.now_ms.saturating_sub(IDLE_MS);
         let mut unregistered = Vec::new();
         if labels.is_empty() {
             unregistered.extend(last_worker);
@@ -116,12 +155,18 @@ impl Inspection<'_> {
             worker.handlers.iter().any(|own| own == handler)
                 && labels.iter().all(|label| worker.labels.contains_key(*label))
         });
+        // The capacity of a label, or of an executor for a handler, also lets newer jobs pass.
+        let is_executor = |name: &str| self.executors.names.iter().any(|executor| executor == name);
         let mut absent = None;
         let mut quiet = None;
+        let mut elsewhere = None;
         for name in unregistered.into_iter().chain(registered.map(|(name, ..)| name)) {
             if self.jobs.is_worker_quiet(name) {
                 quiet.get_or_insert(name);
-            } else if self.jobs.has_worked_since(name, self.now_ms.saturating_sub(IDLE_MS)) {
+            } else if labels.is_empty() && !is_executor(name) && self.jobs.has_kept_up_since(name, priority, lately_ms)
+            {
+                elsewhere.get_or_insert(name);
+            } else if self.jobs.has_worked_since(name, lately_ms) {
                 return Obstacle::BusyWorkers;
             } else {
                 absent.get_or_insert(name);
@@ -129,6 +174,9 @@ impl Inspection<'_> {
         }
         if let Some(name) = quiet {
             return Obstacle::QuietWorker(name.into());
+        }
+        if let Some(name) = elsewhere {
+            return Obstacle::OtherQueues(name.into());
         }
         let wanted =
             if labels.is_empty() { handler.to_owned() } else { format!("{handler} with {}", labels.join(", ")) };

@@ -26,6 +26,11 @@ pub(crate) async fn run(groups: Vec<Arc<NodeContext>>) -> Result<(), RequestErro
         let figures = sample(&groups).await?;
         node.journal.add(&JournalRecord { at_ms, figures: Some(figures), ..JournalRecord::default() });
         let current = node.status().await?.problems;
+        // Only a leader examines queues. Their problems have not ended because another node has taken over.
+        let leads = |group: u64| {
+            groups.iter().any(|own| own.group.0 == group.max(1) && own.handle.replica_state().borrow().leads)
+        };
+        problems.retain(|problem: &Problem| problem.queue.is_empty() || leads(problem.group));
         for change in problem_changes(&problems, &current) {
             node.journal.add(&JournalRecord { at_ms, problem: Some(change), ..JournalRecord::default() });
         }

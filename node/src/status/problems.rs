@@ -26,15 +26,20 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::{
     cluster::{Address, BUILT_IN_HANDLERS},
-    wire::{Latency, Problem, ProblemCause, QueueStatus},
+    wire::{Latency, LinkState, Problem, ProblemCause, QueueStatus},
 };
 use raftdeck_types::duration::millis;
-use tokio::{net::lookup_host, task::spawn_blocking, time::sleep};
+use tokio::{
+    net::lookup_host,
+    task::{JoinHandle, spawn_blocking},
+    time::{sleep, timeout},
+};
 
 use super::metrics::Source;
 use crate::context::NodeContext;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
 const LED_QUEUES_MAX: usize = 20;
 const DAY_SECONDS: u64 = 86_400;
 
@@ -55,8 +60,9 @@ struct GroupReport {
 pub(crate) async fn watch(source: Source, data: PathBuf) {
     let context = &source.groups[0];
     let mut watches: Vec<GroupWatch> = source.groups.iter().map(|_| GroupWatch::default()).collect();
+    let mut set_aside = SetAside { data, bytes: 0, reading: None };
     loop {
-        let Some(sample) = node_sample(&source, data.clone()).await else { return };
+        let Some(sample) = node_sample(&source, set_aside.bytes().await).await else { return };
         let mut found = sample.problems();
         let mut queues = Vec::new();
         // The groups take turns, so that other work runs between them.
@@ -103,9 +109,8 @@ pub(crate) fn executors(context: &NodeContext) -> Executors {
 }
 
 /// Returns `None` if the node is stopping.
-async fn node_sample(source: &Source, data: PathBuf) -> Option<NodeSample> {
+async fn node_sample(source: &Source, set_aside_bytes: u64) -> Option<NodeSample> {
     let context = &source.groups[0];
-    let set_aside_bytes = spawn_blocking(move || set_aside_bytes(&data)).await.ok()?;
     let clock_ahead_ms = context.handle.query(|replica, _| replica.clock_off_by_ms()).await.ok()?;
     let median_ms = |latency: Option<Latency>| latency.map_or(0, |latency| latency.p50_us / 1000);
     let round_trip = |peer: u64| (peer, median_ms(context.links.recent_round_trips(NodeId(peer))));
@@ -117,11 +122,31 @@ async fn node_sample(source: &Source, data: PathBuf) -> Option<NodeSample> {
         pending_fsync_ms: context.latencies.fsync.in_flight().map_or(0, millis),
         median_commit_ms: median_ms(context.latencies.commit.statistics()),
         median_round_trips_ms: context.book.known().iter().map(|peer| round_trip(peer.node)).collect(),
+        election_timeout_ms: context.cluster.timing.election_min_ms,
         clock_ahead_ms,
         certificate_days_left: validity.map(|left| left.as_secs() / DAY_SECONDS),
         set_aside_bytes,
         has_faults: !context.faults.active().is_empty(),
     })
+}
+
+/// The size of the files that were set aside. A disk that hangs must not stop the diagnosis, so its answer may come in a later round.
+struct SetAside {
+    data: PathBuf,
+    bytes: u64,
+    reading: Option<JoinHandle<u64>>,
+}
+
+impl SetAside {
+    async fn bytes(&mut self) -> u64 {
+        let data = self.data.clone();
+        let reading = self.reading.get_or_insert_with(|| spawn_blocking(move || set_aside_bytes(&data)));
+        if let Ok(read) = timeout(DIRECTORY_TIMEOUT, reading).await {
+            self.bytes = read.unwrap_or(self.bytes);
+            self.reading = None;
+        }
+        self.bytes
+    }
 }
 
 fn set_aside_bytes(data: &Path) -> u64 {
@@ -164,6 +189,8 @@ fn has_replica(context: &NodeContext) -> bool {
 fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
     let raft = replica.raft();
     let health = context.handle.replica_state().borrow().health;
+    let connected =
+        raft.membership().members().into_iter().filter(|peer| context.links.view(*peer).0 != LinkState::Down);
     let mut sample = ReplicaSample {
         node: context.node.0,
         now_ms: wall_ms(),
@@ -175,7 +202,7 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         is_corrupt: health.is_corrupt,
         corrupt_records: health.corrupt_records,
         lacks_room_for: health.lacks_room_for,
-        connection_failures: raft.membership().members().into_iter().map(|peer| context.links.failures(peer)).sum(),
+        connection_failures: connected.map(|peer| context.links.failures(peer)).sum(),
         ..ReplicaSample::default()
     };
     if raft.role() != RoleKind::Leader {
@@ -201,6 +228,7 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         percent: used.bytes.saturating_mul(100) / used.limit.max(1),
         description: group + &used.describe(context.book.name_of(used.node)),
     });
+    sample.full_store = replica.machine().service().keys.full(context.cluster.keys.store_bytes());
     sample.refuses_for_disk_of = replica.lacks_disk_space().map(|node| node.0);
     sample
 }

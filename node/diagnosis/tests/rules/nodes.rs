@@ -121,14 +121,14 @@ fn no_room_for_a_snapshot() {
 fn almost_full_memory() {
     assert_eq!(
         of_replica(&ReplicaSample {
-            memory: Some(MemorySample { percent: 90, ..MemorySample::default() }),
+            memory: Some(MemorySample { percent: 80, ..MemorySample::default() }),
             ..ReplicaSample::default()
         }),
         [Kind::Cause(ProblemCause::Memory)]
     );
     assert_eq!(
         of_replica(&ReplicaSample {
-            memory: Some(MemorySample { percent: 89, ..MemorySample::default() }),
+            memory: Some(MemorySample { percent: 79, ..MemorySample::default() }),
             ..ReplicaSample::default()
         }),
         []
@@ -212,4 +212,19 @@ fn elections_are_frequent_unless_nodes_restart() {
         assert_eq!(kinds(&history.problems(&sample(6))), expected);
         assert_eq!(history.problems(&ReplicaSample { now_ms: 200_000, ..sample(6) }), []);
     }
+}
+
+#[test]
+fn full_key_store() {
+    assert_eq!(
+        of_replica(&ReplicaSample { full_store: Some("10 MB".into()), ..ReplicaSample::default() }),
+        [Kind::LimitReached]
+    );
+}
+
+#[test]
+fn a_distant_peer_is_not_slow_if_the_timeouts_allow_for_it() {
+    let sample =
+        NodeSample { median_round_trips_ms: [(2, 150)].into(), election_timeout_ms: 2_000, ..NodeSample::default() };
+    assert_eq!(of_node(&sample), []);
 }

@@ -7,8 +7,8 @@ use raftdeck_diagnosis::{
     waiting::{Executors, Inspection},
 };
 use raftdeck_jobs::{
-    Ack, Acks, Cancel, Claim, ClaimedJob, Command, Failure, Failures, JobId, Machine, NewJob, Op, PauseQueue, Purge,
-    QueueLimits, Rate, Reply, ScheduleFailures, SetLimits, Submit,
+    Ack, Acks, Cancel, Claim, ClaimedJob, Command, Failure, Failures, JobId, JobOption, Machine, NewJob, Op,
+    PauseQueue, Purge, QueueLimits, Rate, Reply, ScheduleFailures, SetLimits, Submit, SubmitWith,
 };
 use raftdeck_shared::wire::Problem;
 
@@ -46,9 +46,13 @@ impl Group {
     }
 
     fn claim(&mut self) -> ClaimedJob {
+        self.claim_from(&[])
+    }
+
+    fn claim_from(&mut self, queues: &[&str]) -> ClaimedJob {
         let claim = Claim {
             worker: "w1".into(),
-            queues: Vec::new(),
+            queues: queues.iter().map(|queue| (*queue).into()).collect(),
             handlers: vec!["send".into()],
             max_jobs: 1,
             lease_ms: LEASE_MS,
@@ -94,7 +98,7 @@ fn a_missing_worker_is_dated_from_the_last_start() {
     let problems = group.after(600);
     assert_eq!(kinds(&problems), [Kind::NoWorker]);
     assert_eq!(problems[0].since_ms, START_MS + 10_000);
-    assert_eq!(group.reason(2).unwrap(), "no worker for send; w1 takes none");
+    assert_eq!(group.reason(2).unwrap(), "no worker for send; w1 is not claiming");
     group.complete(2);
     assert_eq!(group.after(1), []);
 }
@@ -212,4 +216,52 @@ fn a_queue_is_full_at_its_limit_of_waiting_jobs() {
     assert_eq!(kinds(&group.after(1)), [Kind::QueueFull]);
     group.claim();
     assert_eq!(group.after(1), []);
+}
+
+#[test]
+fn a_worker_that_keeps_up_with_another_queue_does_not_serve_this_one() {
+    for (priority, expected) in [(job().priority, vec![Kind::NoWorker]), (0, vec![])] {
+        let mut group = Group::with_jobs(2);
+        group.complete(1);
+        group.now_ms += 20_000;
+        group.submit(vec![NewJob { queue: "other".into(), priority, ..job() }]);
+        group.claim_from(&["other"]);
+        assert_eq!(kinds(&group.after(1)), expected);
+    }
+}
+
+#[test]
+fn a_handler_fails_if_it_kills_one_worker_after_the_other() {
+    let mut group = Group::with_jobs(14);
+    for _ in 0..10 {
+        group.claim();
+    }
+    for _ in 0..4 {
+        assert!(!kinds(&group.after(LEASE_MS / 1_000)).contains(&Kind::HandlerFailing));
+        group.claim();
+    }
+    assert_eq!(kinds(&group.after(LEASE_MS / 1_000)), [Kind::HandlerFailing, Kind::WorkerLost]);
+}
+
+#[test]
+fn paused_queues_do_not_crowd_out_a_missing_worker() {
+    let mut group = Group::with_jobs(1);
+    for number in 0..2 * REPORTED_MAX {
+        group.submit(vec![NewJob { queue: format!("a{number}").into(), ..job() }]);
+        group.apply(Op::PauseQueue(PauseQueue { queue: format!("a{number}").into(), paused: true }));
+    }
+    assert!(kinds(&group.after(20)).contains(&Kind::NoWorker));
+}
+
+#[test]
+fn a_backlog_behind_a_key_is_a_problem_when_it_grows() {
+    let mut group = Group::with_jobs(1);
+    group.apply(Op::Cancel(Cancel { job: JobId(1) }));
+    let with_key = || Op::SubmitWith(SubmitWith { jobs: vec![(job(), vec![JobOption::Key("account".into())]); 30] });
+    group.apply(with_key());
+    group.claim();
+    assert_eq!(group.after(1), []);
+    assert_eq!(group.after(20), []);
+    group.apply(with_key());
+    assert_eq!(group.after(1)[0].detail, "59 jobs wait behind their ordering keys");
 }

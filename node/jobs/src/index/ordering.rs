@@ -151,6 +151,10 @@ impl Lines {
         self.hidden.get(queue).copied().unwrap_or(0)
     }
 
+    pub(crate) fn hidden_by_queue(&self) -> impl Iterator<Item = (&Name, u64)> {
+        self.hidden.iter().map(|(queue, jobs)| (queue, *jobs))
+    }
+
     fn hide(&mut self, queue: &Name, fewer: u64, more: u64) {
         if fewer == more {
             return;

@@ -17,8 +17,9 @@ const OUTCOMES_KEPT: u32 = 20;
 #[derive(Clone, Debug, Default)]
 pub struct Activity {
     pub last_start: Option<WorkerEvent>,
-    /// The last lease that expired, unless a job has completed since.
+    /// The last lease that expired.
     pub last_loss: Option<WorkerEvent>,
+    pub has_completed_since_loss: bool,
     /// Of the attempts that have completed.
     pub longest_run_ms: Option<u64>,
     pub outcomes: Outcomes,
@@ -75,27 +76,36 @@ impl Outcomes {
     }
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Start {
+    pub(super) at_ms: u64,
+    /// How long the job had been available.
+    pub(super) waited_ms: u64,
+    pub(super) priority: u8,
+}
+
 /// What is kept across queues and handlers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overall {
-    /// When each worker last started a job.
-    pub(super) starts_ms: BTreeMap<Name, u64>,
+    /// The last start of each worker.
+    pub(super) starts: BTreeMap<Name, Start>,
     /// The last failed job of each [`Activity`], until an operator cancels or deletes it.
     pub(super) failed_jobs: BTreeSet<JobId>,
     pub(super) schedules: BTreeMap<Name, ScheduleFailures>,
 }
 
 impl Overall {
-    pub(super) fn started(&mut self, worker: &Name, now_ms: u64) {
-        if let Some(at_ms) = self.starts_ms.get_mut(worker) {
-            *at_ms = now_ms;
+    pub(super) fn started(&mut self, worker: &Name, job: &Job, now_ms: u64) {
+        let start = Start { at_ms: now_ms, waited_ms: now_ms.saturating_sub(job.run_at_ms), priority: job.priority };
+        if let Some(last) = self.starts.get_mut(worker) {
+            *last = start;
             return;
         }
         // Names may be used only once. The workers that are alive enter again with their next job.
-        if self.starts_ms.len() >= 2 * WORKERS_MAX {
-            self.starts_ms.clear();
+        if self.starts.len() >= 2 * WORKERS_MAX {
+            self.starts.clear();
         }
-        self.starts_ms.insert(worker.clone(), now_ms);
+        self.starts.insert(worker.clone(), start);
     }
 
     pub(super) fn attempt_ended(&mut self, job: &Job, now_ms: u64) {
@@ -120,7 +130,7 @@ impl Overall {
 impl Activity {
     pub(super) fn completed(&mut self, run_ms: u64) {
         self.outcomes.push(false);
-        self.last_loss = None;
+        self.has_completed_since_loss = true;
         self.longest_run_ms = self.longest_run_ms.max(Some(run_ms));
     }
 
@@ -141,7 +151,12 @@ impl Activity {
         let claim = job.history.iter().rposition(|event| event.what == HistoryKind::Claimed).unwrap_or(0);
         let attempt = &job.history[claim..];
         if attempt.iter().any(|event| event.what == HistoryKind::LeaseExpired) {
+            // The jobs that ran together count once: a dead machine is no fault of their handler.
+            if self.last_loss.as_ref().is_none_or(|loss| loss.at_ms <= attempt[0].at_ms) {
+                self.outcomes.push(true);
+            }
             self.last_loss = Some(WorkerEvent { worker: attempt[0].note.clone(), at_ms: now_ms });
+            self.has_completed_since_loss = false;
         } else {
             self.outcomes.push(true);
         }

@@ -28,11 +28,19 @@ pub struct Backlog<'a> {
     pub jobs: u64,
     /// Since when the oldest could run.
     pub oldest_ms: u64,
+    /// Of the job that starts next.
+    pub priority: u8,
 }
 
 impl<'a> Backlog<'a> {
     fn of(route: &'a str, queue: &'a str, lane: &Lane) -> Option<Backlog<'a>> {
-        Some(Backlog { route, queue, jobs: lane.len() as u64, oldest_ms: oldest_ms(lane)? })
+        Some(Backlog {
+            route,
+            queue,
+            jobs: lane.len() as u64,
+            oldest_ms: oldest_ms(lane)?,
+            priority: lane.first()?.priority,
+        })
     }
 
     pub fn lane(&self) -> LaneId {
@@ -73,6 +81,11 @@ impl Jobs {
     /// Whether the limits of a queue let no job start now.
     pub fn is_at_limit(&self, queue: &str) -> bool {
         self.limited.is_full(queue)
+    }
+
+    /// The number of available jobs that wait for others with the same key, by queue.
+    pub fn held_by_keys(&self) -> impl Iterator<Item = (&Name, u64)> {
+        self.lines.hidden_by_queue()
     }
 
     /// The jobs that share the key of this one.

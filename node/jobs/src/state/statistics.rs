@@ -104,7 +104,7 @@ impl Statistics {
         match (claimed_at_ms, job.state) {
             (None, JobState::Running) => {
                 let Some(lease) = &job.lease else { return };
-                self.overall.started(&lease.worker, at.now_ms);
+                self.overall.started(&lease.worker, job, at.now_ms);
                 let Some((flow, _)) = self.flow(job, at) else { return };
                 flow.at(at.now_ms).wait.add(at.now_ms.saturating_sub(job.run_at_ms));
                 flow.activity.last_start = Some(WorkerEvent { worker: lease.worker.clone(), at_ms: at.now_ms });

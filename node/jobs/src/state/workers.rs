@@ -122,7 +122,15 @@ impl Jobs {
     /// Whether a worker, registered or not, runs a job or has started one since a time.
     pub fn has_worked_since(&self, worker: &str, since_ms: u64) -> bool {
         self.workers.running.contains_key(worker)
-            || self.statistics.overall.starts_ms.get(worker).is_some_and(|at_ms| *at_ms > since_ms)
+            || self.statistics.overall.starts.get(worker).is_some_and(|start| start.at_ms > since_ms)
+    }
+
+    /// Whether the last job that a worker has started since a time was new, and not more urgent than this priority. The worker would
+    /// have preferred an older job of this priority from any of its queues.
+    pub fn has_kept_up_since(&self, worker: &str, priority: u8, since_ms: u64) -> bool {
+        const NEW_MS: u64 = 2_000;
+        let start = self.statistics.overall.starts.get(worker);
+        start.is_some_and(|start| start.at_ms > since_ms && start.waited_ms < NEW_MS && start.priority >= priority)
     }
 
     pub fn is_worker_quiet(&self, worker: &str) -> bool {

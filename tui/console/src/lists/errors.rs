@@ -26,6 +26,7 @@ pub(crate) const LIST: List = List {
     view: "problems",
     columns: &[("jobs", 0), ("state", 0), ("handler", 0), ("newest job", 1), ("error", 0)],
     read: Some(|api, request| Box::pin(read(api, request))),
+    has_query: true,
     is_costly: true,
     roles: READERS_OF_JOBS,
     empty: "no job has failed",
@@ -49,24 +50,25 @@ pub(crate) const LIST: List = List {
 };
 
 async fn read(api: Arc<Api>, mut request: Request) -> Answer {
-    // The filter of this list is no query: the console applies it to the groups.
-    request.query.filter.text = Query::default().in_states(&[JobState::Retryable, JobState::Discarded]).to_string();
+    let filter: Query = request.query.filter.text.parse()?;
+    request.query.filter.text = filter.clone().in_states(&[JobState::Retryable, JobState::Discarded]).to_string();
     let (reply, is_unfinished) =
         search(&api, &request, ListRequest { summary: true, ..ListRequest::default() }).await?;
-    let table = table(reply.summary.as_ref().ok_or("the node cannot count jobs")?)
+    let table = table(reply.summary.as_ref().ok_or("the node cannot count jobs")?, &filter)
         .noting(Tone::Bad, describe_unavailable(&reply));
     Ok(Table { so_far: is_unfinished.then(|| Arc::new(reply)), ..table })
 }
 
-pub(crate) fn table(summary: &JobSummary) -> Table {
+fn table(summary: &JobSummary, filter: &Query) -> Table {
     let others = summary.jobs_beyond(usize::MAX);
-    let table: Table = summary.groups.iter().filter_map(row).collect();
+    let table: Table = summary.groups.iter().filter_map(|group| row(group, filter)).collect();
     table.noting(Tone::Plain, (others > 0).then(|| format!("{others} more jobs are in smaller groups")))
 }
 
-fn row(group: &JobGroup) -> Option<Row> {
+/// The actions of a row affect only the jobs that it counts, so its query includes the filter.
+fn row(group: &JobGroup, filter: &Query) -> Option<Row> {
     let state = states::from_number(group.state)?;
-    let query = Query::default().in_states(&[state]).of_handler(&group.handler).with_cause(&group.pattern);
+    let query = filter.clone().in_states(&[state]).of_handler(&group.handler).with_cause(&group.pattern);
     let row = Row::new(&query)
         .field("jobs", group.jobs)
         .field("state", state.as_str())
@@ -80,4 +82,17 @@ fn row(group: &JobGroup) -> Option<Row> {
 
 fn call(verb: &'static str, row: &Row) -> Option<Call> {
     Some(Call::new(verb).option(format!("--query={}", row.given("query")?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_actions_of_a_group_stay_within_the_filter() {
+        let state = JobState::Discarded.number().into();
+        let group = JobGroup { state, handler: "send".into(), pattern: "HTTP 503".into(), ..JobGroup::default() };
+        let row = row(&group, &"queue:mail".parse().unwrap()).unwrap();
+        assert_eq!(row.given("query").unwrap().parse::<Query>().unwrap().queues(), ["mail"]);
+    }
 }

@@ -59,7 +59,9 @@ fn with_destination(row: &Row, finding: &Finding) -> Row {
     };
     match (finding.kind, &finding.object) {
         (Kind::FaultInjected, _) => to("faults"),
-        (Kind::HandlerFailing, _) => to("errors").argument("filter", Some(format!("handler:{}", finding.handler))),
+        (Kind::HandlerFailing, _) => to("errors")
+            .argument("filter", Some(Query::default().in_queues([&*finding.queue]).of_handler(&finding.handler))),
+        (Kind::HeldByKeys, _) => to("waits"),
         (Kind::JobStuck, _) => jobs(JobState::Running),
         (Kind::NoWorker | Kind::Backlog, _) => jobs(JobState::Available),
         (Kind::WorkerLost, _) => to("workers"),

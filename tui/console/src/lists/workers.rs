@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_control::text::schedules::worker_row;
+use raftdeck_control::text::{now_ms, schedules::worker_row};
 use raftdeck_shared::operations::roles::READERS_OF_JOBS;
 
 use super::{
@@ -33,7 +33,7 @@ pub(crate) const LIST: List = List {
 };
 
 async fn read(api: Arc<Api>, _: Request) -> Answer {
-    Ok(api.client.workers(CALL_MAX).await?.workers.iter().map(worker_row).collect())
+    Ok(api.client.workers(CALL_MAX).await?.workers.iter().map(|worker| worker_row(worker, now_ms())).collect())
 }
 
 fn toggle_quiet(row: &Row) -> Option<Call> {

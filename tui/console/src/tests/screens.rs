@@ -209,7 +209,7 @@ pub(super) fn answer_flow(console: &mut TestConsole) {
         (&lists::schedules::LIST, schedules::schedule_row(&schedule)),
         (&lists::limits::LIST, schedules::limits_row(&limits.queues[0])),
         (&lists::waits::LIST, schedules::wait_row(&limits.waits[0])),
-        (&lists::workers::LIST, schedules::worker_row(&wire::Worker { seen_at_ms: UNIX_MS, ..worker })),
+        (&lists::workers::LIST, schedules::worker_row(&wire::Worker { seen_at_ms: UNIX_MS, ..worker }, UNIX_MS)),
     ] {
         console.answer(list, Part::Rows, Table::from_iter([row]));
     }

@@ -119,15 +119,17 @@ pub(crate) fn mark(model: &mut Model, list: &List) {
 
 /// Marks all rows that match the filter, or removes the marks.
 pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
-    if list.has_query {
+    // Only a list that is counted apart has more rows than the console knows.
+    let is_by_query = list.has_query && list.count.is_some();
+    if is_by_query {
         query_option(model)?;
     }
     let listed = model.listed(list);
     let was_all =
-        model.listing(list).is_all_marked || (!list.has_query && model.listing(list).marks.len() == listed.len());
+        model.listing(list).is_all_marked || (!is_by_query && model.listing(list).marks.len() == listed.len());
     model.unmark();
     let listing = model.listing_mut(list);
-    if list.has_query {
+    if is_by_query {
         listing.is_all_marked = !was_all;
     } else if !was_all {
         listing.marks = listed.rows().map(|row| (row.id.clone(), row.clone())).collect();

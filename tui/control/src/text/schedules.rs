@@ -228,9 +228,13 @@ pub fn worker_json(Worker { name, handlers, labels, quiet, stopping, running, se
     json!({ "name": name, "state": state, "running": running, "labels": labels, "handlers": handlers, "seen_at_ms": seen_at_ms })
 }
 
-pub fn worker_row(worker: &Worker) -> Row {
+/// A worker registers every 30 s.
+const WORKER_SILENT_MS: u64 = 45_000;
+
+pub fn worker_row(worker: &Worker, now_ms: u64) -> Row {
     let (state, tone) = match (worker.stopping, worker.quiet) {
         (true, _) => ("stopping", Tone::Warn),
+        (false, _) if now_ms.saturating_sub(worker.seen_at_ms) >= WORKER_SILENT_MS => ("lost", Tone::Bad),
         (false, true) => ("quiet", Tone::Warn),
         (false, false) => ("active", Tone::Good),
     };
@@ -248,5 +252,5 @@ pub fn worker_row(worker: &Worker) -> Row {
 }
 
 pub fn workers(workers: &[Worker], columns: Option<usize>) -> String {
-    WORKERS.text(columns, &Vec::from_iter(workers.iter().map(worker_row)))
+    WORKERS.text(columns, &Vec::from_iter(workers.iter().map(|worker| worker_row(worker, super::now_ms()))))
 }

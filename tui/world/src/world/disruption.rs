@@ -69,14 +69,18 @@ fn ends(kind: &Kind, observer: NodeId, what: &What, has_all_nodes: bool) -> bool
         (Kind::Link { node, peer }, What::PeerConnected(link)) => *node == observer && peer.0 == link.peer,
         (Kind::Fault(node, fault), What::FaultEnded(ended)) => *node == observer && fault.id == ended.id,
         (Kind::Link { node, .. } | Kind::Fault(node, _), What::NodeStarted(_)) => *node == observer,
-        // Nobody connects again to a node that was removed.
-        (Kind::Link { peer, .. }, What::MembershipChanged(changed)) if has_all_nodes => {
-            changed.membership.as_ref().is_some_and(|members| {
-                !members.voters.contains(&peer.0) && members.learners.iter().all(|learner| learner.node != peer.0)
-            })
-        }
+        // Nobody connects again to a node that was removed, and its own journal is no longer read.
+        (Kind::Link { node, peer }, _) => has_all_nodes && (removes(what, *node) || removes(what, *peer)),
+        (Kind::Fault(node, _), _) => has_all_nodes && removes(what, *node),
         _ => false,
     }
+}
+
+fn removes(what: &What, node: NodeId) -> bool {
+    let What::MembershipChanged(changed) = what else { return false };
+    changed.membership.as_ref().is_some_and(|members| {
+        !members.voters.contains(&node.0) && members.learners.iter().all(|learner| learner.node != node.0)
+    })
 }
 
 /// Replaces the links that broke because their peer ended. They know the time of a crash better than the node itself.

@@ -27,7 +27,8 @@ pub(super) fn arrange(all: Vec<Finding>) -> Vec<Finding> {
         let effects = (0..all.len()).filter(|other| *other != at && roots[*other] == at);
         let effects: Vec<Finding> = effects.map(|other| all[other].clone()).collect();
         // An effect may be noticed first: a node misses its leader before connections to it time out.
-        let since_ms = effects.iter().chain([finding]).filter_map(|finding| finding.since_ms).min();
+        let early = effects.iter().filter(|effect| effect.kind == Kind::CutOff);
+        let since_ms = early.chain([finding]).filter_map(|finding| finding.since_ms).min();
         arranged.push(Finding { effects, since_ms, ..finding.clone() });
     }
     arranged.sort_by_cached_key(|finding| (Reverse(finding.severity()), finding.kind, finding.object.clone()));
@@ -72,6 +73,10 @@ fn explains(cause: &Finding, effect: &Finding) -> bool {
         Kind::UnknownOutcomes => matches!(cause.kind, Kind::FrequentElections | Kind::NoQuorum),
         Kind::WorkerLost => is_same_object && cause.kind == Kind::NoWorker && cause.handler == effect.handler,
         Kind::Backlog | Kind::Throttled => is_same_object && cause.kind == Kind::JobStuck,
+        Kind::HeldByKeys => {
+            is_same_object
+                && matches!(cause.kind, Kind::NoWorker | Kind::JobStuck | Kind::HandlerFailing | Kind::Paused)
+        }
         Kind::QueueFull => {
             is_same_object && matches!(cause.kind, Kind::NoWorker | Kind::JobStuck | Kind::Paused | Kind::Throttled)
         }
