@@ -23,6 +23,9 @@ pub const MEMBERS_HEADER: &str = "raftdeck-members";
 /// The header in which a node says why a session does not allow a call.
 pub const SESSION_HEADER: &str = "raftdeck-session";
 
+/// The header in which a node names the value for which it refuses a request, such as `queue name`.
+pub const INVALID_HEADER: &str = "raftdeck-invalid";
+
 /// Most calls without an answer on one stream, and most calls in one frame.
 pub const CALLS_MAX: usize = 1024;
 
@@ -45,13 +48,14 @@ pub fn failure(status: &Status) -> wire::CallFailure {
         group: header(GROUP_HEADER),
         groups: header(GROUPS_HEADER),
         epoch: header(EPOCH_HEADER),
+        invalid: header(INVALID_HEADER),
     }
 }
 
 /// Reads the status that a request of its own would have got.
 #[must_use]
 pub fn status(failure: wire::CallFailure) -> Status {
-    let wire::CallFailure { code, message, leader, members, session, group, groups, epoch } = failure;
+    let wire::CallFailure { code, message, leader, members, session, group, groups, epoch, invalid } = failure;
     let mut headers = MetadataMap::new();
     for (name, value) in [
         (LEADER_HEADER, leader),
@@ -60,6 +64,7 @@ pub fn status(failure: wire::CallFailure) -> Status {
         (GROUP_HEADER, group),
         (GROUPS_HEADER, groups),
         (EPOCH_HEADER, epoch),
+        (INVALID_HEADER, invalid),
     ] {
         if !value.is_empty()
             && let Ok(value) = value.parse::<AsciiMetadataValue>()

@@ -7,18 +7,19 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
+use raftdeck_shared::calls::INVALID_HEADER;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tonic::{Code, Status};
 
-/// How a node begins a sentence about a value, and the field that has the value. The first match counts.
+/// The name of a value in [`INVALID_HEADER`], and the field that has the value.
 const FIELDS: &[(&str, &str)] = &[
     ("handler name", "handler"),
-    ("there is no handler", "handler"),
     ("queue name", "queue"),
-    ("queue is", "queue"),
+    ("queue", "queue"),
     ("number of partitions", "queue"),
     ("payload", "payload"),
+    ("payload of a schedule", "payload"),
     ("sum of payloads", "payload"),
     ("result", "result"),
     ("priority", "priority"),
@@ -36,9 +37,10 @@ const FIELDS: &[(&str, &str)] = &[
     ("if-exists", "unique.if_exists"),
     ("if-failed", "after"),
     ("batch to wait for", "after"),
-    ("number of conditions", "after"),
+    ("number of conditions of a job", "after"),
+    ("number of conditions of a suspended job", "after"),
     ("batch name", "batch"),
-    ("key is", "key"),
+    ("key", "key"),
     ("weight", "weight"),
     ("lock name", "fence.lock"),
     ("bulk", "jobs"),
@@ -46,8 +48,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("list of handlers", "handlers"),
     ("list of queues", "queues"),
     ("number of jobs to claim", "max_jobs"),
-    ("lease is", "lease_ms"),
-    ("error is", "error"),
+    ("lease", "lease_ms"),
     ("retry-after", "retry_after_ms"),
     ("schedule name", "name"),
     ("job of a schedule", "job"),
@@ -62,11 +63,12 @@ const FIELDS: &[(&str, &str)] = &[
     ("note", "note"),
     ("cron expression", "cron"),
     ("interval", "cron"),
-    ("second is", "cron"),
-    ("minute is", "cron"),
-    ("hour is", "cron"),
-    ("day of the", "cron"),
-    ("month is", "cron"),
+    ("second", "cron"),
+    ("minute", "cron"),
+    ("hour", "cron"),
+    ("day of the month", "cron"),
+    ("day of the week", "cron"),
+    ("month", "cron"),
 ];
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -119,11 +121,12 @@ pub(crate) fn status_code(code: Code) -> StatusCode {
 impl From<Status> for Error {
     fn from(status: Status) -> Error {
         let (code, message) = (status.code(), status.message());
-        match FIELDS.iter().find(|(start, _)| code == Code::InvalidArgument && message.starts_with(start)) {
+        let invalid = status.metadata().get(INVALID_HEADER);
+        match FIELDS.iter().find(|(value, _)| invalid.is_some_and(|invalid| invalid == value)) {
             Some((_, field @ ("payload" | "result"))) => {
                 Error { status: StatusCode::PAYLOAD_TOO_LARGE, error: message.into(), field: Some((*field).into()) }
             }
-            Some((_, field)) if message.starts_with(field) => {
+            Some((value, field)) if value.starts_with(field) => {
                 Error { field: Some((*field).into()), ..Error::new(StatusCode::BAD_REQUEST, message) }
             }
             Some((_, field)) => Error::in_field(field, message),

@@ -198,7 +198,7 @@ class Answer(_message.Message):
     def __init__(self, number: _Optional[int] = ..., submit: _Optional[_Union[SubmitReply, _Mapping]] = ..., submit_bulk: _Optional[_Union[SubmitBulkReply, _Mapping]] = ..., claim: _Optional[_Union[ClaimReply, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatLeasesReply, _Mapping]] = ..., ack: _Optional[_Union[SettleReply, _Mapping]] = ..., fail: _Optional[_Union[SettleReply, _Mapping]] = ..., cancel: _Optional[_Union[CancelReply, _Mapping]] = ..., retry: _Optional[_Union[RetryReply, _Mapping]] = ..., pause_queue: _Optional[_Union[PauseQueueReply, _Mapping]] = ..., purge: _Optional[_Union[PurgeReply, _Mapping]] = ..., release: _Optional[_Union[SettleReply, _Mapping]] = ..., set_schedule: _Optional[_Union[ScheduleReply, _Mapping]] = ..., change_schedule: _Optional[_Union[ScheduleReply, _Mapping]] = ..., delete: _Optional[_Union[DeleteReply, _Mapping]] = ..., event: _Optional[_Union[EventReply, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimitsReply, _Mapping]] = ..., report: _Optional[_Union[ReportReply, _Mapping]] = ..., register: _Optional[_Union[WorkerReply, _Mapping]] = ..., quiet: _Optional[_Union[WorkerReply, _Mapping]] = ..., change_job: _Optional[_Union[ChangeJobReply, _Mapping]] = ..., keys: _Optional[_Union[KeysReply, _Mapping]] = ..., failure: _Optional[_Union[CallFailure, _Mapping]] = ...) -> None: ...
 
 class CallFailure(_message.Message):
-    __slots__ = ("code", "message", "leader", "members", "session", "group", "groups", "epoch")
+    __slots__ = ("code", "message", "leader", "members", "session", "group", "groups", "epoch", "invalid")
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -207,6 +207,7 @@ class CallFailure(_message.Message):
     GROUP_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
+    INVALID_FIELD_NUMBER: _ClassVar[int]
     code: int
     message: str
     leader: str
@@ -215,7 +216,8 @@ class CallFailure(_message.Message):
     group: str
     groups: str
     epoch: str
-    def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., leader: _Optional[str] = ..., members: _Optional[str] = ..., session: _Optional[str] = ..., group: _Optional[str] = ..., groups: _Optional[str] = ..., epoch: _Optional[str] = ...) -> None: ...
+    invalid: str
+    def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., leader: _Optional[str] = ..., members: _Optional[str] = ..., session: _Optional[str] = ..., group: _Optional[str] = ..., groups: _Optional[str] = ..., epoch: _Optional[str] = ..., invalid: _Optional[str] = ...) -> None: ...
 
 class KeysRequest(_message.Message):
     __slots__ = ("operation", "session")
@@ -1092,7 +1094,7 @@ class JobGroup(_message.Message):
     def __init__(self, state: _Optional[_Union[JobState, str]] = ..., handler: _Optional[str] = ..., error: _Optional[str] = ..., jobs: _Optional[int] = ..., newest: _Optional[int] = ..., pattern: _Optional[str] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("id", "queue", "handler", "priority", "state", "attempt", "max_attempts", "submitted_at_ms", "submit_index", "run_at_ms", "finished_at_ms", "token", "deadline_ms", "worker", "completed_token", "cancel_requested", "error", "payload", "result", "payload_bytes", "history", "history_dropped", "timeout_ms", "retry_delay_ms", "started_at_ms", "ended_at_ms", "waits_for", "unique_key", "key", "weight", "expires_at_ms", "needs", "batch", "progress", "dependencies", "dependents", "schedule", "scheduled_at_ms", "cancelled_by")
+    __slots__ = ("id", "queue", "handler", "priority", "state", "attempt", "max_attempts", "submitted_at_ms", "submit_index", "run_at_ms", "finished_at_ms", "token", "deadline_ms", "worker", "completed_token", "cancel_requested", "error", "payload", "result", "payload_bytes", "history", "history_dropped", "timeout_ms", "retry_delay_ms", "started_at_ms", "ended_at_ms", "waits_for", "unique_key", "key", "weight", "expires_at_ms", "needs", "batch", "progress", "dependencies", "dependents", "schedule", "scheduled_at_ms", "cancelled_by", "wait_reason")
     ID_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -1132,6 +1134,7 @@ class Job(_message.Message):
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     SCHEDULED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     CANCELLED_BY_FIELD_NUMBER: _ClassVar[int]
+    WAIT_REASON_FIELD_NUMBER: _ClassVar[int]
     id: int
     queue: str
     handler: str
@@ -1171,7 +1174,8 @@ class Job(_message.Message):
     schedule: str
     scheduled_at_ms: int
     cancelled_by: str
-    def __init__(self, id: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., priority: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., submitted_at_ms: _Optional[int] = ..., submit_index: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., token: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., worker: _Optional[str] = ..., completed_token: _Optional[int] = ..., cancel_requested: _Optional[bool] = ..., error: _Optional[str] = ..., payload: _Optional[bytes] = ..., result: _Optional[bytes] = ..., payload_bytes: _Optional[int] = ..., history: _Optional[_Iterable[_Union[JobEvent, _Mapping]]] = ..., history_dropped: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., ended_at_ms: _Optional[int] = ..., waits_for: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., dependencies: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., dependents: _Optional[_Iterable[int]] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., cancelled_by: _Optional[str] = ...) -> None: ...
+    wait_reason: str
+    def __init__(self, id: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., priority: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., submitted_at_ms: _Optional[int] = ..., submit_index: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., token: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., worker: _Optional[str] = ..., completed_token: _Optional[int] = ..., cancel_requested: _Optional[bool] = ..., error: _Optional[str] = ..., payload: _Optional[bytes] = ..., result: _Optional[bytes] = ..., payload_bytes: _Optional[int] = ..., history: _Optional[_Iterable[_Union[JobEvent, _Mapping]]] = ..., history_dropped: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., ended_at_ms: _Optional[int] = ..., waits_for: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., dependencies: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., dependents: _Optional[_Iterable[int]] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., cancelled_by: _Optional[str] = ..., wait_reason: _Optional[str] = ...) -> None: ...
 
 class Dependency(_message.Message):
     __slots__ = ("depth", "name", "handler", "state", "finished", "total")

@@ -869,6 +869,8 @@ pub struct CallFailure {
     pub groups: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
     pub epoch: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub invalid: ::prost::alloc::string::String,
 }
 /// An operation on keys that a node passes on to the leader. Clients use the services in `etcd/`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

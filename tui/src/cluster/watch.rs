@@ -83,7 +83,7 @@ impl Streams {
         let mut tasks = JoinSet::new();
         for (at, member) in target.members.iter().enumerate() {
             if let Ok(channel) = target.credentials.channel(&member.api) {
-                tasks.spawn(streams::watch(Slot(at), channel, sender.clone()));
+                tasks.spawn(streams::watch(Slot(at), channel, target.has_tls(), sender.clone()));
             }
         }
         let names = target.members.iter().filter_map(|member| Some((member.id?, member.name.clone()?))).collect();

@@ -45,7 +45,7 @@ impl RecentRefusals {
             Refused::Transferring { .. }
             | Refused::AskAgain(_)
             | Refused::NotNow(_)
-            | Refused::Invalid(_)
+            | Refused::UnknownHandler(_)
             | Refused::ForeignLease { .. } => {}
         }
     }

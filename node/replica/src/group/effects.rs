@@ -49,7 +49,7 @@ pub enum Refused {
     #[error("{0}")]
     NotNow(String),
     #[error("{0}")]
-    Invalid(String),
+    UnknownHandler(String),
     #[error("the lease of job {job} belongs to another user")]
     ForeignLease { job: u64 },
     #[error("{0} runs an older release, which does not know this operation, or is down; upgrade or start it first")]

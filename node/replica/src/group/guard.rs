@@ -66,7 +66,9 @@ impl Guard {
         }
         let declared = self.declared.iter().map(String::as_str);
         let known = Vec::from_iter(BTreeSet::from_iter(declared.chain(jobs.handlers().take(LISTED_MAX)))).join(", ");
-        Err(Refused::Invalid(format!("there is no handler {name:?}; the cluster file and the workers have {known}")))
+        Err(Refused::UnknownHandler(format!(
+            "there is no handler {name:?}; the cluster file and the workers have {known}"
+        )))
     }
 }
 

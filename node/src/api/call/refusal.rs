@@ -13,10 +13,12 @@
 use std::time::Duration;
 
 use raftdeck_host::address_book::AddressBook;
+use raftdeck_jobs::Invalid;
 use raftdeck_jobs::SessionRefusal;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Refused, low_disks};
 use raftdeck_shared::{
+    calls::INVALID_HEADER,
     client::{LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER},
     groups::{EPOCH_HEADER, GROUP_HEADER, GROUPS_HEADER},
 };
@@ -43,6 +45,18 @@ pub(crate) fn refused(context: &NodeContext, error: &RequestError) -> Status {
     status
 }
 
+/// The status of a request with a value out of bounds.
+#[allow(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
+pub(crate) fn invalid(value: Invalid) -> Status {
+    invalid_value(value.what, value.to_string())
+}
+
+fn invalid_value(what: &'static str, message: String) -> Status {
+    let mut status = Status::invalid_argument(message);
+    status.metadata_mut().insert(INVALID_HEADER, MetadataValue::from_static(what));
+    status
+}
+
 fn status(context: &NodeContext, error: &RequestError) -> Status {
     let book = &context.book;
     match error {
@@ -54,7 +68,7 @@ fn status(context: &NodeContext, error: &RequestError) -> Status {
         }
         RequestError::Refused(Refused::Superseded | Refused::NotNow(_)) => Status::aborted(error.to_string()),
         RequestError::Refused(Refused::ForeignLease { .. }) => Status::permission_denied(error.to_string()),
-        RequestError::Refused(Refused::Invalid(why)) => Status::invalid_argument(why),
+        RequestError::Refused(Refused::UnknownHandler(why)) => invalid_value("handler name", why.clone()),
         RequestError::Refused(Refused::OlderRelease(_)) => Status::unimplemented(error.to_string()),
         RequestError::Refused(Refused::LowDisks(disks)) => {
             Status::resource_exhausted(low_disks(disks, |node| book.name_of(*node)))

@@ -10,6 +10,8 @@ use raftdeck_jobs::{
 use raftdeck_shared::{states, wire};
 use tonic::Status;
 
+use crate::api::call::refusal::invalid;
+
 /// Longest error of a group of jobs, or of the last job of a schedule.
 pub(super) const ERROR_CHARS: usize = 200;
 
@@ -21,7 +23,8 @@ pub(super) fn new_job(job: wire::NewJob) -> Result<NewJob, Status> {
     let default = NewJob::default();
     let priority = match job.priority {
         None => default.priority,
-        Some(n) => u8::try_from(n).map_err(|_| Status::invalid_argument(format!("priority is {n}, the limit is 9")))?,
+        Some(n) => u8::try_from(n)
+            .map_err(|_| invalid(Invalid { what: "priority", value: n.to_string(), limit: "the limit is 9".into() }))?,
     };
     Ok(NewJob {
         queue: if job.queue.is_empty() { default.queue } else { job.queue.into() },
@@ -45,7 +48,7 @@ pub(super) fn choice<T: Default + FromStr<Err = Invalid>>(word: &str) -> Result<
     if word.is_empty() {
         return Ok(T::default());
     }
-    word.parse().map_err(|invalid: Invalid| Status::invalid_argument(invalid.to_string()))
+    word.parse().map_err(invalid)
 }
 
 pub(super) fn lease(lease: Option<wire::LeaseRef>) -> Result<Lease, Status> {

@@ -30,7 +30,11 @@ use super::{
 };
 use crate::{
     access::Caller,
-    api::call::{Call, refusal::session_refused, scope},
+    api::call::{
+        Call,
+        refusal::{invalid, session_refused},
+        scope,
+    },
     handle::Proposal,
 };
 
@@ -82,7 +86,7 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     // A request that is invalid is told so first.
     let in_scope = scope::check_queues(request.queues(), &caller.principal);
     let op = request.into_op()?;
-    op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+    op.validate().map_err(invalid)?;
     options::check_parents(&op, group.group_count())?;
     let mut proposal = Proposal { op, session, wait: details.wait, user: None };
     caller.logged(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_jobs::{IfExists, IfFailed, JobId, JobOption, Op, Submit, SubmitRefusal, SubmitWith, Unique, Until};
+use raftdeck_jobs::{
+    IfExists, IfFailed, Invalid, JobId, JobOption, Op, Submit, SubmitRefusal, SubmitWith, Unique, Until,
+};
 use raftdeck_shared::wire;
 use tonic::Status;
 
 use super::convert::{choice, new_job};
+use crate::api::call::refusal::invalid;
 
 /// The operation that submits these jobs.
 ///
@@ -48,7 +51,11 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
             ("", period_ms) => Until::Time { period_ms },
             (until, _) => {
                 let expected = "expected finished or started, or a period instead";
-                return Err(Status::invalid_argument(format!("end of a unique key is {until:?}, {expected}")));
+                return Err(invalid(Invalid {
+                    what: "end of a unique key",
+                    value: format!("{until:?}"),
+                    limit: expected.into(),
+                }));
             }
         };
         let if_exists = choice::<IfExists>(&if_exists)?;

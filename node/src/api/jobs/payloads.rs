@@ -82,7 +82,8 @@ pub(super) async fn add(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Resul
 
 /// Reads the records of jobs, as far as that is possible.
 async fn read_payloads(group: &Group, ids: Vec<JobId>) -> Vec<Job> {
-    let (store, wanted) = (group.state_db.store.clone(), ids.clone());
+    let store = group.state_db.store.clone();
+    let wanted = ids.clone();
     if let Ok(stored) = group.state_db.thread.read(move |conn| store.jobs(conn, &wanted)).await {
         return stored;
     }

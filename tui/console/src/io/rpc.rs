@@ -78,7 +78,8 @@ impl Rpc {
         let keys = key_summaries::poll(slot, channel.clone(), self.keys_every.subscribe(), self.sender.clone());
         let connected = Arc::default();
         let journal = journal::follow(channel.clone(), self.sender.clone(), Arc::clone(&connected));
-        let stream = streams::watch_and_notify(slot, channel, self.sender.clone(), connected);
+        let has_tls = self.api.target.has_tls();
+        let stream = streams::watch_and_notify(slot, channel, has_tls, self.sender.clone(), connected);
         let watch = tokio::spawn(join3(stream, keys, journal)).abort_handle();
         let mut connections = self.connections.lock().expect("no holder panics");
         match connections.get_mut(slot.0) {

@@ -96,7 +96,9 @@ impl Converter {
             }
             Update::Up(view) => of_node(&NodeId(view.status.node), NodeMsg::Snapshot(Arc::new(status(view)))),
             Update::State(view) => of_node(&NodeId(view.status.node), NodeMsg::Status(Arc::new(status(view)))),
-            Update::Down(id, why) => of_node(&id, NodeMsg::Retrying { at_run_ms: NEVER, why: clean(&why) }),
+            Update::Down(id, why) => {
+                of_node(&id, NodeMsg::Retrying { at_run_ms: NEVER, why: clean(&why), cause: None })
+            }
             Update::Observed(o) => of_node(&NodeId(o.node), NodeMsg::Observed(Arc::new(*o))),
             Update::Keys(id, keys) => Some(Fact::Keys(*self.slots.get(&id)?, Some(Ok(keys)))),
             Update::Action(text, action) => Some(Fact::Script { text: clean(&text), action }),

@@ -22,10 +22,10 @@ use std::{
 
 use raftdeck_control::text::values::{ms, now_ms};
 use raftdeck_shared::{
-    client::{Channel, describe},
+    client::{Channel, NotConnected},
     groups::GROUP_HEADER,
     ids::GroupId,
-    wire::{self, ObserveEvent, admin_client::AdminClient, observe_event::Event},
+    wire::{self, ObserveEvent, ProblemCause, admin_client::AdminClient, observe_event::Event},
 };
 use tokio::{
     sync::{
@@ -43,7 +43,7 @@ use crate::{
     world::{
         event_text,
         fact::{NodeMsg, Slot, Time},
-        node::REFUSED,
+        node::Disconnect,
         status::Status,
     },
 };
@@ -143,15 +143,22 @@ impl EventSender {
 }
 
 /// Watches one node until the console ends.
-pub async fn watch(slot: Slot, channel: Channel, sender: EventSender) {
-    watch_and_notify(slot, channel, sender, Arc::default()).await;
+pub async fn watch(slot: Slot, channel: Channel, has_tls: bool, sender: EventSender) {
+    watch_and_notify(slot, channel, has_tls, sender, Arc::default()).await;
 }
 
 /// As [`watch`], and notifies `connected` after the first status of each stream.
-pub(super) async fn watch_and_notify(slot: Slot, channel: Channel, sender: EventSender, connected: Arc<Notify>) {
+pub(super) async fn watch_and_notify(
+    slot: Slot,
+    channel: Channel,
+    has_tls: bool,
+    sender: EventSender,
+    connected: Arc<Notify>,
+) {
     let mut group = sender.group.subscribe();
     let mut watch = Watch {
         slot,
+        has_tls,
         sender,
         connected,
         boot_id: String::new(),
@@ -161,9 +168,9 @@ pub(super) async fn watch_and_notify(slot: Slot, channel: Channel, sender: Event
         lost: 0,
     };
     while watch.send(NodeMsg::Connecting).await {
-        let why = loop {
+        let End { why, cause } = loop {
             tokio::select! {
-                why = watch.session(AdminClient::new(channel.clone())) => break why,
+                end = watch.session(AdminClient::new(channel.clone())) => break end,
                 _ = group.changed() => watch.earlier_upto = UNKNOWN,
             }
             watch.sender.newest.forget(slot);
@@ -172,7 +179,7 @@ pub(super) async fn watch_and_notify(slot: Slot, channel: Channel, sender: Event
         let wait = backoff(watch.failures, random());
         watch.failures = watch.failures.saturating_add(1);
         let at_run_ms = watch.sender.clock.now().run_ms + ms(wait);
-        if !watch.send(NodeMsg::Retrying { at_run_ms, why: clean(&why) }).await {
+        if !watch.send(NodeMsg::Retrying { at_run_ms, why: clean(&why), cause }).await {
             return;
         }
         tokio::select! {
@@ -182,8 +189,32 @@ pub(super) async fn watch_and_notify(slot: Slot, channel: Channel, sender: Event
     }
 }
 
+/// Why a stream has ended, or has not begun.
+struct End {
+    why: String,
+    cause: Option<Disconnect>,
+}
+
+impl End {
+    fn because(why: impl Into<String>) -> End {
+        End { why: why.into(), cause: None }
+    }
+
+    /// `has_right_protocol` rules out that the node has closed the connection for lack of TLS.
+    fn of(status: &tonic::Status, has_right_protocol: bool) -> End {
+        let failure = NotConnected::of_first_call(status, has_right_protocol);
+        let cause = match failure.cause {
+            ProblemCause::ClosedPort => Some(Disconnect::NoProcess),
+            ProblemCause::Certificate | ProblemCause::TlsMismatch => Some(Disconnect::AccessRefused),
+            _ => None,
+        };
+        End { why: failure.detail, cause }
+    }
+}
+
 struct Watch {
     slot: Slot,
+    has_tls: bool,
     sender: EventSender,
     connected: Arc<Notify>,
     /// The process that the last stream was of, and the next observation of it.
@@ -198,7 +229,7 @@ struct Watch {
 
 impl Watch {
     /// Receives one stream from its beginning to its end. Returns why it ended.
-    async fn session(&mut self, mut client: AdminClient<Channel>) -> String {
+    async fn session(&mut self, mut client: AdminClient<Channel>) -> End {
         let from_seq = if self.earlier_upto == UNKNOWN { Some(0) } else { self.from_seq };
         let request = self.sender.request(wire::ObserveRequest {
             from_seq,
@@ -214,8 +245,8 @@ impl Watch {
         // A distant node gets more time after each failure.
         let limit = FIRST_EVENT_MAX * (1 + self.failures.min(4));
         let (mut stream, mut next) = match timeout(limit, opening).await {
-            Err(_) => return format!("no answer within {} ms", limit.as_millis()),
-            Ok(Err(status)) => return reason(&status),
+            Err(_) => return End::because(format!("no answer within {} ms", limit.as_millis())),
+            Ok(Err(status)) => return End::of(&status, self.has_tls || !self.boot_id.is_empty()),
             Ok(Ok(opened)) => opened,
         };
         while let Some(ObserveEvent { event }) = next {
@@ -228,7 +259,7 @@ impl Watch {
                 Err(status) => return ended(&status),
             };
         }
-        "the node ended the stream".into()
+        End::because("the node ended the stream")
     }
 
     /// Waits for the next event. Reports the node as silent if none arrives for too long.
@@ -329,18 +360,13 @@ fn extended(due: Instant, now: Instant) -> Option<Instant> {
 }
 
 /// Describes why an open stream ended. The words of the layers below do not help an operator.
-fn ended(status: &tonic::Status) -> String {
+fn ended(status: &tonic::Status) -> End {
     match status.code() {
         // The keep-alive was not answered.
-        Code::Unavailable => "it no longer answers".into(),
-        _ if status.source().is_some() => "the connection broke".into(),
-        _ => reason(status),
+        Code::Unavailable => End::because("it no longer answers"),
+        _ if status.source().is_some() => End::because("the connection broke"),
+        _ => End::of(status, true),
     }
-}
-
-fn reason(status: &tonic::Status) -> String {
-    let is_refused = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
-    format!("{}{}", if is_refused { REFUSED } else { "" }, describe(status))
 }
 
 /// Returns the wait after so many failures. It varies by a fifth, so that several consoles do not connect at the same moment.
@@ -397,8 +423,8 @@ mod tests {
     #[test]
     fn a_broken_stream_has_a_short_description() {
         let broken = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
-        assert_eq!(ended(&tonic::Status::from_error(broken.into())), "the connection broke");
-        assert_eq!(ended(&tonic::Status::unknown("too many streams")), "too many streams");
+        assert_eq!(ended(&tonic::Status::from_error(broken.into())).why, "the connection broke");
+        assert_eq!(ended(&tonic::Status::unknown("too many streams")).why, "too many streams");
     }
 
     #[test]

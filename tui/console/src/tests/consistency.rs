@@ -208,7 +208,7 @@ fn a_status_is_handled_after_the_first_snapshot_of_its_stream() {
     let at = console.at();
     let msg = |news| Msg { at, body: Body::Node(Slot(2), news) };
     let queue = vec![
-        msg(NodeMsg::Retrying { at_run_ms: 0, why: "the connection broke".into() }),
+        msg(NodeMsg::Retrying { at_run_ms: 0, why: "the connection broke".into(), cause: None }),
         msg(NodeMsg::Connecting),
         msg(NodeMsg::Snapshot(restarted(4))),
     ];

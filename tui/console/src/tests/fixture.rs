@@ -83,7 +83,14 @@ impl TestConsole {
 
     pub(super) fn lose(&mut self, id: u64) {
         let at_run_ms = self.run_ms + 2100;
-        self.node(id, NodeMsg::Retrying { at_run_ms, why: "connection refused".into() });
+        self.node(
+            id,
+            NodeMsg::Retrying {
+                at_run_ms,
+                why: "connection refused".into(),
+                cause: Some(crate::world::node::Disconnect::NoProcess),
+            },
+        );
     }
 
     pub(super) fn observe(&mut self, o: wire::Observation) {

@@ -118,7 +118,7 @@ fn bodies() -> impl Strategy<Value = Body> {
         3 => statuses().prop_map(|s| NodeMsg::Status(Arc::new(Status::from_wire(s)))),
         3 => observations().prop_map(|o| NodeMsg::Observed(Arc::new(o))),
         1 => numbers().prop_map(NodeMsg::Dropped),
-        1 => (numbers(), texts()).prop_map(|(at_run_ms, why)| NodeMsg::Retrying { at_run_ms, why }),
+        1 => (numbers(), texts()).prop_map(|(at_run_ms, why)| NodeMsg::Retrying { at_run_ms, why, cause: None }),
     ];
     prop_oneof![
         4 => (0..7usize, news).prop_map(|(slot, news)| Body::Node(Slot(slot), news)),

@@ -357,8 +357,9 @@ fn a_command_that_follows_something_ends_when_its_page_is_left() {
 fn refused_credentials_are_no_outage() {
     let mut console = TestConsole::healthy();
     for id in 1..=5 {
-        let why = format!("{}the token is revoked", crate::world::node::REFUSED);
-        console.node(id, crate::world::fact::NodeMsg::Retrying { at_run_ms: 500, why });
+        let why = "the token is revoked".to_owned();
+        let cause = Some(crate::world::node::Disconnect::AccessRefused);
+        console.node(id, crate::world::fact::NodeMsg::Retrying { at_run_ms: 500, why, cause });
     }
     let screen = console.draw(80, 24);
     assert!(screen.contains("│ the token is revoked") && !screen.contains("quorum"), "{screen}");

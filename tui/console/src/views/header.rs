@@ -22,10 +22,7 @@ use crate::{
         text::{count, fit, span_us, width},
         theme::Tone,
     },
-    world::{
-        node::{Node, REFUSED},
-        overview::Overview,
-    },
+    world::{node::Node, overview::Overview},
 };
 
 /// The least width of a header of one line, and the least height of a screen that can spare a second.
@@ -93,7 +90,7 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
     parts.extend(model.user.as_ref().map(|(user, role)| part(3, Tone::You, format!("{user} ({role})"))));
     parts.extend(model.read_only.then(|| part(3, Tone::You, "read-only".into())));
     if let Some(why) = world.refusal() {
-        parts.push(part(1, Tone::Bad, why.trim_start_matches(REFUSED).to_owned()));
+        parts.push(part(1, Tone::Bad, why.to_owned()));
         return parts;
     }
     if world.nodes.iter().all(|n| n.last_status().is_none()) {

@@ -24,7 +24,7 @@ use crate::{
     world::{
         fact::{NEVER, Slot},
         fault,
-        node::{Conn, Node},
+        node::{Conn, Disconnect, Node},
         order::{Order, most_important},
         overview::Overview,
         status::{SLOW_MS, Status},
@@ -410,8 +410,9 @@ impl Row<'_> {
         let world = self.model.shown();
         match (&self.node.conn, &self.node.status) {
             _ if self.is_gone() => ("left the cluster".into(), Tone::Dim),
-            (Conn::Retrying { why, .. }, _) if why == "connection refused" => ("no process".into(), Tone::Warn),
-            (Conn::Retrying { why, .. }, _) => (why.strip_prefix("connection ").unwrap_or(why).to_owned(), Tone::Warn),
+            (Conn::Retrying { cause: Some(Disconnect::NoProcess), .. }, _) => ("no process".into(), Tone::Warn),
+            (Conn::Retrying { cause: Some(Disconnect::AccessRefused), .. }, _) => ("access refused".into(), Tone::Warn),
+            (Conn::Retrying { why, .. }, _) => (why.clone(), Tone::Warn),
             (Conn::Silent { .. }, _) => ("nothing heard".into(), Tone::Warn),
             (Conn::Foreign(cluster), _) => (format!("belongs to {cluster}"), Tone::Bad),
             (Conn::Live, Some((status, at))) if !status.faults.is_empty() => {

@@ -118,7 +118,8 @@ impl Command {
         // Behind `--`, the flags would be values.
         let (options, values) =
             self.words.split_at(self.words.iter().position(|word| word == "--").unwrap_or(self.words.len()));
-        shell_line(&[&["raftdeck".to_owned()], options, flags, values].concat())
+        let binding = self.bound().map_or(&[][..], |preview| &preview.binding);
+        shell_line(&[&["raftdeck".to_owned()], options, binding, flags, values].concat())
     }
 
     /// What has to be typed before it may take the quorum away: `kill n1`.

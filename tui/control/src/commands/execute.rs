@@ -113,6 +113,8 @@ pub struct Preview {
     /// The effect on jobs.
     pub note: String,
     pub undo: String,
+    /// The options that bind the same command on the command line to what the question shows.
+    pub binding: Vec<String>,
     /// The cluster would have no quorum.
     pub loses_quorum: bool,
     /// The leader would lose its process or its quorum.

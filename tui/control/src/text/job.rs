@@ -28,9 +28,10 @@ pub fn job_due_ms(job: &wire::Job) -> Option<u64> {
 
 /// Describes an error of a call about one job. The text names the job, even if the node's message does not.
 pub fn job_error(id: u64, error: &ClientError) -> String {
-    let text = error.to_string();
-    let is_unnamed = matches!(error, ClientError::Refused { .. }) && !text.contains(&id.to_string());
-    if is_unnamed { format!("job {id}: {text}") } else { text }
+    match error {
+        ClientError::Refused { code, .. } if *code != tonic::Code::NotFound => format!("job {id}: {error}"),
+        _ => error.to_string(),
+    }
 }
 
 /// `[###-------] 3/10`; empty if the total is not known.

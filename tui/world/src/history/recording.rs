@@ -76,8 +76,8 @@ impl Writer {
             if let Some((status, _)) = &node.status {
                 writer.fact(world.now, Fact::Node(slot, NodeMsg::Snapshot(Arc::clone(status))))?;
             }
-            if let Conn::Retrying { at_run_ms, why } = &node.conn {
-                let news = NodeMsg::Retrying { at_run_ms: *at_run_ms, why: why.clone() };
+            if let Conn::Retrying { at_run_ms, why, cause } = &node.conn {
+                let news = NodeMsg::Retrying { at_run_ms: *at_run_ms, why: why.clone(), cause: *cause };
                 writer.fact(world.now, Fact::Node(slot, news))?;
             }
         }

@@ -105,5 +105,7 @@ pub enum NodeMsg {
         #[serde(alias = "at")]
         at_run_ms: u64,
         why: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cause: Option<super::node::Disconnect>,
     },
 }

@@ -163,7 +163,7 @@ impl World {
     /// Why the nodes send nothing, if they refuse the credentials. Nothing is known about the cluster then.
     pub fn refusal(&self) -> Option<&str> {
         let refusal = self.nodes.iter().find_map(|node| match &node.conn {
-            node::Conn::Retrying { why, .. } if why.starts_with(node::REFUSED) => Some(why.as_str()),
+            node::Conn::Retrying { why, cause: Some(node::Disconnect::AccessRefused), .. } => Some(why.as_str()),
             _ => None,
         });
         refusal.filter(|_| self.live() == 0)
@@ -320,9 +320,9 @@ impl World {
             }
             NodeMsg::Earlier(o) => return self.earlier(o),
             NodeMsg::Connecting => node.conn = Conn::Connecting,
-            NodeMsg::Retrying { at_run_ms, why } => {
+            NodeMsg::Retrying { at_run_ms, why, cause } => {
                 let was_live = node.connected();
-                node.conn = Conn::Retrying { at_run_ms: *at_run_ms, why: why.clone() };
+                node.conn = Conn::Retrying { at_run_ms: *at_run_ms, why: why.clone(), cause: *cause };
                 node.failed = true;
                 if was_live {
                     self.disconnected(slot, why);

@@ -22,13 +22,19 @@ pub enum Conn {
     Retrying {
         at_run_ms: u64,
         why: String,
+        cause: Option<Disconnect>,
     },
     /// The node belongs to another cluster.
     Foreign(String),
 }
 
-/// Begins the reason of [`Conn::Retrying`] if the node does not accept the credentials.
-pub const REFUSED: &str = "access refused: ";
+/// The reasons for a lack of connection that the console shows in a way of their own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Disconnect {
+    NoProcess,
+    /// The node runs, and does not accept the credentials, or their absence.
+    AccessRefused,
+}
 
 #[derive(Clone, Debug, Default)]
 pub struct Node {

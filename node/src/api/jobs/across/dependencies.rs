@@ -41,7 +41,8 @@ pub(super) struct Branch {
 impl Leader {
     /// Fills in the dependencies and dependents of a live job.
     pub(crate) async fn add_relatives(&self, job: &mut wire::Job, caller: &Caller) -> Result<(), Status> {
-        let (id, principal) = (JobId(job.id), caller.principal.clone());
+        let id = JobId(job.id);
+        let principal = caller.principal.clone();
         let own = self.group.read_jobs(move |jobs, _| {
             let job = jobs.job(id).filter(|job| !job.state.is_final())?;
             let mut tree = Vec::new();
@@ -68,7 +69,8 @@ impl Leader {
     }
 
     async fn with_other_groups(&self, mut tree: Vec<Branch>, caller: &Caller) -> Vec<Branch> {
-        let (end, mut silent) = (Instant::now() + self.group.limit(GROUP_MAX), Vec::new());
+        let end = Instant::now() + self.group.limit(GROUP_MAX);
+        let mut silent = Vec::new();
         for place in 0..SHOWN_MAX {
             let Some(&Branch { depth, remote: Some(job), .. }) = tree.get(place) else { continue };
             if silent.contains(&job.group()) || Instant::now() > end + self.group.limit(GROUP_MAX) {

@@ -103,7 +103,8 @@ impl Forwarder {
         let answer: Result<Vec<u8>, Status> = match answer {
             Some(answer) => answer,
             None => {
-                let (client, left) = (self.client_of(group, caller, false), within.saturating_sub(started.elapsed()));
+                let client = self.client_of(group, caller, false);
+                let left = within.saturating_sub(started.elapsed());
                 client.forward(Method::Inquiry, &inquiry, left, Duration::ZERO).await.map_err(not_done)
             }
         };
@@ -211,7 +212,8 @@ impl Leader {
         let cluster = self.group.context.cluster.clone();
         self.group
             .read_machine(move |machine| {
-                let (state, at) = (machine.service(), At { index: machine.applied(), now_ms: machine.now_ms() });
+                let state = machine.service();
+                let at = At { index: machine.applied(), now_ms: machine.now_ms() };
                 let is_known = |handler: &str| cluster.knows_handler(handler) || state.jobs.has_handler(handler);
                 let is_session = |is: fn(&Machine, SessionCall) -> bool| proposal.session.map(|call| is(machine, call));
                 let idle_ms = proposal.session.and_then(|call| machine.idle_ms(call.session));

@@ -35,9 +35,11 @@ pub(crate) struct Outbox {
 impl Outbox {
     /// Sends the parcels of this group whenever this node leads it. Ends with the node.
     pub(crate) async fn send_forever(self) {
-        let (mut replica_state, started, groups) =
-            (self.group.handle().replica_state(), Instant::now(), self.group.group_count() as u64);
-        let (mut deliveries, mut courier) = (FuturesUnordered::new(), Courier::default());
+        let mut replica_state = self.group.handle().replica_state();
+        let started = Instant::now();
+        let groups = self.group.group_count() as u64;
+        let mut deliveries = FuturesUnordered::new();
+        let mut courier = Courier::default();
         loop {
             if replica_state.borrow_and_update().leads {
                 let now_ms = started.elapsed().as_millis() as u64;

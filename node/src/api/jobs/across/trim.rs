@@ -26,7 +26,8 @@ pub(crate) async fn trim_forever(forwarder: Forwarder) {
         return; // The storage of each group holds it to the limit.
     }
     let mut needs_warning = first.context.cluster.jobs.keep_finished_per.is_none();
-    let (mut replica_state, keep) = (first.handle().replica_state(), first.context.cluster.jobs.keep_finished);
+    let mut replica_state = first.handle().replica_state();
+    let keep = first.context.cluster.jobs.keep_finished;
     let groups = GroupSet::all(forwarder.router.count());
     while replica_state.has_changed().is_ok()
         && replica_state.wait_for(|replica_state| replica_state.leads).await.is_ok()

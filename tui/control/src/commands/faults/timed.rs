@@ -164,7 +164,7 @@ pub(super) fn preview(
         undo: format!("{undo}{end}"),
         loses_quorum: !after.has_quorum(),
         hits_leader,
-        deletes_all: false,
+        ..Preview::default()
     };
     if cluster.groups.is_empty() {
         return Ok(preview);

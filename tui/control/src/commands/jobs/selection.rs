@@ -108,12 +108,13 @@ impl Selection {
             },
         };
         let question = format!("{} {} with {query}?", verb(action), count_jobs(summary.jobs));
+        let binding = if self.as_of.is_none() { vec!["--as-of".to_owned(), summary.as_of.clone()] } else { Vec::new() };
         let bound = Selection {
             as_of: self.as_of.clone().or(Some(summary.as_of)),
             counted: Some(summary.jobs),
             ..self.clone()
         };
-        Ok(Bound { preview: Preview { question, now: now + &left_out, ..uncounted }, command: command(bound) })
+        Ok(Bound { preview: Preview { question, now: now + &left_out, binding, ..uncounted }, command: command(bound) })
     }
 
     /// Counts the jobs that the action would take.

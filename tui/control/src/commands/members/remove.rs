@@ -75,7 +75,7 @@ impl Execute for Remove {
             undo: "none: a name is not used twice; add a new node instead".into(),
             loses_quorum: !after.has_quorum(),
             hits_leader,
-            deletes_all: false,
+            ..Preview::default()
         };
         if cluster.groups.is_empty() {
             return Ok(preview);
