@@ -464,7 +464,7 @@ async fn an_operator_retries_jobs_and_pauses_queues() {
     let unknown = client.retry(JobId(99), WITHIN).await.unwrap_err();
     assert!(matches!(&unknown, ClientError::Refused { code: Code::NotFound, .. }), "{unknown}");
     let wrong = client.pause_queue("a b", WITHIN).await.unwrap_err();
-    assert_eq!(wrong.to_string(), "queue name is \"a b\", only a-z A-Z 0-9 . _ - are allowed");
+    assert_eq!(wrong.to_string(), "queue name is \"a b\", only a-z A-Z 0-9 . _ - : are allowed");
     node.stop().await;
 }
 

@@ -12,7 +12,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
         return plausible(text.parse().map_err(|_| format!("{text} is too large for unix milliseconds"))?);
     }
     let parse = |text: &str| OffsetDateTime::parse(text, &Rfc3339).ok();
-    let zoned = text.strip_suffix(" UTC").map_or_else(|| text.to_owned(), |time| format!("{time}Z"));
+    let zoned = text.strip_suffix(" UTC").map_or_else(|| with_full_offset(text), |time| format!("{time}Z"));
     let ms = parse(&zoned).and_then(|moment| u64::try_from(moment.unix_timestamp_nanos().div_euclid(1_000_000)).ok());
     ms.ok_or_else(|| match parse(&format!("{text}Z")) {
         Some(_) => format!("it has no time zone; expected \"{text} UTC\", or an offset such as +02:00 at its end"),
@@ -20,6 +20,17 @@ pub fn parse(text: &str) -> Result<u64, String> {
             "expected a time such as 2026-01-31T12:00:00Z or 2026-01-31T12:00:00+02:00, or unix milliseconds".into()
         }
     })
+}
+
+/// Writes the offsets `+02` and `+0200` of ISO 8601 as `+02:00`.
+fn with_full_offset(text: &str) -> String {
+    let (time, digits) = text.split_at(text.trim_end_matches(|c: char| c.is_ascii_digit()).len());
+    let is_offset = time.contains(':') && time.ends_with(['+', '-']);
+    match digits.len() {
+        2 if is_offset => format!("{text}:00"),
+        4 if is_offset => format!("{time}{}:{}", &digits[..2], &digits[2..]),
+        _ => text.to_owned(),
+    }
 }
 
 /// Refuses numbers that are more likely seconds, a date or a time of day.

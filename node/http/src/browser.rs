@@ -69,7 +69,8 @@ fn check(request: &Request, hosts: Option<&[String]>) -> Result<(), Error> {
     let named = request.uri().authority().map(Authority::as_str).or(header(request, &HOST));
     match named.zip(hosts) {
         Some((named, hosts)) if !is_own(named, hosts) => {
-            let expected = "expected an IP address, localhost, or a name of the cluster file";
+            let expected =
+                "expected an IP address, localhost, or a name of the cluster file; list that of a proxy in http_hosts";
             Err(Error::new(StatusCode::FORBIDDEN, format!("Host is {}; without TLS, {expected}", shown(named))))
         }
         _ => Ok(()),

@@ -11,7 +11,10 @@ use raftdeck_shared::{
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use crate::error::{Error, status_code};
+use crate::{
+    error::{Error, status_code},
+    queues::{QueueDepth, WantedQueues},
+};
 
 /// How long a request waits for a leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(5);
@@ -42,6 +45,15 @@ pub trait Node: Send + Sync {
     fn act(&self, request: wire::BulkRequest) -> Answer<'_, wire::BulkReply>;
 
     fn retry_dependents(&self, parent: u64) -> Answer<'_, wire::BulkReply>;
+
+    /// Returns queues by name. A page may have more than its limit.
+    fn queues<'a>(&'a self, wanted: &'a WantedQueues) -> Answer<'a, Vec<QueueDepth>>;
+
+    /// Checks that this node can serve clients now.
+    ///
+    /// # Errors
+    /// Says why not.
+    fn readiness(&self) -> Result<(), String>;
 }
 
 /// What an operation does when it is sent a second time.

@@ -13,6 +13,7 @@ use crate::{
     call::{self, Call, Repeated},
     error::Error,
     new_job::NewJob,
+    progress::Progress,
     route::{Output, Route},
     values::{Nothing, State, some, text_or_base64},
 };
@@ -23,7 +24,12 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::new("POST /v1/jobs", "Submit", "Submit a job", submit),
-        Route::new("POST /v1/bulks", "SubmitBulk", "Submit up to 1000 jobs: all or none", submit_bulk),
+        Route::new(
+            "POST /v1/bulks",
+            "SubmitBulk",
+            "Submit up to 1000 jobs: all or none within each group",
+            submit_bulk,
+        ),
         Route::new("GET /v1/jobs/{id}", "Get", "Read a job, or wait for its end", get),
         Route::new("POST /v1/jobs/{id}/cancel", "Cancel", "Cancel a job", cancel),
         Route::new("POST /v1/jobs/{id}/retry", "Retry", "Run a waiting job now, or a failed one again", retry),
@@ -167,6 +173,8 @@ struct Job {
     result: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result_base64: Option<String>,
+    /// Null unless a worker has reported any.
+    progress: Option<Progress>,
 }
 
 impl Output for Job {}
@@ -204,7 +212,8 @@ async fn get(call: Call, Wait { wait }: Wait) -> Result<Job, Error> {
     let (payload, payload_base64) = text_or_base64(Some(job.payload.clone()));
     let (result, result_base64) =
         text_or_base64((job.state() == wire::JobState::Completed).then(|| job.result.clone()));
-    Ok(Job { listed: job.into(), payload, payload_base64, result, result_base64 })
+    let progress = job.progress.as_deref().cloned().map(Into::into);
+    Ok(Job { listed: job.into(), payload, payload_base64, result, result_base64, progress })
 }
 
 /// A job after a change.

@@ -6,10 +6,14 @@
 pub mod browser;
 mod call;
 mod error;
+mod health;
+mod integers;
 mod jobs;
 mod new_job;
 mod openapi;
+mod progress;
 mod queries;
+mod queues;
 mod route;
 mod schedules;
 mod values;
@@ -29,17 +33,21 @@ use self::{error::Error, route::Route};
 pub use self::{
     call::{Answer, Node},
     error::refusal,
+    queues::{QueueDepth, WantedQueues},
 };
 
 fn routes() -> Vec<Route> {
-    [jobs::routes(), queries::routes(), workers::routes(), schedules::routes()].into_iter().flatten().collect()
+    [jobs::routes(), queries::routes(), queues::routes(), workers::routes(), progress::routes(), schedules::routes()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Returns the routes. `node_for` gives the node as the caller of a request may use it.
 pub fn router(node_for: impl Fn(&Request) -> Arc<dyn Node> + Clone + Send + Sync + 'static) -> Router {
     let description = bytes::Bytes::from(openapi::describe(&routes()).to_string());
-    let router =
-        Router::new().route("/openapi.json", get(async || ([(CONTENT_TYPE, "application/json")], description)));
+    let router = health::router(node_for.clone())
+        .route("/openapi.json", get(async || ([(CONTENT_TYPE, "application/json")], description)));
     let router = routes().into_iter().fold(router, |router, route| route.add_to(router, node_for.clone()));
     router
         .method_not_allowed_fallback(async || {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use raftdeck_shared::{moment, states};
 use raftdeck_types::JobState;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Visitor};
 use serde_json::value::RawValue;
 
 use crate::error::Error;
@@ -19,6 +19,31 @@ pub(crate) struct Nothing {}
 #[derive(Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub(crate) struct Data(#[schemars(with = "serde_json::Value")] Box<RawValue>);
+
+/// A text for people. What is not valid Unicode, such as half an emoji, is replaced.
+#[derive(JsonSchema)]
+pub(crate) struct Message(pub(crate) String);
+
+impl<'de> Deserialize<'de> for Message {
+    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Message, D::Error> {
+        // Only for bytes does the parser accept a lone surrogate.
+        json.deserialize_bytes(MessageVisitor)
+    }
+}
+
+struct MessageVisitor;
+
+impl Visitor<'_> for MessageVisitor {
+    type Value = Message;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Message, E> {
+        Ok(Message(String::from_utf8_lossy(bytes).into_owned()))
+    }
+}
 
 /// Reads bytes that are given either as `FIELD` or as `FIELD_base64`.
 pub(crate) fn bytes(field: &str, data: Option<Data>, base64: Option<String>) -> Result<Bytes, Error> {

@@ -10,8 +10,9 @@ use crate::{
     call::{Call, Repeated},
     error::Error,
     jobs::Changed,
+    progress::Step,
     route::{Output, Route},
-    values::{Data, State, bytes, some, text_or_base64},
+    values::{Data, Message, State, bytes, some, text_or_base64},
 };
 
 const LEASE_MS_DEFAULT: u64 = 30_000;
@@ -104,6 +105,8 @@ struct ClaimedJob {
     scheduled_at_ms: Option<u64>,
     /// The jobs of its `after`.
     parents: Vec<Parent>,
+    /// The steps that earlier attempts have reported.
+    steps: Vec<Step>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -137,6 +140,7 @@ impl From<wire::ClaimedJob> for ClaimedJob {
             schedule: some(job.schedule),
             scheduled_at_ms: job.scheduled_at_ms,
             parents: job.parents.into_iter().map(parent).collect(),
+            steps: job.steps.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -211,15 +215,18 @@ async fn ack(call: Call, Ack { token, result, result_base64 }: Ack) -> Result<Ch
 #[serde(deny_unknown_fields)]
 struct Fail {
     token: u64,
-    /// At most 4 KiB.
-    error: String,
+    /// Its first 4 KiB are kept.
+    error: Message,
     /// Instead of the job's own delay before the next attempt.
     retry_after_ms: Option<u64>,
     /// Discard the job: another attempt would be of no use.
     non_retryable: Option<bool>,
 }
 
-async fn fail(call: Call, Fail { token, error, retry_after_ms, non_retryable }: Fail) -> Result<Changed, Error> {
+async fn fail(
+    call: Call,
+    Fail { token, error: Message(error), retry_after_ms, non_retryable }: Fail,
+) -> Result<Changed, Error> {
     let (job, non_retryable) = (call.id()?, non_retryable == Some(true));
     let failures =
         vec![wire::Failure { lease: Some(wire::LeaseRef { job, token }), error, retry_after_ms, non_retryable }];

@@ -111,6 +111,9 @@ pub struct ClusterFile {
     /// Confirms that the network of these addresses is trusted: any process that reaches a port can do everything.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allow_plaintext: bool,
+    /// Without TLS, further names that the header `Host` may have, such as that of a proxy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub http_hosts: Vec<String>,
     /// Encrypts all connections, and accepts only callers with a certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsSettings>,
@@ -346,7 +349,8 @@ impl ClusterFile {
     /// The names and IP addresses by which its nodes are reached.
     #[must_use]
     pub fn hosts(&self) -> Vec<String> {
-        self.nodes.iter().flat_map(NodeEntry::addresses).map(|address| address.host().to_owned()).collect()
+        let own = self.nodes.iter().flat_map(NodeEntry::addresses).map(|address| address.host().to_owned());
+        own.chain(self.http_hosts.iter().cloned()).collect()
     }
 
     /// Reads and checks a cluster file.
@@ -463,7 +467,8 @@ fn check_handler_name(name: &str) -> Result<(), String> {
     if BUILT_IN_HANDLERS.contains(&name) {
         return Err(format!("handler {name:?} is built in and cannot be replaced"));
     }
-    check_name("handler", name)
+    check_name("handler", &name.replace(':', "_"))
+        .map_err(|_| format!("handler {name:?}: 1 to 64 of a-z A-Z 0-9 . _ - :"))
 }
 
 #[cfg(test)]

@@ -23,10 +23,10 @@ pub fn name(what: &'static str, value: &str) -> Result<(), Invalid> {
         return Err(Invalid { what, value: "empty".into(), limit: "at least one character is needed".into() });
     }
     at_most(what, value.len(), NAME_BYTES_MAX, " bytes")?;
-    if value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
+    if value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-:".contains(&byte)) {
         return Ok(());
     }
-    Err(Invalid { what, value: format!("{value:?}"), limit: "only a-z A-Z 0-9 . _ - are allowed".into() })
+    Err(Invalid { what, value: format!("{value:?}"), limit: "only a-z A-Z 0-9 . _ - : are allowed".into() })
 }
 
 pub fn at_least_one(what: &'static str, count: usize) -> Result<(), Invalid> {

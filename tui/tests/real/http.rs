@@ -53,6 +53,7 @@ fn every_node_takes_a_job_and_answers_with_its_result() {
             );
             let (_, page) = send(&cluster, place, "GET /v1/jobs?state=completed,running&handler=echo", &[], "");
             assert_eq!(&page["jobs"][0]["id"], id);
+            assert_eq!(send(&cluster, place, "POST /v1/jobs", &[JSON], r#"{"handler": "nope"}"#).1["field"], "handler");
         }
         assert_eq!(send(&cluster, 0, "POST /v1/jobs", &[JSON, key], r#"{"handler": "echo"}"#).0, 409);
         let leader = cluster.call(&["status", "--json"]).json()["leader"].as_str().unwrap().to_owned();
@@ -152,6 +153,10 @@ fn a_user_with_limited_queues_stays_in_them_on_every_node() {
         let status = |line, body| send(&cluster, place, line, &[JSON, &alice], body).0;
         assert_eq!(status("POST /v1/jobs", r#"{"handler": "echo", "queue": "mail"}"#), 201);
         assert_eq!([status("POST /v1/jobs", r#"{"handler": "echo"}"#), status("GET /v1/jobs", "")], [403, 403]);
+        assert_eq!([status("GET /v1/queues/mail", ""), status("GET /v1/queues/payroll", "")], [200, 403]);
+        let (_, listed) = send(&cluster, place, "GET /v1/queues", &[&alice], "");
+        assert_eq!([&listed["queues"][0]["name"], &listed["queues"][1]], [&json!("mail"), &Value::Null]);
+        assert_eq!(send(&cluster, place, "GET /livez", &[], "").0, 200);
         assert_eq!([status("GET /v1/jobs/1", ""), status("POST /v1/jobs/1/cancel", "")], [404, 404]);
     }
 }
@@ -198,4 +203,61 @@ fn a_refusal_before_the_body_says_that_the_connection_ends() {
     write!(stream, "POST /v1/nothing HTTP/1.1\r\nHost: {address}\r\n{JSON}\r\nContent-Length: 2\r\n\r\n").unwrap();
     let head = Vec::from_iter(BufReader::new(stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()));
     assert!(head[0].contains("404") && head.contains(&"connection: close".into()), "{head:?}");
+}
+
+#[test]
+fn what_other_languages_write_is_accepted() {
+    let cluster = Cluster::with_http("--nodes 1");
+    for time in ["2030-01-01T02:00:00+0200", "2030-01-01 02:00:00+02", "2029-12-31T20:30:00-0330"] {
+        let body = json!({ "handler": "echo", "run_at": time, "max_attempts": 3.0, "payload": 1.0, "events": ["order:7:paid"] });
+        let (_, job) = send(&cluster, 0, "POST /v1/jobs", &[JSON], &body.to_string());
+        let (_, job) = send(&cluster, 0, &format!("GET /v1/jobs/{}", job["id"]), &[], "");
+        assert_eq!(
+            json!([job["run_at_ms"], job["max_attempts"], job["payload"]]),
+            json!([1_893_456_000_000_u64, 3, "1.0"])
+        );
+    }
+    assert_eq!(send(&cluster, 0, "POST /v1/events/order:7:paid", &[], "").1["waiting"], 3);
+    assert_eq!(send(&cluster, 0, "GET /readyz", &[], "").0, 200);
+}
+
+#[test]
+fn a_later_attempt_gets_the_steps_of_one_that_failed_with_a_broken_text() {
+    let cluster = Cluster::with_http("--nodes 1");
+    let post = |path: &str, body: &str| send(&cluster, 0, &format!("POST /v1/{path}"), &[JSON], body);
+    let claim = || {
+        post("claims", r#"{"worker": "w", "handlers": ["Billing::InvoiceJob"], "wait_ms": 20000}"#).1["jobs"][0].clone()
+    };
+    post("jobs", r#"{"handler": "Billing::InvoiceJob", "allow_unknown_handler": true, "retry_delay_ms": 1}"#);
+    let token = claim()["token"].clone();
+    let report =
+        json!({ "token": token, "done": 1, "total": 4, "log": "a\nb", "step": { "name": "charge", "value": "ch-1" } })
+            .to_string();
+    assert_eq!(post("jobs/1/progress", &report).0, 200);
+    let steps = json!([{ "name": "charge", "value": "ch-1" }]);
+    let job = || send(&cluster, 0, "GET /v1/jobs/1", &[], "").1;
+    assert_eq!(job()["progress"], json!({ "done": 1, "total": 4, "log": ["a", "b"], "steps": steps }));
+    assert_eq!(
+        post("jobs/1/fail", &format!(r#"{{"token": {token}, "error": "Boom \ud83e{}"}}"#, "€".repeat(2000))).0,
+        200
+    );
+    assert!(job()["error"].as_str().unwrap().starts_with("Boom \u{fffd}"));
+    assert_eq!(post("jobs/1/progress", &report).0, 409);
+    assert_eq!(claim()["steps"], steps);
+}
+
+#[test]
+fn the_depths_of_queues_are_summed_over_groups_and_paged() {
+    let cluster = Cluster::with_http("--nodes 3 --groups 3");
+    let spread = (0..10).map(|key| json!({ "handler": "bench", "queue": "spread@2", "key": key.to_string() }));
+    let many = (0..1000).map(|number| json!({ "handler": "bench", "queue": format!("q{number:03}") }));
+    for jobs in [Vec::from_iter(spread), Vec::from_iter(many)] {
+        assert_eq!(send(&cluster, 0, "POST /v1/bulks", &[JSON], &json!({ "jobs": jobs }).to_string()).0, 200);
+    }
+    for place in 0..3 {
+        let get = |path: &str| send(&cluster, place, &format!("GET /v1/queues{path}"), &[], "").1;
+        assert_eq!([&get("/spread@2")["available"], &get("/unused")["available"]], [10, 0]);
+        assert_eq!(get("")["next_after"], "q999");
+        assert_eq!(get("?after=q999"), json!({ "queues": [get("/spread@2")], "next_after": null }));
+    }
 }

@@ -393,7 +393,7 @@ mod tests {
                 NewJob { payload: vec![0; PAYLOAD_BYTES_MAX + 1].into(), ..job() },
                 "payload is 1048577 bytes, the limit is 1048576",
             ),
-            (NewJob { queue: "a b".into(), ..job() }, "queue name is \"a b\", only a-z A-Z 0-9 . _ - are allowed"),
+            (NewJob { queue: "a b".into(), ..job() }, "queue name is \"a b\", only a-z A-Z 0-9 . _ - : are allowed"),
             (NewJob { handler: Name::default(), ..job() }, "handler name is empty, at least one character is needed"),
             (NewJob { handler: "x".repeat(129).into(), ..job() }, "handler name is 129 bytes, the limit is 128"),
             (NewJob { priority: 10, ..job() }, "priority is 10, the limit is 9"),

@@ -26,7 +26,7 @@ fn operations_on_leases_have_limits() {
     assert_eq!(message(heartbeat.validate()), "heartbeat is 1001 leases, the limit is 1000");
     let pause = |queue: &str| Op::PauseQueue(PauseQueue { queue: queue.into(), paused: true }).validate();
     assert_eq!(pause("mail"), Ok(()));
-    assert_eq!(message(pause("a b")), "queue name is \"a b\", only a-z A-Z 0-9 . _ - are allowed");
+    assert_eq!(message(pause("a b")), "queue name is \"a b\", only a-z A-Z 0-9 . _ - : are allowed");
 }
 
 #[test]

@@ -63,7 +63,9 @@ pub(super) fn ack(ack: wire::Ack) -> Result<Ack, Status> {
 
 pub(super) fn failure(failure: wire::Failure) -> Result<Failure, Status> {
     let Lease { job, token } = lease(failure.lease)?;
-    let wire::Failure { error, retry_after_ms, non_retryable, .. } = failure;
+    let wire::Failure { mut error, retry_after_ms, non_retryable, .. } = failure;
+    // A refusal would lose the whole report, and the job would wait for the end of its lease.
+    error.truncate(error.floor_char_boundary(raftdeck_types::limits::ERROR_BYTES_MAX));
     Ok(Failure { job, token, error, retry_after_ms, non_retryable })
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_http::{Answer, Node, browser};
+use raftdeck_http::{Answer, Node, QueueDepth, WantedQueues, browser};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire::{self, answer::Outcome, call::Request};
 use tokio::{net::TcpListener, sync::watch};
@@ -52,6 +52,14 @@ impl Node for ForCaller {
 
     fn retry_dependents(&self, parent: u64) -> Answer<'_, wire::BulkReply> {
         Box::pin(async move { retry_dependents(&self.fan_out.forwarder, &self.caller, &[parent]).await })
+    }
+
+    fn queues<'a>(&'a self, wanted: &'a WantedQueues) -> Answer<'a, Vec<QueueDepth>> {
+        Box::pin(self.fan_out.forwarder.queue_depths(wanted, &self.caller))
+    }
+
+    fn readiness(&self) -> Result<(), String> {
+        crate::status::health::readiness(&self.fan_out.forwarder.router.first().context)
     }
 }
 

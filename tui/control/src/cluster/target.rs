@@ -146,6 +146,10 @@ impl ClusterArgs {
 }
 
 impl Target {
+    pub fn has_tls(&self) -> bool {
+        !matches!(self.credentials, Credentials::None)
+    }
+
     /// The cluster that the command line or the environment names.
     pub fn find(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         let mut target = Target::without_certificate(cluster_args)?;

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::{
-    dependencies,
+    dependencies, depths,
     forward::{self, Forwarder, is_not_done, not_done, unanswered},
     outbox, trim,
 };
@@ -70,6 +70,7 @@ pub(crate) enum Inquiry {
         selection: Selection,
         force: bool,
     },
+    Depths(raftdeck_http::WantedQueues),
 }
 
 /// What would become of a call in a group. A call for several groups goes to them in this order.
@@ -159,6 +160,10 @@ impl Leader {
                         dependencies::shown(machine.service().jobs.children(parent), &principal)
                     })
                     .await?
+                }
+                Inquiry::Depths(wanted) => {
+                    self.read_confirmed(move |machine| depths::of_group(&machine.service().jobs, &wanted, &principal))
+                        .await?
                 }
                 Inquiry::Prospect(call) => encode(&self.own_prospect(forward::decode(&call[..])?, caller).await?, 8),
                 // The leader of group 1 may count for the cluster. It neither counts nor trims a group that reports no jobs.

@@ -2,6 +2,7 @@
 
 mod claims;
 mod dependencies;
+mod depths;
 pub(super) mod fan_out;
 pub(super) mod forward;
 pub(super) mod inquiry;

@@ -1,0 +1,102 @@
+//! Integers that are written with a fraction or an exponent, such as `1500.0`. JSON Schema counts them as integers, and serde does not.
+
+use std::{fmt, ops::Range};
+
+use serde::de::{Deserializer as _, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+/// These fields are stored byte for byte.
+const VERBATIM: [&str; 3] = ["payload", "result", "value"];
+
+/// No request has a number that is nested more deeply.
+const DEPTH_MAX: usize = 5;
+
+/// Up to here, a float stands for exactly one integer.
+const EXACT_MAX: f64 = 9_007_199_254_740_991.0;
+
+/// Returns the body with such numbers as plain integers, or `None` if it has none or is no JSON.
+pub(crate) fn made_plain(body: &[u8]) -> Option<String> {
+    let body = str::from_utf8(body).ok()?;
+    let mut rewriter = Rewriter { body, copied: 0, depth: 0, output: String::new() };
+    rewriter.visit(serde_json::from_str(body).ok()?);
+    (rewriter.copied > 0).then(|| rewriter.output + &body[rewriter.copied..])
+}
+
+struct Rewriter<'a> {
+    body: &'a str,
+    /// The number of bytes of the body that the output stands for.
+    copied: usize,
+    depth: usize,
+    output: String,
+}
+
+impl<'a> Rewriter<'a> {
+    fn visit(&mut self, value: &'a RawValue) {
+        let text = value.get();
+        if text.starts_with(['{', '[']) && self.depth < DEPTH_MAX {
+            self.depth += 1;
+            // The parser of the request reports what is wrong here.
+            let _ = value.deserialize_any(&mut *self);
+            self.depth -= 1;
+        } else if let Ok(number) = text.parse::<f64>()
+            && text.contains(['.', 'e', 'E'])
+            && number.fract() == 0.0
+            && number.abs() <= EXACT_MAX
+        {
+            let Range { start, end } = self.place(text);
+            self.output += &self.body[self.copied..start];
+            self.output += &(number as i64).to_string();
+            self.copied = end;
+        }
+    }
+
+    /// A raw value is a slice of the body.
+    fn place(&self, part: &str) -> Range<usize> {
+        let start = part.as_ptr().addr() - self.body.as_ptr().addr();
+        start..start + part.len()
+    }
+}
+
+impl<'a> Visitor<'a> for &mut Rewriter<'a> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object or a list")
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(self, mut list: A) -> Result<(), A::Error> {
+        while let Some(value) = list.next_element()? {
+            self.visit(value);
+        }
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, mut object: A) -> Result<(), A::Error> {
+        while let Some((name, value)) = object.next_entry::<String, &RawValue>()? {
+            if !VERBATIM.contains(&name.as_str()) {
+                self.visit(value);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::made_plain;
+
+    #[test]
+    fn a_fraction_and_an_inexact_number_stay() {
+        assert_eq!(made_plain(br#"{"a": 1.5, "b": 1e300, "c": "1.0", "d": 7}"#), None);
+    }
+
+    proptest! {
+        #[test]
+        fn only_numbers_outside_of_payloads_change(number in 0..1_u64 << 53, ending in r"\.0{1,3}|[eE]\+?0", space in "[ \n]{0,2}") {
+            let body = |own: &str| format!(r#"{space}{{"jobs":[{{"é":{space}{own}{space},"payload":[{number}{ending}],"after":[{{"job":{own}}}]}}]}}"#);
+            prop_assert_eq!(made_plain(body(&format!("{number}{ending}")).as_bytes()), Some(body(&number.to_string())));
+        }
+    }
+}

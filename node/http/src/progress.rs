@@ -1,0 +1,97 @@
+//! The progress of a running job: units of work, finished steps and log lines.
+
+use raftdeck_shared::wire;
+use raftdeck_types::limits::{LOG_LINE_BYTES_MAX, LOG_LINES_MAX};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tonic::Code;
+
+use crate::{
+    call::{Call, Repeated},
+    error::Error,
+    jobs::Changed,
+    route::Route,
+    values::{Data, Message, bytes, text_or_base64},
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new("POST /v1/jobs/{id}/progress", "Report", "Report the progress of a running job", report)]
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Progress {
+    done: u64,
+    /// 0 if the worker has not stated it.
+    total: u64,
+    steps: Vec<Step>,
+    /// The last 20 lines.
+    log: Vec<String>,
+}
+
+impl From<wire::Progress> for Progress {
+    fn from(wire::Progress { steps, done, total, log }: wire::Progress) -> Progress {
+        Progress { done, total, steps: steps.into_iter().map(Into::into).collect(), log }
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Step {
+    name: String,
+    /// Null if it is not UTF-8.
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+}
+
+impl From<wire::Step> for Step {
+    fn from(step: wire::Step) -> Step {
+        let (value, value_base64) = text_or_base64(Some(step.value));
+        Step { name: step.name, value, value_base64 }
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Report {
+    token: u64,
+    /// Units of work, out of `total`.
+    done: Option<u64>,
+    total: Option<u64>,
+    step: Option<FinishedStep>,
+    /// Lines to add to the log of the job. Each is cut to 256 bytes.
+    log: Option<Message>,
+}
+
+/// Later attempts get it with their claim, and can skip its work.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct FinishedStep {
+    name: String,
+    value: Option<Data>,
+    /// Instead of `value`, for bytes that are no text.
+    value_base64: Option<String>,
+}
+
+async fn report(call: Call, Report { token, done, total, step, log }: Report) -> Result<Changed, Error> {
+    let id = call.id()?;
+    if done.is_some() && total.is_none() {
+        return Err(Error::in_field("total", "it is required with done"));
+    }
+    let mut progress = wire::Progress { done: done.unwrap_or(0), total: total.unwrap_or(0), ..Default::default() };
+    if let Some(FinishedStep { name, value, value_base64 }) = step {
+        progress.steps.push(wire::Step { name, value: bytes("step.value", value, value_base64)? });
+    }
+    if let Some(Message(text)) = log {
+        let last_lines = text.lines().rev().take(LOG_LINES_MAX);
+        progress.log = last_lines.map(|line| line[..line.floor_char_boundary(LOG_LINE_BYTES_MAX)].to_owned()).collect();
+        progress.log.reverse();
+    }
+    let repeated = if progress.log.is_empty() { Repeated::IsHarmless } else { Repeated::DoesMore };
+    let request =
+        wire::ReportRequest { lease: Some(wire::LeaseRef { job: id, token }), progress: Some(progress), session: None };
+    match call.execute(request, repeated).await {
+        Ok(_) => Ok(Changed { id, state: i32::from(wire::JobState::Running).into() }),
+        Err(status) if status.code() == Code::NotFound => Err(Error::conflict(status.message().to_owned())),
+        Err(status) => Err(status.into()),
+    }
+}

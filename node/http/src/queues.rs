@@ -1,0 +1,78 @@
+//! The depths of queues, for dashboards and autoscalers.
+
+use raftdeck_types::check_queue_name;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    call::{self, Call},
+    error::Error,
+    route::{Output, Route},
+    values::Nothing,
+};
+
+const PAGE_QUEUES: usize = 1000;
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new("GET /v1/queues", "List", "List queues with their depths, by name", list),
+        Route::new(
+            "GET /v1/queues/{name}",
+            "List",
+            "Read the depth of a queue; it is 0 for one that has had no job",
+            get,
+        ),
+    ]
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum WantedQueues {
+    Named(String),
+    Page { after: String, limit: usize },
+}
+
+/// The unfinished jobs of a queue, by state.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct QueueDepth {
+    pub name: String,
+    pub paused: bool,
+    /// Jobs that wait for a worker.
+    pub available: u64,
+    pub running: u64,
+    pub scheduled: u64,
+    pub retryable: u64,
+    pub blocked: u64,
+    pub suspended: u64,
+}
+
+impl Output for QueueDepth {}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Position {
+    /// The `next_after` of the last page.
+    after: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Queues {
+    /// At most 1000.
+    queues: Vec<QueueDepth>,
+    /// Null on the last page.
+    next_after: Option<String>,
+}
+
+impl Output for Queues {}
+
+async fn list(call: Call, Position { after }: Position) -> Result<Queues, Error> {
+    let wanted = WantedQueues::Page { after: after.unwrap_or_default(), limit: PAGE_QUEUES };
+    let mut queues = call::read(|| call.node.queues(&wanted)).await?;
+    queues.truncate(PAGE_QUEUES);
+    Ok(Queues { next_after: queues.get(PAGE_QUEUES - 1).map(|last| last.name.clone()), queues })
+}
+
+async fn get(call: Call, _: Nothing) -> Result<QueueDepth, Error> {
+    check_queue_name(&call.subject).map_err(|why| Error::in_field("name", why))?;
+    let wanted = WantedQueues::Named(call.subject.clone());
+    Ok(call::read(|| call.node.queues(&wanted)).await?.pop().unwrap_or_default())
+}
