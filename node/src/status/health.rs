@@ -7,7 +7,7 @@ use crate::context::NodeContext;
 /// A disk that takes longer for a write hangs.
 const WRITE_MAX: Duration = Duration::from_secs(2);
 
-const REFILLING: &str = "the replica is being refilled and does not vote yet";
+const REFILLING: &str = "the replica is resyncing and does not vote yet";
 
 /// Whether this node can serve clients now.
 ///

@@ -82,7 +82,7 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
     out.print(&json!({ "folder": folder, "files": names, "problems": problems, "sqlite": builds }), || {
         let (folder, names) = (folder.display(), names.join(", "));
         format!(
-            "{sqlite}{found}{folder}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them."
+            "{found}{sqlite}{folder}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them."
         )
     })
 }

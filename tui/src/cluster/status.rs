@@ -34,7 +34,7 @@ const NODES: Table<12> = Table {
         ("COMMIT", "commit"),
         ("APPLIED", "applied"),
         ("FSYNC", "fsync_p99_ms"),
-        ("STATE", "state_hash"),
+        ("HASH", "state_hash"),
     ],
     short: None,
     optional: &[2, 3, 11, 1, 6, 10, 5, 7, 8],

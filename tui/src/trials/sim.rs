@@ -138,7 +138,7 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failu
         if reported_at.elapsed() >= PROGRESS_EACH {
             *reported_at = Instant::now();
             let all = seeds.end() - seeds.start() + 1;
-            eprintln!("{done} of {all} seeds after {} s; {broken} broke a law", started.elapsed().as_secs());
+            eprintln!("{done} of {all} seeds after {} s; {broken} violated an invariant", started.elapsed().as_secs());
         }
         ControlFlow::Continue(())
     });

@@ -164,7 +164,15 @@ def test_damaged_log(stage):
     for file in data.glob("log.db*"):
         file.write_bytes(os.urandom(8192))
     stage.up()
-    stage.names(node, "damaged files")
+    stage.names(node, "corrupt files")
     for file in data.glob("*.damaged*"):
         file.unlink()
     stage.recovers()
+
+
+def test_console_without_a_certificate(stage):
+    stage.start('[tls]\ncertificates = "certs"\n')
+    stage.target = ["--connect", stage.addresses()]
+    stage.open_console()
+    stage.shows("access refused")
+    stage.shows("certificate")

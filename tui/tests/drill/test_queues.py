@@ -2,6 +2,7 @@
 
 import time
 
+from local_cluster import until
 from stage import NODES, port
 
 
@@ -113,4 +114,14 @@ def test_failing_schedule(stage):
     stage.run("schedule", "add", "report", "fail", "--cron", "@every 10s", "--max-attempts", "1")
     stage.names("report", "the schedule fails")
     stage.run("schedule", "pause", "report")
+    stage.recovers()
+
+
+def test_backlog_behind_a_key(stage):
+    stage.start()
+    stage.submit(1, key="account-7", retry_delay_ms=3_600_000)
+    stage.work(1, "fail", error="HTTP 503")
+    until(lambda: stage.submit(10, key="account-7") or stage.status()["problems"])
+    stage.names("mail", "wait behind their ordering keys")
+    stage.run("cancel", "--queue", "mail")
     stage.recovers()

@@ -15,6 +15,8 @@ use crate::world::filter::{Fields, Takes};
 pub(crate) struct List {
     /// Opens it after `:`.
     pub(crate) name: &'static str,
+    /// The title of its frame, if that is not its name.
+    pub(crate) title: Option<&'static str>,
     pub(crate) about: &'static str,
     /// The name of the view that it is part of.
     pub(crate) view: &'static str,
@@ -60,6 +62,7 @@ impl List {
         view: "admin",
         columns: &[],
         fields: &[],
+        title: None,
         has_query: false,
         scope: Scope::Cluster,
         read: None,

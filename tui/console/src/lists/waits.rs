@@ -12,6 +12,7 @@ use super::{
 
 pub(crate) const LIST: List = List {
     name: "waits",
+    title: Some("throttled"),
     about: "jobs that limits and keys hold back",
     view: "flow",
     columns: &[("queue", 0), ("key", 1), ("held back", 0), ("next job", 2), ("waits for", 0)],

@@ -48,7 +48,7 @@ pub(super) fn tabs(model: &Model, mut canvas: Canvas<'_>) {
         View::ALL.into_iter().filter(|view| *view != View::Placement || model.shown().has_groups() || *view == open);
     // The pane of problems names the key of their view.
     let views = views.filter(|view| *view != View::Problems || *view == open || canvas.area.width >= super::WIDTH_WIDE);
-    let mut tabs = Vec::from_iter(views.map(|view| (view, model.keys.label(view.name()), view.name())));
+    let mut tabs = Vec::from_iter(views.map(|view| (view, model.keys.label(view.name()), view.label())));
     let total = |tabs: &[(View, String, &str)]| {
         tabs.iter().map(|(_, key, name)| width(key) + name.len() + 1 + usize::from(!name.is_empty())).sum::<usize>()
     };

@@ -182,7 +182,7 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
         Some(clean(&listed.table.state)),
     ];
     let state = Vec::from_iter(state.into_iter().flatten().filter(|part| !part.is_empty())).join("  ");
-    let mut canvas = canvas.frame(&title(model, list, list.name), Tone::Dim, &state);
+    let mut canvas = canvas.frame(&title(model, list, list.title.unwrap_or(list.name)), Tone::Dim, &state);
     let (above, room) = (
         notes.len().min(if listed.len() > 0 { canvas.height() / 2 } else { usize::MAX }),
         canvas.width().saturating_sub(1),

@@ -33,7 +33,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let (tone, state) = match log.held {
         Some(at) => (Tone::Warn, format!("{search}held at line {} of {} (G)", at + 1, log.lines.len())),
         None if age_ms > FRESH_MS => (Tone::Bad, format!("{search}{} old  {}", span_ms(age_ms), log.why)),
-        None => (Tone::Dim, format!("{search}follows {}", skin.glyphs.live)),
+        None => (Tone::Dim, format!("{search}follow {}", skin.glyphs.live)),
     };
     let mut canvas = canvas.frame(&format!("Log of {}", node.name), tone, &state);
     if log.lines.is_empty() {

@@ -37,7 +37,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let hidden = [(Hidden::Appends, "-appends "), (Hidden::Votes, "-votes "), (Hidden::Jobs, "-work ")];
     let hidden: String = hidden.iter().filter(|(group, _)| model.browse.hidden.contains(group)).map(|h| h.1).collect();
     let reading = match model.browse.message {
-        None => format!("follows {}", skin.glyphs.live),
+        None => format!("follow {}", skin.glyphs.live),
         Some(_) => format!("held: +{} new (G)", rows.len() - end),
     };
     let state = format!("{some}{filter}{hidden}{reading}");

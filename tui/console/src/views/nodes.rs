@@ -413,7 +413,7 @@ impl Row<'_> {
             (Conn::Retrying { cause: Some(Disconnect::NoProcess), .. }, _) => ("no process".into(), Tone::Warn),
             (Conn::Retrying { cause: Some(Disconnect::AccessRefused), .. }, _) => ("access refused".into(), Tone::Warn),
             (Conn::Retrying { why, .. }, _) => (why.clone(), Tone::Warn),
-            (Conn::Silent { .. }, _) => ("nothing heard".into(), Tone::Warn),
+            (Conn::Silent { .. }, _) => ("no contact".into(), Tone::Warn),
             (Conn::Foreign(cluster), _) => (format!("belongs to {cluster}"), Tone::Bad),
             (Conn::Live, Some((status, at))) if !status.faults.is_empty() => {
                 let is_cut = |peer| status.faults.iter().any(|fault| fault::cut(fault) == Some(NodeId(peer)));

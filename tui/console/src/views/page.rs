@@ -63,7 +63,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         .as_ref()
         .and_then(|row| row.fields.first())
         .map_or(page.id.clone(), |(_, value, _)| value.brief(skin.zone, model.shown().now.unix_ms));
-    let name = format!("{}: {}", title(model, list, list.name), fit(&name, 40, false).trim_end());
+    let name = format!("{}: {}", title(model, list, list.title.unwrap_or(list.name)), fit(&name, 40, false).trim_end());
     canvas.drawn.top_max = Some(top_max);
     let rows = lines().skip(top).flat_map(|(label, is_first, tone, line)| {
         fold(line, width.saturating_sub(indent(label))).into_iter().enumerate().map(move |(at, text)| {

@@ -113,7 +113,7 @@ impl Cluster {
         let down = network.down();
         let others: Nodes = &(&network.voters.all() - &best) - &down;
         let (apart, refilling) = (&others - &network.refilling, &others & &network.refilling);
-        for (nodes, what) in [(apart, "cut off"), (refilling, "being refilled"), (down, "down")] {
+        for (nodes, what) in [(apart, "cut off"), (refilling, "resyncing"), (down, "down")] {
             if !nodes.is_empty() {
                 line.push_str(&format!("; {} {what}", self.names(&nodes, " ")));
             }

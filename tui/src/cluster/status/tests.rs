@@ -187,7 +187,7 @@ fn status_is_printed_as_a_table() {
     assert_eq!(
         words,
         "\
-NODE  API             PEER            PID  ROLE      TERM  LEADER  LAST  COMMIT  APPLIED  FSYNC  STATE
+NODE  API             PEER            PID  ROLE      TERM  LEADER  LAST  COMMIT  APPLIED  FSYNC  HASH
 n1    127.0.0.1:7101  127.0.0.1:7201  101  leader       4  n1         9       8        7  1.3ms  00000000000000ab
 n2    127.0.0.1:7102  127.0.0.1:7202  102  follower     4  n1         9       8        7  -      00000000000000ab
 n3    127.0.0.1:7103  127.0.0.1:7203    -  down         -  -          -       -        -  -      -
@@ -228,7 +228,7 @@ NODE  API             ROLE      TERM  LEADER     LAST   COMMIT  APPLIED  FSYNC
         ),
         "{narrow}"
     );
-    for kept in ["a-queue-of-a-long-name", "(PEER, PID, STATE hidden: terminal too narrow)"] {
+    for kept in ["a-queue-of-a-long-name", "(PEER, PID, HASH hidden: terminal too narrow)"] {
         assert!(narrow.contains(kept), "{narrow}");
     }
     assert!(widest(&report.text(Some(64))) <= Some(64), "{}", report.text(Some(64)));

@@ -102,7 +102,7 @@ impl Finding {
             Kind::Cause(ProblemCause::NoAnswer) => "unreachable: connections time out".to_owned(),
             Kind::Cause(ProblemCause::Memory) if self.effects.is_empty() => "memory is almost full".to_owned(),
             Kind::Cause(ProblemCause::Memory) => "memory is at its limit".to_owned(),
-            Kind::Cause(ProblemCause::SetAside) => "has set damaged files aside".to_owned(),
+            Kind::Cause(ProblemCause::SetAside) => "has set corrupt files aside".to_owned(),
             kind if kind.is_connection_failure() => format!("unreachable ({}): {}", kind.name(), self.detail),
             _ => self.detail.clone(),
         }
