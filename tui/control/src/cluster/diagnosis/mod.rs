@@ -86,6 +86,8 @@ impl View {
                     Err(Kind::Cause(ProblemCause::OtherCluster).problem(0, detail))
                 }
                 (Some(status), _) => Ok(status),
+                // The cluster file may still list a node that was removed.
+                (None, _) if row.id().is_some_and(|id| self.has_member(id) == Some(false)) => continue,
                 (None, Some((_, why))) => Err(Kind::Cause(why.cause).problem(0, format!("{api}: {why}"))),
                 (None, None) => continue,
             };
