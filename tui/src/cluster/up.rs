@@ -186,7 +186,12 @@ impl NewCluster {
         let nodes = self.nodes.unwrap_or(nodes);
         let addresses = match self.base_port {
             Some(base) => ports::from_base(base, nodes)?,
-            None => ports::free(usize::from(nodes))?,
+            None => {
+                let extras = self
+                    .extra_ports()
+                    .flat_map(|(extra, first)| (first..=u16::MAX).step_by(extra.step.into()).take(nodes.into()));
+                ports::free_except(nodes.into(), &Vec::from_iter(extras))?
+            }
         };
         let mut file = new_file(addresses);
         file.groups = self.group_settings(nodes, groups)?;

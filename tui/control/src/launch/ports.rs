@@ -23,11 +23,17 @@ fn loopback(port: u16) -> SocketAddr {
 
 /// Finds free addresses for a number of nodes.
 pub fn free(nodes: usize) -> Result<Vec<Pair>, String> {
+    free_except(nodes, &[])
+}
+
+/// As [`free`], without the ports that the nodes will get for other purposes.
+pub fn free_except(nodes: usize, reserved: &[u16]) -> Result<Vec<Pair>, String> {
     let seed = uuid::Uuid::new_v4().as_u128() % u128::from(RANGE.end - RANGE.start);
     let start = RANGE.start + u16::try_from(seed).unwrap_or(0);
     // All listeners stay open until the end, so that no port is found twice.
     let listeners: Vec<(SocketAddr, TcpListener)> = (start..RANGE.end)
         .chain(RANGE.start..start)
+        .filter(|port| !reserved.contains(port))
         .map(loopback)
         .filter_map(|address| TcpListener::bind(address).ok().map(|listener| (address, listener)))
         .take(2 * nodes)
@@ -114,6 +120,12 @@ mod tests {
         ports.dedup();
         assert_eq!(ports.len(), 6);
         assert!(ports.iter().all(|port| RANGE.contains(port)));
+    }
+
+    #[test]
+    fn reserved_ports_are_not_found() {
+        let even = Vec::from_iter(RANGE.step_by(2));
+        assert!(free_except(3, &even).unwrap().iter().all(|(api, peer)| api.port() % 2 == 1 && peer.port() % 2 == 1));
     }
 
     #[test]
