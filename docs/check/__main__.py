@@ -15,6 +15,7 @@ import links
 import metrics
 import paths
 import settings
+import tutorial
 import usage
 from programs import Failure, Programs
 
@@ -29,6 +30,7 @@ CHECKS: dict[str, Callable[[Programs], Iterable[str]]] = {
     "usage": usage.check,
     "settings": settings.check,
     "metrics": metrics.check,
+    "tutorial": tutorial.check,
     "examples": examples.check,
 }
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from repository import ROOT, files, read
 
-FENCED = re.compile(r"^```.*?^```$", re.MULTILINE | re.DOTALL)
+FENCED = re.compile(r"^ *```.*?^ *```$", re.MULTILINE | re.DOTALL)
 CODE = re.compile(r"`([^`\n]+)`")
 GENERATED = "<!-- generated -->\n"
 

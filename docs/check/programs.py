@@ -4,6 +4,7 @@ import os
 import random
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -33,7 +34,9 @@ class Programs:
     folder: Path
 
     def environment(self, home: Path) -> dict[str, str]:
-        return {"PATH": f"{self.folder}:{os.environ['PATH']}", "HOME": str(home), "LC_ALL": "C.UTF-8"}
+        # The pages use the Python that runs the check, with its packages.
+        path = f"{self.folder}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+        return {"PATH": path, "HOME": str(home), "LC_ALL": "C.UTF-8"}
 
     def run(self, home: Path, *command: str, may_fail: bool = False) -> str:
         """Runs a command in a folder, and returns its stdout and stderr."""

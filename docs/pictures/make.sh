@@ -1,6 +1,6 @@
 #!/bin/sh
-# Draws the pictures of the manual from a recording of a real cluster (made by record.sh) and from lessons, so that every run
-# gives the same pictures.
+# Draws the pictures of the manual from a recording of a real cluster (made by record.sh), from lessons, and by following
+# the console's tutorial. That needs tmux, and a python3 with the packages of .ci/requirements.txt.
 #
 #   cargo build --release --workspace && docs/pictures/make.sh
 set -eu
@@ -24,3 +24,6 @@ for lesson in leader-dies split-brain how-an-entry-is-committed; do
   rm -f "$lesson.svg"
   "$program" --config /dev/null --theme dark learn "$lesson" --svg "$lesson.svg"
 done
+
+# The tutorial runs on real nodes, so its leaders and times differ between runs.
+python3 ../check/screenshots.py "$(dirname "$program")"
