@@ -32,10 +32,10 @@ def open_confirmation(terminal: Terminal, key: str) -> None:
     def attempt() -> bool | None:
         terminal.expect(HEALTHY)
         terminal.press(key)
-        if terminal.expect("y yes|esc cancel")[0] == "y yes":
+        if terminal.expect("y yes|to continue:")[0] == "y yes":
             return True
         terminal.press("Escape")
-        terminal.expect(r"(?s)\A(?!.*esc cancel)")
+        terminal.expect(r"(?s)\A(?!.*to continue:)")
         return None
 
     wait_for("a confirmation that takes `y`", attempt)
