@@ -18,8 +18,8 @@ T = TypeVar("T")
 WITHIN_S = 30
 PAUSE_S = 0.1
 
-# Below the ephemeral ports, which the kernel gives to outgoing connections.
-PORTS = range(24_000, 24_900)
+# Below the ports that `up` picks by itself, and those that the kernel gives to outgoing connections.
+PORTS = range(16_000, 16_900)
 
 # The distance between the etcd ports of two nodes.
 ETCD_STEP = 10
