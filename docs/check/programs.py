@@ -4,6 +4,7 @@ import os
 import random
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -17,8 +18,8 @@ T = TypeVar("T")
 WITHIN_S = 30
 PAUSE_S = 0.1
 
-# Below the ephemeral ports, which the kernel gives to outgoing connections.
-PORTS = range(24_000, 24_900)
+# Below the ports that `up` picks by itself, and those that the kernel gives to outgoing connections.
+PORTS = range(16_000, 16_900)
 
 # The distance between the etcd ports of two nodes.
 ETCD_STEP = 10
@@ -33,7 +34,9 @@ class Programs:
     folder: Path
 
     def environment(self, home: Path) -> dict[str, str]:
-        return {"PATH": f"{self.folder}:{os.environ['PATH']}", "HOME": str(home), "LC_ALL": "C.UTF-8"}
+        # The pages use the Python that runs the check, with its packages.
+        path = f"{self.folder}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+        return {"PATH": path, "HOME": str(home), "LC_ALL": "C.UTF-8"}
 
     def run(self, home: Path, *command: str, may_fail: bool = False) -> str:
         """Runs a command in a folder, and returns its stdout and stderr."""
