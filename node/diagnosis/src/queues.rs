@@ -78,9 +78,9 @@ pub fn backlog(sample: &BacklogSample, now_ms: u64) -> Option<Problem> {
 }
 
 /// `since_ms` is the time from which many jobs of a queue have waited behind their keys.
-pub fn held_by_keys(waiting: u64, since_ms: u64, is_growing: bool, now_ms: u64) -> Option<Problem> {
+pub fn held_by_keys(waiting: u64, since_ms: u64, is_stuck: bool, now_ms: u64) -> Option<Problem> {
     let is_old = now_ms.saturating_sub(since_ms) >= LONG_WAIT_MS;
-    (is_old || is_growing)
+    (is_old || is_stuck)
         .then(|| since(since_ms, Kind::HeldByKeys, format!("{waiting} jobs wait behind their ordering keys")))
 }
 

@@ -45,6 +45,8 @@ struct Held {
     since_ms: u64,
     /// Their least number since they have waited for some time.
     least: u64,
+    /// When that number last fell, or a job of the queue was seen running.
+    moved_ms: u64,
 }
 
 /// The margin is for a backlog that only wavers.
@@ -113,12 +115,16 @@ impl Scan {
         let before = std::mem::take(&mut self.held);
         let mut problems = Vec::new();
         for (queue, waiting) in jobs.held_by_keys().take(VISITED_MAX).filter(|(_, waiting)| *waiting >= HELD_JOBS_MIN) {
-            let mut held = before.get(queue).copied().unwrap_or(Held { since_ms: now_ms, least: waiting });
+            let mut held =
+                before.get(queue).copied().unwrap_or(Held { since_ms: now_ms, least: waiting, moved_ms: now_ms });
+            if waiting < held.least || jobs.queue_counts(queue).get(JobState::Running) > 0 {
+                held.moved_ms = now_ms;
+            }
             if waiting < held.least || now_ms.saturating_sub(held.since_ms) < IDLE_MS {
                 held.least = waiting;
             }
-            if let Some(problem) = queues::held_by_keys(waiting, held.since_ms, has_grown(waiting, held.least), now_ms)
-            {
+            let is_stuck = has_grown(waiting, held.least) || now_ms.saturating_sub(held.moved_ms) >= IDLE_MS;
+            if let Some(problem) = queues::held_by_keys(waiting, held.since_ms, is_stuck, now_ms) {
                 report(&mut problems, about(queue, "", problem));
             }
             self.held.insert(queue.clone(), held);

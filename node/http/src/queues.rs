@@ -36,7 +36,7 @@ pub enum WantedQueues {
 pub struct QueueDepth {
     pub name: String,
     pub paused: bool,
-    /// Jobs that wait for a worker.
+    /// Jobs whose time has come, also those that a pause, a limit or an ordering key holds back.
     pub available: u64,
     pub running: u64,
     pub scheduled: u64,

@@ -265,3 +265,16 @@ fn a_backlog_behind_a_key_is_a_problem_when_it_grows() {
     group.apply(with_key());
     assert_eq!(group.after(1)[0].detail, "59 jobs wait behind their ordering keys");
 }
+
+#[test]
+fn a_backlog_behind_a_long_backoff_is_a_problem_without_growing() {
+    let mut group = Group::with_jobs(1);
+    group.complete(1);
+    let with_key = (NewJob { max_attempts: 2, ..job() }, vec![JobOption::Key("account".into())]);
+    group.apply(Op::SubmitWith(SubmitWith { jobs: vec![with_key; 30] }));
+    let ClaimedJob { id, token, .. } = group.claim();
+    let failure = Failure { job: id, token, error: "503".into(), retry_after_ms: Some(LEASE_MS), non_retryable: false };
+    group.apply(Op::Fail(Failures { failures: vec![failure] }));
+    assert_eq!(group.after(1), []);
+    assert_eq!(kinds(&group.after(15)), [Kind::HeldByKeys]);
+}

@@ -43,7 +43,7 @@ fn row(finding: &Finding) -> Row {
         .field("since", finding.since_ms.map(Value::Time))
         .field("cause", finding.kind.name())
         .field("problem", &*finding.detail)
-        .toned("remedy", finding.kind.remedy(), Tone::Key)
+        .toned("remedy", finding.remedy(), Tone::Key)
         .field("effects", effects.join("\n"))
         .field("groups", groups.join(" "))
         .field("seen from", finding.seen_from.join(" "));
@@ -61,7 +61,7 @@ fn with_destination(row: &Row, finding: &Finding) -> Row {
         (Kind::FaultInjected, _) => to("faults"),
         (Kind::HandlerFailing, _) => to("errors")
             .argument("filter", Some(Query::default().in_queues([&*finding.queue]).of_handler(&finding.handler))),
-        (Kind::HeldByKeys, _) => to("waits"),
+        (Kind::HeldByKeys, _) => to("waits").argument("filter", Some(format!("queue:{}", finding.queue))),
         (Kind::JobStuck, _) => jobs(JobState::Running),
         (Kind::NoWorker | Kind::Backlog, _) => jobs(JobState::Available),
         (Kind::WorkerLost, _) => to("workers"),

@@ -6,14 +6,17 @@ use raftdeck_control::cluster::diagnosis::Finding;
 use ratatui::layout::{Constraint::Length, Rect};
 
 use super::{
-    FILL, HEIGHT_LARGE, WIDTH_WIDE, canvas::Canvas, groups, log_entries, lower_panes, pane, problems, queues, rows,
-    timeline, timeline_height,
+    FILL, HEIGHT_LARGE, WIDTH_WIDE, canvas::Canvas, depth, groups, log_entries, lower_panes, pane, problems, queues,
+    rows, timeline, timeline_height,
 };
 use crate::{
     model::{Model, view::Pane},
     style::theme::Tone,
     world::overview::Overview,
 };
+
+/// With so many rows below the queues, the graphs of the cluster take some of them.
+const GRAPHS_FROM_ROWS: usize = 26;
 
 /// The rows of each pane, with its upper border.
 #[derive(Debug, Default)]
@@ -70,7 +73,10 @@ pub(super) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut
     if area.width < WIDTH_WIDE {
         stack(heights.lower, &|canvas| lower_panes(model, overview, canvas));
     } else {
-        lower_panes(model, overview, canvas.part(Rect { y: top + 1, height: heights.lower as u16, ..area }));
+        let mut rest = canvas.part(Rect { y: top + 1, height: heights.lower as u16, ..area });
+        let has_graphs = heights.lower >= GRAPHS_FROM_ROWS && !model.shown().figures.is_empty();
+        let graphs = if has_graphs { depth::draw(model, rest.below(0)) } else { 0 };
+        lower_panes(model, overview, rest.below(graphs));
     }
 }
 

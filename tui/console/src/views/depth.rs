@@ -4,7 +4,7 @@ use ratatui::layout::{Constraint, Layout, Rect};
 
 use super::canvas::Canvas;
 use crate::{
-    model::Model,
+    model::{Model, view::View},
     style::{
         text::{count, span_us},
         theme::Tone,
@@ -75,7 +75,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
 fn draw_one(model: &Model, graph: &Graph, rows: usize, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     let key = model.keys.label("range");
-    let hint = if key.is_empty() { String::new() } else { format!(" ({key})") };
+    let hint = if key.is_empty() || model.view != View::Queues { String::new() } else { format!(" ({key})") };
     let mut canvas = canvas.frame(graph.title, Tone::Dim, &format!("last {}{hint}", model.range.name));
     let cells = canvas.width().saturating_sub(LABEL + 1);
     let values = model.shown().series(graph.metric, model.range.ms, cells);

@@ -47,16 +47,16 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
             },
         );
     }
-    // From the newest event upwards. If a long event fits only in part, its end is shown.
+    // From the newest event upwards. If a long event fits only in part, its start is shown.
     let mut lines: Vec<Line<'_>> = Vec::new();
     for event in events[..end].iter().rev() {
         if lines.len() >= rows {
             break;
         }
         let stamp = skin.span(Tone::Dim, format!("{:<12} ", time_of(model, event.stamp.at_ms)));
-        lines.extend(labelled(stamp, &skin.span(event.tone, &event.text), width).into_iter().rev());
+        let room = rows - lines.len();
+        lines.extend(labelled(stamp, &skin.span(event.tone, &event.text), width).into_iter().take(room).rev());
     }
-    lines.truncate(rows);
     canvas.lines(lines.into_iter().rev());
     canvas.below(rows).lines(checks);
 }

@@ -96,8 +96,9 @@ pub(super) fn draw(model: &Model, findings: &[Finding], canvas: Canvas<'_>) {
     }
 }
 
-fn remedy(finding: &Finding, room: usize) -> &'static str {
-    if finding.kind.remedy().len() <= room { finding.kind.remedy() } else { finding.kind.hint() }
+fn remedy(finding: &Finding, room: usize) -> String {
+    let remedy = finding.remedy();
+    if remedy.len() <= room { remedy } else { finding.kind.hint().to_owned() }
 }
 
 fn first_line(model: &Model, finding: &Finding, cells: Cells, is_wrapped: bool) -> Line<'static> {

@@ -47,7 +47,8 @@ pub(super) fn draw(model: &Model, queues: &[QueueStatus], findings: &[Finding], 
     let names = rows.iter().map(|row| width(&row.queue.name)).max().unwrap_or(0).min(room * 2 / 3).max(NAME_CELLS_MIN);
     let trend = room.saturating_sub(names).min(TREND_CELLS_MAX);
     let (range_ms, title) = trend_range(model);
-    let head = format!("  {:names$} waiting oldest running jobs/s failed  {:STATUS_CELLS$}{title}", "queue", "status");
+    let head =
+        format!("  {:names$} waiting oldest running jobs/s failed  {:STATUS_CELLS$}{title:>trend$}", "queue", "status");
     canvas.text(0, Tone::Title, &head);
     for (at, row) in rows.iter().enumerate() {
         canvas.line(1 + at, line(model, row, names, trend, range_ms));

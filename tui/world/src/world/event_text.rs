@@ -180,7 +180,7 @@ pub fn weigh(o: &Observation, by_leader: bool) -> (Tone, Weight) {
     match what {
         What::RoleChanged(changed) => match changed.role() {
             Role::Leader => (Tone::Good, Weight::Headline),
-            Role::Candidate => (Tone::Warn, Weight::Headline),
+            Role::Candidate => (Tone::Plain, Weight::Headline),
             Role::PreCandidate => (Tone::Warn, Weight::Echo),
             Role::Follower | Role::Unspecified => match &changed.cause {
                 Some(cause) if cause.reason() == Reason::ElectionLost => (Tone::Plain, Weight::Echo),
@@ -194,7 +194,7 @@ pub fn weigh(o: &Observation, by_leader: bool) -> (Tone, Weight) {
             (false, true) => (Tone::Warn, Weight::Echo),
             (false, false) => (Tone::Warn, Weight::Headline),
         },
-        What::MembershipChanged(_) => (Tone::Warn, Weight::Echo),
+        What::MembershipChanged(_) => (Tone::Plain, Weight::Echo),
         // The nodes also report the fault, unless it ends their process.
         What::Operator(asked) if sets_faults(asked) => (Tone::Plain, Weight::Detail),
         What::DiskRepaired(_) | What::SnapshotInstalled(_) => (Tone::Good, Weight::Headline),

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use raftdeck_control::cluster::diagnosis::Kind;
 use raftdeck_shared::{
     ids::NodeId,
     wire::{Downtime, JournalPage, LeaderGap, Observation, ProblemChange},
@@ -90,15 +91,17 @@ impl World {
 
     fn list_problem(&mut self, at_ms: u64, reporter: NodeId, change: &ProblemChange) {
         let Some(problem) = &change.problem else { return };
-        let (tone, what) = if change.ended { (Tone::Good, "resolved") } else { (Tone::Warn, "problem") };
-        let mut text = format!("{}: {what}: ", self.name(reporter));
-        if let Some(object) = [&problem.schedule, &problem.queue].into_iter().find(|name| !name.is_empty()) {
-            text += &format!("{object}: ");
-        } else if problem.node != 0 && problem.node != reporter.0 {
-            text += &format!("{}: ", self.name(NodeId(problem.node)));
+        // The fault itself is an event already.
+        if Kind::of(problem) == Kind::FaultInjected {
+            return;
         }
-        let stamp = Stamp { at_ms, node: reporter.0, ..Stamp::default() };
-        self.events.insert(stamp, Event::own(tone, clean(&(text + &problem.detail))));
+        let (tone, what) = if change.ended { (Tone::Good, "resolved") } else { (Tone::Warn, "problem") };
+        let node = if problem.node == 0 { reporter } else { NodeId(problem.node) };
+        let named = [&problem.schedule, &problem.queue].into_iter().find(|name| !name.is_empty());
+        let object = named.cloned().unwrap_or_else(|| self.name(node));
+        // Neither stamp nor text has the reporter, so what several nodes report at once is listed once.
+        let stamp = Stamp { at_ms, node: node.0, ..Stamp::default() };
+        self.events.insert(stamp, Event::own(tone, clean(&format!("{what}: {object}: {}", problem.detail))));
     }
 }
 

@@ -56,6 +56,11 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// The remedy of its kind, with the name of its queue.
+    pub fn remedy(&self) -> String {
+        self.kind.remedy().replace("QUEUE", &self.queue)
+    }
+
     pub(super) fn of(problem: &Problem, node: String, witness: &str) -> Finding {
         let kind = Kind::of(problem);
         let object = match kind {
@@ -111,13 +116,8 @@ impl Finding {
     /// The lines that `status` and `doctor` print.
     pub fn text(&self, now_ms: u64) -> String {
         let age = self.since_ms.map(|since_ms| format!(", for {}", span_ms(now_ms.saturating_sub(since_ms))));
-        let mut text = format!(
-            "{}\n  {} ({}{})",
-            self.line(),
-            self.kind.remedy(),
-            self.severity().name(),
-            age.unwrap_or_default()
-        );
+        let mut text =
+            format!("{}\n  {} ({}{})", self.line(), self.remedy(), self.severity().name(), age.unwrap_or_default());
         for effect in &self.effects {
             text += &format!("\n  as a result, {}", effect.line());
         }
@@ -138,7 +138,7 @@ impl Finding {
             "node": self.node,
             "detail": self.detail,
             "seen_from": self.seen_from,
-            "remedy": self.kind.remedy(),
+            "remedy": self.remedy(),
             "severity": self.severity().name(),
             "object": self.object.to_string(),
             "queue": (!self.queue.is_empty()).then_some(&self.queue),
